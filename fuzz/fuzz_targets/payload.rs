@@ -2,7 +2,7 @@
 //! trip.
 #![no_main]
 
-use engine::image::{self, Limits};
+use engine::data::image::{self, Limits};
 use libfuzzer_sys::fuzz_target;
 use rdb::checksum::Checksum;
 use rdb::{Dialect, Encoder, payload, restore};

@@ -8,10 +8,10 @@ use base::disk::memory::{Fault, MemoryDisk};
 use base::{Millis, Offset};
 use cluster::{Endpoint, Owner, Routes};
 use conf::{AppendFsync, Settings};
-use engine::barrier::Watermark;
+use engine::connections::copies::Copies;
+use engine::connections::session::Blocked;
 use engine::context::Outcome;
-use engine::copies::Copies;
-use engine::session::Blocked;
+use engine::role::barrier::Watermark;
 use engine::{Args, Command, CommandResult, Context, Node};
 use net::{LoopHandle, Loops};
 use persist::append_only;
@@ -96,7 +96,7 @@ impl Server {
         let Loops { mut loops, mailboxes, handles } = net::make_loops(1, bound).unwrap();
         let mut commands = commands::all();
         commands.extend([&STALLS, &WAITS]);
-        let node = Node::new(Arc::default(), None, &commands, &[], 1, None);
+        let node = Node::new(Arc::default(), &commands, 1);
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let node = Arc::new(node.another(settings, disk, 1));
         node.set_mailboxes(mailboxes);
@@ -190,7 +190,7 @@ fn clients_are_notified_when_a_slot_moves_to_another_node() {
     let confirmed = "*3\r\n$10\r\nssubscribe\r\n$3\r\nfoo\r\n:1\r\n";
     expect(&mut listens, "ssubscribe foo\r\n", confirmed);
     waits.write_all(b"blpop foo 0\r\n").unwrap();
-    while !server.node.waiters.any() {
+    while !server.node.connections().waiters.any() {
         std::thread::yield_now();
     }
     // The slot of `foo`, according to the documentation of CLUSTER KEYSLOT.
@@ -211,7 +211,7 @@ fn earlier_acknowledgements_end_a_wait() {
 fn held_replies_are_not_sent_when_the_event_loop_stops() {
     let _clock = exclusive_clock();
     let server = Server::start();
-    server.node.barrier.publish(Watermark::Appended, Some(Offset(0)));
+    server.node.role().barrier.publish(Watermark::Appended, Some(Offset(0)));
     let (mut writes, mut reads) = (server.connect(), server.connect());
     writes.write_all(b"set k v\r\n").unwrap();
     while {

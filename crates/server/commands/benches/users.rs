@@ -5,9 +5,9 @@
 
 use base::clock;
 use conf::Settings;
-use engine::accounts::UserLine;
 use engine::args::OwnedRequest;
-use engine::client::Origin;
+use engine::connections::accounts::UserLine;
+use engine::connections::client::Origin;
 use engine::gates::{Admission, Verdict, ask};
 use engine::{Node, Session};
 use std::hint::black_box;
@@ -28,18 +28,18 @@ const USERS: [&str; 3] = [
 ];
 
 fn main() {
-    let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &commands::all(), 1);
     let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
     let lines: Vec<UserLine> = USERS.iter().map(|line| words(line)).collect();
-    node.accounts.load(&*node.disk, lines).expect("valid ACL lines");
+    node.connections().accounts.load(&*node.persistence().disk, lines).expect("valid ACL lines");
     for line in ["get app:1234", "set app:1234 value", "mget app:1 app:2 app:3 app:4"] {
         let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
         let request = owned.request();
-        let command = node.table.resolve(request).expect("a command");
+        let command = node.table().resolve(request).expect("a command");
         for user in ["all", "app", "many"] {
             let client = node.connect(Origin::default());
             let credentials = (user.as_bytes(), &b""[..]);
-            assert!(node.accounts.log_in(&client, credentials, (b"auth", false)));
+            assert!(node.connections().accounts.log_in(&client, credentials, (b"auth", false)));
             let session = Session::new(client);
             let case = Admission { node: &node, session: &session, command, request };
             let pass = |_| {

@@ -44,7 +44,7 @@ const ROW: CommandSpec = CommandSpec {
 
 /// Returns an error if cluster mode is disabled.
 fn require_cluster_mode(cx: &Context<'_>) -> CommandResult {
-    if cx.node.slots.is_on() {
+    if cx.node.data().slots.is_on() {
         return Ok(());
     }
     Err(CommandError::text("ERR This instance has cluster support disabled"))
@@ -62,13 +62,13 @@ const fn delegated_with_reply(reply: &'static [ReplyShape], spec: CommandSpec) -
 pub(crate) fn delegate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let reply = cluster_reply(cx, args)?;
     if let Some(alone) = cx.exclusive.filter(|_| !matches!(reply, Value::Error(_))) {
-        let services = cx.node.services().ok_or(CommandError::Internal)?;
+        let service = cx.node.services().cluster().ok_or(CommandError::Internal)?;
         if cx.may_block() {
             // Saving can be slow, and other clients do not need to wait for it.
-            services.answer_when_saved(cx.answer_later(args.request()), reply);
+            service.reply_when_saved(cx.answer_later(args.request()), reply);
             return Ok(());
         }
-        services.save_cluster(alone).map_err(CommandError::Text)?;
+        service.save(alone)?;
     }
     cx.reply.value(&reply);
     Ok(())
@@ -83,11 +83,10 @@ fn cluster_reply(cx: &mut Context<'_>, args: &Args<'_>) -> Result<Value, Command
         // The role may change, so earlier effects must be logged in the old replication history.
         cx.effects.carry_out(node);
     }
-    let (request, services) = (args.request(), node.services().ok_or(CommandError::Internal)?);
-    let words: Vec<&[u8]> = (1..request.len()).map(|at| request.word(at)).collect();
-    let cluster_reply = services
-        .cluster(&words, &requesting_client(cx), cx.exclusive)
-        .ok_or(CommandError::Internal)?;
+    let service = node.services().cluster().ok_or(CommandError::Internal)?;
+    let request = args.request();
+    let arguments: Vec<&[u8]> = (1..request.len()).map(|at| request.word(at)).collect();
+    let cluster_reply = service.execute(&arguments, &requesting_client(cx), cx.exclusive);
     if cluster_reply.drops_data {
         drop_data(cx);
     }

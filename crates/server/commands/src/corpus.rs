@@ -47,7 +47,7 @@ fn loaded(bytes: &[u8]) -> Server {
     let (set, ..) = read_dataset(bytes, LoadOptions::default(), |_| {}).expect("a valid snapshot");
     assert_eq!(set.left_out, 0);
     let server = Server::new();
-    let alone = server.node().keyspace.global_lock.exclusive();
+    let alone = server.node().data().keyspace.global_lock.exclusive();
     drop(set.install(server.node(), &alone));
     drop(alone);
     server

@@ -4,18 +4,18 @@ use crate::shapes;
 use base::{HostPort, Millis, Offset};
 use conf::Settings;
 use engine::args::OwnedRequest;
-use engine::blocking::Waiter;
-use engine::client::Origin;
+use engine::connections::blocking::Waiter;
+use engine::connections::client::Origin;
+use engine::connections::mailbox::{Answer, Mailbox, Message};
+use engine::connections::session::Blocked;
 use engine::context::Outcome;
-use engine::debug_session::Console;
-use engine::expiry::Expirer;
-use engine::image;
+use engine::data::expiry::Expirer;
+use engine::data::image;
 use engine::keys::{Text, kind_of};
-use engine::mailbox::{Answer, Mailbox, Message};
 use engine::pipeline::{ApplyResult, Worker, prepare};
-use engine::replication::ReplicaRow;
-use engine::session::Blocked;
-use engine::stats::LoopStats;
+use engine::role::replication::ReplicaRow;
+use engine::scripts::debug_session::Console;
+use engine::telemetry::stats::LoopStats;
 use engine::{Node, Session};
 use keyspace::Slot;
 use oplog::Reader;
@@ -60,14 +60,14 @@ impl Server {
         }
         // FLUSHALL would write a file into the directory of the tests.
         settings.save.set(Arc::default());
-        let node = Node::new(settings, None, &crate::all(), &[], 1, None);
+        let node = Node::new(settings, &crate::all(), 1);
         let node: &'static Arc<Node> = Box::leak(Box::new(Arc::new(node)));
         let (wake, woken) = mpsc::channel();
         let wake = move || wake.send(()).unwrap_or_default();
         node.set_mailboxes(vec![Arc::new(Mailbox::new(Box::new(wake)))]);
         let worker = Worker::new(node).expect("the only worker");
-        node.log.retain(LOG_BYTES);
-        let log = node.log.reader(node.log.end()).expect("the end of the log");
+        node.role().log.retain(LOG_BYTES);
+        let log = node.role().log.reader(node.role().log.end()).expect("the end of the log");
         Server { node, worker, log, woken, mail: Vec::new(), session: Server::session_of(node) }
     }
 
@@ -115,14 +115,14 @@ impl Server {
 
     /// Makes the node a replica.
     pub(crate) fn follow(&self, host: &str, port: u16) {
-        let alone = self.node.keyspace.global_lock.exclusive();
+        let alone = self.node.data().keyspace.global_lock.exclusive();
         self.node.change_role(&alone, Some(HostPort::new(host, port)));
     }
 
     /// Creates a session for the link to the node's primary.
     pub(crate) fn session_of_primary(&self) -> Session {
         let origin = Origin { primary: true, ..Origin::default() };
-        Session::new(self.node.clients.add(origin))
+        Session::new(self.node.connections().clients.add(origin))
     }
 
     /// Applies a line of the primary's stream.
@@ -156,7 +156,7 @@ impl Server {
     pub(crate) fn run(&mut self, words: &[&[u8]]) -> (Vec<u8>, Outcome) {
         let (mut out, mut outcome) = self.begin(words);
         let owned = OwnedRequest::from_words(words.iter().copied());
-        let command = self.node.table.resolve(owned.request());
+        let command = self.node.table().resolve(owned.request());
         let uses_script_thread =
             |flags: &FlagSet| flags.has(Flag::RunsScript) || flags.has(Flag::RunsQueued);
         if matches!(outcome, Outcome::Blocked)
@@ -213,7 +213,7 @@ impl Server {
     pub(crate) fn begin(&mut self, words: &[&[u8]]) -> (Vec<u8>, Outcome) {
         let owned = OwnedRequest::from_words(words.iter().copied());
         let request = owned.request();
-        let prepared = prepare(&self.node.table, request);
+        let prepared = prepare(self.node.table(), request);
         let mut out = Vec::new();
         self.worker.enter();
         let outcome = self.worker.execute(&mut self.session, &prepared, request, &mut out);
@@ -239,7 +239,7 @@ impl Server {
     /// expiry.
     pub(crate) fn contents(&self) -> Contents {
         let mut held = BTreeMap::new();
-        self.node.keyspace.each_shard(|_, shard| {
+        self.node.data().keyspace.each_shard(|_, shard| {
             for (number, db) in shard.dbs() {
                 for entry in db.iter() {
                     let digest = || {

@@ -36,7 +36,7 @@ pub(crate) fn subcommand_arity_error(args: &Args<'_>) -> CommandError {
 
 pub(crate) fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.request().word(0);
-    let rows = cx.node.table.find(name).map_or(&[][..], |found| &found.subcommands[..]);
+    let rows = cx.node.table().find(name).map_or(&[][..], |found| &found.subcommands[..]);
     let mut lines = Vec::new();
     for row in rows
         .iter()

@@ -12,7 +12,7 @@ const OTHER: &[u8] = b"#!lua name=other\nredis.register_function('g', function()
 fn loaded() -> (Server, tempfile::TempDir) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::new();
-    let settings = &server.node().settings;
+    let settings = server.node().settings();
     settings.dir.set(dir.path().to_string_lossy().as_bytes().into());
     settings.enable_debug_command.set(ProtectedAction::Yes);
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
@@ -26,7 +26,7 @@ fn loaded() -> (Server, tempfile::TempDir) {
 }
 
 fn held(server: &Server) -> Vec<Vec<u8>> {
-    server.node().functions.libraries().codes().map(<[u8]>::to_vec).collect()
+    server.node().scripts().functions.libraries().codes().map(<[u8]>::to_vec).collect()
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn they_are_saved_and_loaded_with_the_data() {
     server.check("set k v", "+OK\r\n");
     server.check("flushall", "+OK\r\n");
     server.check("save", "+OK\r\n");
-    server.node().functions.replace(engine::functions::Libraries::default());
+    server.node().scripts().functions.replace(engine::scripts::functions::Libraries::default());
     server.check("debug reload nosave", "+OK\r\n");
     assert_eq!(held(&server), [ONE, OTHER]);
     assert!(server.line("info memory").contains("number_of_libraries:2\r\n"));
@@ -75,13 +75,13 @@ fn both_kinds_of_append_only_file_hold_them() {
         let (mut server, _dir) = loaded();
         server.check("set k v", "+OK\r\n");
         let node = server.node();
-        node.settings.aof_use_rdb_preamble.set(is_snapshot);
-        node.settings.appendonly.set(true);
+        node.settings().aof_use_rdb_preamble.set(is_snapshot);
+        node.settings().appendonly.set(true);
         append_only::start(node, None).expect("a file");
         append_only::flush(node).expect("durable");
-        let directory = append_only::directory(&node.settings, &node.disk);
+        let directory = append_only::directory(node.settings(), &node.persistence().disk);
         assert!(load::find(&directory, None).expect("readable").expect("there").has_data);
-        node.functions.replace(engine::functions::Libraries::default());
+        node.scripts().functions.replace(engine::scripts::functions::Libraries::default());
         server.check("debug loadaof", "+OK\r\n");
         assert_eq!(held(&server), [ONE, OTHER], "{is_snapshot}");
         server.check("get k", "$1\r\nv\r\n");

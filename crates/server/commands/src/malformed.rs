@@ -214,7 +214,7 @@ fn an_error_changes_nothing_and_every_request_has_one_reply() {
             }
         }
     }
-    assert!(server.node().failure.panics.load(std::sync::atomic::Ordering::Relaxed) == 0);
+    assert!(server.node().data().failure.panics.load(std::sync::atomic::Ordering::Relaxed) == 0);
 }
 
 /// A command that takes longer than this is assumed to be waiting for a shard lock.
@@ -227,7 +227,8 @@ fn a_command_without_keys_locks_shards_only_if_flagged() {
     let (ended, has_ended) = mpsc::channel();
     let node = server.node();
     let holder = thread::spawn(move || {
-        let shards: Vec<_> = (0..SHARD_COUNT).map(|index| node.keyspace.lock(index)).collect();
+        let shards: Vec<_> =
+            (0..SHARD_COUNT).map(|index| node.data().keyspace.lock(index)).collect();
         held.send(()).unwrap();
         while has_ended.recv_timeout(TIMEOUT).is_ok() {}
         drop(shards);

@@ -27,8 +27,8 @@ impl ModuleFixture {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::new();
         let path = dir.path().to_string_lossy().into_owned();
-        server.node().settings.dir.set(path.as_bytes().into());
-        server.node().settings.enable_debug_command.set(ProtectedAction::Yes);
+        server.node().settings().dir.set(path.as_bytes().into());
+        server.node().settings().enable_debug_command.set(ProtectedAction::Yes);
         if !keeps {
             server.check("config set rdb-keep-unknown-modules no", "+OK\r\n");
         }
@@ -192,11 +192,11 @@ fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
         if !has_auxiliary_data {
             node.set_aux_data(engine::AuxData::default());
         }
-        node.settings.aof_use_rdb_preamble.set(false);
-        node.settings.appendonly.set(true);
+        node.settings().aof_use_rdb_preamble.set(false);
+        node.settings().appendonly.set(true);
         append_only::start(node, None).expect("a file");
         append_only::flush(node).expect("durable");
-        let directory = append_only::directory(&node.settings, &node.disk);
+        let directory = append_only::directory(node.settings(), &node.persistence().disk);
         let found = load::find(&directory, None).expect("readable").expect("there");
         assert!(found.has_data);
         fixture.server.check("debug loadaof", "+OK\r\n");

@@ -5,11 +5,11 @@ use crate::harness::Server;
 use crate::string::model::CommandGenerator;
 use base::random::Random;
 use engine::args::OwnedRequest;
-use engine::client::Origin;
+use engine::connections::client::Origin;
+use engine::connections::session::Blocked;
 use engine::context::Outcome;
-use engine::expiry::Expirer;
+use engine::data::expiry::Expirer;
 use engine::pipeline::{Worker, prepare};
-use engine::session::Blocked;
 use engine::{Node, Session};
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -45,7 +45,7 @@ impl Client {
         let request = owned.request();
         let mut out = Vec::new();
         self.worker.enter();
-        let prepared = prepare(&self.worker.node().table, request);
+        let prepared = prepare(self.worker.node().table(), request);
         let mut outcome = self.worker.execute(&mut self.session, &prepared, request, &mut out);
         while matches!(outcome, Outcome::Parked) {
             self.worker.leave();
@@ -135,7 +135,7 @@ fn the_log_is_a_serial_order() {
             .collect();
         clients.into_iter().map(|client| client.join().expect("no panic")).sum()
     });
-    assert!(node.failure.panics.load(Ordering::Relaxed) == 0);
+    assert!(node.data().failure.panics.load(Ordering::Relaxed) == 0);
     let held = server.contents();
     let total = held.get(&(COUNTERS, b"total".to_vec())).map(|(text, _)| text.clone());
     assert_eq!(total, Some(counted.to_string().into_bytes()));

@@ -3,8 +3,8 @@
 //! The expected values are those of Redis 7.0.15 for the same sequence.
 
 use crate::harness::Server;
-use engine::mailbox::{Mailbox, Message};
-use engine::pubsub::Kind;
+use engine::connections::mailbox::{Mailbox, Message};
+use engine::connections::pubsub::Kind;
 use std::sync::atomic::Ordering;
 
 /// A command, the hits and misses it counts, and its events: database, name, key.
@@ -108,10 +108,10 @@ fn event(push: &[u8]) -> String {
 
 /// Returns a session subscribed to all keyspace events, and the mailbox that receives them.
 pub(crate) fn listener(server: &Server) -> (engine::Session, &'static Mailbox) {
-    server.node().settings.notify_keyspace_events.set(b"AE"[..].into());
+    server.node().settings().notify_keyspace_events.set(b"AE"[..].into());
     server.node().refresh();
     let mut session = server.other_session();
-    server.node().pubsub.subscribe(&mut session, Kind::Pattern, b"__key*");
+    server.node().connections().pubsub.subscribe(&mut session, Kind::Pattern, b"__key*");
     (session, server.node().mailboxes().first().expect("the mailbox of the only event loop"))
 }
 

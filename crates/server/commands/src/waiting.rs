@@ -3,7 +3,7 @@
 
 use base::Millis;
 use engine::args::Request;
-use engine::blocking::{TimeoutReply, Wait};
+use engine::connections::blocking::{TimeoutReply, Wait};
 use engine::{CommandError, Context};
 use values::Kind;
 

@@ -19,7 +19,7 @@ const TIMES: usize = 10;
 
 #[test]
 fn bitop_does_not_copy_repeated_sources() {
-    let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &commands::all(), 1);
     let mut client = Client::new(&node);
     for key in ["a", "b"] {
         client.run(&format!("setrange {key} {} x", LEN - 1));
@@ -42,7 +42,7 @@ fn held() -> u64 {
 #[test]
 fn pending_entries_match_redis_in_size_and_are_freed_with_their_group() {
     const ENTRIES: u64 = 20_000;
-    let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &commands::all(), 1);
     let mut client = Client::new(&node);
     for id in 1..=ENTRIES {
         client.run(&format!("xadd s {id}-0 f {id}"));
@@ -64,9 +64,9 @@ fn pending_entries_match_redis_in_size_and_are_freed_with_their_group() {
 
 #[test]
 fn repeated_keys_in_a_request_stop_at_the_output_limit() {
-    let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &commands::all(), 1);
     let limit = "normal 3000000 0 0";
-    node.settings.set(&[("client-output-buffer-limit", limit.as_bytes())]).unwrap();
+    node.settings().set(&[("client-output-buffer-limit", limit.as_bytes())]).unwrap();
     let mut client = Client::new(&node);
     client.run(&format!("setrange k {} x", LEN - 1));
     client.run(&format!("hset h f {}", "x".repeat(1 << 20)));

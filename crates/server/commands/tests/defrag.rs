@@ -5,7 +5,7 @@ mod client;
 use base::{Millis, clock};
 use client::Client;
 use conf::{ProtectedAction, Settings};
-use engine::memory::{sparse_bytes, used_memory};
+use engine::memory::usage::{sparse_bytes, used_memory};
 use engine::{Node, cron};
 use std::fmt::Write;
 use std::sync::Arc;
@@ -80,9 +80,8 @@ fn sparse_percent() -> u64 {
 
 #[test]
 fn sparse_memory_is_compacted() {
-    let node =
-        Arc::new(Node::new(Settings::default().into(), None, &commands::all(), &[], 2, None));
-    node.settings.enable_debug_command.set(ProtectedAction::Yes);
+    let node = Arc::new(Node::new(Settings::default().into(), &commands::all(), 2));
+    node.settings().enable_debug_command.set(ProtectedAction::Yes);
     let mut client = Client::new(&node);
     fill_and_thin(&mut client);
     let digest = client.run("debug digest");

@@ -16,8 +16,8 @@ use base::{Millis, Offset, RunId, clock};
 use client::Client;
 use conf::{AppendFsync, ProtectedAction, Settings};
 use engine::Node;
+use engine::connections::mailbox::Mailbox;
 use engine::gates::FILE;
-use engine::mailbox::Mailbox;
 use persist::append_only::{self, AofTail, load};
 use persist::snapshot::LoadOptions;
 use psync::History;
@@ -81,7 +81,7 @@ fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let node = Arc::new(template.another(settings(policy), Arc::clone(&disk), 8));
     node.set_mailboxes(vec![Arc::new(Mailbox::new(Box::new(|| ())))]);
-    let directory = append_only::directory(&node.settings, &disk);
+    let directory = append_only::directory(node.settings(), &disk);
     let options = LoadOptions::of(&node, None);
     let found = load::find(&directory, None).map_err(|error| error.to_string())?;
     let loaded = found.map(|found| load::load(&node, &directory, found, options));
@@ -91,8 +91,8 @@ fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<
         loaded.tail
     });
     append_only::start(&node, tail)?;
-    let end = node.log.end();
-    node.replication.state().history.shift(end, RunId::generate(&mut Random::from_system()));
+    let end = node.role().log.end();
+    node.role().replication.state().history.shift(end, RunId::generate(&mut Random::from_system()));
     Ok(node)
 }
 
@@ -232,7 +232,7 @@ fn cycle(
 }
 
 fn template() -> Node {
-    Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None)
+    Node::new(Arc::new(Settings::default()), &commands::all(), 1)
 }
 
 /// Runs the cycles, several per disk. Returns the milliseconds of writes lost in each.
@@ -308,7 +308,7 @@ fn scenario(template: &Node, disk: &MemoryDisk) -> (Result<Arc<Node>, String>, u
     };
     (1..5).for_each(|number| put(&mut client, number));
     client.run("bgrewriteaof");
-    while node.append_only.facts().is_rewriting() {
+    while node.persistence().append_only.facts().is_rewriting() {
         thread::yield_now();
     }
     (5..9).for_each(|number| put(&mut client, number));
@@ -319,7 +319,7 @@ fn scenario(template: &Node, disk: &MemoryDisk) -> (Result<Arc<Node>, String>, u
 /// Returns the expiring members of sets and sorted sets, with their keys and expiration times.
 fn expiries(node: &Node) -> BTreeMap<(Vec<u8>, Vec<u8>), Millis> {
     let mut expiries = BTreeMap::new();
-    node.keyspace.each_shard(|_, shard| {
+    node.data().keyspace.each_shard(|_, shard| {
         for entry in shard.dbs().flat_map(|(_, db)| db.iter()) {
             if let ValueRef::Boxed(object) = entry.value() {
                 let members = object.expiring_members();
@@ -336,7 +336,7 @@ fn a_base_of_requests_holds_what_a_snapshot_would() {
     let template = template();
     let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Everysec).expect("a start");
-    node.settings.aof_use_rdb_preamble.set(false);
+    node.settings().aof_use_rdb_preamble.set(false);
     let mut client = Client::new(&node);
     for line in EVERY_TYPE {
         assert!(!client.run(line).starts_with('-'), "{line}");
@@ -353,18 +353,18 @@ fn a_base_of_requests_holds_what_a_snapshot_would() {
     assert!(digest.len() > 40 && !digest.contains("000000000000000000000000000000"), "{digest}");
     client.run("bgrewriteaof");
     // This applies to the next rewrite.
-    node.settings.aof_use_rdb_preamble.set(true);
+    node.settings().aof_use_rdb_preamble.set(true);
     drop(client);
-    while node.append_only.facts().is_rewriting() {
+    while node.persistence().append_only.facts().is_rewriting() {
         thread::yield_now();
     }
-    let end = node.log.end();
+    let end = node.role().log.end();
     append_only::stop(&node).expect("a flush");
     let disk = disk.kill();
     let names = disk.names(Path::new("/data/appendonlydir")).expect("names");
     assert!(names.contains(&"appendonly.aof.2.base.aof".to_owned()), "{names:?}");
     let node = start(&template, &disk, AppendFsync::Everysec).expect("a start");
-    assert_eq!((Client::new(&node).run("debug digest"), node.log.end()), (digest, end));
+    assert_eq!((Client::new(&node).run("debug digest"), node.role().log.end()), (digest, end));
     assert_eq!(self::expiries(&node), expiries);
     append_only::stop(&node).expect("a flush");
     // A flipped bit in the base file is detected.
@@ -432,7 +432,7 @@ fn recovers(node: &Arc<Node>, disk: &MemoryDisk, context: &str) {
         }
         thread::yield_now();
     }
-    panic!("{context}: it never works again: {:?}", node.append_only.facts());
+    panic!("{context}: it never works again: {:?}", node.persistence().append_only.facts());
 }
 
 #[test]
@@ -478,12 +478,15 @@ fn a_restart_resumes_at_the_offset_where_the_file_ends() {
     client.run("set k 2");
     drop(client);
     append_only::flush(&node).expect("a flush");
-    let (end, replid) = (node.log.end(), node.replication.state().history.replid);
+    let (end, replid) = (node.role().log.end(), node.role().replication.state().history.replid);
     assert!(end > Offset(0));
     append_only::stop(&node).expect("a flush");
     let node = start(&template, &disk.kill(), AppendFsync::Everysec).expect("a start");
-    let history = node.replication.state().history;
-    assert_eq!((node.log.end(), history.replid2, history.second_offset), (end, replid, Some(end)));
+    let history = node.role().replication.state().history;
+    assert_eq!(
+        (node.role().log.end(), history.replid2, history.second_offset),
+        (end, replid, Some(end))
+    );
     assert_eq!(number_held(&node), 2);
     append_only::stop(&node).expect("a flush");
 }
@@ -516,17 +519,21 @@ const RUNNING: &str = "-ERR Background append only file rewriting already in pro
 /// kill afterwards.
 fn no_other_begins(template: &Node, disk: &MemoryDisk, node: &Arc<Node>) {
     let mut client = Client::new(node);
-    assert!(node.append_only.facts().is_rewriting());
+    assert!(node.persistence().append_only.facts().is_rewriting());
     for _ in 0..3 {
         clock::pass(Millis(2000));
         persist::tick(node);
         assert_eq!(client.run("bgrewriteaof"), RUNNING);
     }
-    assert!(node.append_only.facts().is_rewriting());
+    assert!(node.persistence().append_only.facts().is_rewriting());
     disk.hold_syncs(None);
-    until("the end of the rewrite", || !node.append_only.facts().is_rewriting());
-    let facts = format!("{:?}", node.append_only.facts());
-    assert!(node.append_only.facts().is_listed && !node.append_only.refuses(), "{facts}");
+    until("the end of the rewrite", || !node.persistence().append_only.facts().is_rewriting());
+    let facts = format!("{:?}", node.persistence().append_only.facts());
+    assert!(
+        node.persistence().append_only.facts().is_listed
+            && !node.persistence().append_only.refuses(),
+        "{facts}"
+    );
     assert_eq!(client.run("set k 9"), "+OK\r\n", "{facts}");
     append_only::flush(node).expect("a flush");
     assert!(!node.must_hold(client.session.last_write, clock::monotonic()), "{facts}");
@@ -564,7 +571,9 @@ fn a_rewrite_of_a_file_turned_on_while_another_ends_is_the_only_one() {
     let increment = Path::new("/data/appendonlydir/appendonly.aof.2.incr.aof");
     until("an increment", || disk.bytes(increment).is_some());
     client.run("set k 2");
-    until("it is written", || node.append_only.facts().written == node.log.end());
+    until("it is written", || {
+        node.persistence().append_only.facts().written == node.role().log.end()
+    });
     // The sync before the new base is installed, which covers data that the policy alone would not have synced.
     hold(&disk, ".incr");
     assert_eq!(client.run("config set appendonly no"), "+OK\r\n");
@@ -577,7 +586,7 @@ fn a_rewrite_of_a_file_turned_on_while_another_ends_is_the_only_one() {
 /// Checks that a write is neither refused nor delayed, both now and when a sync would be long overdue.
 fn check_write_succeeds(client: &mut Client<'_>) {
     let node = client.node;
-    let facts = format!("{:?}", node.append_only.facts());
+    let facts = format!("{:?}", node.persistence().append_only.facts());
     assert_eq!(client.run("set k 2"), "+OK\r\n", "{facts}");
     for late_ms in [0, 100_000] {
         let now = clock::monotonic() + Millis(late_ms);
@@ -604,10 +613,13 @@ fn a_file_that_is_turned_off_after_a_sync_has_failed_refuses_nothing() {
     // The file is not recreated either.
     clock::pass(Millis(5000));
     persist::tick(&node);
-    assert!(!node.append_only.facts().is_rewriting() && !node.append_only.facts().is_open);
+    assert!(
+        !node.persistence().append_only.facts().is_rewriting()
+            && !node.persistence().append_only.facts().is_open
+    );
     disk.set_fault(None);
     assert_eq!(client.run("config set appendonly yes"), "+OK\r\n");
-    until("a file", || node.append_only.facts().is_listed);
+    until("a file", || node.persistence().append_only.facts().is_listed);
     drop(client);
     append_only::stop(&node).expect("a flush");
     let node = start(&template, &disk.kill(), AppendFsync::Always).expect("a start");
@@ -624,7 +636,7 @@ fn a_file_that_is_turned_off_before_its_first_sync_fails_holds_nothing() {
     client.run("set k 1");
     let is_announced = || {
         let late = clock::monotonic() + Millis(2000);
-        node.append_only.facts().written == node.log.end()
+        node.persistence().append_only.facts().written == node.role().log.end()
             && node.must_hold(client.session.last_write, late)
     };
     until("a deadline after which replies wait", is_announced);
@@ -640,11 +652,11 @@ fn a_file_that_is_turned_off_before_its_first_sync_fails_holds_nothing() {
 
 /// Gives `node` a new replication history, as a full sync does, but keeps its data.
 fn replace_history(node: &Node) {
-    let alone = node.keyspace.global_lock.exclusive();
-    let mut state = node.replication.state();
+    let alone = node.data().keyspace.global_lock.exclusive();
+    let mut state = node.role().replication.state();
     state.history = History::new(RunId::generate(&mut Random::from_system()));
-    node.log.reset(Offset(1_000));
-    node.append_only.history_replaced(&node.barrier);
+    node.role().log.reset(Offset(1_000));
+    node.persistence().append_only.history_replaced(&node.role().barrier);
     drop(state);
     drop(alone);
 }
@@ -671,10 +683,13 @@ fn after_a_full_sync_writes_are_acknowledged_only_once_loadable() {
         persist::tick(&node);
         until("a new base", || disk.is_held());
         let _ = append_only::flush(&node);
-        assert!(holds() && !node.append_only.facts().is_listed, "{policy:?}: beginning");
+        assert!(
+            holds() && !node.persistence().append_only.facts().is_listed,
+            "{policy:?}: beginning"
+        );
         disk.hold_syncs(None);
         until("a reply", || !holds());
-        assert!(node.append_only.facts().is_listed, "{policy:?}");
+        assert!(node.persistence().append_only.facts().is_listed, "{policy:?}");
         drop(client);
         let disk = disk.kill();
         let _ = append_only::stop(&node);
@@ -697,7 +712,7 @@ fn a_file_that_is_turned_on_for_the_first_time_holds_nothing_until_it_is_there()
     client.run("set k 1");
     assert!(!node.must_hold(client.session.last_write, clock::monotonic()));
     disk.hold_syncs(None);
-    until("a file", || node.append_only.facts().is_listed);
+    until("a file", || node.persistence().append_only.facts().is_listed);
     drop(client);
     append_only::stop(&node).expect("a flush");
 }
@@ -709,14 +724,16 @@ fn whichever_call_of_a_rewrite_fails_it_leaves_nothing_behind() {
         for call in 1.. {
             let disk = MemoryDisk::default();
             let node = start(&template, &disk, AppendFsync::No).expect("a start");
-            node.settings.aof_use_rdb_preamble.set(preamble);
+            node.settings().aof_use_rdb_preamble.set(preamble);
             let mut client = Client::new(&node);
             client.run("set k 1");
             append_only::flush(&node).expect("a flush");
             disk.set_fault(Some(Fault::Once(call, io::ErrorKind::StorageFull)));
             client.run("bgrewriteaof");
-            until("the end of the rewrite", || !node.append_only.facts().is_rewriting());
-            let has_failed = !node.append_only.facts().last_rewrite_ok;
+            until("the end of the rewrite", || {
+                !node.persistence().append_only.facts().is_rewriting()
+            });
+            let has_failed = !node.persistence().append_only.facts().last_rewrite_ok;
             disk.set_fault(None);
             let is_left = |name: &String| name.starts_with("temp-rewrite");
             let names = || disk.names(Path::new("/data/appendonlydir")).expect("a directory");

@@ -7,8 +7,8 @@ use base::random::Random;
 use client::Client;
 use conf::{MaxmemoryPolicy, Settings};
 use engine::Node;
-use engine::evict::not_counted;
-use engine::memory::used_memory;
+use engine::memory::evict::not_counted;
+use engine::memory::usage::used_memory;
 use persist::snapshot::SnapshotPoint;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,21 +33,21 @@ impl<'n> Server<'n> {
     }
 
     fn limit(&mut self, policy: MaxmemoryPolicy, headroom: u64) {
-        self.0.node.settings.maxmemory_policy.set(policy);
+        self.0.node.settings().maxmemory_policy.set(policy);
         let limit = i64::try_from(used_memory() + headroom).expect("a number");
-        self.0.node.settings.maxmemory.set(limit);
+        self.0.node.settings().maxmemory.set(limit);
         self.0.node.refresh();
     }
 
     fn unlimited(&mut self) {
-        self.0.node.settings.maxmemory.set(0);
+        self.0.node.settings().maxmemory.set(0);
         self.0.node.refresh();
         self.run("flushall sync");
-        self.0.node.stats.reset();
+        self.0.node.telemetry().stats.reset();
     }
 
     fn evicted(&self) -> u64 {
-        self.0.node.stats.evicted_keys.load(Ordering::Relaxed)
+        self.0.node.telemetry().stats.evicted_keys.load(Ordering::Relaxed)
     }
 
     fn exists(&mut self, key: &str) -> bool {
@@ -59,8 +59,8 @@ fn node() -> Node {
     let settings = Settings::default();
     // FLUSHALL would save into the directory of the tests.
     settings.save.set(Arc::default());
-    let node = Node::new(Arc::new(settings), None, &commands::all(), &[], 4, None);
-    node.settings.maxmemory_eviction_tenacity.set(100);
+    let node = Node::new(Arc::new(settings), &commands::all(), 4);
+    node.settings().maxmemory_eviction_tenacity.set(100);
     node
 }
 
@@ -125,7 +125,7 @@ fn every_policy_evicts(server: &mut Server<'_>) {
         MaxmemoryPolicy::VolatileTtl,
     ] {
         server.limit(policy, HEADROOM_BYTES);
-        let limit = server.0.node.settings.maxmemory.get().unsigned_abs();
+        let limit = server.0.node.settings().maxmemory.get().unsigned_abs();
         for at in 0..20_000 {
             let line = format!("set k{at} {} ex 10000", value(500));
             assert_eq!(server.run(&line), "+OK\r\n", "{policy:?} {at}");
@@ -169,7 +169,7 @@ fn few_volatile_keys_are_found(server: &mut Server<'_>) {
     }
     server.run("set only v ex 10000");
     server.limit(MaxmemoryPolicy::VolatileLru, 0);
-    server.0.node.settings.maxmemory.set(1);
+    server.0.node.settings().maxmemory.set(1);
     assert_eq!(server.run("ping"), "+PONG\r\n");
     for _ in 0..100 {
         server.run("ping");
@@ -214,11 +214,12 @@ fn least_used_keys_are_evicted_first(server: &mut Server<'_>) {
 fn what_is_evicted_is_logged(server: &mut Server<'_>) {
     for (lazy, verb) in [(false, "DEL"), (true, "UNLINK")] {
         server.run("set a v");
-        server.0.node.settings.lazyfree_lazy_eviction.set(lazy);
-        server.0.node.log.retain(1 << 20);
-        let mut reader = server.0.node.log.reader(server.0.node.log.end()).expect("the log's end");
+        server.0.node.settings().lazyfree_lazy_eviction.set(lazy);
+        server.0.node.role().log.retain(1 << 20);
+        let mut reader =
+            server.0.node.role().log.reader(server.0.node.role().log.end()).expect("the log's end");
         server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
-        server.0.node.settings.maxmemory.set(1);
+        server.0.node.settings().maxmemory.set(1);
         assert_eq!(server.run("set b v"), OOM);
         let mut bytes = Vec::new();
         while reader.read(usize::MAX, &mut bytes).expect("kept") > 0 {}
@@ -237,7 +238,7 @@ fn values_retained_by_a_snapshot_count_as_freed(server: &mut Server<'_>) {
     for (command, words, len) in [("sadd", 1_000, 100), ("rpush", 1_000, 100), ("set", 1, 300_000)]
     {
         for lazy in [false, true] {
-            node.settings.lazyfree_lazy_eviction.set(lazy);
+            node.settings().lazyfree_lazy_eviction.set(lazy);
             let words: Vec<_> = (0..words).map(|at| format!(" {at}{}", value(len))).collect();
             let words = words.concat();
             for at in 0..KEYS {
@@ -245,19 +246,19 @@ fn values_retained_by_a_snapshot_count_as_freed(server: &mut Server<'_>) {
             }
             let cut = SnapshotPoint::take(
                 node,
-                &node.keyspace.global_lock.exclusive(),
+                &node.data().keyspace.global_lock.exclusive(),
                 rdb::Dialect::Redis,
             )
             .expect("the only one");
             server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
             let over = not_counted(node) + words.len() as u64 * 10;
-            let limit = node.settings.maxmemory.get().saturating_sub_unsigned(over);
-            node.settings.maxmemory.set(limit);
+            let limit = node.settings().maxmemory.get().saturating_sub_unsigned(over);
+            node.settings().maxmemory.set(limit);
             assert_eq!(server.run("set new v"), "+OK\r\n", "{command}, {lazy}");
             let evicted = server.evicted();
             assert!((5..20).contains(&evicted), "{command}, {lazy}: {evicted} keys");
             cut.discard(node);
-            assert_eq!(node.snapshot_queues.bytes(), 0, "{command}, {lazy}");
+            assert_eq!(node.persistence().snapshot_queues.bytes(), 0, "{command}, {lazy}");
             server.unlimited();
         }
     }
@@ -265,11 +266,11 @@ fn values_retained_by_a_snapshot_count_as_freed(server: &mut Server<'_>) {
 
 fn a_replica_evicts_nothing(server: &mut Server<'_>) {
     server.run("set a v");
-    let alone = server.0.node.keyspace.global_lock.exclusive();
+    let alone = server.0.node.data().keyspace.global_lock.exclusive();
     server.0.node.change_role(&alone, Some(HostPort::new("127.0.0.1", 1)));
     drop(alone);
     server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
-    server.0.node.settings.maxmemory.set(1);
+    server.0.node.settings().maxmemory.set(1);
     assert!(server.exists("a"));
     assert_eq!(server.evicted(), 0);
 }

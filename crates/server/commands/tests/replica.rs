@@ -8,9 +8,9 @@ use base::random::Random;
 use base::{HostPort, Millis};
 use conf::Settings;
 use engine::args::OwnedRequest;
-use engine::client::Origin;
+use engine::connections::client::Origin;
 use engine::context::Outcome;
-use engine::expiry::Expirer;
+use engine::data::expiry::Expirer;
 use engine::keys::Text;
 use engine::pipeline::{ApplyResult, Worker, prepare};
 use engine::{Node, Session};
@@ -28,14 +28,14 @@ fn node() -> Node {
     let settings = Settings::default();
     // FLUSHALL would save into the directory of the tests.
     settings.save.set(Arc::default());
-    let node = Node::new(Arc::new(settings), None, &commands::all(), &[], 4, None);
-    node.log.retain(LOG_BYTES);
+    let node = Node::new(Arc::new(settings), &commands::all(), 4);
+    node.role().log.retain(LOG_BYTES);
     node
 }
 
 fn entries(node: &Node) -> Entries {
     let mut entries = Entries::new();
-    node.keyspace.each_shard(|_, shard| {
+    node.data().keyspace.each_shard(|_, shard| {
         for (number, db) in shard.dbs() {
             for entry in db.iter() {
                 let value = Text::of(entry).expect("a string").to_vec();
@@ -47,7 +47,8 @@ fn entries(node: &Node) -> Entries {
 }
 
 fn log_of(node: &Node) -> Vec<u8> {
-    let mut reader = node.log.reader(base::Offset(0)).expect("a log kept from its beginning");
+    let mut reader =
+        node.role().log.reader(base::Offset(0)).expect("a log kept from its beginning");
     let mut bytes = Vec::new();
     while reader.read(usize::MAX, &mut bytes).expect("kept") > 0 {}
     bytes
@@ -137,7 +138,7 @@ impl CommandGenerator {
 /// Runs a line, retrying while it is parked.
 fn run(worker: &mut Worker<'_>, session: &mut Session, line: &str) {
     let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
-    let prepared = prepare(&worker.node().table, owned.request());
+    let prepared = prepare(worker.node().table(), owned.request());
     let mut out = Vec::new();
     loop {
         worker.enter();
@@ -187,7 +188,7 @@ fn expire(node: &Node, done: &std::sync::atomic::AtomicBool) {
 fn apply(node: &Node, log: &[u8]) {
     let mut worker = Worker::new(node).expect("a reader slot");
     let origin = Origin { primary: true, ..Origin::default() };
-    let mut session = Session::new(node.clients.add(origin));
+    let mut session = Session::new(node.connections().clients.add(origin));
     let (mut at, mut raw_from) = (0, 0);
     while let Some((request, len)) = resp::value::decode(&log[at..]).expect("requests") {
         at += len;
@@ -228,13 +229,15 @@ fn a_replica_matches_a_primary_with_two_writers() {
             }
             done.store(true, std::sync::atomic::Ordering::Release);
         });
-        let alone = replica.keyspace.global_lock.exclusive();
+        let alone = replica.data().keyspace.global_lock.exclusive();
         replica.change_role(&alone, Some(HostPort::new("primary", 1)));
         drop(alone);
         let log = log_of(&primary);
         apply(&replica, &log);
         assert_eq!(entries(&replica), entries(&primary), "seed {seed}");
         assert!(log_of(&replica) == log, "the replica's log differs");
-        assert!(primary.stats.expired_keys.load(std::sync::atomic::Ordering::Relaxed) > 10);
+        assert!(
+            primary.telemetry().stats.expired_keys.load(std::sync::atomic::Ordering::Relaxed) > 10
+        );
     }
 }

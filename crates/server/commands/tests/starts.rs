@@ -11,14 +11,13 @@ use base::{HostPort, Millis, Offset, RunId};
 use client::Client;
 use conf::Settings;
 use engine::Node;
-use engine::expiry::Expirer;
-use engine::mailbox::Mailbox;
+use engine::connections::mailbox::Mailbox;
+use engine::data::expiry::Expirer;
 use engine::pipeline::Worker;
 use persist::append_only::{self, AofTail, load};
 use persist::snapshot::LoadOptions;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Loads the files on `disk` into a node without starting its append-only writer.
 fn loaded(disk: &MemoryDisk) -> (Arc<Node>, Option<AofTail>) {
@@ -26,10 +25,10 @@ fn loaded(disk: &MemoryDisk) -> (Arc<Node>, Option<AofTail>) {
     let settings = Arc::new(Settings::default());
     settings.appendonly.set(true);
     settings.dir.set(b"/data"[..].into());
-    let template = Node::new(Arc::clone(&settings), None, &commands::all(), &[], 1, None);
+    let template = Node::new(Arc::clone(&settings), &commands::all(), 1);
     let node = Arc::new(template.another(settings, disk, 8));
     node.set_mailboxes(vec![Arc::new(Mailbox::new(Box::new(|| ())))]);
-    let directory = append_only::directory(&node.settings, &node.disk);
+    let directory = append_only::directory(node.settings(), &node.persistence().disk);
     let found = load::find(&directory, None).expect("a file or none");
     let tail = found.map(|found| {
         let options = LoadOptions::of(&node, None);
@@ -77,19 +76,19 @@ fn a_directory_of_an_earlier_version_is_opened() {
 /// Starts a new replication history at the end of the log.
 fn begin_history(node: &Node) {
     let fresh = RunId::generate(&mut Random::from_system());
-    node.replication.state().history.shift(node.log.end(), fresh);
+    node.role().replication.state().history.shift(node.role().log.end(), fresh);
 }
 
 /// Checks that the file receives the contents of the log and is not recreated.
 fn check_file_continues(node: &Node) {
     append_only::flush(node).expect("a flush");
-    let facts = node.append_only.facts();
+    let facts = node.persistence().append_only.facts();
     assert!(facts.is_listed && facts.scheduled.is_none(), "{facts:?}");
-    assert_eq!(facts.synced, node.log.end());
+    assert_eq!(facts.synced, node.role().log.end());
 }
 
 fn become_replica(node: &Node) {
-    let alone = node.keyspace.global_lock.exclusive();
+    let alone = node.data().keyspace.global_lock.exclusive();
     node.change_role(&alone, Some(HostPort::new("127.0.0.1", 1)));
 }
 
@@ -109,11 +108,10 @@ fn nothing_expires_while_data_is_loaded() {
     let (node, _) = loaded(&MemoryDisk::default());
     Client::new(&node).run("set k 1 px 1");
     base::clock::pass(Millis(10));
-    let end = node.log.end();
+    let end = node.role().log.end();
     let mut worker = Worker::new(&node).expect("a reader slot");
     let mut step = |is_loading: bool| {
-        node.loading.store(is_loading, Ordering::Release);
-        node.refresh();
+        node.set_loading(is_loading);
         worker.enter();
         let mut expirer = Expirer::new(0, 1);
         // A step ends after 1 ms, but visits at least one shard.
@@ -121,7 +119,7 @@ fn nothing_expires_while_data_is_loaded() {
             expirer.step(&mut worker);
         }
         worker.leave();
-        node.log.end()
+        node.role().log.end()
     };
     assert_eq!(step(true), end);
     assert!(step(false) > end);
@@ -131,17 +129,17 @@ fn nothing_expires_while_data_is_loaded() {
 fn a_replica_that_resumes_its_history_keeps_its_file() {
     let disk = one_key();
     let (node, tail) = loaded(&disk);
-    let before = node.replication.state().history;
+    let before = node.role().replication.state().history;
     append_only::start(&node, tail).expect("a start");
     // A server does this at startup, and reverts it when its primary accepts a partial resync.
     begin_history(&node);
     become_replica(&node);
-    node.replication.state().history = before;
-    node.log.append_raw(SET_K_2);
+    node.role().replication.state().history = before;
+    node.role().log.append_raw(SET_K_2);
     check_file_continues(&node);
-    let end = node.log.end();
+    let end = node.role().log.end();
     append_only::stop(&node).expect("a flush");
-    let directory = append_only::directory(&node.settings, &node.disk);
+    let directory = append_only::directory(node.settings(), &node.persistence().disk);
     let found = load::find(&directory, None).expect("readable").expect("a file");
     assert_eq!(found.place, Some((before.replid, end)));
     assert!(found.histories.iter().all(|name| *name == before.replid), "{:?}", found.histories);
@@ -157,9 +155,9 @@ fn later_writes_belong_to_the_latest_replication_id() {
     begin_history(&node);
     Client::new(&node).run("set k 2");
     check_file_continues(&node);
-    let place = (node.replication.state().history.replid, node.log.end());
+    let place = (node.role().replication.state().history.replid, node.role().log.end());
     append_only::stop(&node).expect("a flush");
-    let directory = append_only::directory(&node.settings, &node.disk);
+    let directory = append_only::directory(node.settings(), &node.persistence().disk);
     let found = load::find(&directory, None).expect("readable").expect("a file");
     assert_eq!(found.place, Some(place));
 }
@@ -169,18 +167,18 @@ fn a_file_created_at_startup_continues_in_the_database_of_the_stream() {
     for is_snapshot in [true, false] {
         let disk = MemoryDisk::default();
         let (node, _) = loaded(&disk);
-        node.settings.aof_use_rdb_preamble.set(is_snapshot);
+        node.settings().aof_use_rdb_preamble.set(is_snapshot);
         // Simulate loading a replica's snapshot.
-        node.log.reset(Offset(100));
-        node.replication.set_stream_db(5);
+        node.role().log.reset(Offset(100));
+        node.role().replication.set_stream_db(5);
         append_only::start(&node, None).expect("a start");
         become_replica(&node);
-        node.log.append_raw(SET_K_2);
+        node.role().log.append_raw(SET_K_2);
         check_file_continues(&node);
         append_only::stop(&node).expect("a flush");
         let mut keys = Vec::new();
         let (again, _) = loaded(&disk);
-        again.keyspace.each_shard(|_, shard| {
+        again.data().keyspace.each_shard(|_, shard| {
             keys.extend(shard.dbs().filter(|(_, db)| !db.is_empty()).map(|(number, _)| number));
         });
         assert_eq!(keys, [5], "{is_snapshot}");
@@ -198,7 +196,7 @@ fn pass_a_second() -> u64 {
 fn restored(disk: &MemoryDisk, until: u64) -> Result<String, String> {
     let (node, _) = loaded(&MemoryDisk::default());
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let directory = append_only::directory(&node.settings, &disk);
+    let directory = append_only::directory(node.settings(), &disk);
     let found = load::find(&directory, Some(until)).map_err(|error| error.to_string())?;
     let options = LoadOptions::of(&node, None);
     let loaded = load::load(&node, &directory, found.ok_or("no file")?, options);
@@ -208,7 +206,7 @@ fn restored(disk: &MemoryDisk, until: u64) -> Result<String, String> {
 
 fn rewrite(node: &Node) {
     Client::new(node).run("bgrewriteaof");
-    while node.append_only.facts().is_rewriting() {
+    while node.persistence().append_only.facts().is_rewriting() {
         std::thread::yield_now();
     }
 }
@@ -218,8 +216,8 @@ fn times_before_a_rewrite_cannot_be_restored() {
     for is_snapshot in [true, false] {
         let disk = MemoryDisk::default();
         let (node, tail) = loaded(&disk);
-        node.settings.aof_timestamp_enabled.set(true);
-        node.settings.aof_use_rdb_preamble.set(is_snapshot);
+        node.settings().aof_timestamp_enabled.set(true);
+        node.settings().aof_use_rdb_preamble.set(is_snapshot);
         append_only::start(&node, tail).expect("a start");
         let before = pass_a_second();
         Client::new(&node).run("set k 1");
@@ -254,7 +252,7 @@ fn times_before_a_rewrite_cannot_be_restored() {
 fn an_incremental_file_records_the_second_of_its_snapshot_point() {
     let disk = MemoryDisk::default();
     let (node, tail) = loaded(&disk);
-    node.settings.aof_timestamp_enabled.set(true);
+    node.settings().aof_timestamp_enabled.set(true);
     append_only::start(&node, tail).expect("a start");
     let in_one_second = |increment: u32| {
         let began = base::clock::unix().0 / 1000;

@@ -4,9 +4,9 @@
 //! pipeline needs for each command: its admission check bits, its lock scope and its statistics index.
 
 use crate::args::{Args, Request};
-use crate::blocking::Waiter;
+use crate::connections::blocking::Waiter;
+use crate::connections::database_use::DatabaseUse;
 use crate::context::Context;
-use crate::database_use::DatabaseUse;
 use crate::error::CommandResult;
 use crate::gates::{self, GateSet};
 use crate::key_use::KeyUse;

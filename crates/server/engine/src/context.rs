@@ -1,14 +1,14 @@
 //! The context passed to command handlers.
 
 use crate::args::Request;
-use crate::blocking::{Wait, Waiter};
 use crate::command::CommandEntry;
+use crate::connections::blocking::{Wait, Waiter};
+use crate::connections::session::{Blocked, Session};
+use crate::data::migration::{Migration, SerializedKey, Target};
 use crate::effects::{Effects, Event};
 use crate::keys::Keys;
-use crate::migration::{Migration, SerializedKey, Target};
 use crate::node::Node;
 pub use crate::outcome::Outcome;
-use crate::session::{Blocked, Session};
 use base::Millis;
 use keyspace::Exclusive;
 use resp::reply::Writer;
@@ -56,7 +56,10 @@ impl Context<'_> {
     /// Deletes `key`, for example because the result to store there is empty. Returns whether it existed.
     pub fn delete(&mut self, key: &[u8]) -> bool {
         let Some(entry) = self.keys.remove(key) else { return false };
-        self.node.lazyfree.entry(entry, self.node.settings.lazyfree_lazy_server_del.get());
+        self.node
+            .memory()
+            .lazyfree
+            .entry(entry, self.node.settings().lazyfree_lazy_server_del.get());
         self.effects.changed(self.keys.db, key, Event::Delete);
         true
     }
@@ -69,7 +72,7 @@ impl Context<'_> {
             return;
         }
         let waiting = self.session.wait(self.command.index, request, wait);
-        self.node.waiters.add(&waiting);
+        self.node.connections().waiters.add(&waiting);
         self.session.blocked = Some(Blocked::Keys(waiting));
     }
 
@@ -94,12 +97,13 @@ impl Context<'_> {
         let waiting = self.session.wait(self.command.index, request, Wait::for_itself());
         if !target.copy {
             self.node
+                .data()
                 .reservations
                 .begin_move(serialized_keys.iter().map(|serialized| &*serialized.key));
         }
         self.session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
         let (began_us, as_primary) =
-            (base::clock::monotonic_us(), !self.node.replication.is_replica());
+            (base::clock::monotonic_us(), !self.node.role().replication.is_replica());
         let migration = Migration { target, serialized_keys, waiting, began_us, as_primary };
         self.session.leaving = Some(Box::new(migration));
     }

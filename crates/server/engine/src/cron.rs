@@ -1,13 +1,13 @@
 //! Periodic node maintenance, which runs 10 times per second on the first event loop.
 
-use crate::defrag;
+use crate::memory::defrag;
 use crate::node::Node;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Updates derived state, rates and memory usage.
 pub fn tick(node: &Arc<Node>) {
-    if node.debug.cron_paused.load(Ordering::Relaxed) {
+    if node.debug().cron_paused.load(Ordering::Relaxed) {
         return;
     }
     let was_paused = node.shut_gates() & (crate::gates::PAUSED | crate::gates::PAUSED_WRITES) != 0;
@@ -16,12 +16,12 @@ pub fn tick(node: &Arc<Node>) {
     if was_paused && !paused {
         node.wake_loops();
     }
-    node.stats.sample(base::clock::monotonic());
-    let used = node.memory.confirm();
-    node.stats.peak_memory.fetch_max(used.unsigned_abs(), Ordering::Relaxed);
+    node.telemetry().stats.sample(base::clock::monotonic());
+    let used = node.memory().usage.confirm();
+    node.telemetry().stats.peak_memory.fetch_max(used.unsigned_abs(), Ordering::Relaxed);
     defrag::pass::tick(node);
-    let limit = node.settings.maxmemory.get();
+    let limit = node.settings().maxmemory.get();
     if limit > 0 && used > limit && node.expires() {
-        node.memory.evicting.store(true, Ordering::Relaxed);
+        node.memory().usage.evicting.store(true, Ordering::Relaxed);
     }
 }

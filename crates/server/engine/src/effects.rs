@@ -10,12 +10,12 @@ mod propagation;
 
 use self::propagation::Propagation;
 use crate::args::Request;
-use crate::blocking::DbKey;
+use crate::connections::blocking::DbKey;
+use crate::connections::tracking::Invalidation;
+use crate::data::fail::PanicGuard;
 pub use crate::event::Event;
-use crate::failure::PanicGuard;
 use crate::node::Node;
-use crate::observer_flags;
-use crate::tracking::Invalidation;
+use crate::telemetry::observer_flags;
 use base::Offset;
 use oplog::{Batch, Framing};
 use scripting::Targets;
@@ -142,10 +142,10 @@ impl Effects {
     /// Returns the next changed key that has waiters.
     pub(crate) fn next_ready(&mut self, node: &Node) -> Option<DbKey> {
         if std::mem::take(&mut self.all_ready) {
-            self.ready.extend(node.waiters.keys());
+            self.ready.extend(node.connections().waiters.keys());
         }
         while let Some(key) = self.ready.pop_front() {
-            if node.waiters.has_key(&key) {
+            if node.connections().waiters.has_key(&key) {
                 return Some(key);
             }
         }
@@ -221,7 +221,7 @@ impl Effects {
         self.logging = Logging::Verbatim;
         self.replaced.clear();
         self.listening = node.notifies();
-        self.has_waiters = node.waiters.any();
+        self.has_waiters = node.connections().waiters.any();
         self.events_begin = self.events.len();
     }
 
@@ -279,9 +279,10 @@ impl Effects {
 
     /// Records the removal of an expired key, ordered before the effects of the command that found it.
     pub(crate) fn expired(&mut self, node: &Node, db: u32, key: &[u8]) {
-        node.stats.expired_keys.fetch_add(1, Ordering::Relaxed);
-        node.changes.fetch_add(1, Ordering::Relaxed);
-        let verb: &[u8] = if node.settings.lazyfree_lazy_expire.get() { b"UNLINK" } else { b"DEL" };
+        node.telemetry().stats.expired_keys.fetch_add(1, Ordering::Relaxed);
+        node.data().add_changes(1);
+        let verb: &[u8] =
+            if node.settings().lazyfree_lazy_expire.get() { b"UNLINK" } else { b"DEL" };
         self.delete(node, db, &[verb, key], Event::Expired);
     }
 
@@ -294,8 +295,8 @@ impl Effects {
         fields: &[Vec<u8>],
         emptied: bool,
     ) {
-        node.changes.fetch_add(fields.len() as u64, Ordering::Relaxed);
-        node.stats.expired_subkeys.fetch_add(fields.len() as u64, Ordering::Relaxed);
+        node.data().add_changes(fields.len() as u64);
+        node.telemetry().stats.expired_subkeys.fetch_add(fields.len() as u64, Ordering::Relaxed);
         let (verb, event): (&[u8], Event) = match kind {
             Kind::Set => (b"SREM", Event::SetRemove),
             Kind::SortedSet => (b"ZREM", Event::SortedSetRemove),
@@ -305,7 +306,7 @@ impl Effects {
         words.extend(fields.iter().map(Vec::as_slice));
         self.push(db, &words);
         self.mark_ready_after_removal(node, db, key);
-        if node.observers.enabled() & observer_flags::CHANGES != 0 {
+        if node.telemetry().observers.enabled() & observer_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }
         if node.notifies() {
@@ -320,7 +321,7 @@ impl Effects {
 
     /// Like [`Effects::waited_for`], for a shard that was locked after `begin`: a client may have blocked in between.
     fn mark_ready_after_removal(&mut self, node: &Node, db: u32, key: &[u8]) {
-        self.has_waiters |= node.waiters.any();
+        self.has_waiters |= node.connections().waiters.any();
         self.waited_for(db, key);
     }
 
@@ -328,7 +329,7 @@ impl Effects {
     pub(crate) fn delete(&mut self, node: &Node, db: u32, words: &[&[u8]; 2], event: Event) {
         self.push(db, words);
         self.mark_ready_after_removal(node, db, words[1]);
-        if node.observers.enabled() & observer_flags::CHANGES != 0 {
+        if node.telemetry().observers.enabled() & observer_flags::CHANGES != 0 {
             self.changed_cached(node, words[1].into(), 0);
         }
         if node.notifies() {
@@ -341,25 +342,31 @@ impl Effects {
     /// Records that a key of an imported slot moved from the staging database to its final database.
     pub(crate) fn brought(&mut self, node: &Node, (from, to): (u32, u32), key: &[u8]) {
         self.push(from, &[b"MOVE", key, itoa::Buffer::new().format(to).as_bytes()]);
-        if node.observers.enabled() & observer_flags::CHANGES != 0 {
+        if node.telemetry().observers.enabled() & observer_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }
     }
 
     /// Queues the invalidation of `key`, which client `by` changed. The key's shard must be locked.
     pub(crate) fn changed_cached(&mut self, node: &Node, key: Box<[u8]>, by: u64) {
-        self.cached.extend(node.tracking.change(key, by));
+        self.cached.extend(node.connections().tracking.change(key, by));
     }
 
     /// Sends the pending invalidation messages while the locks are still held.
     #[inline]
     pub(crate) fn send_invalidations(&mut self, node: &Node) {
         if !self.cached.is_empty() {
-            node.tracking.invalidate(&node.clients, &node.loops, &self.cached);
+            node.connections().tracking.invalidate(
+                &node.connections().clients,
+                &node.connections().loops,
+                &self.cached,
+            );
             self.cached.clear();
         }
         if std::mem::take(&mut self.all_cached) {
-            node.tracking.flush(&node.clients, &node.loops);
+            node.connections()
+                .tracking
+                .flush(&node.connections().clients, &node.connections().loops);
         }
     }
 
@@ -368,8 +375,8 @@ impl Effects {
     #[inline]
     pub(crate) fn end(&mut self, node: &Node, db: u32, request: Request<'_>) {
         if self.dirty > 0 {
-            node.changes.fetch_add(self.dirty, Ordering::Relaxed);
-            if node.observers.enabled() & observer_flags::PANICS != 0 {
+            node.data().add_changes(self.dirty);
+            if node.telemetry().observers.enabled() & observer_flags::PANICS != 0 {
                 node.panic_if_requested(request);
             }
         }
@@ -385,7 +392,7 @@ impl Effects {
             _ => return,
         };
         match encoded.filter(|_| self.batched == 0) {
-            Some((db, bytes)) => self.appended = Some(node.log.append_command(db, bytes)),
+            Some((db, bytes)) => self.appended = Some(node.role().log.append_command(db, bytes)),
             None => self.join(db, request),
         }
     }
@@ -459,8 +466,8 @@ impl Effects {
             if node.originates() {
                 self.batch.finish(if framed { Framing::Transaction } else { Framing::Plain });
                 end = Some(match self.propagation.take_detours() {
-                    Some(detours) => node.log.append_with_overrides(&self.batch, detours),
-                    None => node.log.append(&self.batch),
+                    Some(detours) => node.role().log.append_with_overrides(&self.batch, detours),
+                    None => node.role().log.append(&self.batch),
                 });
             }
             self.batch.begin();

@@ -5,15 +5,15 @@
 //! session and the request ([`Admission`]). A check consists of a bit, a line in [`concerned`] and a row in [`ORDER`], which
 //! follows the order in which Redis reports errors.
 
-use crate::accounts;
 use crate::args::{OwnedRequest, Request};
-use crate::client::Class;
 use crate::command::{CommandEntry, Scope};
+use crate::connections::accounts;
+use crate::connections::client::Class;
+use crate::connections::session::Session;
+use crate::data::slots::{self, Slots};
 use crate::error::CommandError;
 use crate::node::Node;
-use crate::pause::Extent;
-use crate::session::Session;
-use crate::slots::{self, Slots};
+use crate::role::pause::Extent;
 use acl::Context;
 use base::HELLO_CHANNEL;
 use keyspace::Slot;
@@ -101,13 +101,13 @@ const ORDER: [(u32, CheckFn); 11] = [
     (FAILED | RESIGNED, |_| Err(CommandError::Failed)),
     (MEMORY, |_| Err(CommandError::OutOfMemory)),
     (DISK, |_| Err(CommandError::Misconf)),
-    (FILE, |case| Err(case.node.append_only.refusal())),
+    (FILE, |case| Err(case.node.persistence().append_only.refusal())),
     (FEW_REPLICAS, |_| Err(CommandError::NoReplicas)),
     (READ_ONLY, |_| Err(CommandError::ReadOnly)),
     (STALE, |_| Err(CommandError::MasterDown)),
     (LOADING, |_| Err(CommandError::Loading)),
     // The script's own commands are admitted.
-    (BUSY, |case| match case.node.long_scripts.refusal() {
+    (BUSY, |case| match case.node.scripts().long_scripts.refusal() {
         Some(busy) if case.session.script_us.is_none() => Err(busy),
         _ => Ok(()),
     }),
@@ -127,8 +127,8 @@ fn redirect_to_primary(case: &Admission<'_>) -> Result<(), CommandError> {
     let queued = session.queue.iter().filter(|_| command.flags.has(Flag::RunsQueued));
     let mut queued = queued.flat_map(|queue| &queue.requests).map(OwnedRequest::request);
     let is_redirected = is_for_primary(command)
-        || queued.any(|request| node.table.resolve(request).is_some_and(is_for_primary));
-    match &node.replication.state().primary {
+        || queued.any(|request| node.table().resolve(request).is_some_and(is_for_primary));
+    match &node.role().replication.state().primary {
         Some(primary) if is_redirected => Err(CommandError::ToPrimary(primary.clone())),
         _ => Ok(()),
     }
@@ -203,7 +203,7 @@ pub fn ask(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
                 .map_or_else(Verdict::Refuse, |()| Verdict::Pass);
         }
     }
-    if shut == SLOTS && case.session.is_plain() && case.node.slots.is_plain(&case, only) {
+    if shut == SLOTS && case.session.is_plain() && case.node.data().slots.is_plain(&case, only) {
         return Verdict::Pass;
     }
     check_each(case, shut, own)
@@ -216,7 +216,7 @@ fn check_permissions(case: &Admission<'_>, context: Context) -> Result<(), Comma
     if session.info.login.is_free() || session.executing {
         return Ok(());
     }
-    let permitted = node.accounts.permit(
+    let permitted = node.connections().accounts.permit(
         session,
         command.acl_request(*request, node, session.next_db()),
         context,
@@ -297,13 +297,13 @@ fn requires_confirmed_primary(case: &Admission<'_>) -> bool {
     let mut queued = queued.map(OwnedRequest::request);
     needs(case.command, case.request)
         || queued.any(|request| {
-            case.node.table.resolve(request).is_some_and(|command| needs(command, request))
+            case.node.table().resolve(request).is_some_and(|command| needs(command, request))
         })
 }
 
 /// Returns whether the command affects slots whose ownership is being transferred.
 fn is_held(case: &Admission<'_>) -> bool {
-    let (slots, command) = (&case.node.slots, case.command);
+    let (slots, command) = (&case.node.data().slots, case.command);
     let concerns_all = command.scope == Scope::All && command.flags.has(Flag::Write);
     slots.hold_any(slots::all_named(case).map(|(name, _)| name))
         || concerns_all && slots.hold_some()
@@ -312,7 +312,7 @@ fn is_held(case: &Admission<'_>) -> bool {
 /// Returns whether a pause delays this session's command.
 fn is_held_back(case: &Admission<'_>) -> bool {
     let Admission { node, session, command, request } = *case;
-    let Some(extent) = node.pause.current(base::clock::monotonic()) else { return false };
+    let Some(extent) = node.role().pause.current(base::clock::monotonic()) else { return false };
     if matches!(session.info.class(), Class::Replica | Class::Primary) {
         return false;
     }
@@ -325,7 +325,7 @@ fn is_held_back(case: &Admission<'_>) -> bool {
     extent == Extent::All
         || writes(command, request)
         || queued.any(|request| {
-            node.table.resolve(request).is_some_and(|command| writes(command, request))
+            node.table().resolve(request).is_some_and(|command| writes(command, request))
         })
 }
 
@@ -336,11 +336,11 @@ fn runs_read_only_script(node: &Node, command: &CommandEntry, request: Request<'
     }
     let word = request.word(1);
     let flags = if command.flags.has(Flag::CallsFunction) {
-        node.functions.flags(word)
+        node.scripts().functions.flags(word)
     } else if command.flags.has(Flag::IncludesScript) {
         scripting::declared(word)
     } else {
-        node.scripts.text(word).and_then(|text| scripting::declared(&text))
+        node.scripts().cache.text(word).and_then(|text| scripting::declared(&text))
     };
     flags.is_some_and(|flags| flags.no_writes)
 }
@@ -358,8 +358,8 @@ fn judge(gates: &[(u32, CheckFn)], case: &Admission<'_>, shut: u32) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Origin;
     use crate::command::Command;
+    use crate::connections::client::Origin;
     use spec::{Arg, KeySpec};
     use std::sync::Arc;
 
@@ -386,7 +386,7 @@ mod tests {
         const MOVED: u32 = 1 << 31;
         const GATES: [(u32, CheckFn); 2] =
             [(MOVED, has_moved), (LOADING, |_| Err(CommandError::Loading))];
-        let node = Node::new(Arc::default(), None, &[&READ], &[], 1, None);
+        let node = Node::new(Arc::default(), &[&READ], 1);
         let session = Session::new(node.connect(Origin::default()));
         let moved = || Err(CommandError::text("MOVED 12182"));
         for (line, shut, expected) in [
@@ -398,7 +398,7 @@ mod tests {
         ] {
             let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
             let request = owned.request();
-            let command = node.table.resolve(request).expect("a command");
+            let command = node.table().resolve(request).expect("a command");
             let case = Admission { node: &node, session: &session, command, request };
             assert_eq!(judge(&GATES, &case, shut), expected, "{line}");
         }

@@ -17,18 +17,17 @@ pub(crate) use extension::module_entry;
 pub(crate) use string::new_value as new_text;
 pub use string::{INLINE_BYTES_MAX, StringChange, Text};
 
-use crate::access::AccessClock;
+use crate::data::access::AccessClock;
+pub use crate::data::key_location::KeyLocation;
 use crate::error::CommandError;
 use crate::event::Event;
-pub use crate::key_location::KeyLocation;
 use crate::node::Node;
-use crate::observer_flags;
+use crate::telemetry::observer_flags;
 use base::Millis;
 use keyspace::{Change, Entry, LockSet, Shard};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
-use std::sync::atomic::Ordering;
 use structures::{NewValue, ValueRef};
 use values::{Kind, Object, Opaque};
 
@@ -167,7 +166,7 @@ impl<'a> Keys<'a> {
         changes: &'a Cell<bool>,
     ) -> Keys<'a> {
         let expires = node.expires();
-        let (observers, left) = (node.observers.enabled(), LookupEffects::default());
+        let (observers, left) = (node.telemetry().observers.enabled(), LookupEffects::default());
         let (touches, shows_expired) = (true, false);
         Keys {
             node,
@@ -193,7 +192,7 @@ impl<'a> Keys<'a> {
     /// the log would be incomplete.
     #[cold]
     pub(crate) fn ending_in_a_pause(&mut self) {
-        self.expires = self.node.originates() && !self.node.loading.load(Ordering::Acquire);
+        self.expires = self.node.originates() && !self.node.is_loading();
     }
 
     /// Returns whether expired keys are removed on lookup.
@@ -254,8 +253,8 @@ impl<'a> Keys<'a> {
             if self.expires {
                 self.changes.set(true);
                 if let Some(entry) = shard.remove(db, hash, key) {
-                    let is_lazy = self.node.settings.lazyfree_lazy_expire.get();
-                    self.node.lazyfree.entry(entry, is_lazy);
+                    let is_lazy = self.node.settings().lazyfree_lazy_expire.get();
+                    self.node.memory().lazyfree.entry(entry, is_lazy);
                 }
                 self.left.noted().expired.push((db, key.into()));
             } else {
@@ -365,7 +364,7 @@ impl<'a> Keys<'a> {
         if !held && self.expires && !self.shows_expired {
             self.left.noted().expired.push((db, old.key().into()));
         }
-        self.node.lazyfree.entry(old, self.node.settings.lazyfree_lazy_server_del.get());
+        self.node.memory().lazyfree.entry(old, self.node.settings().lazyfree_lazy_server_del.get());
         held
     }
 
@@ -458,7 +457,7 @@ impl<'a> Keys<'a> {
         if self.shows_expired {
             return usize::MAX;
         }
-        usize::try_from(self.node.settings.proto_max_bulk_len.get()).unwrap_or(0)
+        usize::try_from(self.node.settings().proto_max_bulk_len.get()).unwrap_or(0)
     }
 
     /// Returns a shard that the command has locked or, with exclusive access, may lock.

@@ -1,192 +1,33 @@
-//! Memory usage tracking that costs one branch per command.
-//!
-//! The allocator computes its totals only on demand, which takes tens of microseconds, but its per-thread counters of
-//! allocated and freed bytes cost nothing. The node's estimate is therefore set from the totals 10 times per second
-//! and, while a limit is set, adjusted from the thread counters after every command. Allocations by threads that do not
-//! publish their counters appear within 100 ms.
+//! Memory management: measuring usage, evicting keys, freeing in the background and defragmenting.
 
-use std::cell::Cell;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use tikv_jemalloc_ctl::thread::{ThreadLocal, allocatedp, deallocatedp};
-use tikv_jemalloc_ctl::{Access, AsName};
+pub mod defrag;
+pub mod evict;
+pub mod lazyfree;
+pub mod usage;
 
-/// How long eviction trusts the allocator's total before it reads a new one, in microseconds.
-const CONFIRMED_US: u64 = 1_000;
-/// How far uncounted memory may shrink before eviction reads a new total, in bytes.
-const NOT_COUNTED_STEP_BYTES: u64 = 256 << 10;
-/// The statistic for bytes in all thread caches, which the allocator counts as allocated.
-const CACHED: &[u8] = b"stats.arenas.4096.tcache_bytes\0";
+use conf::Settings;
+use defrag::Defrag;
+use lazyfree::LazyFree;
+use std::sync::Arc;
+use usage::MemoryUsage;
 
-struct Local {
-    allocated_bytes: Option<ThreadLocal<u64>>,
-    freed_bytes: Option<ThreadLocal<u64>>,
-    published: Cell<i64>,
-}
-
-thread_local! {
-    static LOCAL: Local = Local {
-        allocated_bytes: allocatedp::read().ok(),
-        freed_bytes: deallocatedp::read().ok(),
-        published: const { Cell::new(0) },
-    };
-}
-
-/// Returns the bytes that this thread has allocated minus those that it has freed.
-#[inline]
-pub fn balance() -> i64 {
-    LOCAL.with(Local::balance)
-}
-
-impl Local {
-    #[inline]
-    fn balance(&self) -> i64 {
-        let bytes = |counter: &Option<ThreadLocal<u64>>| counter.as_ref().map_or(0, |at| at.get());
-        bytes(&self.allocated_bytes).wrapping_sub(bytes(&self.freed_bytes)).cast_signed()
-    }
-}
-
-/// Returns the total bytes allocated.
-pub fn used_memory() -> u64 {
-    let _epoch = tikv_jemalloc_ctl::epoch::advance();
-    let allocated = tikv_jemalloc_ctl::stats::allocated::read().unwrap_or(0);
-    let cached: usize = CACHED.name().read().unwrap_or(0);
-    allocated.saturating_sub(cached) as u64
-}
-
-/// Returns the bytes of free regions in partially used slabs, which defragmentation could reclaim. The value is as of
-/// the last call to [`used_memory`]. Takes about 50 µs.
-pub fn sparse_bytes() -> u64 {
-    let read = |name: String| -> Option<usize> { (name + "\0").into_bytes().name().read().ok() };
-    let bin = |number: u32| -> Option<usize> {
-        let slabs = read(format!("stats.arenas.4096.bins.{number}.curslabs"))?;
-        let regions = read(format!("stats.arenas.4096.bins.{number}.curregs"))?;
-        let size = read(format!("arenas.bin.{number}.size"))?;
-        let slab_bytes = read(format!("arenas.bin.{number}.slab_size"))?;
-        Some((slabs * (slab_bytes / size.max(1))).saturating_sub(regions) * size)
-    };
-    let bins: u32 = b"arenas.nbins\0".name().read().unwrap_or(0);
-    (0..bins).filter_map(bin).sum::<usize>() as u64
-}
-
-/// Reads a numeric allocator option by name, and sets it if `new` is given. Returns the old value.
-pub fn number(name: &[u8], new: Option<i64>) -> Option<i64> {
-    if name.contains(&0) {
-        return None;
-    }
-    let terminated = [name, b"\0"].concat();
-    let name = terminated.name();
-    // Values are either a machine word or half of one.
-    let word: Result<isize, _> = name.read();
-    if let Ok(old) = word {
-        if let Some(new) = new {
-            name.write(isize::try_from(new).ok()?).ok()?;
-        }
-        return i64::try_from(old).ok();
-    }
-    let half: u32 = name.read().ok()?;
-    if let Some(new) = new {
-        name.write(u32::try_from(new).ok()?).ok()?;
-    }
-    Some(i64::from(half))
-}
-
-/// Enables or disables purging of unused pages by the allocator's background threads (`jemalloc-bg-thread`). Otherwise
-/// any thread that frees memory purges occasionally, which can stall an event loop. Returns false if this is
-/// unsupported.
-pub fn purge_in_background(on: bool) -> bool {
-    tikv_jemalloc_ctl::background_thread::write(on).is_ok()
-}
-
-/// Returns unused pages to the operating system. Returns false if this is unsupported.
-///
-/// The purge call requires `unsafe`, so this briefly sets each arena's decay time to 0, which purges immediately.
-pub fn purge() -> bool {
-    let Ok(arenas) = tikv_jemalloc_ctl::arenas::narenas::read() else { return false };
-    (0..arenas).all(|arena| {
-        let name = format!("arena.{arena}.dirty_decay_ms\0").into_bytes();
-        // An arena that was never used has nothing to purge.
-        let Ok(decay_ms): Result<isize, _> = name.name().read() else { return true };
-        name.name().write(0isize).is_ok() && name.name().write(decay_ms).is_ok()
-    })
-}
-
-/// The estimated memory usage of a node.
-#[derive(Debug, Default)]
+/// The state of memory management.
+#[derive(Debug)]
 pub struct Memory {
-    used: AtomicI64,
-    confirmed_us: AtomicU64,
-    /// The peak of the bytes excluded from eviction since the last confirmation.
-    not_counted: AtomicU64,
-    /// Eviction ran out of time, and the event loops continue it.
-    pub(crate) evicting: AtomicBool,
+    /// Memory in use.
+    pub usage: MemoryUsage,
+    /// Background freeing.
+    pub lazyfree: LazyFree,
+    /// Active defragmentation.
+    pub defrag: Defrag,
 }
 
 impl Memory {
-    /// Adds this thread's recent allocations to the estimate and returns it.
-    #[inline]
-    pub fn publish(&self) -> i64 {
-        LOCAL.with(|local| {
-            let now = local.balance();
-            let delta = now.wrapping_sub(local.published.replace(now));
-            if delta == 0 {
-                self.used.load(Ordering::Relaxed)
-            } else {
-                self.used.fetch_add(delta, Ordering::Relaxed).wrapping_add(delta)
-            }
-        })
-    }
-
-    /// Sets the estimate from the allocator's total.
-    pub fn confirm(&self) -> i64 {
-        LOCAL.with(|local| local.published.set(local.balance()));
-        let used = used_memory().cast_signed();
-        self.used.store(used, Ordering::Relaxed);
-        self.confirmed_us.store(base::clock::monotonic_us(), Ordering::Relaxed);
-        used
-    }
-
-    /// Like [`Memory::publish`], but reads the allocator's total if the last one is old or `not_counted` has dropped
-    /// since. The thread that freed the difference may not have published it yet.
-    pub fn recent(&self, not_counted: u64) -> i64 {
-        let age =
-            base::clock::monotonic_us().saturating_sub(self.confirmed_us.load(Ordering::Relaxed));
-        let before = self.not_counted.load(Ordering::Relaxed);
-        let is_confirmed = age <= CONFIRMED_US && not_counted + NOT_COUNTED_STEP_BYTES >= before;
-        if !is_confirmed || not_counted > before {
-            self.not_counted.store(not_counted, Ordering::Relaxed);
+    pub(crate) fn new(settings: &Arc<Settings>) -> Memory {
+        Memory {
+            usage: MemoryUsage::default(),
+            lazyfree: LazyFree::new(settings),
+            defrag: Defrag::default(),
         }
-        if is_confirmed { self.publish() } else { self.confirm() }
-    }
-}
-
-/// Returns the size above which a replication or snapshot buffer must spill to disk because of `maxmemory`.
-///
-/// These buffers do not count towards `maxmemory`, and a container's limit usually leaves only a third of it as
-/// headroom.
-pub fn buffer_bytes_max(maxmemory: i64) -> u64 {
-    const BYTES_MIN: u64 = 8 << 20;
-    match maxmemory.unsigned_abs() {
-        0 => u64::MAX,
-        bytes => (bytes / 16).max(BYTES_MIN),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[global_allocator]
-    static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-    #[test]
-    fn thread_allocations_are_published() {
-        let memory = Memory::default();
-        memory.confirm();
-        let before = memory.publish();
-        let held = vec![1u8; 1 << 20];
-        assert!((1 << 20..2 << 20).contains(&(memory.publish() - before)));
-        drop(held);
-        assert!(memory.publish() - before < 1 << 16);
-        assert!(used_memory() > 0);
     }
 }

@@ -1,56 +1,38 @@
 //! The node: all state that the server's threads share, as one value that is passed as an argument.
+//!
+//! The state is divided into parts, each in its own module. The node itself holds only what is derived from several
+//! parts, such as the active admission checks.
 
-use crate::access::{self, AccessClock, Lfu};
-use crate::accounts::Accounts;
-use crate::append_only::AppendOnly;
-use crate::barrier::Barrier;
-use crate::blocking::{Waiter, Waiters};
-use crate::client::{ClientInfo, Clients, Origin};
 use crate::command::{Command, CommandTable};
-use crate::commandlog::CommandLogs;
+use crate::connections::Connections;
+use crate::connections::accounts::Accounts;
+use crate::connections::blocking::Waiter;
+use crate::connections::client::{ClientInfo, Origin};
+use crate::connections::mailbox::{Answer, Mailbox, Message};
+use crate::data::Data;
+use crate::data::access::{self, AccessClock, Lfu};
 use crate::debug_switches::DebugSwitches;
-use crate::defrag::Defrag;
 use crate::event::Event;
-use crate::extension_state::{Extensions, Modules};
-use crate::failure::Failure;
-use crate::functions::Functions;
+use crate::extension_state::Modules;
 use crate::gates;
-use crate::hotkeys::HotKeys;
-use crate::latency::Latency;
-use crate::lazyfree::LazyFree;
-use crate::loading::Loading;
-use crate::long_scripts::LongScripts;
-use crate::loops::Loops;
-use crate::mailbox::{Answer, Mailbox, Message};
-use crate::maintenance::Maintenance;
 use crate::memory::Memory;
-use crate::monitor::Monitors;
-use crate::observer_flags::{self, ObserverFlags};
-use crate::own_keys::OwnKeys;
-use crate::pause::{Extent, Pause};
-use crate::placement::{self, Slices};
-use crate::pubsub::PubSub;
-use crate::replication::Replication;
-use crate::reservations::Reservations;
-use crate::saves::Saves;
+use crate::persistence::Persistence;
+use crate::process::Process;
+use crate::process::placement::{self, Slices};
+use crate::role::Role;
+use crate::role::fence::Fence;
+use crate::role::pause::Extent;
 use crate::scripts::Scripts;
 use crate::services::Services;
-use crate::slots::Slots;
-use crate::snapshot_queues::SnapshotQueues;
-use crate::stale_primary::StalePrimaryGuard;
-use crate::stats::Stats;
-use crate::tracking::Tracking;
+use crate::telemetry::{Telemetry, observer_flags};
 use base::disk::{Disk, SystemDisk};
-use base::lock::{Mutex, Rank};
 use base::random::Random;
 use base::{Millis, Offset, RunId};
 use conf::{Settings, Text};
-use keyspace::Keyspace;
-use oplog::{Log, Mode};
-use rdb::ModuleData;
+use oplog::Mode;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use transport::tls::SharedTlsConfig;
 
@@ -58,103 +40,59 @@ use transport::tls::SharedTlsConfig;
 /// script thread and debugging sessions.
 const BACKGROUND_THREADS: usize = 18;
 
-/// One Redoubt server.
-pub struct Node {
-    /// The storage for data files.
-    pub disk: Arc<dyn Disk>,
-    /// Settings.
+/// The inputs of a new node, other than its commands.
+#[derive(Debug)]
+pub struct NodeConfig {
+    /// Settings, including those of the extensions.
     pub settings: Arc<Settings>,
-    /// The TLS certificates and configuration.
-    pub tls: Arc<SharedTlsConfig>,
     /// The configuration file that the settings were read from.
     pub config_path: Option<PathBuf>,
-    /// Commands.
-    pub table: CommandTable,
-    /// Keys.
-    pub keyspace: Keyspace,
-    /// The slots that this node serves, in cluster mode.
-    pub slots: Slots,
-    /// Auxiliary data of unavailable modules, as loaded with the dataset.
-    pub(crate) module_data: Mutex<Arc<Vec<ModuleData>>>,
-    /// The extensions and their states.
-    pub extensions: Extensions,
-    /// Function libraries.
-    pub functions: Functions,
-    /// Scripts by SHA-1 digest.
-    pub scripts: Scripts,
-    /// Long-running scripts.
-    pub long_scripts: LongScripts,
-    /// The replication log.
-    pub log: Arc<Log>,
-    /// Replication.
-    pub replication: Replication,
-    /// Blocks clients after a process pause until the embedded sentinel confirms the primary.
-    pub primary_guard: Arc<StalePrimaryGuard>,
-    /// The reply barrier.
-    pub barrier: Barrier,
-    /// Connections.
-    pub clients: Clients,
-    /// The event loops that own the connections.
-    pub loops: Loops,
-    /// The flags that select which key accesses are recorded.
-    pub observers: ObserverFlags,
-    /// Users.
-    pub accounts: Arc<Accounts>,
-    /// Connections that are blocked on keys.
-    pub waiters: Waiters,
-    /// Shards and keys that are temporarily reserved.
-    pub reservations: Reservations,
-    /// The number of cached connections to `MIGRATE` targets.
-    pub migrate_sockets: AtomicUsize,
-    /// Channels.
-    pub pubsub: PubSub,
-    /// `MONITOR` connections.
-    pub monitors: Monitors,
-    /// Keys that clients cache.
-    pub tracking: Tracking,
-    /// Counters.
-    pub stats: Stats,
-    /// Memory in use.
-    pub memory: Memory,
-    /// Background freeing.
-    pub lazyfree: LazyFree,
-    pub(crate) own_keys: OwnKeys,
-    /// Active defragmentation.
-    pub defrag: Defrag,
-    /// Hot key tracking.
-    pub hotkeys: HotKeys,
-    /// The latency monitor.
-    pub latency: Latency,
-    /// Commands that were slow or large.
-    pub commandlogs: CommandLogs,
-    /// Pauses for `CLIENT PAUSE`, shutdown and switchover.
-    pub pause: Pause,
-    /// Maintenance notifications.
-    pub maintenance: Maintenance,
-    /// The state of RDB saves.
-    pub saves: Saves,
-    /// Data queued by snapshots.
-    pub snapshot_queues: Arc<SnapshotQueues>,
-    /// The append-only file.
-    pub append_only: AppendOnly,
-    /// Changes since startup. `saves` records how many are on disk.
-    pub changes: AtomicU64,
-    /// The ID of this process run.
-    pub run_id: RunId,
-    /// The permanent ID of the node.
-    pub node_id: RunId,
-    /// The monotonic startup time.
-    pub started: Millis,
-    /// The data set is being loaded.
-    pub loading: AtomicBool,
-    /// The progress of loading.
-    pub load: Loading,
-    /// The monotonic time, in milliseconds, at which a shutdown stops waiting for replicas; 0 if none is waiting.
-    pub stops_at_ms: AtomicU64,
-    /// Whether and why the dataset may be inconsistent.
-    pub failure: Failure,
-    /// The switches that DEBUG sets.
-    pub debug: DebugSwitches,
+    /// The number of event loops.
+    pub loops: usize,
+    /// The permanent ID of the node, or `None` for a random one.
+    pub node_id: Option<RunId>,
+    /// The storage for data files.
+    pub disk: Arc<dyn Disk>,
+    /// The TLS certificates and configuration.
+    pub tls: Arc<SharedTlsConfig>,
+    /// The fence, which an embedded sentinel shares.
+    pub fence: Arc<Fence>,
+    /// The users, or `None` for only the default user.
+    pub accounts: Option<Arc<Accounts>>,
+    /// The extensions.
+    pub modules: Modules,
+}
+
+impl Default for NodeConfig {
+    fn default() -> NodeConfig {
+        NodeConfig {
+            settings: Arc::default(),
+            config_path: None,
+            loops: 1,
+            node_id: None,
+            disk: Arc::new(SystemDisk),
+            tls: Arc::default(),
+            fence: Arc::default(),
+            accounts: None,
+            modules: Modules::default(),
+        }
+    }
+}
+
+/// One Redoubt server.
+pub struct Node {
+    settings: Arc<Settings>,
+    table: CommandTable,
+    data: Data,
+    connections: Connections,
+    role: Role,
+    persistence: Persistence,
+    memory: Memory,
+    scripts: Scripts,
+    telemetry: Telemetry,
+    process: Process,
+    debug: DebugSwitches,
+    services: Services,
     /// This is a staging node, which builds a dataset and serves no clients.
     is_staging: bool,
     /// The active admission checks in the low 32 bits, and an update counter in the high 32 bits.
@@ -162,118 +100,43 @@ pub struct Node {
     clock_s: AtomicU32,
     notifies: AtomicBool,
     this: OnceLock<Weak<Node>>,
-    services: OnceLock<Box<dyn Services>>,
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("run_id", &self.run_id).finish_non_exhaustive()
+        f.debug_struct("Node").field("run_id", &self.process.run_id).finish_non_exhaustive()
     }
 }
 
 impl Node {
-    /// Creates an empty primary.
-    pub fn new(
-        settings: Arc<Settings>,
-        config_path: Option<PathBuf>,
-        commands: &[&'static Command],
-        renamed: &[(Vec<u8>, Vec<u8>)],
-        loops: usize,
-        node_id: Option<RunId>,
-    ) -> Node {
-        let table = CommandTable::new(commands, renamed);
-        Node::with_table(settings, config_path, table, loops, node_id)
+    /// Creates an empty primary without extensions.
+    pub fn new(settings: Arc<Settings>, commands: &[&'static Command], loops: usize) -> Node {
+        let config = NodeConfig { settings, loops, ..NodeConfig::default() };
+        Node::with_config(CommandTable::new(commands, &[]), config)
     }
 
-    /// Starts the extensions in a new node, whose commands and settings must include theirs.
-    pub fn start_extensions(&mut self, modules: Modules) {
-        self.extensions = Extensions::start(modules, &self.keyspace);
-    }
-
-    /// Creates an empty node with the same commands and extensions.
-    pub fn another(&self, settings: Arc<Settings>, disk: Arc<dyn Disk>, loops: usize) -> Node {
-        let mut node = Node::with_table(settings, None, self.table.clone(), loops, None);
-        node.disk = disk;
-        node.start_extensions(self.extensions.modules());
-        node.enter_cluster_of(self);
-        node
-    }
-
-    /// Creates a staging node for building a dataset. It makes no changes on its own and emits no effects.
-    pub fn staging_node(&self) -> Node {
-        let mut node = self.another(Arc::clone(&self.settings), Arc::clone(&self.disk), 1);
-        node.is_staging = true;
-        node.log.set_mode(Mode::Proxy);
-        node.refresh();
-        node
-    }
-
-    /// Returns whether this is a staging node.
-    pub(crate) fn is_staging(&self) -> bool {
-        self.is_staging
-    }
-
-    fn with_table(
-        settings: Arc<Settings>,
-        config_path: Option<PathBuf>,
-        table: CommandTable,
-        loops: usize,
-        node_id: Option<RunId>,
-    ) -> Node {
+    /// Creates an empty primary. `table` must include the commands of the extensions.
+    pub fn with_config(table: CommandTable, config: NodeConfig) -> Node {
+        let NodeConfig { settings, config_path, tls, .. } = config;
         let mut random = Random::from_system();
+        let [run_id, node_id, replid] = [(); 3].map(|()| RunId::generate(&mut random));
+        let default_user = || Arc::new(Accounts::new(table.acl_commands(), Arc::clone(&settings)));
         let node = Node {
-            disk: Arc::new(SystemDisk),
-            tls: Arc::default(),
-            config_path,
-            keyspace: Keyspace::new(loops + BACKGROUND_THREADS),
-            slots: Slots::default(),
-            module_data: Mutex::new(Rank::Leaf, Arc::default()),
-            extensions: Extensions::default(),
-            functions: Functions::default(),
+            data: Data::new(config.loops + BACKGROUND_THREADS, config.modules),
+            connections: Connections::new(config.accounts.unwrap_or_else(default_user)),
+            role: Role::new(config.node_id.unwrap_or(node_id), replid, config.fence),
+            persistence: Persistence::new(config.disk),
+            memory: Memory::new(&settings),
             scripts: Scripts::default(),
-            long_scripts: LongScripts::default(),
-            log: Log::new(Offset(0)),
-            replication: Replication::new(RunId::generate(&mut random)),
-            primary_guard: Arc::default(),
-            barrier: Barrier::default(),
-            clients: Clients::default(),
-            loops: Loops::default(),
-            observers: ObserverFlags::default(),
-            accounts: Arc::new(Accounts::new(table.acl_commands(), Arc::clone(&settings))),
-            waiters: Waiters::default(),
-            reservations: Reservations::default(),
-            migrate_sockets: AtomicUsize::new(0),
-            pubsub: PubSub::default(),
-            monitors: Monitors::default(),
-            tracking: Tracking::default(),
-            stats: Stats::default(),
-            memory: Memory::default(),
-            lazyfree: LazyFree::new(&settings),
-            own_keys: OwnKeys::default(),
-            defrag: Defrag::default(),
-            hotkeys: HotKeys::default(),
-            latency: Latency::default(),
-            commandlogs: CommandLogs::default(),
-            pause: Pause::default(),
-            maintenance: Maintenance::default(),
-            saves: Saves::new(),
-            snapshot_queues: Arc::default(),
-            append_only: AppendOnly::default(),
-            changes: AtomicU64::new(0),
-            run_id: RunId::generate(&mut random),
-            node_id: node_id.unwrap_or_else(|| RunId::generate(&mut random)),
-            started: base::clock::monotonic(),
-            loading: AtomicBool::new(false),
-            load: Loading::default(),
-            stops_at_ms: AtomicU64::new(0),
-            failure: Failure::none(),
+            telemetry: Telemetry::default(),
+            process: Process { run_id, started: base::clock::monotonic(), config_path, tls },
             debug: DebugSwitches::default(),
+            services: Services::default(),
             is_staging: false,
             shut: AtomicU64::new(0),
             clock_s: AtomicU32::new(0),
             notifies: AtomicBool::new(false),
             this: OnceLock::new(),
-            services: OnceLock::new(),
             table,
             settings,
         };
@@ -281,15 +144,118 @@ impl Node {
         node
     }
 
+    /// Creates an empty node with the same commands and extensions.
+    pub fn another(&self, settings: Arc<Settings>, disk: Arc<dyn Disk>, loops: usize) -> Node {
+        let modules = self.data.extensions.modules();
+        let config = NodeConfig { settings, loops, disk, modules, ..NodeConfig::default() };
+        let node = Node::with_config(self.table.clone(), config);
+        node.enter_cluster_of(self);
+        node
+    }
+
+    /// Creates a staging node for building a dataset. It makes no changes on its own and emits no effects.
+    pub fn staging_node(&self) -> Node {
+        let disk = Arc::clone(&self.persistence.disk);
+        let mut node = self.another(Arc::clone(&self.settings), disk, 1);
+        node.is_staging = true;
+        node.role.log.set_mode(Mode::Proxy);
+        node.refresh();
+        node
+    }
+
+    /// Returns the settings.
+    #[inline]
+    pub fn settings(&self) -> &Arc<Settings> {
+        &self.settings
+    }
+
+    /// Returns the commands.
+    #[inline]
+    pub fn table(&self) -> &CommandTable {
+        &self.table
+    }
+
+    /// Returns the dataset.
+    #[inline]
+    pub fn data(&self) -> &Data {
+        &self.data
+    }
+
+    /// Returns the state that client connections share.
+    #[inline]
+    pub fn connections(&self) -> &Connections {
+        &self.connections
+    }
+
+    /// Returns the role and the replication state.
+    #[inline]
+    pub fn role(&self) -> &Role {
+        &self.role
+    }
+
+    /// Returns the state of snapshots and the append-only file.
+    #[inline]
+    pub fn persistence(&self) -> &Persistence {
+        &self.persistence
+    }
+
+    /// Returns the state of memory management.
+    #[inline]
+    pub fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    /// Returns the scripts and functions.
+    #[inline]
+    pub fn scripts(&self) -> &Scripts {
+        &self.scripts
+    }
+
+    /// Returns the measurements.
+    #[inline]
+    pub fn telemetry(&self) -> &Telemetry {
+        &self.telemetry
+    }
+
+    /// Returns the properties of the process.
+    #[inline]
+    pub fn process(&self) -> &Process {
+        &self.process
+    }
+
+    /// Returns the switches that DEBUG sets.
+    #[inline]
+    pub fn debug(&self) -> &DebugSwitches {
+        &self.debug
+    }
+
+    /// Returns the services of the surrounding server.
+    #[inline]
+    pub fn services(&self) -> &Services {
+        &self.services
+    }
+
+    /// Returns whether this is a staging node.
+    pub(crate) fn is_staging(&self) -> bool {
+        self.is_staging
+    }
+
+    /// Returns whether the dataset is being loaded at startup.
+    #[inline]
+    pub fn is_loading(&self) -> bool {
+        self.data.loading.is_active()
+    }
+
+    /// Starts or ends the state in which commands are rejected with `LOADING`.
+    pub fn set_loading(&self, is_loading: bool) {
+        self.data.loading.set_active(is_loading);
+        self.refresh();
+    }
+
     /// Sets the mailboxes of the event loops. Called once, at startup.
     pub fn set_mailboxes(self: &Arc<Node>, mailboxes: Vec<Arc<Mailbox>>) {
         let _first_wins = self.this.set(Arc::downgrade(self));
-        self.loops.set(mailboxes);
-    }
-
-    /// Sets the server's services. Called once, at startup.
-    pub fn set_services(&self, services: Box<dyn Services>) {
-        let _first_wins = self.services.set(services);
+        self.connections.loops.set(mailboxes);
     }
 
     /// Returns a shared handle to the node, or `None` before the mailboxes are set.
@@ -299,31 +265,20 @@ impl Node {
 
     /// Returns the mailboxes of the event loops.
     pub fn mailboxes(&self) -> &[Arc<Mailbox>] {
-        self.loops.mailboxes()
-    }
-
-    /// Returns the server's services, if they are set.
-    pub fn services(&self) -> Option<&dyn Services> {
-        self.services.get().map(Box::as_ref)
+        self.connections.loops.mailboxes()
     }
 
     /// Registers a client connection, initially as the `default` user.
     pub fn connect(&self, origin: Origin) -> Arc<ClientInfo> {
-        let client = self.clients.add(origin);
-        self.accounts.admit(&client);
+        let client = self.connections.clients.add(origin);
+        self.connections.accounts.admit(&client);
         client
-    }
-
-    /// Returns the identity that this node presents to other Redoubt nodes.
-    pub fn identity(&self) -> psync::Identity {
-        let state = self.replication.state();
-        psync::Identity { group: state.group, node: self.node_id, epoch: state.epoch }
     }
 
     /// Returns whether a reply with `tag` must be held at the monotonic time `now`.
     #[inline]
     pub fn must_hold(&self, tag: Offset, now: Millis) -> bool {
-        self.barrier.must_hold(tag, now)
+        self.role.barrier.must_hold(tag, now)
     }
 
     /// Returns whether keyspace notifications are enabled.
@@ -367,20 +322,25 @@ impl Node {
         let lfu = settings.maxmemory_policy.get().as_str().ends_with("lfu");
         self.clock_s.store(now_s | u32::from(lfu) << 31, Ordering::Relaxed);
         if settings.maxmemory.get() > 0 {
-            self.memory.confirm();
+            self.memory.usage.confirm();
         }
         let events = settings.notify_keyspace_events.get();
         let has = |class: u8| events.contains(&class);
         let notifies = has(b'K') || has(b'E');
         self.notifies.store(notifies, Ordering::Relaxed);
-        self.observers.set(observer_flags::MISSES, notifies && has(b'm'));
-        self.observers.set(observer_flags::NEW, notifies && has(b'n'));
-        self.observers.set(observer_flags::HOT_KEYS, self.hotkeys.is_active());
-        let counts_slots = self.slots.is_on() && settings.cluster_slot_stats_enabled.get();
-        self.observers.set(observer_flags::SLOTS, counts_slots);
-        let examines = !self.slots.is_on() && settings.cluster_compatibility_sample_ratio.get() > 0;
-        self.observers.set(observer_flags::COMPATIBILITY, examines);
-        self.tracking.limit(&self.settings, &self.clients, &self.loops);
+        self.telemetry.observers.set(observer_flags::MISSES, notifies && has(b'm'));
+        self.telemetry.observers.set(observer_flags::NEW, notifies && has(b'n'));
+        self.telemetry.observers.set(observer_flags::HOT_KEYS, self.telemetry.hotkeys.is_active());
+        let counts_slots = self.data.slots.is_on() && settings.cluster_slot_stats_enabled.get();
+        self.telemetry.observers.set(observer_flags::SLOTS, counts_slots);
+        let examines =
+            !self.data.slots.is_on() && settings.cluster_compatibility_sample_ratio.get() > 0;
+        self.telemetry.observers.set(observer_flags::COMPATIBILITY, examines);
+        self.connections.tracking.limit(
+            &self.settings,
+            &self.connections.clients,
+            &self.connections.loops,
+        );
         let mut before = self.shut.load(Ordering::Acquire);
         loop {
             let count = (before >> 32).wrapping_add(1) << 32;
@@ -394,42 +354,42 @@ impl Node {
 
     fn compute_gates(&self) -> u32 {
         let settings = &self.settings;
-        let replica = self.replication.is_replica();
+        let replica = self.role.replication.is_replica();
         let mut shut = 0;
         let mut set = |gate, is_shut: bool| shut |= if is_shut { gate } else { 0 };
         let is_mute = replica || self.is_staging;
         set(gates::MUTE, is_mute);
-        set(gates::SLOTS, self.slots.is_on());
+        set(gates::SLOTS, self.data.slots.is_on());
         set(gates::LIMITED, settings.maxmemory.get() > 0 && !is_mute);
         set(gates::CLIENTS, self.clients_limit().is_some());
         set(
             gates::DISK,
-            self.saves.last_failed()
+            self.persistence.saves.last_failed()
                 && settings.stop_writes_on_bgsave_error.get()
                 && !settings.save.get().is_empty()
                 && !replica,
         );
         let wanted = settings.min_replicas_to_write.get();
         let counts = wanted > 0 && settings.min_replicas_max_lag.get() > 0 && !replica;
-        let good = if counts { self.replication.state().good_replicas } else { 0 };
-        set(gates::FILE, self.append_only.refuses() && !replica);
+        let good = if counts { self.role.replication.state().good_replicas } else { 0 };
+        set(gates::FILE, self.persistence.append_only.refuses() && !replica);
         set(gates::FEW_REPLICAS, counts && (good as u64) < wanted.unsigned_abs());
         // During a switchover the node may become the primary again, so writes wait instead of failing.
-        let is_decided = !self.pause.is_failing_over();
-        let failed = self.failure.has_failed() && !replica && is_decided;
+        let is_decided = !self.role.pause.is_failing_over();
+        let failed = self.data.failure.has_failed() && !replica && is_decided;
         set(gates::FAILED, failed);
-        set(gates::RESIGNED, failed && self.failure.has_resigned());
+        set(gates::RESIGNED, failed && self.data.failure.has_resigned());
         set(gates::READ_ONLY, replica && is_decided && settings.replica_read_only.get());
         let now = base::clock::monotonic();
-        let forwards = settings.replica_forward.get() || self.pause.is_settling(now);
-        let redirects = forwards || self.replication.redirects_clients();
+        let forwards = settings.replica_forward.get() || self.role.pause.is_settling(now);
+        let redirects = forwards || self.role.replication.redirects_clients();
         set(gates::REDIRECT, replica && is_decided && redirects);
-        let stale = replica && !self.replication.is_link_up();
+        let stale = replica && !self.role.replication.is_link_up();
         set(gates::STALE, stale && !settings.replica_serve_stale_data.get());
-        set(gates::UNCONFIRMED, !replica && self.primary_guard.holds(now));
-        set(gates::BUSY, self.long_scripts.is_late() && settings.busy_reply_to_all.get());
-        set(gates::LOADING, self.loading.load(Ordering::Acquire));
-        let paused = self.pause.current(now);
+        set(gates::UNCONFIRMED, !replica && self.role.fence.holds(now));
+        set(gates::BUSY, self.scripts.long_scripts.is_late() && settings.busy_reply_to_all.get());
+        set(gates::LOADING, self.is_loading());
+        let paused = self.role.pause.current(now);
         set(gates::PAUSED_WRITES, paused == Some(Extent::Writes));
         set(gates::PAUSED, paused == Some(Extent::All));
         shut
@@ -451,15 +411,15 @@ impl Node {
     /// loads.
     #[inline]
     pub fn is_full(&self) -> bool {
-        self.log.is_full() || self.snapshot_queues.are_full()
+        self.role.log.is_full() || self.persistence.snapshot_queues.are_full()
     }
 
     /// Passes new log data to the AOF writer and to replicas. Writers call this once per event loop iteration, not per
     /// write, and without holding a lock.
     pub fn hand_over(&self) {
-        let has_woken = self.log.wake_readers();
-        if let Some(services) = self.services() {
-            services.hand_over();
+        let has_woken = self.role.log.wake_readers();
+        if let Some(replication) = self.services.replication() {
+            replication.hand_over();
         }
         if has_woken {
             // On a single core, this lets the writer finish so that replies go out in the same iteration.
@@ -469,13 +429,13 @@ impl Node {
 
     /// Wakes every event loop to recheck its parked and blocked sessions.
     pub fn wake_loops(&self) {
-        self.loops.wake();
+        self.connections.loops.wake();
     }
 
     /// Sends the outcome of a wait, which the caller has claimed, to the waiter's event loop.
     pub fn answer(&self, waiting: Arc<Waiter>, answer: Answer, tag: Offset) {
         let client = Arc::clone(&waiting.client);
-        self.loops.send(&client, Message::Answer(waiting, answer, tag));
+        self.connections.loops.send(&client, Message::Answer(waiting, answer, tag));
     }
 
     /// Publishes a keyspace event according to `notify-keyspace-events`.
@@ -484,7 +444,11 @@ impl Node {
             return;
         }
         let classes = self.settings.notify_keyspace_events.get();
-        self.pubsub.notify_keyspace(&self.loops, &classes, (db, event, key));
+        self.connections.pubsub.notify_keyspace(
+            &self.connections.loops,
+            &classes,
+            (db, event, key),
+        );
     }
 
     /// Prepares the calling thread to write a snapshot: pins it to the CPUs in `list`, or those of the event loops, and
@@ -496,8 +460,8 @@ impl Node {
 
     /// Requests the given scheduler time slices for the calling thread, if the server supports that.
     pub fn take_slices(&self, slices: Slices) {
-        if let Some(services) = self.services() {
-            services.take_slices(slices);
+        if let Some(process) = self.services.process() {
+            process.take_slices(slices);
         }
     }
 }

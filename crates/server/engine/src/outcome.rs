@@ -8,7 +8,7 @@ pub enum Outcome {
     Done,
     /// The command did not run; try it again later, in order.
     Parked,
-    /// The reply comes later (see [`crate::session::Blocked`] in the session).
+    /// The reply comes later (see [`crate::connections::session::Blocked`] in the session).
     Blocked,
     /// Send the pending output, then close.
     Close,

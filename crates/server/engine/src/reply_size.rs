@@ -1,7 +1,7 @@
 //! Limits the size of replies that a request can amplify, such as `MGET` with a repeated key or `SRANDMEMBER` with a
 //! huge negative count. A request of a few bytes could otherwise exhaust memory.
 
-use crate::client::ClientInfo;
+use crate::connections::client::ClientInfo;
 use crate::error::CommandError;
 use crate::node::Node;
 
@@ -51,7 +51,7 @@ impl ReplySizeLimit {
         }
         let len = position - self.start;
         // Used memory includes the reply itself.
-        let is_more_than_all = || len as u64 > crate::memory::used_memory() / 2;
+        let is_more_than_all = || len as u64 > crate::memory::usage::used_memory() / 2;
         if len > REPLY_BYTES && is_more_than_all() {
             return Err(CommandError::ReplyTooLong);
         }
@@ -61,7 +61,7 @@ impl ReplySizeLimit {
 
 /// Returns the hard output buffer limit, above which the connection is closed.
 pub fn hard_limit(node: &Node, client: &ClientInfo) -> usize {
-    let limits = node.settings.client_output_buffer_limit.get();
+    let limits = node.settings().client_output_buffer_limit.get();
     let hard = usize::try_from(client.output_limit(&limits).hard_bytes);
     hard.ok().filter(|&bytes| bytes > 0).unwrap_or(usize::MAX)
 }

@@ -1,203 +1,53 @@
-//! The node's role, which consists of three separate properties:
-//!
-//! - The node is a replica ([`Replication::is_replica`]). It reports this to clients and rejects their writes.
-//! - Commands emit effects ([`Node::originates`]). They do not on a replica or a staging node ([`Node::staging_node`]),
-//!   because the source of the commands has already emitted them.
-//! - The node expires and evicts keys on its own ([`Node::expires`]). This also requires that the log may grow.
-//!
-//! [`Replication::is_replica`]: crate::replication::Replication::is_replica
+//! The node's role in its group: the replication log and state, and the mechanisms that hold back writes and replies.
 
-use crate::client::{Class, ClientInfo};
-use crate::gates;
-use crate::mailbox::Answer;
-use crate::maintenance::Notice;
-use crate::node::Node;
-use crate::stale_primary::PAUSE_MIN;
-use base::random::Random;
-use base::{HostPort, Millis, Offset, RunId};
-use keyspace::Exclusive;
-use oplog::Mode;
+pub mod barrier;
+pub mod change;
+pub mod failover;
+pub mod fence;
+pub mod pause;
+pub mod replication;
+
+use barrier::Barrier;
+use base::{Offset, RunId};
+use fence::Fence;
+use oplog::Log;
+use pause::Pause;
+use replication::Replication;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-/// The circumstances of a role change. The default is a change that the node or its cluster has decided on.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RoleChange {
-    /// An operator has requested the change, so the data may be replaced by an older primary's.
-    pub is_meant: bool,
-    /// Blocked clients receive `UNBLOCKED` before their connections are closed. Celery and RQ workers exit on that
-    /// error but reconnect after a plain close, so no switchover sets this.
-    pub reports_demotion: bool,
+/// The role.
+#[derive(Debug)]
+pub struct Role {
+    /// The permanent ID of the node.
+    pub node_id: RunId,
+    /// The replication log.
+    pub log: Arc<Log>,
+    /// The primary, the replicas and the replication history.
+    pub replication: Replication,
+    /// Stops a primary that may have been replaced.
+    pub fence: Arc<Fence>,
+    /// The reply barrier.
+    pub barrier: Barrier,
+    /// Pauses for `CLIENT PAUSE`, shutdown and switchover.
+    pub pause: Pause,
 }
 
-impl Node {
-    /// Returns whether commands emit effects. Costs one load.
-    #[inline]
-    pub fn originates(&self) -> bool {
-        self.shut_gates() & gates::MUTE == 0
-    }
-
-    /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
-    /// paused or rejected, data is loading, or the primary role is unconfirmed. Costs one load.
-    #[inline]
-    pub fn expires(&self) -> bool {
-        const LOG_FROZEN: u32 = gates::MUTE
-            | gates::PAUSED
-            | gates::PAUSED_WRITES
-            | gates::LOADING
-            | gates::FAILED
-            | gates::UNCONFIRMED;
-        self.shut_gates() & LOG_FROZEN == 0
-    }
-
-    /// Makes this node a replica of `primary`, or a primary with `None`. Requires the exclusive keyspace lock.
-    pub fn change_role(&self, exclusive: &Exclusive<'_>, primary: Option<HostPort>) {
-        self.change_role_with(exclusive, primary, RoleChange::default());
-    }
-
-    /// Makes the epoch of this replica's promotion durable. A caller that can decline the promotion calls this first.
-    ///
-    /// # Errors
-    /// Returns a message that names the file and the cause.
-    pub fn prepare_promotion(&self, _exclusive: &Exclusive<'_>) -> Result<(), String> {
-        let present = self.identity();
-        let promoted = psync::Identity { epoch: present.epoch + 1, ..present };
-        self.services().map_or(Ok(()), |services| services.save_identity(promoted))
-    }
-
-    /// Like [`Node::change_role`], with the options of `REPLICAOF`.
-    pub fn change_role_with(
-        &self,
-        exclusive: &Exclusive<'_>,
-        primary: Option<HostPort>,
-        change: RoleChange,
-    ) {
-        let was_replica = self.replication.is_replica();
-        if primary.is_some() != was_replica {
-            self.barrier.set_ceiling(primary.is_some().then(|| self.log.end()));
-            // Before the role, which event loops read without the keyspace lock.
-            self.replication.state().reports_demotion = change.reports_demotion;
-        }
-        if primary.is_none() && was_replica {
-            if let Err(error) = self.prepare_promotion(exclusive) {
-                // The group has no other primary, and the replication thread retries the save.
-                tracing::error!("{error}. Promoting this node anyway");
-            }
-            let fresh = RunId::generate(&mut Random::from_system());
-            let mut state = self.replication.state();
-            state.history.shift(self.log.end(), fresh);
-            state.epoch += 1;
-            drop(state);
-            self.log.force_select();
-        }
-        self.log.set_mode(if primary.is_some() { Mode::Proxy } else { Mode::Originate });
-        self.settings.replicaof.set(primary.clone().map(Arc::new));
-        self.replication.set_primary(primary.clone());
-        self.pause.settle_until(Millis(0));
-        self.replication.state().is_meant = change.is_meant;
-        self.refresh();
-        if self.replication.is_replica() && !was_replica {
-            self.end_waits();
-        }
-        // FAILOVER notifies clients itself, once there is a new primary.
-        let is_over = !was_replica && !self.pause.is_failing_over();
-        if let Some(primary) = primary.as_ref().filter(|_| is_over) {
-            self.notify_clients(Notice::Moving(primary));
-        }
-        if let Some(services) = self.services() {
-            services.follow(primary);
-        }
-        self.wake_loops();
-    }
-
-    /// Returns whether a write that has to wait may end up running on another node: a switchover is in progress or
-    /// complete.
-    pub(crate) fn is_changing_role(&self) -> bool {
-        self.pause.is_failing_over() || self.replication.is_replica()
-    }
-
-    /// Sends a maintenance notification to the clients that requested them. Does nothing in cluster mode, where clients
-    /// track several primaries and follow redirections.
-    pub(crate) fn notify_clients(&self, notice: Notice<'_>) {
-        if !self.slots.is_on() {
-            self.maintenance.notify(&self.clients, &self.loops, &self.settings, notice);
+impl Role {
+    /// Creates the role of a primary whose replication history starts with `replid`.
+    pub(crate) fn new(node_id: RunId, replid: RunId, fence: Arc<Fence>) -> Role {
+        Role {
+            node_id,
+            log: Log::new(Offset(0)),
+            replication: Replication::new(replid),
+            fence,
+            barrier: Barrier::default(),
+            pause: Pause::default(),
         }
     }
 
-    /// Returns whether a client that is about to be closed may be served once more, because it could not have
-    /// discovered the new primary earlier.
-    pub fn allows_last_request(&self, client: &ClientInfo) -> bool {
-        // Sentinel may learn of the promotion before this node does.
-        let is_demoted = self.pause.is_settling(base::clock::monotonic())
-            || self.pause.is_failing_over() && self.replication.is_replica();
-        // A parked EXEC is flagged as blocked, but still gets a reply (`pipeline/switchover.rs`).
-        let is_blocked =
-            client.blocked.load(Ordering::Relaxed) && client.watching.load(Ordering::Relaxed) == 0;
-        is_demoted && client.class() == Class::Normal && !is_blocked
-    }
-
-    /// Connects the stale-primary guard to this node, so that clients resume when the sentinel confirms the primary.
-    pub fn attach_primary_guard(self: &Arc<Node>) {
-        let node = Arc::downgrade(self);
-        self.primary_guard.set_waker(Box::new(move || {
-            if let Some(node) = node.upgrade() {
-                node.refresh();
-                node.wake_loops();
-            }
-        }));
-    }
-
-    /// Detects a process pause between the previous event loop iteration at `before` and this one at `now`. Called
-    /// before any command runs.
-    #[inline]
-    pub fn detect_process_pause(&self, before: Millis, now: Millis) {
-        if now.since(before) > PAUSE_MIN {
-            self.handle_process_pause(now, now.since(before).0);
-        }
-    }
-
-    #[cold]
-    fn handle_process_pause(&self, now: Millis, paused_ms: u64) {
-        if !self.replication.is_replica() && self.primary_guard.begin(now) {
-            let until = if self.settings.cluster_enabled.get() {
-                "a majority of the cluster's primaries have responded"
-            } else {
-                "Sentinel confirms that this node is still the primary"
-            };
-            tracing::warn!("Process was paused for {paused_ms} ms; blocking clients until {until}");
-            self.refresh();
-        }
-    }
-
-    /// Unblocks all blocked clients because this node has become a replica.
-    fn end_waits(&self) {
-        for waiting in self.waiters.all() {
-            if waiting.claim() {
-                self.waiters.remove(&waiting);
-                self.answer(waiting, Answer::RoleChanged, Offset(0));
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::pause::Extent;
-    use conf::Settings;
-
-    #[test]
-    fn role_properties_are_independent() {
-        let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        let properties =
-            |node: &Node| (node.replication.is_replica(), node.originates(), node.expires());
-        assert_eq!(properties(&node), (false, true, true), "a primary");
-        assert_eq!(properties(&node.staging_node()), (false, false, false), "a staging node");
-        node.pause.begin(Millis(u64::MAX), Extent::Writes);
-        node.refresh();
-        assert_eq!(properties(&node), (false, true, false), "a paused primary");
-        let primary = HostPort::new("127.0.0.1", 1);
-        node.change_role(&node.keyspace.global_lock.exclusive(), Some(primary));
-        assert_eq!(properties(&node), (true, false, false), "a replica");
+    /// Returns the identity that this node presents to other Redoubt nodes.
+    pub fn identity(&self) -> psync::Identity {
+        let state = self.replication.state();
+        psync::Identity { group: state.group, node: self.node_id, epoch: state.epoch }
     }
 }

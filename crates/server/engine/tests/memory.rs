@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test should fail if its setup fails")]
 
-use engine::memory::Memory;
+use engine::memory::usage::MemoryUsage;
 use tikv_jemallocator::Jemalloc;
 
 #[global_allocator]
@@ -11,7 +11,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 
 #[test]
 fn uncounted_bytes_freed_by_another_thread_are_seen_immediately() {
-    let memory = Memory::default();
+    let memory = MemoryUsage::default();
     let not_counted = vec![1u8; 4 << 20];
     memory.confirm();
     let before = memory.recent(4 << 20);

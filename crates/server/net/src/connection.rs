@@ -6,8 +6,8 @@ use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
 use engine::Session;
 use engine::args::Request;
-use engine::client::Clients;
-use engine::client_line::REPLY_BUFFER_BYTES;
+use engine::connections::client::Clients;
+use engine::connections::client_line::REPLY_BUFFER_BYTES;
 use resp::request::Parser;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -421,7 +421,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::client::{Clients, Origin};
+    use engine::connections::client::{Clients, Origin};
     use std::io::{Read as _, Write as _};
     use std::os::fd::OwnedFd;
     use std::os::unix::net::UnixStream;

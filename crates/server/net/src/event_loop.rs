@@ -25,10 +25,10 @@ use crate::listener::Listener;
 use crate::pool::Pool;
 use base::Millis;
 use engine::Node;
-use engine::expiry::Expirer;
+use engine::data::expiry::Expirer;
 use engine::gates::LIMITED;
 use engine::pipeline::{RequestBatch, Worker};
-use engine::stats::{LONG_TURN_US, add};
+use engine::telemetry::stats::{LONG_TURN_US, add};
 use handshakes::HandshakePool;
 use resp::request::Arguments;
 use std::io;
@@ -52,8 +52,8 @@ impl EventLoop {
             ));
         };
         let loops = self.handles.len();
-        let driver = driver::open(&node.settings, self.index == 0)?;
-        node.loops.note_multiplexer(driver.name());
+        let driver = driver::open(node.settings(), self.index == 0)?;
+        node.connections().loops.note_multiplexer(driver.name());
         let mut running = LoopState {
             shared: Arc::clone(node),
             node,
@@ -140,7 +140,7 @@ impl LoopState<'_> {
         while !self.home.handle().stopping.load(Ordering::Acquire) {
             self.driver.wait(self.sleep_ms())?;
             let began_us = base::clock::monotonic_us();
-            let measures = self.node.stats.measures_turn_cpu.load(Ordering::Relaxed);
+            let measures = self.node.telemetry().stats.measures_turn_cpu.load(Ordering::Relaxed);
             let began_cpu_us = measures.then(base::clock::thread_cpu_us);
             let last_iteration = std::mem::replace(&mut self.now, Millis(began_us / 1000));
             self.node.detect_process_pause(last_iteration, self.now);
@@ -289,7 +289,7 @@ impl LoopState<'_> {
         self.cron_at = self.now + Millis(CRON_MS);
         self.change_listeners();
         self.listen();
-        if self.node.debug.cron_paused.load(Ordering::Relaxed) {
+        if self.node.debug().cron_paused.load(Ordering::Relaxed) {
             return;
         }
         if self.home.index == 0 {

@@ -4,7 +4,7 @@
 //! preempt it. An event loop does little work at a time. With the default slice of a few milliseconds, it would wait
 //! after each wake-up until a snapshot thread on its core has used up its slice. CPU shares are unaffected.
 
-use engine::placement::Slices;
+use engine::process::placement::Slices;
 use std::io;
 use std::sync::OnceLock;
 

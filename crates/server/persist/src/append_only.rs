@@ -2,7 +2,7 @@
 //!
 //! The AOF is a snapshot followed by the replication log from the snapshot point, split into incremental files. A
 //! dedicated thread ([`writer`]) reads the log, so that a slow disk stalls no event loop. Replies wait at the
-//! [`engine::barrier`] until their writes are written or synced, depending on `appendfsync`. With `everysec` they also
+//! [`engine::role::barrier`] until their writes are written or synced, depending on `appendfsync`. With `everysec` they also
 //! wait while a sync is overdue, which limits the loss from a power failure to 1 s. A rewrite scans the keyspace into a
 //! new base file (`rewrite.rs`) while the log continues in a new incremental file.
 //!
@@ -59,19 +59,19 @@ pub fn rules_changed(node: &Node) {
 /// to the keyspace.
 pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
     let (is_open, needs_closing) = {
-        let facts = node.append_only.facts();
+        let facts = node.persistence().append_only.facts();
         // A lost AOF is not open, but may be refusing writes or be scheduled to restart.
         (facts.is_open, facts.is_open || facts.error.is_some() || facts.scheduled.is_some())
     };
-    let wanted = node.settings.appendonly.get() && Handle::of(node).is_some();
+    let wanted = node.settings().appendonly.get() && Handle::of(node).is_some();
     if wanted && !is_open {
         // Run only one snapshot scan to disk at a time.
-        let waits = node.saves.state().running.is_some();
+        let waits = node.persistence().saves.state().running.is_some();
         if waits || begin(node, alone, true).is_err() {
-            node.append_only.schedule(Millis(0));
+            node.persistence().append_only.schedule(Millis(0));
         }
     } else if !wanted && needs_closing {
-        let mut facts = node.append_only.facts();
+        let mut facts = node.persistence().append_only.facts();
         let was_rewriting = facts.is_rewriting();
         (facts.is_open, facts.rewrite_began, facts.scheduled) = (false, None, None);
         drop(facts);
@@ -83,7 +83,7 @@ pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
         }
     }
     rules_changed(node);
-    if node.replication.anyone_waits() {
+    if node.role().replication.anyone_waits() {
         // Wake the clients that wait for the AOF, which may no longer exist.
         node.wake_loops();
     }
@@ -94,26 +94,26 @@ pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
 /// # Errors
 /// Returns [`RewriteRefusal`] if the rewrite cannot start.
 pub fn rewrite(node: &Node, alone: &Exclusive<'_>) -> Result<(), RewriteRefusal> {
-    begin(node, alone, node.settings.appendonly.get())
+    begin(node, alone, node.settings().appendonly.get())
 }
 
 /// Starts a rewrite. If `opens` is set and the AOF is off, also starts the AOF.
 fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteRefusal> {
-    let writer = Handle::of(node).filter(|_| !node.failure.has_failed());
+    let writer = Handle::of(node).filter(|_| !node.data().failure.has_failed());
     let writer = writer.ok_or(RewriteRefusal::NotNow)?;
-    if node.append_only.facts().is_rewriting() {
+    if node.persistence().append_only.facts().is_rewriting() {
         return Err(RewriteRefusal::Running);
     }
-    let point = SnapshotPoint::take(node, alone, snapshot::dialect(&node.settings))
+    let point = SnapshotPoint::take(node, alone, snapshot::dialect(node.settings()))
         .ok_or(RewriteRefusal::NotNow)?;
-    let Ok(reader) = node.log.pinned_reader(point.offset) else {
+    let Ok(reader) = node.role().log.pinned_reader(point.offset) else {
         point.discard(node);
         return Err(RewriteRefusal::NotNow);
     };
     if opens {
         writer.roll_at(point.offset);
     }
-    let mut facts = node.append_only.facts();
+    let mut facts = node.persistence().append_only.facts();
     facts.is_open |= opens;
     facts.scheduled = None;
     facts.rewrite_began = Some(base::clock::monotonic());
@@ -121,7 +121,7 @@ fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteR
     let number = facts.rewrites_begun;
     drop(facts);
     // No command can express module auxiliary data.
-    let is_snapshot = node.settings.aof_use_rdb_preamble.get() || point.has_module_data();
+    let is_snapshot = node.settings().aof_use_rdb_preamble.get() || point.has_module_data();
     let reader = opens.then_some(reader);
     writer.send(Request::Rewrite { number, point: Box::new(point), reader, is_snapshot });
     Ok(())
@@ -130,12 +130,12 @@ fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteR
 /// Returns whether a rewrite is due at `now`, because one was scheduled or the AOF has grown past the threshold.
 pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
     if Handle::of(node).is_none()
-        || node.failure.has_failed()
-        || node.saves.state().running.is_some()
+        || node.data().failure.has_failed()
+        || node.persistence().saves.state().running.is_some()
     {
         return false;
     }
-    let facts = node.append_only.facts();
+    let facts = node.persistence().append_only.facts();
     if facts.is_rewriting() {
         return false;
     }
@@ -145,7 +145,7 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
     if facts.not_before.is_some_and(|at| at > now) {
         return false;
     }
-    let settings = &node.settings;
+    let settings = node.settings();
     let percent = settings.auto_aof_rewrite_percentage.get().unsigned_abs();
     let least = settings.auto_aof_rewrite_min_size.get().unsigned_abs();
     let base = facts.base_size.max(1);
@@ -157,7 +157,7 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
 pub(crate) fn unblock_reads(node: &Node, now: Millis) {
     let Some(writer) = Handle::of(node) else { return };
     let stalls = || writer.is_busy_for(STALL, now);
-    if !stalls() || !node.barrier.set_orders_reads(false) {
+    if !stalls() || !node.role().barrier.set_orders_reads(false) {
         return;
     }
     if stalls() {
@@ -165,7 +165,7 @@ pub(crate) fn unblock_reads(node: &Node, now: Millis) {
         node.wake_loops();
     } else {
         // The disk operation has just completed.
-        node.barrier.set_orders_reads(true);
+        node.role().barrier.set_orders_reads(true);
     }
 }
 
@@ -196,7 +196,7 @@ pub fn stop(node: &Node) -> Result<(), String> {
 /// Sets or clears the error for which writes are refused.
 fn set_error(node: &Node, error: Option<String>) {
     let refuses = error.is_some();
-    let before = std::mem::replace(&mut node.append_only.facts().error, error);
+    let before = std::mem::replace(&mut node.persistence().append_only.facts().error, error);
     if before.is_some() != refuses {
         node.refresh();
     }

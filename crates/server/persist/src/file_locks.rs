@@ -6,7 +6,8 @@
 
 use base::lock::{Mutex, Rank};
 use conf::Settings;
-use engine::services::Data;
+use engine::services::DataFiles;
+use engine::services::DirectoryInUse;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -103,11 +104,11 @@ impl FileLocks {
     /// Locks the files that the server writes under `settings`, and releases the other locks.
     ///
     /// # Errors
-    /// Returns a message that names the directory if another server holds one of the locks. The locks are then
+    /// Returns an error if another server holds one of the locks. The locks are then
     /// unchanged.
-    pub fn update(&self, settings: &Settings) -> Result<(), String> {
-        let saves = (!settings.save.get().is_empty()).then_some(Data::Snapshot);
-        let appends = settings.appendonly.get().then_some(Data::AppendOnly);
+    pub fn update(&self, settings: &Settings) -> Result<(), DirectoryInUse> {
+        let saves = (!settings.save.get().is_empty()).then_some(DataFiles::Snapshot);
+        let appends = settings.appendonly.get().then_some(DataFiles::AppendOnly);
         let wanted = saves.into_iter().chain(appends);
         let own = wanted.filter_map(|data| self.hold(settings, data).transpose());
         let own = own.collect::<Result<_, _>>()?;
@@ -118,8 +119,12 @@ impl FileLocks {
     /// Locks `data` until the result is dropped. Returns `None` if the lock file cannot be opened.
     ///
     /// # Errors
-    /// Returns a message that names the directory if another server holds the lock.
-    pub fn hold(&self, settings: &Settings, data: Data) -> Result<Option<Arc<FileLock>>, String> {
+    /// Returns an error if another server holds the lock.
+    pub fn hold(
+        &self,
+        settings: &Settings,
+        data: DataFiles,
+    ) -> Result<Option<Arc<FileLock>>, DirectoryInUse> {
         let (path, file) = lock_path(settings, data);
         let shared = self.0.lock().share(&path);
         let file_lock = match shared {
@@ -132,7 +137,9 @@ impl FileLocks {
             }
         };
         let directory = Path::new(&settings.dir.string()).join(settings.appenddirname.string());
-        if data == Data::AppendOnly && has_writer(&directory, &settings.appendfilename.string()) {
+        if data == DataFiles::AppendOnly
+            && has_writer(&directory, &settings.appendfilename.string())
+        {
             return Err(in_use(settings, &file));
         }
         Ok(file_lock)
@@ -140,23 +147,19 @@ impl FileLocks {
 }
 
 /// Returns the path of the lock file for `data`, and the name of that data in messages.
-fn lock_path(settings: &Settings, data: Data) -> (PathBuf, String) {
+fn lock_path(settings: &Settings, data: DataFiles) -> (PathBuf, String) {
     let directory = settings.appenddirname.string();
     let (lock, name) = match data {
-        Data::Snapshot => (settings.dbfilename.string(), settings.dbfilename.string()),
-        Data::AppendOnly => {
+        DataFiles::Snapshot => (settings.dbfilename.string(), settings.dbfilename.string()),
+        DataFiles::AppendOnly => {
             (format!("{directory}.{}", settings.appendfilename.string()), directory)
         }
     };
     (Path::new(&settings.dir.string()).join(format!("redoubt.{lock}.lock")), name)
 }
 
-fn in_use(settings: &Settings, file: &str) -> String {
-    format!(
-        "The directory {} is in use: another running server writes {file} there. Set a different \
-         'dir', or disable persistence (save \"\", appendonly no) to share the directory.",
-        settings.dir.string()
-    )
+fn in_use(settings: &Settings, file: &str) -> DirectoryInUse {
+    DirectoryInUse { directory: settings.dir.string(), file: file.to_owned() }
 }
 
 /// Returns whether another visible process has a part of the append-only file `name` in `directory` open for writing.
@@ -238,6 +241,7 @@ mod tests {
             let found = other.update(&settings(dir.path(), second));
             assert_eq!(found.is_ok(), both, "{first:?} and {second:?}");
             if let Err(text) = found {
+                let text = text.to_string();
                 assert!(text.contains(dir.path().to_str().unwrap()), "{text}");
                 // A server that has exited holds no locks.
                 drop(one);
@@ -285,7 +289,7 @@ mod tests {
 
     #[test]
     fn concurrent_threads_share_a_lock() {
-        for data in [Data::AppendOnly, Data::Snapshot].repeat(50) {
+        for data in [DataFiles::AppendOnly, DataFiles::Snapshot].repeat(50) {
             let dir = tempfile::tempdir().unwrap();
             let (file_locks, settings) = (FileLocks::default(), settings(dir.path(), ""));
             let hold = || file_locks.hold(&settings, data).unwrap().unwrap();
@@ -303,11 +307,11 @@ mod tests {
         let (one, other) = (FileLocks::default(), FileLocks::default());
         let (saves, cache) = (settings(dir.path(), ""), settings(dir.path(), "save \"\""));
         one.update(&saves).unwrap();
-        assert!(other.hold(&cache, Data::Snapshot).is_err());
-        assert!(one.hold(&saves, Data::Snapshot).is_ok());
+        assert!(other.hold(&cache, DataFiles::Snapshot).is_err());
+        assert!(one.hold(&saves, DataFiles::Snapshot).is_ok());
         one.update(&cache).unwrap();
         // A save that a client has requested.
-        let held = other.hold(&cache, Data::Snapshot).unwrap();
+        let held = other.hold(&cache, DataFiles::Snapshot).unwrap();
         assert!(held.is_some() && one.update(&saves).is_err());
         other.update(&saves).unwrap();
         other.update(&cache).unwrap();
@@ -321,6 +325,6 @@ mod tests {
         let settings = settings(&dir.path().join("absent"), "");
         let file_locks = FileLocks::default();
         file_locks.update(&settings).unwrap();
-        assert!(file_locks.hold(&settings, Data::Snapshot).unwrap().is_none());
+        assert!(file_locks.hold(&settings, DataFiles::Snapshot).unwrap().is_none());
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Both start from a *snapshot point* ([`snapshot::Cut`]), which is taken with exclusive access to the keyspace. The
 //! AOF continues from there with the replication log. The node reads the state that it needs for admission checks and
-//! INFO from plain values that this crate sets: [`engine::saves`], [`engine::append_only`] and [`engine::snapshot_queues`].
+//! INFO from plain values that this crate sets: [`engine::persistence::saves`], [`engine::persistence::append_only`] and [`engine::persistence::snapshot_queues`].
 
 pub mod append_only;
 pub mod check;

@@ -18,7 +18,7 @@ pub use records::{QUEUE_BYTES_MAX, SPILL_BYTES};
 pub use save::{SaveRefusal, dialect, options, save_at_exit, save_in_background, save_now};
 
 use base::{Millis, Offset, RunId};
-use engine::memory::used_memory;
+use engine::memory::usage::used_memory;
 use engine::{AuxData, Node};
 use keyspace::{Exclusive, Keyspace, Record, SnapshotScan, Step};
 use rdb::{Dialect, Encoder};
@@ -27,7 +27,6 @@ use spool::{Chunk, Limits};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::{io, thread};
 
 /// Runs `write`, which writes the snapshot of `walk`, and returns `None` if it panics. Only the snapshot is lost in
@@ -67,8 +66,8 @@ impl SnapshotPoint {
     /// Takes a snapshot point for a snapshot in the format `dialect`. Returns `None` if too many scans are running.
     /// O(shards).
     pub fn take(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<SnapshotPoint> {
-        let compression = node.settings.rdbcompression.get();
-        let ceiling = engine::memory::buffer_bytes_max(node.settings.maxmemory.get());
+        let compression = node.settings().rdbcompression.get();
+        let ceiling = engine::memory::usage::buffer_bytes_max(node.settings().maxmemory.get());
         let spill_bytes =
             usize::try_from(ceiling).map_or(SPILL_BYTES, |bytes| bytes.min(SPILL_BYTES));
         let limits = Limits { spill_bytes, ..LIMITS };
@@ -82,11 +81,11 @@ impl SnapshotPoint {
         alone: &Exclusive<'_>,
         dialect: Dialect,
     ) -> Option<SnapshotPoint> {
-        if node.failure.has_failed() {
+        if node.data().failure.has_failed() {
             return None;
         }
         let cut = SnapshotPoint::take(node, alone, dialect)?;
-        Some(SnapshotPoint { refusal: unloadable_keys(&node.keyspace, dialect), ..cut })
+        Some(SnapshotPoint { refusal: unloadable_keys(&node.data().keyspace, dialect), ..cut })
     }
 
     fn with_limits(
@@ -95,25 +94,26 @@ impl SnapshotPoint {
         form: Encoding,
         limits: Limits,
     ) -> Option<SnapshotPoint> {
-        let queues = Arc::clone(&node.snapshot_queues);
+        let queues = Arc::clone(&node.persistence().snapshot_queues);
         let records = Arc::new(Records::new(form, node.snapshot_clock(), limits, queues));
-        let replid = node.replication.state().history.replid;
-        let walk = node.keyspace.start_scan(alone, Box::new(RecordSink(Arc::clone(&records))))?;
-        node.log.force_select();
+        let replid = node.role().replication.state().history.replid;
+        let walk =
+            node.data().keyspace.start_scan(alone, Box::new(RecordSink(Arc::clone(&records))))?;
+        node.role().log.force_select();
         Some(SnapshotPoint {
             walk,
             records,
-            offset: node.log.end(),
+            offset: node.role().log.end(),
             replid,
-            matches_history: !node.failure.has_failed(),
-            changes: node.changes.load(Ordering::Acquire),
-            stream_db: node.replication.stream_db(),
+            matches_history: !node.data().failure.has_failed(),
+            changes: node.data().changes(),
+            stream_db: node.role().replication.stream_db(),
             created: base::clock::unix(),
             is_aof_base: false,
             has_cluster_databases: node.has_cluster_databases(),
             aux_data: node.aux_data(),
             refusal: None,
-            counts: counts(&node.keyspace),
+            counts: counts(&node.data().keyspace),
         })
     }
 
@@ -145,7 +145,7 @@ impl SnapshotPoint {
     /// Aborts the scan and unregisters it from the shards.
     pub fn discard(self, node: &Node) {
         self.walk.abort();
-        node.keyspace.run_scan(&self.walk, |_| false);
+        node.data().keyspace.run_scan(&self.walk, |_| false);
     }
 
     /// Writes the snapshot as an AOF base file and returns the number of keys.
@@ -193,11 +193,11 @@ impl SnapshotPoint {
         writer: &mut rdb::Writer<W>,
         progress: impl FnMut(u64) -> bool,
     ) -> io::Result<u64> {
-        let directory = PathBuf::from(node.settings.dir.string());
+        let directory = PathBuf::from(node.settings().dir.string());
         thread::scope(|scope| {
             let spool = &self.records.spool;
             let _closing = spool.closing();
-            let body = || spool.spill(&*node.disk, &directory);
+            let body = || spool.spill(&*node.persistence().disk, &directory);
             let spawned = thread::Builder::new().name("spill".into()).spawn_scoped(scope, body);
             if spawned.is_err() {
                 spool.disable_spilling();
@@ -215,8 +215,8 @@ impl SnapshotPoint {
         let mut sink =
             Sink { cut: self, writer, compressor: self.records.form.compressor(), db: None };
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
-        let mut delay = Delay::new(&node.settings.rdb_key_save_delay);
-        let complete = node.keyspace.run_scan(&self.walk, |step| {
+        let mut delay = Delay::new(&node.settings().rdb_key_save_delay);
+        let complete = node.data().keyspace.run_scan(&self.walk, |step| {
             if failure.is_some() {
                 return false;
             }

@@ -3,29 +3,28 @@
 use crate::{append_only, snapshot};
 use engine::Node;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Runs one round of checks.
 pub fn tick(node: &Arc<Node>) {
     append_only::unblock_reads(node, base::clock::monotonic());
-    node.saves.follow(&node.settings.snapshot_cron.get(), base::clock::unix());
-    if node.loading.load(Ordering::Acquire) || node.pause.is_stopping() {
+    node.persistence().saves.follow(&node.settings().snapshot_cron.get(), base::clock::unix());
+    if node.is_loading() || node.role().pause.is_stopping() {
         // Shutdown does its own save, and waits for any that is in progress.
         return;
     }
     // While a long script is running, both remain due.
     if append_only::is_due(node, base::clock::monotonic())
-        && let Some(alone) = node.keyspace.global_lock.try_exclusive()
+        && let Some(alone) = node.data().keyspace.global_lock.try_exclusive()
         && append_only::rewrite(node, &alone).is_err()
     {
         tracing::warn!(
             "Cannot start the automatic AOF rewrite: too many snapshots are in progress"
         );
     }
-    let rules = node.settings.save.get();
-    let changes = node.changes.load(Ordering::Relaxed);
-    if node.saves.is_due(&rules, changes, base::clock::unix().0 / 1000)
-        && let Some(alone) = node.keyspace.global_lock.try_exclusive()
+    let rules = node.settings().save.get();
+    let changes = node.data().changes();
+    if node.persistence().saves.is_due(&rules, changes, base::clock::unix().0 / 1000)
+        && let Some(alone) = node.data().keyspace.global_lock.try_exclusive()
         && snapshot::save_in_background(node, &alone).is_err()
     {
         tracing::warn!("Cannot start the automatic save: too many snapshots are in progress");
@@ -42,14 +41,14 @@ mod tests {
     #[test]
     fn no_save_starts_during_shutdown() {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
-        let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        let node = Arc::new(node.another(Arc::clone(&node.settings), disk, 1));
-        node.saves.state().scheduled = true;
-        node.pause.begin_stop();
+        let node = Node::new(Arc::new(Settings::default()), &[], 1);
+        let node = Arc::new(node.another(Arc::clone(node.settings()), disk, 1));
+        node.persistence().saves.state().scheduled = true;
+        node.role().pause.begin_stop();
         tick(&node);
-        assert!(node.saves.state().scheduled);
-        node.pause.end_stop();
+        assert!(node.persistence().saves.state().scheduled);
+        node.role().pause.end_stop();
         tick(&node);
-        assert!(!node.saves.state().scheduled);
+        assert!(!node.persistence().saves.state().scheduled);
     }
 }

@@ -8,7 +8,7 @@ mod corpus;
 
 use base::random::Random;
 use corpus::{mutate, samples, times, with_footer};
-use engine::image::{self, Limits};
+use engine::data::image::{self, Limits};
 use engine::keys::kind_of;
 use keyspace::Entry;
 use persist::snapshot::{LoadOptions, read_dataset};

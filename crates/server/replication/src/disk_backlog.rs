@@ -111,7 +111,7 @@ impl DiskBacklog {
     /// Returns the first offset on disk, if a replica can resume from it.
     pub(super) fn first(&self) -> Option<Offset> {
         let state = self.state.lock();
-        let is_current = state.generation == self.node.log.generation();
+        let is_current = state.generation == self.node.role().log.generation();
         state.parts.front().filter(|_| is_current).map(|part| part.start)
     }
 
@@ -128,7 +128,7 @@ impl DiskBacklog {
         out: &mut Vec<u8>,
     ) -> Result<usize, ReadError> {
         let state = self.state.lock();
-        if state.generation != self.node.log.generation() {
+        if state.generation != self.node.role().log.generation() {
             return Err(ReadError::HistoryReplaced);
         }
         let first = state.parts.front().ok_or(ReadError::Lagged)?.start;
@@ -170,7 +170,7 @@ impl DiskBacklog {
     }
 
     fn backlog_bytes(&self) -> u64 {
-        self.node.settings.repl_backlog_disk_size.get().unsigned_abs()
+        self.node.settings().repl_backlog_disk_size.get().unsigned_abs()
     }
 
     fn is_wanted(&self) -> bool {
@@ -185,7 +185,7 @@ impl DiskBacklog {
         }
         let this = Arc::clone(self);
         let spawned = thread::Builder::new().name("repl-backlog".into()).spawn(move || {
-            this.node.place_saver(&this.node.settings.bgsave_cpulist);
+            this.node.place_saver(&this.node.settings().bgsave_cpulist);
             this.run();
             this.runs.store(false, Ordering::SeqCst);
             // The thread may have become needed again before `runs` was cleared.
@@ -233,7 +233,7 @@ impl DiskBacklog {
 
     /// Moves one chunk. Returns false if there is nothing to move.
     fn step(&self, reader: &mut Option<Reader>, piece: &mut Vec<u8>) -> io::Result<bool> {
-        let Some(window) = self.node.log.backlog() else {
+        let Some(window) = self.node.role().log.backlog() else {
             // This node has had no replicas for a long time.
             if reader.take().is_some() {
                 self.clear(self.state.lock());
@@ -243,7 +243,8 @@ impl DiskBacklog {
         let Some(present) = reader else {
             self.clear(self.state.lock());
             let needed = self.needed_from().filter(|_| self.backlog_bytes() == 0);
-            *reader = self.node.log.reader(window.first.max(needed.unwrap_or_default())).ok();
+            *reader =
+                self.node.role().log.reader(window.first.max(needed.unwrap_or_default())).ok();
             return Ok(reader.is_some());
         };
         let at = present.position();
@@ -269,7 +270,8 @@ impl DiskBacklog {
         // The oldest file is deleted as a unit.
         let least = settings::limits(&self.node).0.saturating_add(FILE_BYTES_MAX);
         let held = self.state.lock().bytes();
-        let spill = spill::capacity(size, held, self.node.disk.free_bytes(directory)?);
+        let spill =
+            spill::capacity(size, held, self.node.persistence().disk.free_bytes(directory)?);
         let exceeds_memory = spill >= least;
         // Existing files may be a replica's only source, even if the memory limit has been raised since.
         if backlog == 0 && held == 0 && !exceeds_memory {
@@ -283,7 +285,7 @@ impl DiskBacklog {
     }
 
     fn append(&self, at: Offset, piece: &[u8]) -> io::Result<()> {
-        let directory = PathBuf::from(self.node.settings.dir.string());
+        let directory = PathBuf::from(self.node.settings().dir.string());
         let capacity = self.capacity(&directory)?;
         let file = {
             let state = self.state.lock();
@@ -293,7 +295,10 @@ impl DiskBacklog {
         let is_new = file.is_none();
         let file = match file {
             Some(file) => file,
-            None => Arc::new(Mutex::new(Rank::BacklogFile, self.node.disk.scratch(&directory)?)),
+            None => Arc::new(Mutex::new(
+                Rank::BacklogFile,
+                self.node.persistence().disk.scratch(&directory)?,
+            )),
         };
         append_to(&file, piece)?;
         if capacity.backlog == 0 && self.first().is_none() {
@@ -326,7 +331,7 @@ impl DiskBacklog {
             deleted.extend(state.parts.pop_front());
         }
         state.has_room = capacity.exceeds_memory;
-        self.node.replication.set_disk_backlog_bytes(state.bytes());
+        self.node.role().replication.set_disk_backlog_bytes(state.bytes());
         // Closing a file is slow, and must not block the replicas thread.
         drop(state);
         if deleted.iter().any(is_needed) {
@@ -337,9 +342,9 @@ impl DiskBacklog {
 
     /// Deletes all files.
     fn clear(&self, mut state: MutexGuard<'_, State>) {
-        let empty = State { generation: self.node.log.generation(), ..State::default() };
+        let empty = State { generation: self.node.role().log.generation(), ..State::default() };
         let _deleted = std::mem::replace(&mut *state, empty);
-        self.node.replication.set_disk_backlog_bytes(0);
+        self.node.role().replication.set_disk_backlog_bytes(0);
         drop(state);
     }
 }

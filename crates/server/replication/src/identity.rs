@@ -13,6 +13,7 @@
 
 use base::RunId;
 use base::random::Random;
+use engine::services::SaveIdentityError;
 use persist::file_locks;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -92,18 +93,17 @@ impl Identity {
     /// Makes a new group or a higher epoch durable. Within a group, the epoch never decreases.
     ///
     /// # Errors
-    /// Returns a message that names the file and the cause. The identity is then unchanged.
-    pub fn advance(&mut self, group: RunId, epoch: u64) -> Result<(), String> {
+    /// Returns an error if the file cannot be written. The identity is then unchanged.
+    pub fn advance(&mut self, group: RunId, epoch: u64) -> Result<(), SaveIdentityError> {
         if group == self.group && epoch <= self.epoch {
             return Ok(());
         }
         let text = encode(self.node, group, epoch);
         if let Some((path, held)) = &mut self.storage {
             let saved = replace(path, held, &text);
-            saved.or_else(|error| overwrite(held, &text).map_err(|_| error)).map_err(|error| {
-                let (path, cause) = (path.display(), base::reason(&error));
-                format!("Cannot save epoch {epoch} in {path}: {cause}; make the directory writable")
-            })?;
+            saved
+                .or_else(|error| overwrite(held, &text).map_err(|_| error))
+                .map_err(|source| SaveIdentityError { epoch, path: path.clone(), source })?;
         }
         (self.group, self.epoch) = (group, epoch);
         Ok(())
@@ -199,7 +199,7 @@ mod tests {
         fs::create_dir(dir.path().join("redoubt.id.tmp")).unwrap();
         let read_only = File::open(&path).unwrap();
         let mut identity = Identity::generate(Some((path, read_only)));
-        let error = identity.advance(identity.group, 1).unwrap_err();
+        let error = identity.advance(identity.group, 1).unwrap_err().to_string();
         assert!(error.starts_with("Cannot save epoch 1 in ") && error.contains(NAME), "{error}");
         assert_eq!(identity.epoch, 0);
     }

@@ -14,8 +14,8 @@ use base::{HostPort, Millis, Offset, RunId};
 use connection::{Connection, EventResult};
 use engine::Node;
 use engine::pipeline::Worker;
-use engine::placement::place;
-use engine::replication::{ApplyErrors, Link, LinkState};
+use engine::process::placement::place;
+use engine::role::replication::{ApplyErrors, Link, LinkState};
 use loading::Load;
 use net::wake::{self, Ready};
 use persist::snapshot::Dataset;
@@ -113,9 +113,11 @@ pub(super) fn run(shared: &Arc<Shared>) {
         if !node.is_full() {
             inbound.machine.apply_pending(now);
         }
-        if node.failure.has_failed() {
+        if node.data().failure.has_failed() {
             // The failure may have been set by another thread, or while this node was the primary.
-            inbound.machine.handle_apply_failed(now, &node.failure.reason().unwrap_or_default());
+            inbound
+                .machine
+                .handle_apply_failed(now, &node.data().failure.reason().unwrap_or_default());
         }
         inbound.perform();
         inbound.publish();
@@ -130,9 +132,9 @@ impl Inbound<'_> {
     fn report_durable(&mut self, now: Millis) {
         if let Some(offset) = self.machine.pending_durable_ack() {
             // The AOF writer wakes this thread at that offset, unless it has already reached it.
-            self.node.append_only.wake_when_durable(offset);
+            self.node.persistence().append_only.wake_when_durable(offset);
         }
-        self.machine.handle_durable(now, self.node.append_only.durable());
+        self.machine.handle_durable(now, self.node.persistence().append_only.durable());
     }
 
     fn take_messages(&mut self) {
@@ -149,7 +151,7 @@ impl Inbound<'_> {
                 }
                 Message::Settings => {
                     self.machine.set_settings(settings::of_replica(self.node));
-                    self.node.log.resize(settings::backlog_bytes(self.node));
+                    self.node.role().log.resize(settings::backlog_bytes(self.node));
                 }
                 Message::Loaded(number, loaded) => self.take_loaded(now, number, loaded),
             }
@@ -166,7 +168,7 @@ impl Inbound<'_> {
         self.perform();
         self.role_generation = role_generation;
         let (history, ever_synced, is_meant) = {
-            let state = self.node.replication.state();
+            let state = self.node.role().replication.state();
             (state.history, state.link.ever_synced, state.is_meant)
         };
         self.persist_identity();
@@ -175,14 +177,14 @@ impl Inbound<'_> {
             self.machine.unfollow();
             return;
         };
-        let end = self.node.log.end();
-        if self.node.replication.state().failover.is_in_progress() {
+        let end = self.node.role().log.end();
+        if self.node.role().replication.state().failover.is_in_progress() {
             // The failover target has the replication history under this node's replication ID.
             let resume = Resume { replid: history.replid, applied: end };
             self.machine.start_switchover(now, primary, resume);
             return;
         }
-        let holds = !self.node.failure.has_failed() && (end > Offset(0) || ever_synced);
+        let holds = !self.node.data().failure.has_failed() && (end > Offset(0) || ever_synced);
         let resume = holds.then(|| Resume { replid: history.resumable(end), applied: end });
         self.machine.set_holds_data(self.holds_keys());
         self.machine.follow(now, primary, resume);
@@ -193,7 +195,7 @@ impl Inbound<'_> {
 
     fn holds_keys(&self) -> bool {
         let mut keys = 0;
-        self.node.keyspace.each_shard(|_, shard| {
+        self.node.data().keyspace.each_shard(|_, shard| {
             keys += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
         });
         keys > 0
@@ -233,7 +235,7 @@ impl Inbound<'_> {
                 }
                 Action::DisconnectForSnapshot => self.end_snapshot_connection(),
                 Action::Persist { epoch } => {
-                    let mut state = self.node.replication.state();
+                    let mut state = self.node.role().replication.state();
                     // A promotion may have raised it since.
                     state.epoch = state.epoch.max(epoch);
                     drop(state);
@@ -263,7 +265,7 @@ impl Inbound<'_> {
                 Action::Stream(bytes) => self.feed(now, &bytes),
                 Action::Switchover(step) => {
                     if self.is_current() {
-                        engine::failover::note(self.node, now, step);
+                        engine::role::failover::note(self.node, now, step);
                     }
                 }
                 Action::Disconnect { .. } => self.disconnect(),
@@ -273,7 +275,7 @@ impl Inbound<'_> {
 
     fn connect(&mut self, now: Millis, primary: &HostPort) {
         self.disconnect();
-        self.machine.set_checksums(checksums::of_all(&self.node.log));
+        self.machine.set_checksums(checksums::of_all(&self.node.role().log));
         self.attempt = self.attempts;
         self.attempts += 1;
         match Connection::open(self.node, primary, self.attempt) {
@@ -291,13 +293,13 @@ impl Inbound<'_> {
         self.stream.end();
         if let Some(connection) = self.connection.take() {
             self.shared.link_client.store(0, Ordering::Release);
-            self.node.clients.remove(connection.info().id);
+            self.node.connections().clients.remove(connection.info().id);
         }
     }
 
     fn end_snapshot_connection(&mut self) {
         if let Some(connection) = self.snapshot_connection.take() {
-            self.node.clients.remove(connection.info().id);
+            self.node.connections().clients.remove(connection.info().id);
         }
     }
 
@@ -307,7 +309,7 @@ impl Inbound<'_> {
     }
 
     fn feed(&mut self, now: Millis, bytes: &[u8]) {
-        self.node.stats.repl_bytes_in.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        self.node.telemetry().stats.repl_bytes_in.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let (shared, role_generation) = (self.shared, self.role_generation);
         let current = || shared.role_generation.load(Ordering::Acquire) == role_generation;
         match self.stream.feed(now, bytes, &mut self.machine, &current) {
@@ -327,15 +329,15 @@ impl Inbound<'_> {
 
     /// Continues the replication history after a partial resync, possibly under a new replication ID.
     fn continue_history(&mut self, replid: RunId) {
-        self.node.long_scripts.kill_harmless();
-        let exclusive = self.node.keyspace.global_lock.exclusive();
+        self.node.scripts().long_scripts.kill_harmless();
+        let exclusive = self.node.data().keyspace.global_lock.exclusive();
         if !self.is_current() {
             return;
         }
-        let mut state = self.node.replication.state();
-        state.history.continue_as(self.node.log.end(), replid);
+        let mut state = self.node.role().replication.state();
+        state.history.continue_as(self.node.role().log.end(), replid);
         state.link.ever_synced = true;
-        self.node.log.retain(settings::backlog_bytes(self.node));
+        self.node.role().log.retain(settings::backlog_bytes(self.node));
         drop(state);
         drop(exclusive);
         self.shared.outbound.wake.wake();
@@ -368,32 +370,35 @@ impl Inbound<'_> {
         let Some((replid, offset)) = self.announced.take() else { return };
         dataset.log_loaded();
         let (keys, stream_db) = (dataset.keys, dataset.stream_db);
-        let joined = self.node.identity().joined(self.machine.syncing_with());
-        self.node.saves.abort();
-        self.node.long_scripts.kill_harmless();
-        let exclusive = self.node.keyspace.global_lock.exclusive();
+        let joined = self.node.role().identity().joined(self.machine.syncing_with());
+        self.node.persistence().saves.abort();
+        self.node.scripts().long_scripts.kill_harmless();
+        let exclusive = self.node.data().keyspace.global_lock.exclusive();
         if !self.is_current() {
             return;
         }
         let old = dataset.install(self.node, &exclusive);
         self.node.end_failure(&exclusive);
-        self.node.tracking.flush(&self.node.clients, &self.node.loops);
+        self.node
+            .connections()
+            .tracking
+            .flush(&self.node.connections().clients, &self.node.connections().loops);
         {
-            let mut state = self.node.replication.state();
+            let mut state = self.node.role().replication.state();
             state.history = History::new(replid);
             state.link.ever_synced = true;
-            self.node.log.reset(offset);
-            self.node.append_only.history_replaced(&self.node.barrier);
-            self.node.replication.set_stream_db(stream_db);
-            self.node.log.retain(settings::backlog_bytes(self.node));
+            self.node.role().log.reset(offset);
+            self.node.persistence().append_only.history_replaced(&self.node.role().barrier);
+            self.node.role().replication.set_stream_db(stream_db);
+            self.node.role().log.retain(settings::backlog_bytes(self.node));
             (state.group, state.epoch) = (joined.group, joined.epoch);
         }
-        self.node.changes.fetch_add(keys.max(1), Ordering::AcqRel);
+        self.node.data().add_changes(keys.max(1));
         drop(exclusive);
         // Freeing the old data would stall the link, so it is done on this thread only if no other can be started.
         let shared = Arc::clone(self.shared);
         let free = move || {
-            place(&[&shared.node.settings.bio_cpulist]);
+            place(&[&shared.node.settings().bio_cpulist]);
             drop(old);
         };
         let _ = std::thread::Builder::new().name("freer".into()).spawn(free);
@@ -405,7 +410,7 @@ impl Inbound<'_> {
     }
 
     fn persist_identity(&mut self) {
-        let failure = self.shared.save_identity(self.node.identity()).err();
+        let failure = self.shared.save_identity(self.node.role().identity()).err();
         if let Some(error) = failure.as_ref().filter(|_| self.save_identity_at.is_none()) {
             tracing::error!("{error}. Retrying every second");
         }
@@ -428,9 +433,9 @@ impl Inbound<'_> {
             psync::replica::LinkState::Sync => LinkState::Sync,
             psync::replica::LinkState::Connected => LinkState::Connected,
         };
-        let ever_synced = self.node.replication.state().link.ever_synced;
+        let ever_synced = self.node.role().replication.state().link.ever_synced;
         let bytes = |number: i64| u64::try_from(number).unwrap_or(0);
-        self.node.replication.publish_link(Link {
+        self.node.role().replication.publish_link(Link {
             state,
             last_io: Some(self.machine.last_io()),
             down_since: self.machine.down_since(),

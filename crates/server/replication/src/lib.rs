@@ -11,7 +11,7 @@
 //!   checking there that its *role generation* is current. [`Handle::follow`] is called under the exclusive keyspace
 //!   lock and starts the next generation, so no data from an old primary is applied after a promotion.
 //! - On a replica, the end of the log is the applied offset; both advance together.
-//! - The log and the replication history are replaced together under the lock of `node.replication`. Log data is sent
+//! - The log and the replication history are replaced together under the lock of `node.role().replication`. Log data is sent
 //!   to a replica only after checking that the history is still the one announced to that replica.
 //! - No thread waits for a replica unless `repl-throttle-writes` is enabled. Data that a replica has not read stays in
 //!   the log, up to the output limit of the class `replica`.
@@ -30,8 +30,9 @@ use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis};
 use disk_backlog::DiskBacklog;
 use engine::Node;
-use engine::placement::{Slices, place};
-use engine::session::ReplicaHandshake;
+use engine::connections::session::ReplicaHandshake;
+use engine::process::placement::{Slices, place};
+use engine::services::{ReplicationService, SaveIdentityError};
 pub use identity::Identity;
 use net::wake::Wake;
 use psync::Level;
@@ -87,7 +88,7 @@ struct Shared {
 
 impl Shared {
     fn new(node: Arc<Node>, identity: Identity) -> io::Result<Shared> {
-        let announced = node.replication.state().history;
+        let announced = node.role().replication.state().history;
         let disk_backlog = Arc::new(DiskBacklog::new(Arc::clone(&node)));
         Ok(Shared {
             node,
@@ -103,13 +104,13 @@ impl Shared {
         })
     }
 
-    fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+    fn save_identity(&self, identity: psync::Identity) -> Result<(), SaveIdentityError> {
         self.identity.lock().advance(identity.group, identity.epoch)
     }
 
     /// Stops the process until SIGCONT if a test has enabled DEBUG PAUSE-AFTER-FORK.
     fn stop_at_sync(&self) {
-        if self.node.replication.stops_at_syncs.load(Ordering::Relaxed) {
+        if self.node.role().replication.stops_at_syncs.load(Ordering::Relaxed) {
             // A process is always permitted to signal itself.
             let _ = kill_process(getpid(), Signal::STOP);
         }
@@ -143,28 +144,30 @@ impl fmt::Debug for Handle {
 ///
 /// # Errors
 /// Returns an error if a thread cannot be started.
-pub fn start(node: Arc<Node>, identity: Identity) -> io::Result<Handle> {
+pub fn start(node: Arc<Node>, identity: Identity) -> io::Result<Arc<Handle>> {
     prepare_history(&node, &identity);
     let shared = Arc::new(Shared::new(node, identity)?);
     let by_wait = Arc::clone(&shared);
-    shared.node.replication.set_waker(Box::new(move || by_wait.outbound.wake.wake()));
+    shared.node.role().replication.set_waker(Box::new(move || by_wait.outbound.wake.wake()));
     let by_file = Arc::clone(&shared);
-    shared.node.append_only.set_waker(Box::new(move || by_file.inbound.wake.wake()));
+    shared.node.persistence().append_only.set_waker(Box::new(move || by_file.inbound.wake.wake()));
     let link = spawn("repl-link", &shared, inbound::run)?;
     let replicas = spawn("repl-replicas", &shared, outbound::run)?;
     let threads = Mutex::new(Rank::Leaf, vec![link, replicas]);
-    Ok(Handle { shared, threads })
+    let handle = Arc::new(Handle { shared, threads });
+    handle.shared.node.services().set_replication(handle.clone());
+    Ok(handle)
 }
 
 /// Ends the replication history of the data loaded at startup, and starts a new one at its offset.
 fn prepare_history(node: &Node, identity: &Identity) {
-    let mut state = node.replication.state();
+    let mut state = node.role().replication.state();
     state.epoch = state.epoch.max(identity.epoch);
     state.group = identity.group;
     if state.link.ever_synced {
         let mut random = base::random::Random::from_system();
-        state.history.reload(node.log.end(), base::RunId::generate(&mut random));
-        node.log.retain(settings::backlog_bytes(node));
+        state.history.reload(node.role().log.end(), base::RunId::generate(&mut random));
+        node.role().log.retain(settings::backlog_bytes(node));
     }
 }
 
@@ -176,51 +179,35 @@ fn spawn(
     let shared = Arc::clone(shared);
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         net::take_slices(Slices::Short);
-        place(&[&shared.node.settings.server_cpulist]);
+        place(&[&shared.node.settings().server_cpulist]);
         // Otherwise a replica would serve stale data forever, and a primary's clients would wait for replicas that
         // receive nothing.
-        if catch_unwind(AssertUnwindSafe(|| body(&shared))).is_err()
-            && let Some(services) = shared.node.services()
-        {
-            services.thread_failed(name);
+        if catch_unwind(AssertUnwindSafe(|| body(&shared))).is_err() {
+            shared.node.services().thread_failed(name);
         }
     })
 }
 
-impl Handle {
-    /// Replicates from `primary`, or stops replicating. Called under the exclusive keyspace lock; never blocks.
-    pub fn follow(&self, primary: Option<HostPort>) {
+impl ReplicationService for Handle {
+    fn follow(&self, primary: Option<HostPort>) {
         let role_generation = self.shared.role_generation.fetch_add(1, Ordering::AcqRel) + 1;
         self.shared.inbound.send(inbound::Message::Follow(primary, role_generation));
         self.shared.outbound.wake.wake();
     }
 
-    /// Makes the node's group and epoch durable.
-    ///
-    /// # Errors
-    /// Returns a message if the identity file cannot be written.
-    pub fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+    fn save_identity(&self, identity: psync::Identity) -> Result<(), SaveIdentityError> {
         self.shared.save_identity(identity)
     }
 
-    /// Sends new writes to the replicas.
-    pub fn hand_over(&self) {
+    fn hand_over(&self) {
         self.shared.hand_over();
     }
 
-    /// Takes over a connection that has requested replication.
-    pub fn adopt_replica(
-        &self,
-        client: u64,
-        facts: ReplicaHandshake,
-        socket: Socket,
-        unread: Vec<u8>,
-    ) {
+    fn adopt_replica(&self, client: u64, facts: ReplicaHandshake, socket: Socket, unread: Vec<u8>) {
         self.shared.outbound.send(outbound::Message::Adopt { client, facts, socket, unread });
     }
 
-    /// Closes the link with this client ID.
-    pub fn kill_link(&self, client: u64) {
+    fn kill_link(&self, client: u64) {
         if self.shared.link_client.load(Ordering::Acquire) == client {
             self.shared.inbound.send(inbound::Message::Kill);
         } else {
@@ -228,19 +215,19 @@ impl Handle {
         }
     }
 
-    /// Pauses both threads for `how_long` (DEBUG SLEEP). They send nothing and do not reconnect in that time.
-    pub fn pause(&self, how_long: Duration) {
-        let how_long = Millis(u64::try_from(how_long.as_millis()).unwrap_or(u64::MAX));
-        let until = base::clock::monotonic() + how_long;
+    fn pause(&self, duration: Duration) {
+        let duration = Millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        let until = base::clock::monotonic() + duration;
         self.shared.paused_until.store(until.0, Ordering::Release);
     }
 
-    /// Reloads the settings.
-    pub fn settings_changed(&self) {
+    fn settings_changed(&self) {
         self.shared.inbound.send(inbound::Message::Settings);
         self.shared.outbound.send(outbound::Message::Settings);
     }
+}
 
+impl Handle {
     /// Stops the driver's threads after the current contents of the log have been sent to the replicas.
     pub fn stop(&self) {
         self.shared.stopping.store(true, Ordering::Release);

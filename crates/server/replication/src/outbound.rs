@@ -25,7 +25,7 @@ use base::disk::Scratch;
 use base::lock::MutexGuard;
 use base::{Millis, Offset, RunId};
 use engine::Node;
-use engine::session::ReplicaHandshake;
+use engine::connections::session::ReplicaHandshake;
 use full_sync::FullSync;
 use keyspace::ReaderSlot;
 use link::ReplicaLink;
@@ -95,7 +95,7 @@ struct Outbound<'n> {
 /// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>) {
     let node = &*shared.node;
-    let Some(seat) = node.keyspace.global_lock.reader_slot() else {
+    let Some(seat) = node.data().keyspace.global_lock.reader_slot() else {
         tracing::error!(
             "Cannot serve replicas: all worker slots are in use. This is a bug; please report it."
         );
@@ -148,7 +148,7 @@ enum StopPoint {
 impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0.replicas.end(&self.0.node);
-        self.0.node.log.hold_back(false);
+        self.0.node.role().log.hold_back(false);
     }
 }
 
@@ -164,7 +164,9 @@ impl<'n> Outbound<'n> {
         self.take_messages();
         self.follow_history();
         let now = base::clock::monotonic();
-        if self.node.replication.anyone_waits() && self.node.replication.take_acks_wanted() {
+        if self.node.role().replication.anyone_waits()
+            && self.node.role().replication.take_acks_wanted()
+        {
             self.machine.request_acks();
         }
         self.note_progress(now);
@@ -176,8 +178,8 @@ impl<'n> Outbound<'n> {
         self.throttle(now);
         self.perform();
         self.publish(now);
-        engine::recovery::poll(self.node);
-        engine::failover::poll(self.node);
+        engine::data::recovery::poll(self.node);
+        engine::role::failover::poll(self.node);
     }
 
     fn take_messages(&mut self) {
@@ -242,18 +244,18 @@ impl<'n> Outbound<'n> {
     fn read_settings(&mut self) {
         self.machine.set_settings(settings::of_primary(self.node));
         let backlog = settings::backlog_bytes(self.node);
-        self.node.log.resize(backlog);
+        self.node.role().log.resize(backlog);
         let (hard, _) = settings::limits(self.node);
-        self.node.log.set_reader_lag_bytes_max(hard.saturating_add(LAG_MARGIN_BYTES));
+        self.node.role().log.set_reader_lag_bytes_max(hard.saturating_add(LAG_MARGIN_BYTES));
         self.shared.disk_backlog.start();
     }
 
     /// Adopts the node's replication history. Replicas are disconnected so that they receive a new replication ID.
     fn follow_history(&mut self) {
         let now = base::clock::monotonic();
-        let history = self.node.replication.state().history;
+        let history = self.node.role().replication.state().history;
         let (is_replica, is_up) =
-            (self.node.replication.is_replica(), self.node.replication.is_link_up());
+            (self.node.role().replication.is_replica(), self.node.role().replication.is_link_up());
         self.machine.set_chained(now, is_replica, is_up);
         if history != *self.machine.history() {
             let renamed = history.replid != self.machine.history().replid;
@@ -296,8 +298,8 @@ impl<'n> Outbound<'n> {
                         running.discard(self.node);
                     }
                 }
-                Action::RetainBacklog(bytes) => self.node.log.retain(bytes),
-                Action::ReleaseBacklog => self.node.log.release(),
+                Action::RetainBacklog(bytes) => self.node.role().log.retain(bytes),
+                Action::ReleaseBacklog => self.node.role().log.release(),
                 Action::AppendPing => self.append(&[b"PING"], StopPoint::Any),
                 Action::AppendGetAck => {
                     self.append(&[b"REPLCONF", b"GETACK", b"*"], StopPoint::BehindReplicas);
@@ -324,12 +326,13 @@ impl<'n> Outbound<'n> {
         batch.finish(Framing::Plain);
         self.seat.enter();
         // A shutdown starts by waiting until every reader slot of the keyspace lock is empty.
-        let is_asking = self.node.stops_at_ms.load(Ordering::Acquire) > 0;
-        let is_paused = self.node.pause.is_failing_over()
-            || self.node.primary_guard.holds(base::clock::monotonic())
-            || self.node.pause.is_stopping() && !(halt == StopPoint::BehindReplicas && is_asking);
+        let is_asking = self.node.role().pause.stop_deadline().is_some();
+        let is_paused = self.node.role().pause.is_failing_over()
+            || self.node.role().fence.holds(base::clock::monotonic())
+            || self.node.role().pause.is_stopping()
+                && !(halt == StopPoint::BehindReplicas && is_asking);
         if self.node.originates() && !is_paused {
-            self.node.log.append(&batch);
+            self.node.role().log.append(&batch);
         }
         self.seat.leave();
         self.node.hand_over();
@@ -341,9 +344,9 @@ impl<'n> Outbound<'n> {
         link.is_promotable = self.machine.is_promotable(id);
         let held = link.held.take().filter(|held| held.position() == from);
         link.stream = held.or_else(|| {
-            let state = self.node.replication.state();
+            let state = self.node.role().replication.state();
             let same = state.history.replid == self.machine.history().replid;
-            Source::open(&self.node.log, &self.shared.disk_backlog, from).filter(|_| same)
+            Source::open(&self.node.role().log, &self.shared.disk_backlog, from).filter(|_| same)
         });
         let is_lost = link.stream.is_none();
         drop(links);
@@ -359,7 +362,7 @@ impl<'n> Outbound<'n> {
     fn close(&mut self, client: u64) {
         if let Some(link) = self.shared.replicas.remove(client, self.node) {
             link.end();
-            self.node.clients.remove(client);
+            self.node.connections().clients.remove(client);
             self.changed = true;
         }
     }
@@ -391,7 +394,7 @@ impl<'n> Outbound<'n> {
                      output buffer limits.",
                     info.address
                 );
-                let limits = &self.node.stats.output_buffer_limit_disconnections;
+                let limits = &self.node.telemetry().stats.output_buffer_limit_disconnections;
                 limits.fetch_add(1, Ordering::Relaxed);
             }
             self.machine.handle_closed(now, ReplicaId(client));
@@ -406,7 +409,7 @@ impl<'n> Outbound<'n> {
         if links.is_sending_snapshot() {
             timeout = timeout.min(SENDING_SLEEP_MAX);
         }
-        if !self.takeover.waiting.is_empty() || self.node.pause.is_failing_over() {
+        if !self.takeover.waiting.is_empty() || self.node.role().pause.is_failing_over() {
             timeout = timeout.min(FAILOVER_SLEEP_MAX);
         }
         // Later writes are sent by the thread that made them.

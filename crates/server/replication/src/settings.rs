@@ -16,12 +16,12 @@ fn seconds(value: i64) -> Millis {
 
 /// Returns the size of the replication backlog, in bytes.
 pub(super) fn backlog_bytes(node: &Node) -> u64 {
-    node.settings.repl_backlog_size.get().unsigned_abs()
+    node.settings().repl_backlog_size.get().unsigned_abs()
 }
 
 /// Returns the output limits of replicas. As in Redis, the hard limit in bytes is never below the backlog size.
 pub(super) fn limits(node: &Node) -> (u64, ClassLimit) {
-    let limits = node.settings.client_output_buffer_limit.get()[1];
+    let limits = node.settings().client_output_buffer_limit.get()[1];
     let hard = match limits.hard_bytes {
         0 => u64::MAX,
         hard => hard.max(backlog_bytes(node)),
@@ -31,12 +31,12 @@ pub(super) fn limits(node: &Node) -> (u64, ClassLimit) {
 
 /// Returns the maximum size of the disk buffer for lagging replicas, in bytes.
 pub(super) fn spill_bytes(node: &Node) -> u64 {
-    node.settings.repl_spill_size.get().unsigned_abs()
+    node.settings().repl_spill_size.get().unsigned_abs()
 }
 
 /// Returns the settings of the replica state machine.
 pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
-    let settings: &Settings = &node.settings;
+    let settings: &Settings = node.settings();
     let announced = settings.replica_announce_port.get();
     let announced = u16::try_from(announced).ok().filter(|&port| port > 0);
     let text = |text: &conf::Text| Some(text.get().to_vec()).filter(|text| !text.is_empty());
@@ -55,15 +55,15 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
         buffer_bytes_max: capacity
             .and_then(|bytes| usize::try_from(bytes).ok())
             .unwrap_or(usize::MAX),
-        identity: Some(node.identity()),
+        identity: Some(node.role().identity()),
         needs_redis_rdb: false,
     }
 }
 
 /// Returns the settings of the primary state machine.
 pub(super) fn of_primary(node: &Node) -> PrimarySettings {
-    let settings: &Settings = &node.settings;
-    let main_wait = node.replication.main_wait_s.load(Ordering::Relaxed);
+    let settings: &Settings = node.settings();
+    let main_wait = node.role().replication.main_wait_s.load(Ordering::Relaxed);
     PrimarySettings {
         timeout: seconds(settings.repl_timeout.get()),
         ping_period: seconds(settings.repl_ping_replica_period.get()),
@@ -76,6 +76,6 @@ pub(super) fn of_primary(node: &Node) -> PrimarySettings {
         scans_max: CUTS_MAX,
         dual_channel: settings.dual_channel_replication_enabled.get(),
         main_wait: if main_wait == 0 { MAIN_WAIT_MAX } else { Millis(main_wait * 1000) },
-        identity: Some(node.identity()),
+        identity: Some(node.role().identity()),
     }
 }

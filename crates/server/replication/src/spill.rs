@@ -14,7 +14,7 @@ const DISK_SHARE: u64 = 4;
 /// The threshold is well below that limit, because the disk writer must first catch up with the stream.
 /// It is lower if `maxmemory` is small.
 pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit, maxmemory: i64) -> Option<u64> {
-    let ceiling = engine::memory::buffer_bytes_max(maxmemory);
+    let ceiling = engine::memory::usage::buffer_bytes_max(maxmemory);
     let soft = if limits.soft_bytes == 0 { u64::MAX } else { limits.soft_bytes };
     (size > hard).then(|| (hard / 4).min(soft).max(IN_MEMORY_BYTES).min(ceiling))
 }

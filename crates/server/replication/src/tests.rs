@@ -15,55 +15,34 @@ use base::random::Random;
 use base::{HostPort, Millis, Offset};
 use conf::{ClassLimit, Settings};
 use engine::args::OwnedRequest;
-use engine::client::{Class, Origin};
+use engine::connections::client::{Class, Origin};
 use engine::context::Outcome;
 use engine::pipeline::{Worker, prepare};
-use engine::services::ShutdownRequest;
-use engine::session::ReplicaHandshake;
-use engine::{Node, Services, Session};
+use engine::services::{ProcessService, ReplicationService};
+use engine::{CommandTable, Node, NodeConfig, Session};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
-use transport::Socket;
 
 /// A test that takes longer than this has failed.
 const TIMEOUT: Millis = Millis(30_000);
 
-/// The driver, and the name of a thread that has panicked.
-struct TestServices(Arc<OnceLock<Handle>>, Arc<OnceLock<String>>);
+/// Records the name of a thread that has panicked.
+struct FailedThread(Arc<OnceLock<String>>);
 
-impl Services for TestServices {
-    fn follow(&self, primary: Option<HostPort>) {
-        self.0.get().unwrap().follow(primary);
-    }
-    fn hand_over(&self) {
-        if let Some(handle) = self.0.get() {
-            handle.hand_over();
-        }
-    }
-    fn adopt_replica(&self, client: u64, facts: ReplicaHandshake, socket: Socket, unread: Vec<u8>) {
-        self.0.get().unwrap().adopt_replica(client, facts, socket, unread);
-    }
-    fn debug_script(&self, _: Box<Session>, _: Socket, _: Vec<u8>) {}
-    fn kill_link(&self, client: u64) {
-        self.0.get().unwrap().kill_link(client);
-    }
+impl ProcessService for FailedThread {
     fn thread_failed(&self, name: &str) {
-        self.1.set(name.to_owned()).unwrap();
-    }
-    fn shut_down(&self, _: ShutdownRequest) {}
-    fn abort_shutdown(&self) -> bool {
-        false
+        self.0.set(name.to_owned()).unwrap();
     }
 }
 
 /// An in-process server.
 struct Server {
     node: Arc<Node>,
-    handle: Arc<OnceLock<Handle>>,
+    handle: Arc<Handle>,
     failed: Arc<OnceLock<String>>,
     port: u16,
     loops: Vec<Arc<net::LoopHandle>>,
@@ -95,15 +74,13 @@ impl Server {
         listeners.listen(&settings).unwrap();
         let net::Loops { loops, mailboxes, handles } = net::make_loops(2, listeners).unwrap();
         let identity = Identity::load_or_create(&dir, i64::from(port)).unwrap();
-        let all = commands::all();
-        let mut node = Node::new(Arc::new(settings), None, &all, &[], 2, Some(identity.node));
-        node.disk = disk;
-        let node = Arc::new(node);
+        let (settings, node_id) = (Arc::new(settings), Some(identity.node));
+        let config = NodeConfig { settings, loops: 2, node_id, disk, ..NodeConfig::default() };
+        let node = Arc::new(Node::with_config(CommandTable::new(&commands::all(), &[]), config));
         node.set_mailboxes(mailboxes);
-        let handle = Arc::new(OnceLock::new());
         let failed = Arc::new(OnceLock::new());
-        node.set_services(Box::new(TestServices(Arc::clone(&handle), Arc::clone(&failed))));
-        handle.set(super::start(Arc::clone(&node), identity).unwrap()).unwrap();
+        node.services().set_process(Box::new(FailedThread(Arc::clone(&failed))));
+        let handle = super::start(Arc::clone(&node), identity).unwrap();
         let threads = loops
             .into_iter()
             .map(|each| {
@@ -120,23 +97,23 @@ impl Server {
 
     fn follow(&self, primary: Option<u16>) {
         let address = primary.map(|port| HostPort::new("127.0.0.1", port));
-        let exclusive = self.node.keyspace.global_lock.exclusive();
+        let exclusive = self.node.data().keyspace.global_lock.exclusive();
         self.node.change_role(&exclusive, address);
     }
 
     fn is_linked(&self) -> bool {
-        self.node.replication.is_link_up()
+        self.node.role().replication.is_link_up()
     }
 
     fn has_all_of(&self, primary: &Server) -> bool {
-        self.is_linked() && self.node.log.end() == primary.node.log.end()
+        self.is_linked() && self.node.role().log.end() == primary.node.role().log.end()
     }
 
     /// Returns all keys without a TTL, by database.
     fn dump(&self) -> BTreeMap<(u32, Vec<u8>), Vec<u8>> {
         let mut data = BTreeMap::new();
-        let exclusive = self.node.keyspace.global_lock.exclusive();
-        self.node.keyspace.each_shard(|_, shard| {
+        let exclusive = self.node.data().keyspace.global_lock.exclusive();
+        self.node.data().keyspace.each_shard(|_, shard| {
             for (number, db) in shard.dbs() {
                 for entry in db.iter() {
                     let text = match engine::keys::Text::of(entry).unwrap() {
@@ -153,7 +130,7 @@ impl Server {
 
     /// Returns the numbers of full syncs, accepted partial resyncs and rejected partial resyncs.
     fn syncs(&self) -> (u64, u64, u64) {
-        let stats = &self.node.stats;
+        let stats = &self.node.telemetry().stats;
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         (get(&stats.sync_full), get(&stats.sync_partial_ok), get(&stats.sync_partial_err))
     }
@@ -165,7 +142,7 @@ impl Drop for Server {
         for thread in std::mem::take(&mut self.threads) {
             let _ = thread.join();
         }
-        self.handle.get().unwrap().stop();
+        self.handle.stop();
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
@@ -190,7 +167,7 @@ impl Client<'_> {
     fn request<'w>(&mut self, words: impl Iterator<Item = &'w [u8]>) -> String {
         let owned = OwnedRequest::from_words(words);
         let request = owned.request();
-        let prepared = prepare(&self.node.table, request);
+        let prepared = prepare(self.node.table(), request);
         loop {
             let mut out = Vec::new();
             self.worker.enter();
@@ -267,14 +244,14 @@ fn a_replica_gets_everything_while_writes_go_on() {
         under_load(&primary, 1, || {
             replica.follow(Some(primary.port));
             until("the link is up", || replica.is_linked());
-            let end = primary.node.log.end() + 100_000;
-            until("the stream advances", || replica.node.log.end() > end);
+            let end = primary.node.role().log.end() + 100_000;
+            until("the stream advances", || replica.node.role().log.end() > end);
         });
         check_equal(&primary, &replica);
         assert_eq!(primary.syncs().0, 1);
         client.check("GET lost", "$-1\r\n");
         let known = |server: &Server| {
-            let state = server.node.replication.state();
+            let state = server.node.role().replication.state();
             (state.history.replid, state.group)
         };
         assert_eq!(known(&primary), known(&replica));
@@ -288,8 +265,8 @@ fn a_broken_link_resumes_with_a_partial_resync() {
     until("the link is up", || replica.is_linked());
     under_load(&primary, 2, || {
         for round in 1..=3 {
-            let link = replica.handle.get().unwrap().shared.link_client.load(Ordering::Acquire);
-            replica.handle.get().unwrap().kill_link(link);
+            let link = replica.handle.shared.link_client.load(Ordering::Acquire);
+            replica.handle.kill_link(link);
             until("a partial resync", || primary.syncs().1 == round);
             until("the link is up", || replica.is_linked());
         }
@@ -305,16 +282,16 @@ fn siblings_resume_from_the_promoted_replica() {
     sibling.follow(Some(primary.port));
     until("the links are up", || failover_target.is_linked() && sibling.is_linked());
     under_load(&primary, 3, || {
-        let end = primary.node.log.end() + 50_000;
+        let end = primary.node.role().log.end() + 50_000;
         until("the stream advances", || {
-            failover_target.node.log.end() > end && sibling.node.log.end() > end
+            failover_target.node.role().log.end() > end && sibling.node.role().log.end() > end
         });
     });
     check_equal(&primary, &failover_target);
     check_equal(&primary, &sibling);
-    let epoch = failover_target.node.replication.state().epoch;
+    let epoch = failover_target.node.role().replication.state().epoch;
     failover_target.follow(None);
-    assert_eq!(failover_target.node.replication.state().epoch, epoch + 1);
+    assert_eq!(failover_target.node.role().replication.state().epoch, epoch + 1);
     failover_target.client().check("SET by heir", "+OK\r\n");
     sibling.follow(Some(failover_target.port));
     primary.follow(Some(failover_target.port));
@@ -329,19 +306,25 @@ fn a_request_to_take_over_ends_with_its_connection() {
     let [primary, failover_target] = [(); 2].map(|()| Server::start(settings()));
     failover_target.follow(Some(primary.port));
     until("the link is up", || failover_target.is_linked());
-    let replid = failover_target.node.replication.state().history.replid;
+    let replid = failover_target.node.role().replication.state().history.replid;
     // Part of the stream is missing, so the reply is delayed.
-    let next = failover_target.node.log.end() + 1000;
+    let next = failover_target.node.role().log.end() + 1000;
     let mut socket = TcpStream::connect(("127.0.0.1", failover_target.port)).unwrap();
     socket.write_all(format!("PSYNC {replid} {next} FAILOVER\r\n").as_bytes()).unwrap();
     until("it asks", || {
-        failover_target.node.clients.all().iter().any(|info| info.class() == Class::Replica)
+        failover_target
+            .node
+            .connections()
+            .clients
+            .all()
+            .iter()
+            .any(|info| info.class() == Class::Replica)
     });
     socket.shutdown(std::net::Shutdown::Write).unwrap();
     let mut answer = String::new();
     socket.read_to_string(&mut answer).unwrap();
     assert_eq!(answer, "-ERR The request has been withdrawn.\r\n");
-    assert!(failover_target.node.replication.is_replica());
+    assert!(failover_target.node.role().replication.is_replica());
 }
 
 #[test]
@@ -352,13 +335,13 @@ fn a_replica_of_a_replica_follows_through_a_promotion() {
     last.follow(Some(middle.port));
     until("the link is up", || last.is_linked());
     under_load(&primary, 4, || {
-        let end = primary.node.log.end() + 50_000;
-        until("the stream advances", || last.node.log.end() > end);
+        let end = primary.node.role().log.end() + 50_000;
+        until("the stream advances", || last.node.role().log.end() > end);
         middle.follow(None);
     });
     under_load(&middle, 5, || {
-        let end = middle.node.log.end() + 50_000;
-        until("the stream advances", || last.node.log.end() > end);
+        let end = middle.node.role().log.end() + 50_000;
+        until("the stream advances", || last.node.role().log.end() > end);
     });
     check_equal(&middle, &last);
     assert_eq!(middle.syncs().0, 1);
@@ -404,7 +387,7 @@ fn a_transaction_is_applied_atomically() {
                 reply.split("\r\n").filter(|s| !s.starts_with(['*', '$'])).collect();
             assert!(values.len() < 2 || values[0] == values[1], "{reply}");
         };
-        until("much has been applied", || replica.node.log.end() > Offset(200_000));
+        until("much has been applied", || replica.node.role().log.end() > Offset(200_000));
         for _ in 0..2_000 {
             look(&mut client);
         }
@@ -468,8 +451,10 @@ fn a_stalled_replica_is_dropped_without_blocking_others() {
     assert!(piece.starts_with(b"$EOF:"), "{piece:?}");
     let value = "x".repeat(100_000);
     let mut client = primary.client();
-    let dropped =
-        || primary.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed) > 0;
+    let dropped = || {
+        primary.node.telemetry().stats.output_buffer_limit_disconnections.load(Ordering::Relaxed)
+            > 0
+    };
     let began = base::clock::monotonic();
     let mut written = 0;
     while !dropped() {
@@ -480,7 +465,10 @@ fn a_stalled_replica_is_dropped_without_blocking_others() {
     }
     assert!(written > 40, "the limit is 4 MiB, {written} times 100,000 bytes were written");
     check_equal(&primary, &replica);
-    assert_eq!(primary.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed), 1);
+    assert_eq!(
+        primary.node.telemetry().stats.output_buffer_limit_disconnections.load(Ordering::Relaxed),
+        1
+    );
 }
 
 /// A primary whose replies are scripted by the test.
@@ -562,7 +550,8 @@ fn a_command_that_cannot_be_applied_forces_a_full_sync() {
         let text = "*3\r\n$3\r\nSET\r\n$1\r\nt\r\n$4\r\ntext\r\n";
         reader.get_mut().write_all([text, bad, SET_A].concat().as_bytes()).unwrap();
         let end = Offset(offset + text.len() as u64);
-        let has_failed = || replica.node.failure.has_failed() && replica.node.log.end() == end;
+        let has_failed =
+            || replica.node.data().failure.has_failed() && replica.node.role().log.end() == end;
         until("the bad command is seen", has_failed);
         replica.client().check("GET a", "$-1\r\n");
     }
@@ -570,7 +559,9 @@ fn a_command_that_cannot_be_applied_forces_a_full_sync() {
     assert_eq!(words[1..], ["?", "-1"]);
     FakePrimary::full_sync(&mut reader, 500);
     reader.get_mut().write_all(SET_A.as_bytes()).unwrap();
-    until("a good stream is applied", || replica.node.log.end().0 == 500 + SET_A.len() as u64);
+    until("a good stream is applied", || {
+        replica.node.role().log.end().0 == 500 + SET_A.len() as u64
+    });
     replica.client().check("GET a", "$1\r\n1\r\n");
     until("the link is up", || replica.is_linked());
     let info = replica.client().run("INFO replication");
@@ -592,20 +583,20 @@ fn a_partial_transaction_is_dropped_on_promotion_and_requested_again_on_reconnec
     FakePrimary::full_sync(&mut reader, 0);
     reader.get_mut().write_all([SET_A, MULTI, SET_B].concat().as_bytes()).unwrap();
     let border = Offset(SET_A.len() as u64);
-    until("the complete commands are applied", || replica.node.log.end() == border);
+    until("the complete commands are applied", || replica.node.role().log.end() == border);
     drop(reader);
     let (mut reader, words) = primary.accept();
     assert_eq!(words[1..], ["a".repeat(40), (border.0 + 1).to_string()]);
     let go_on = ["+CONTINUE\r\n", MULTI, SET_B, EXEC, MULTI, SET_A].concat();
     reader.get_mut().write_all(go_on.as_bytes()).unwrap();
     let border = border + (MULTI.len() + SET_B.len() + EXEC.len()) as u64;
-    until("the transaction is applied", || replica.node.log.end() == border);
+    until("the transaction is applied", || replica.node.role().log.end() == border);
     replica.client().check("DEL a", "-READONLY You can't write against a read only replica.\r\n");
     replica.follow(None);
-    let state = replica.node.replication.state();
+    let state = replica.node.role().replication.state();
     assert_eq!(state.history.second_offset, Some(border));
     drop(state);
-    assert_eq!(replica.node.log.end(), border);
+    assert_eq!(replica.node.role().log.end(), border);
     // Data that arrives from now on is discarded.
     let _ = reader.get_mut().write_all([EXEC, SET_B].concat().as_bytes());
     replica.client().check("SET mine 1", "+OK\r\n");
@@ -671,7 +662,7 @@ fn wait_returns_promptly() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the replica is online", || {
-        primary.node.replication.state().replicas.iter().any(|row| row.state == "online")
+        primary.node.role().replication.state().replicas.iter().any(|row| row.state == "online")
     });
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
     let mut reader = BufReader::new(socket.try_clone().unwrap());
@@ -690,7 +681,7 @@ fn wait_returns_promptly() {
 #[test]
 fn a_thread_panic_is_reported_to_the_server() {
     let server = Server::start(settings());
-    let shared = &server.handle.get().unwrap().shared;
+    let shared = &server.handle.shared;
     super::spawn("odd", shared, |_| panic!("on purpose")).unwrap().join().unwrap();
     assert_eq!(server.failed.get().map(String::as_str), Some("odd"));
 }

@@ -5,10 +5,10 @@
 
 use base::Millis;
 use base::lock::{Mutex, Rank};
-use engine::client::ClientInfo;
-use engine::debug_session::{Console, DebuggerInput};
+use engine::connections::client::ClientInfo;
 use engine::pipeline::Worker;
-use engine::placement::Slices;
+use engine::process::placement::Slices;
+use engine::scripts::debug_session::{Console, DebuggerInput};
 use engine::{Node, Session};
 use net::wake::{Watch, wait};
 use resp::{Arguments, Limits, Parser, Progress};
@@ -72,7 +72,7 @@ impl DebugSessions {
         };
         if let Err(error) = started {
             tracing::warn!("Cannot start a thread for the script debugger: {error}");
-            node.clients.remove(id);
+            node.connections().clients.remove(id);
         }
     }
 
@@ -109,7 +109,7 @@ impl DebugSessions {
         if self.copying.fetch_add(1, Ordering::AcqRel) >= COPYING_MAX {
             self.copying.fetch_sub(1, Ordering::AcqRel);
             debug_session.client.send(b"-ERR Too many scripts are being debugged\r\n");
-            node.clients.remove(debug_session.session.info.id);
+            node.connections().clients.remove(debug_session.session.info.id);
             return Ok(());
         }
         let (node, copying) = (Arc::clone(node), Arc::clone(&self.copying));
@@ -137,7 +137,7 @@ impl DebugSession {
     fn run(self, worker: &mut Worker<'_>, node: &Arc<Node>, copies: bool) {
         let DebugSession { mut session, client } = self;
         worker.debug_script(&mut session, Box::new(client), copies.then(|| Arc::clone(node)));
-        node.clients.remove(session.info.id);
+        node.connections().clients.remove(session.info.id);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The forwarder: sends requests to other nodes and returns their replies ([`engine::forward`]).
+//! The forwarder: sends requests to other nodes and returns their replies ([`engine::connections::forward`]).
 //!
 //! One thread, started on first use, serves `replica-forward`, switchovers and `cluster-forward`. A request is a *job*. The parts
 //! of a job that go to the same node form a *task*, which has a connection to itself while it runs ([`exchange`]).
@@ -20,7 +20,7 @@ use crate::cluster;
 use base::lock::{Mutex, Rank};
 use dispatcher::Dispatcher;
 use engine::Node;
-use engine::forward::Forward;
+use engine::connections::forward::Forward;
 use net::wake::Wake;
 use router::Router;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -30,7 +30,7 @@ use std::{io, thread};
 /// The handle of the forwarder thread.
 pub(crate) struct Forwarder {
     node: Weak<Node>,
-    cluster: Arc<OnceLock<cluster::Handle>>,
+    cluster: Arc<OnceLock<Arc<cluster::Handle>>>,
     inbox: Mutex<Option<Arc<Inbox>>>,
 }
 
@@ -42,7 +42,10 @@ struct Inbox {
 
 impl Forwarder {
     /// Creates the handle without starting the thread.
-    pub(crate) fn new(node: &Arc<Node>, cluster: &Arc<OnceLock<cluster::Handle>>) -> Forwarder {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        cluster: &Arc<OnceLock<Arc<cluster::Handle>>>,
+    ) -> Forwarder {
         let inbox = Mutex::new(Rank::Mailbox, None);
         Forwarder { node: Arc::downgrade(node), cluster: Arc::clone(cluster), inbox }
     }
@@ -78,9 +81,7 @@ impl Forwarder {
             });
             // After a panic, blocked clients would never receive their replies.
             let _: thread::Result<()> = catch_unwind(run);
-            if let Some(services) = node.services() {
-                services.thread_failed("forward");
-            }
+            node.services().thread_failed("forward");
         };
         thread::Builder::new().name("forward".into()).spawn(body)?;
         Ok(inbox)

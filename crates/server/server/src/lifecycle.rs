@@ -24,7 +24,7 @@ use crate::{daemon, logging, sentinel};
 use base::output::{print_error, print_output};
 use conf::{LoadRequest, Loaded, Settings};
 use data::StartOptions;
-use engine::accounts::UserLine;
+use engine::connections::accounts::UserLine;
 use engine::extension::{Extension, Registry};
 pub use guard::interfaces;
 use std::io::{self, Read, Write};

@@ -12,7 +12,7 @@ use base::{HostPort, Millis};
 use client::tls::Connector;
 use client::{Address, Client, ClientError};
 use engine::Node;
-use engine::migration::{Delivery, Migration, SerializedKey};
+use engine::data::migration::{Delivery, Migration, SerializedKey};
 use engine::pipeline::Worker;
 use rdb::payload;
 use std::collections::HashMap;
@@ -166,8 +166,8 @@ impl Connections {
     /// Updates the node's count of cached connections.
     fn publish(&mut self, node: &Node) {
         let before = std::mem::replace(&mut self.published, self.open.len());
-        node.migrate_sockets.fetch_add(self.published, Ordering::Relaxed);
-        node.migrate_sockets.fetch_sub(before, Ordering::Relaxed);
+        node.telemetry().stats.migrate_sockets.fetch_add(self.published, Ordering::Relaxed);
+        node.telemetry().stats.migrate_sockets.fetch_sub(before, Ordering::Relaxed);
     }
 
     fn forget_idle(&mut self) {
@@ -179,14 +179,16 @@ impl Connections {
     /// Sends the keys, and returns which of them the target accepted.
     fn deliver(&mut self, node: &Node, migration: &Migration) -> Delivery {
         let mut delivery = Delivery::default();
-        let encryption = node.settings.tls_cluster.get().then(|| node.tls.connector()).transpose();
+        let encryption =
+            node.settings().tls_cluster.get().then(|| node.process().tls.connector()).transpose();
         let Ok(encryption) = encryption else { return Delivery::failed(CONNECTING) };
         let target = &migration.target;
         let named = HostPort::new(target.host.clone(), target.port);
-        let port = node.slots.routes().migrate_ports.get(&named).copied().unwrap_or(target.port);
+        let port =
+            node.data().slots.routes().migrate_ports.get(&named).copied().unwrap_or(target.port);
         let peer = (named.host, port, target.login.clone());
         // In a cluster, the target does not own the slot yet.
-        let verb: &[u8] = if node.slots.is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
+        let verb: &[u8] = if node.data().slots.is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
         let known = self.open.remove(&peer);
         let was_cached = known.is_some();
         let mut result =

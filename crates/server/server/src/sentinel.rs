@@ -30,7 +30,7 @@ use conf::TlsClientUser;
 pub use configured::configured;
 use driver::Driver;
 pub(crate) use encode::from_value;
-use engine::stale_primary::StalePrimaryGuard;
+use engine::role::fence::Fence;
 use net::Listener;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fs::{Access, access};
@@ -104,7 +104,7 @@ pub(crate) struct Options {
     pub(crate) renamed: Vec<(Vec<u8>, Vec<u8>)>,
     /// The embedding server's stale-primary guard, which each iteration notifies if the sentinel has confirmed the
     /// primary.
-    pub(crate) primary_guard: Option<Arc<StalePrimaryGuard>>,
+    pub(crate) fence: Option<Arc<Fence>>,
     /// Called by the thread when it exits.
     pub(crate) on_exit: Option<Box<dyn FnOnce(Exit) + Send>>,
 }
@@ -146,7 +146,7 @@ impl Options {
             sources: Vec::new(),
             supervised_by: "no",
             renamed: Vec::new(),
-            primary_guard: None,
+            fence: None,
             on_exit: None,
         }
     }
@@ -281,9 +281,9 @@ pub(crate) fn start(options: Options) -> Result<Handle, StartError> {
     let (config, file) = with_state(&options)?;
     let signal = Signal::new()?;
     let (switchover, requests) = channel();
-    if let Some(primary_guard) = &options.primary_guard {
+    if let Some(fence) = &options.fence {
         let signal = signal.clone();
-        primary_guard.set_sentinel_waker(Box::new(move || signal.wake()));
+        fence.set_sentinel_waker(Box::new(move || signal.wake()));
     }
     let driver = Driver::new(options, config, file, (signal.clone(), requests))?;
     let addresses = driver.addresses();

@@ -68,7 +68,7 @@ fn append(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let len = cx.keys.read_extension::<Label>(key)?.map_or(0, |label| label.0.len()) + text.len();
     let len = i64::try_from(len).unwrap_or(i64::MAX);
     // A replica must apply what its primary accepted, whatever its own limit is.
-    if let Some(Plain::Number(len_max)) = cx.node.settings.extension_value(LABEL_BYTES_MAX)
+    if let Some(Plain::Number(len_max)) = cx.node.settings().extension_value(LABEL_BYTES_MAX)
         && len > len_max
         && !cx.session.is_replaying
     {
@@ -92,16 +92,16 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn create(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let definition = Definition { prefix: args.bytes()?.to_vec() };
-    let state = cx.node.extensions.state::<State>().ok_or(CommandError::Internal)?;
+    let state = cx.node.data().extensions.state::<State>().ok_or(CommandError::Internal)?;
     cx.keys.release();
-    state.define(&cx.node.keyspace, Some(definition));
+    state.define(&cx.node.data().keyspace, Some(definition));
     cx.effects.changed_database(1);
     cx.reply.ok();
     Ok(())
 }
 
 fn postings(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
-    let postings = cx.node.extensions.state().and_then(State::postings);
+    let postings = cx.node.data().extensions.state().and_then(State::postings);
     let postings = postings.ok_or_else(|| CommandError::text("ERR no index"))?;
     cx.reply.array(postings.len());
     for ((db, label, key), count) in postings {

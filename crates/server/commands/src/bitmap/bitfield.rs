@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn a_field_may_begin_in_the_last_byte() {
         let mut server = Server::new();
-        server.node().settings.proto_max_bulk_len.set(1 << 20);
+        server.node().settings().proto_max_bulk_len.set(1 << 20);
         for (line, expected) in [
             (
                 "bitfield k set u8 8388608 1",

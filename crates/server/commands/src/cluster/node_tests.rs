@@ -2,8 +2,8 @@
 
 use crate::harness::Server;
 use ::cluster::{Endpoint, OpenSlot, Owner, Routes};
+use engine::connections::mailbox::{Answer, Message, Via};
 use engine::context::Outcome;
-use engine::mailbox::{Answer, Message, Via};
 use keyspace::Slot;
 
 const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
@@ -362,7 +362,7 @@ fn slot_stats_report_resource_usage() {
     owned.owners.fill(Owner::Me);
     let mut server = node(owned);
     let usage = |server: &Server, key: &str| {
-        let usage = server.node().slots.usages.of(slot(key));
+        let usage = server.node().data().slots.usages.of(slot(key));
         (usage.bytes_in, usage.bytes_out)
     };
     server.check("set key value", "+OK\r\n");

@@ -39,6 +39,7 @@ fn auth(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         None if cx
             .node
+            .connections()
             .accounts
             .user(acl::DEFAULT)
             .is_some_and(|user| user.needs_no_password()) =>
@@ -63,7 +64,7 @@ pub(super) fn log_in(
     password: &[u8],
 ) -> CommandResult {
     let attempt = (args.request().word(0), cx.session.executing);
-    let accounts = &cx.node.accounts;
+    let accounts = &cx.node.connections().accounts;
     if accounts.log_in(&cx.session.info, (user, password), attempt) {
         Ok(())
     } else {

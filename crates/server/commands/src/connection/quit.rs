@@ -1,9 +1,10 @@
 //! QUIT and RESET: close the connection, or reset it to its initial state.
 
+use engine::connections::maintenance::NotificationMode;
+use engine::connections::session::ReplyMode;
+use engine::connections::transaction;
 use engine::context::Outcome;
-use engine::maintenance::NotificationMode;
-use engine::session::ReplyMode;
-use engine::{Args, Command, CommandResult, Context, transaction};
+use engine::{Args, Command, CommandResult, Context};
 use resp::reply::Protocol;
 use spec::{CommandSpec, Flag, Group, ReplyShape};
 use std::sync::atomic::Ordering;
@@ -63,16 +64,16 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let session = &mut *cx.session;
     let _forgotten = transaction::take_queue(session);
     transaction::unwatch(cx.node, session);
-    cx.node.pubsub.forget(session);
-    cx.node.monitors.remove(session);
-    cx.node.tracking.end(&cx.node.observers, session);
+    cx.node.connections().pubsub.forget(session);
+    cx.node.connections().monitors.remove(session);
+    cx.node.connections().tracking.end(&cx.node.telemetry().observers, session);
     cx.node.end_import(session);
     session.db = 0;
     session.protocol = Protocol::Resp2;
     session.reply_mode = ReplyMode::On;
     session.no_touch = false;
     let info = &session.info;
-    cx.node.accounts.admit(info);
+    cx.node.connections().accounts.admit(info);
     info.db.store(0, Ordering::Relaxed);
     info.resp3.store(false, Ordering::Relaxed);
     info.no_touch.store(false, Ordering::Relaxed);

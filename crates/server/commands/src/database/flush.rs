@@ -49,7 +49,7 @@ pub const FLUSHALL: Command = Command {
 
 /// Parses the flush mode and returns whether memory may be freed in the background.
 fn is_async(cx: &Context<'_>, args: &mut Args<'_>) -> Result<bool, CommandError> {
-    let by_default = args.left() == 0 && cx.node.settings.lazyfree_lazy_user_flush.get();
+    let by_default = args.left() == 0 && cx.node.settings().lazyfree_lazy_user_flush.get();
     let requested = args.take_token("ASYNC");
     if !requested {
         args.take_token("SYNC");
@@ -68,12 +68,12 @@ fn flushdb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let in_background = is_async(cx, args)?;
-    cx.node.saves.abort();
+    cx.node.persistence().saves.abort();
     // Staged keys of a slot import are left for the source node to delete.
     let node = cx.node;
     empty(cx, in_background, |shard, freed| clear(shard, freed, |db| !node.is_stage(db)));
     cx.reply.ok();
-    if !cx.node.settings.save.get().is_empty() {
+    if !cx.node.settings().save.get().is_empty() {
         save(cx);
     }
     Ok(())
@@ -82,15 +82,15 @@ fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 /// Saves the empty dataset immediately, because the old snapshot would restore the keys at the next start. If an
 /// aborted save is still running, the new one is scheduled to follow it. A disk failure does not undo the flush.
 fn save(cx: &mut Context<'_>) {
-    let is_running = cx.node.saves.state().running.is_some();
+    let is_running = cx.node.persistence().saves.state().running.is_some();
     match cx.exclusive.filter(|_| !is_running) {
         Some(alone) => {
             if save_now(cx.node, alone).is_ok() {
                 // Include the flush itself, which is counted when the command finishes.
-                cx.node.saves.state().saved_changes += cx.effects.dirty();
+                cx.node.persistence().saves.state().saved_changes += cx.effects.dirty();
             }
         }
-        None => cx.node.saves.state().scheduled = true,
+        None => cx.node.persistence().saves.state().scheduled = true,
     }
 }
 
@@ -112,12 +112,12 @@ fn empty(
 ) {
     let mut freed = Vec::new();
     cx.keys.release();
-    cx.node.keyspace.each_shard(|_, shard| clear(shard, &mut freed));
+    cx.node.data().keyspace.each_shard(|_, shard| clear(shard, &mut freed));
     freed.retain(|db| !db.is_empty());
     let keys: u64 = freed.iter().map(|db| db.len() as u64).sum();
     cx.effects.changed_database(keys);
     if keys > 0 && (in_background || keys > FREED_INLINE_MAX) {
-        cx.node.lazyfree.databases(freed);
+        cx.node.memory().lazyfree.databases(freed);
     }
 }
 
@@ -170,7 +170,7 @@ mod tests {
         server.line("set k v");
         let flag = keyspace::WatchFlag::default();
         let shard = keyspace::Keyspace::shard_of(b"k");
-        server.node().keyspace.lock(shard).watch(0, b"k", &flag, base::Millis(0));
+        server.node().data().keyspace.lock(shard).watch(0, b"k", &flag, base::Millis(0));
         server.logged();
         server.line("select 3");
         server.check_log("flushdb", &["SELECT 3", "flushdb"]);
@@ -186,7 +186,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::new();
         let path = dir.path().to_string_lossy().into_owned();
-        server.node().settings.dir.set(path.as_bytes().into());
+        server.node().settings().dir.set(path.as_bytes().into());
         let file = dir.path().join("dump.rdb");
         let changes = |server: &mut Server| {
             let info = server.line("info persistence");
@@ -210,7 +210,7 @@ mod tests {
         }
         server.check("exec", "*3\r\n+OK\r\n+OK\r\n+OK\r\n");
         assert_eq!(changes(&mut server), "1");
-        server.node().settings.dir.set(b"/nonexistent"[..].into());
+        server.node().settings().dir.set(b"/nonexistent"[..].into());
         server.check("flushall", "+OK\r\n");
         server.check("dbsize", ":0\r\n");
     }

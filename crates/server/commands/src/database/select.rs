@@ -39,7 +39,7 @@ pub(crate) fn db_index(cx: &Context<'_>, word: &[u8]) -> Result<u32, CommandErro
 
 /// Rejects an operation that is never allowed in cluster mode.
 pub(super) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
-    if cx.node.slots.is_on() {
+    if cx.node.data().slots.is_on() {
         return Err(CommandError::Text(format!("ERR {what} is not allowed in cluster mode")));
     }
     cx.node.mark_incompatible(cx.session);
@@ -48,7 +48,11 @@ pub(super) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
 
 /// Rejects an operation that is not allowed in a cluster with a single database.
 pub(crate) fn refuse_with_one_database(cx: &Context<'_>, what: &str) -> CommandResult {
-    if cx.node.settings.cluster_databases.get() > 1 { Ok(()) } else { refuse_in_cluster(cx, what) }
+    if cx.node.settings().cluster_databases.get() > 1 {
+        Ok(())
+    } else {
+        refuse_in_cluster(cx, what)
+    }
 }
 
 /// Checks that database `number` exists and returns its index.

@@ -21,7 +21,7 @@ pub const DEL: Command = Command {
         ..CommandSpec::EMPTY
     },
     run: |cx, args| {
-        let in_background = cx.node.settings.lazyfree_lazy_user_del.get();
+        let in_background = cx.node.settings().lazyfree_lazy_user_del.get();
         delete(cx, args, in_background)
     },
     subcommands: &[],
@@ -45,7 +45,7 @@ fn delete(cx: &mut Context<'_>, args: &mut Args<'_>, in_background: bool) -> Com
     let mut deleted = 0;
     while let Some(key) = args.next() {
         if let Some(entry) = cx.keys.remove(key) {
-            cx.node.lazyfree.entry(entry, in_background);
+            cx.node.memory().lazyfree.entry(entry, in_background);
             cx.effects.changed(cx.keys.db, key, Event::Delete);
             deleted += 1;
         }
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn large_values_are_freed_lazily_on_every_kind_of_deletion() {
         let mut server = Server::new();
-        let settings = &server.node().settings;
+        let settings = server.node().settings();
         let (expire, overwrite) =
             (&settings.lazyfree_lazy_expire, &settings.lazyfree_lazy_server_del);
         let payload = b"\x00\x01v\x0a\x00\x91\x08\xce\xb2\x19\x38\x8a\xce";
@@ -92,10 +92,10 @@ mod tests {
             for lazy in [false, true] {
                 setting.set(lazy);
                 server.line(&add);
-                let before = server.node().lazyfree.freed();
+                let before = server.node().memory().lazyfree.freed();
                 if words.is_empty() {
                     let (shard, hash) = (Keyspace::shard_of(b"big"), Keyspace::hash(b"big"));
-                    let mut shard = server.node().keyspace.lock(shard);
+                    let mut shard = server.node().data().keyspace.lock(shard);
                     assert!(shard.set_expire_at(0, hash, b"big", Some(Millis(1))));
                     drop(shard);
                     server.expire();
@@ -103,10 +103,10 @@ mod tests {
                     server.run(words);
                 }
                 server.check("exists big", ":0\r\n");
-                while server.node().lazyfree.pending() > 0 {
+                while server.node().memory().lazyfree.pending() > 0 {
                     std::thread::yield_now();
                 }
-                let freed = server.node().lazyfree.freed() - before;
+                let freed = server.node().memory().lazyfree.freed() - before;
                 assert_eq!(freed, u64::from(lazy), "{words:?}");
             }
         }

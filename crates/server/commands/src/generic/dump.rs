@@ -6,8 +6,8 @@
 
 use crate::expire_time::{PX, PXAT, millis};
 use base::Millis;
+use engine::data::image::{self, BadValue, Limits, Repair};
 use engine::effects::Event;
-use engine::image::{self, BadValue, Limits, Repair};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Entry;
 use persist::snapshot;
@@ -88,8 +88,8 @@ pub const RESTORE_ASKING: Command = Command {
 
 fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let encoder = Encoder::new(cx.node.settings.rdbcompression.get());
-    let mut encoder = encoder.with_dialect(snapshot::dialect(&cx.node.settings));
+    let encoder = Encoder::new(cx.node.settings().rdbcompression.get());
+    let mut encoder = encoder.with_dialect(snapshot::dialect(cx.node.settings()));
     match cx
         .keys
         .find_entire_value(key)
@@ -158,9 +158,9 @@ fn deserialize_entry(
     payload: &[u8],
     expire_at: Option<Millis>,
 ) -> Result<Entry, CommandError> {
-    let settings = &cx.node.settings;
+    let settings = cx.node.settings();
     let name = image::logged_key(key, settings.hide_user_data_from_log.get());
-    let verify = !cx.node.debug.skip_checksums.load(Ordering::Relaxed);
+    let verify = !cx.node.debug().skip_checksums.load(Ordering::Relaxed);
     let value = payload::restore(payload, verify, cx.node.module_policy());
     let value = value.map_err(|error| {
         if error == RestoreError::BadData {
@@ -207,7 +207,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let db = cx.keys.db;
     if expire_at.is_some_and(|at| at <= cx.now) && cx.keys.expires() {
         if cx.delete(key) {
-            let unlinks = cx.node.settings.lazyfree_lazy_server_del.get();
+            let unlinks = cx.node.settings().lazyfree_lazy_server_del.get();
             let verb: &[u8] = if unlinks { b"UNLINK" } else { b"DEL" };
             cx.effects.log_instead(db, &[verb, key]);
         }

@@ -176,9 +176,9 @@ fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResul
 pub(crate) fn expire_key(cx: &mut Context<'_>, key: &[u8], at: Millis) {
     let db = cx.keys.db;
     if at <= cx.now && cx.keys.expires() {
-        let lazy = cx.node.settings.lazyfree_lazy_expire.get();
+        let lazy = cx.node.settings().lazyfree_lazy_expire.get();
         if let Some(entry) = cx.keys.remove(key) {
-            cx.node.lazyfree.entry(entry, lazy);
+            cx.node.memory().lazyfree.entry(entry, lazy);
         }
         cx.effects.changed(db, key, Event::Delete);
         let verb: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
@@ -292,7 +292,7 @@ mod tests {
         server.check_log("persist k", &[]);
         server.check_log("expire k 0", &["DEL k"]);
         server.check_log("expire k 0", &[]);
-        server.node().settings.lazyfree_lazy_expire.set(true);
+        server.node().settings().lazyfree_lazy_expire.set(true);
         server.line("set k v");
         server.check_log("pexpireat k 1", &["UNLINK k"]);
     }

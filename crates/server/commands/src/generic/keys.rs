@@ -31,7 +31,7 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let header = reply.deferred();
     let mut found = 0;
     cx.keys.release();
-    cx.node.keyspace.each_shard(|_, shard| {
+    cx.node.data().keyspace.each_shard(|_, shard| {
         for entry in shard.db(db).into_iter().flat_map(keyspace::Db::iter) {
             let live = entry.expire_at().is_none_or(|at| at > now);
             if live && (pattern == b"*" || glob::matches(pattern, entry.key(), false)) {

@@ -1,14 +1,14 @@
 //! MIGRATE: transfers keys to another server and deletes them locally once the target has accepted them.
 //!
 //! The handler runs twice. The first run serializes the keys and blocks the connection while they are sent. The second
-//! deletes the accepted keys (`engine/src/migration.rs`), which is replicated as a single DEL.
+//! deletes the accepted keys (`engine/src/data/migration.rs`), which is replicated as a single DEL.
 //!
 //! Source: Redis documentation, "MIGRATE"; error messages and their order observed with Redis 7.0.15.
 
 use base::Millis;
+use engine::data::image;
+use engine::data::migration::{Delivery, SerializedKey, Target};
 use engine::effects::Event;
-use engine::image;
-use engine::migration::{Delivery, SerializedKey, Target};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use rdb::{Encoder, payload};
 use spec::{
@@ -90,7 +90,7 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return conclude(cx, args, *delivery);
     }
     let (target, keys) = parse(args)?;
-    let mut encoder = Encoder::new(cx.node.settings.rdbcompression.get());
+    let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     let mut serialized_keys = Vec::with_capacity(keys.len());
     for key in keys {
         let now = cx.now;
@@ -156,7 +156,10 @@ fn conclude(cx: &mut Context<'_>, args: &mut Args<'_>, delivery: Delivery) -> Co
     let mut words: Vec<&[u8]> = vec![b"DEL"];
     for key in delivery.taken.iter().filter(|_| !target.copy) {
         if let Some(entry) = cx.keys.remove(key) {
-            cx.node.lazyfree.entry(entry, cx.node.settings.lazyfree_lazy_server_del.get());
+            cx.node
+                .memory()
+                .lazyfree
+                .entry(entry, cx.node.settings().lazyfree_lazy_server_del.get());
             cx.effects.changed(cx.keys.db, key, Event::Delete);
             words.push(key);
         }
@@ -174,7 +177,7 @@ fn conclude(cx: &mut Context<'_>, args: &mut Args<'_>, delivery: Delivery) -> Co
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
-    use engine::mailbox::{Answer, Message};
+    use engine::connections::mailbox::{Answer, Message};
 
     #[test]
     fn errors() {

@@ -1,7 +1,7 @@
 //! OBJECT ENCODING, FREQ, IDLETIME and REFCOUNT: how a value is stored and when it was accessed.
 
 use conf::{MaxmemoryPolicy, Settings};
-use engine::image;
+use engine::data::image;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Entry;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -131,7 +131,7 @@ fn encoding(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn is_lfu(cx: &Context<'_>) -> bool {
-    cx.node.settings.maxmemory_policy.get().as_str().ends_with("lfu")
+    cx.node.settings().maxmemory_policy.get().as_str().ends_with("lfu")
 }
 
 /// Replies with a number computed from the key's access clock, or null if the key does not exist.
@@ -190,7 +190,7 @@ pub(crate) fn references(entry: &Entry, settings: &Settings) -> i64 {
 }
 
 fn refcount(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let settings = &cx.node.settings;
+    let settings = cx.node.settings();
     match cx.keys.find_untouched(args.key()?).map(|entry| references(entry, settings)) {
         Some(number) => cx.reply.integer(number),
         None => cx.reply.null(),
@@ -276,8 +276,8 @@ mod tests {
             (1 << 40, VolatileLru, ":1\r\n"),
             (1 << 40, AllkeysLfu, ":1\r\n"),
         ] {
-            server.node().settings.maxmemory.set(limit);
-            server.node().settings.maxmemory_policy.set(policy);
+            server.node().settings().maxmemory.set(limit);
+            server.node().settings().maxmemory_policy.set(policy);
             server.check("object refcount i", references);
         }
     }
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn under_lfu() {
         let mut server = Server::new();
-        let settings = &server.node().settings;
+        let settings = server.node().settings();
         settings.maxmemory_policy.set(conf::MaxmemoryPolicy::AllkeysLfu);
         server.node().refresh();
         server.check("set k v", "+OK\r\n");

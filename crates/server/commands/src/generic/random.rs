@@ -5,7 +5,7 @@
 //! removes that key.
 
 use base::random::Random;
-use engine::expiry;
+use engine::data::expiry;
 use engine::{Args, Command, CommandResult, Context};
 use keyspace::{Entry, SHARD_COUNT, Shard};
 use spec::{CommandSpec, Flag, Group, ReplyShape};
@@ -56,7 +56,7 @@ fn remove_expired(cx: &mut Context<'_>, shard: &mut Shard, expired: &[Box<[u8]>]
 }
 
 fn sample_key(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
-    let (keyspace, db) = (&cx.node.keyspace, cx.keys.db);
+    let (keyspace, db) = (&cx.node.data().keyspace, cx.keys.db);
     let mut ends = Vec::with_capacity(usize::from(SHARD_COUNT));
     let mut total = 0;
     keyspace.each_shard(|_, shard| {
@@ -86,7 +86,7 @@ fn first_live(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
     for index in 0..SHARD_COUNT {
         let mut cursor = 0;
         loop {
-            let mut shard = cx.node.keyspace.lock(index);
+            let mut shard = cx.node.data().keyspace.lock(index);
             let (mut live, mut expired) = (None, Vec::new());
             for _ in 0..BUCKETS_PER_LOCK {
                 cursor = shard.scan(db, cursor, |entry| match key_of(cx, entry) {

@@ -9,7 +9,7 @@
 //! point-in-time view. An empty shard costs only one check.
 
 use crate::elements::Scan;
-use engine::expiry;
+use engine::data::expiry;
 use engine::keys::{kind_of, type_name};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::{Db, Entry, SHARD_COUNT};
@@ -167,7 +167,7 @@ fn gather(
     let mut expired: Vec<Box<[u8]>> = Vec::new();
     cx.keys.release();
     while !position.is_end() {
-        let mut shard = cx.node.keyspace.lock(position.shard);
+        let mut shard = cx.node.data().keyspace.lock(position.shard);
         if shard.db(db).is_none_or(Db::is_empty) {
             position.next_shard();
             continue;

@@ -8,7 +8,7 @@ mod random;
 mod scan;
 mod ttl;
 
-use engine::image::Limits;
+use engine::data::image::Limits;
 use engine::{Command, Context};
 use values::HashLimits;
 
@@ -46,5 +46,5 @@ pub const COMMANDS: &[&Command] = &[
 
 /// Returns the size limits of a listpack-encoded hash.
 fn limits(cx: &Context<'_>) -> HashLimits {
-    Limits::of(&cx.node.settings).hash
+    Limits::of(cx.node.settings()).hash
 }

@@ -29,7 +29,7 @@ pub const PFADD: Command = Command {
 
 fn pfadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let sparse_bytes_max = cx.node.settings.hll_sparse_max_bytes.get();
+    let sparse_bytes_max = cx.node.settings().hll_sparse_max_bytes.get();
     let sparse_bytes_max = usize::try_from(sparse_bytes_max).unwrap_or(usize::MAX);
     let mut seen = Vec::with_capacity(args.left());
     while let Some(element) = args.next() {

@@ -7,7 +7,7 @@ use super::lmpop::{KEY_FLAGS, LMPOP, pop_first};
 use super::{ENDS, end_of, pop_name, take, write_from};
 use crate::numkeys::PopMany;
 use crate::waiting::{wait, wait_time};
-use engine::blocking::TimeoutReply;
+use engine::connections::blocking::TimeoutReply;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeySpec, ReplyShape};
 use values::list::End;

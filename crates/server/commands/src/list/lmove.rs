@@ -142,7 +142,7 @@ mod tests {
         server.check_log("lmove m l left right", &["lmove m l left right"]);
         server.check_log("rpoplpush none l", &[]);
         let node = server.node();
-        let changes = || node.changes.load(std::sync::atomic::Ordering::Relaxed);
+        let changes = || node.data().changes();
         let before = changes();
         server.check("rpoplpush m l", "$1\r\nb\r\n");
         assert_eq!(changes() - before, 1);

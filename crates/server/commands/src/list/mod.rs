@@ -12,8 +12,8 @@ mod push;
 mod range;
 
 use crate::count::count;
+use engine::data::image::Limits;
 use engine::effects::Event;
-use engine::image::Limits;
 use engine::{Command, CommandError, CommandResult, Context};
 use resp::reply::Writer;
 use spec::Arg;
@@ -86,8 +86,8 @@ const fn pop_name(end: End) -> &'static [u8] {
 /// Returns the size limits of list nodes.
 pub(crate) fn limits(cx: &Context<'_>) -> ListLimits {
     ListLimits {
-        long_bytes_min: cx.node.debug.list_long_bytes_min.load(Ordering::Relaxed),
-        ..Limits::of(&cx.node.settings).list
+        long_bytes_min: cx.node.debug().list_long_bytes_min.load(Ordering::Relaxed),
+        ..Limits::of(cx.node.settings()).list
     }
 }
 

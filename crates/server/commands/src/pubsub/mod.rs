@@ -22,7 +22,7 @@ pub const COMMANDS: &[&Command] = &[
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
-    use engine::mailbox::{Message, Via};
+    use engine::connections::mailbox::{Message, Via};
 
     /// Returns the events queued for the event loop, as `event key`.
     fn events(server: &Server) -> Vec<String> {
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn keymiss_and_new_events_precede_the_command_event() {
         let mut server = Server::new();
-        server.node().settings.notify_keyspace_events.set(b"AEmn"[..].into());
+        server.node().settings().notify_keyspace_events.set(b"AEmn"[..].into());
         server.node().refresh();
         server.line("hello 3");
         server.line("psubscribe *");

@@ -49,7 +49,8 @@ pub const SPUBLISH: Command = Command {
 
 fn publish(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (channel, message) = (args.bytes()?, args.bytes()?);
-    let receivers = cx.node.pubsub.publish(&cx.node.loops, channel, message);
+    let receivers =
+        cx.node.connections().pubsub.publish(&cx.node.connections().loops, channel, message);
     // Sentinel hellos are not replicated, so a primary that was replaced while paused logs nothing that its successor
     // does not have.
     if channel != HELLO_CHANNEL.as_bytes() {
@@ -71,11 +72,11 @@ fn publish_to_shard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
 /// cluster bus.
 fn propagate(cx: &mut Context<'_>, args: &Args<'_>, is_sharded: bool) {
     let request = args.request();
-    if !cx.node.settings.cluster_enabled.get() {
+    if !cx.node.settings().cluster_enabled.get() {
         cx.effects.log_anyway(cx.keys.db, request);
-    } else if let Some(services) = cx.node.services() {
+    } else if let Some(cluster) = cx.node.services().cluster() {
         let (channel, message) = (request.word(1).to_vec(), request.word(2).to_vec());
-        services.publish(Publication { is_sharded, channel, message });
+        cluster.publish(Publication { is_sharded, channel, message });
     }
 }
 
@@ -86,12 +87,16 @@ mod tests {
     #[test]
     fn receivers_are_counted_and_messages_are_replicated() {
         let mut server = Server::new();
-        let before = server.node().log.end();
+        let before = server.node().role().log.end();
         server.check("publish a hi", ":0\r\n");
-        let after = server.node().log.end();
+        let after = server.node().role().log.end();
         assert!(after > before, "replicas get it too");
         server.check("publish __sentinel__:hello hi", ":0\r\n");
-        assert_eq!(server.node().log.end(), after, "sentinels publish to each server directly");
+        assert_eq!(
+            server.node().role().log.end(),
+            after,
+            "sentinels publish to each server directly"
+        );
         let mut other = server.other_session();
         std::mem::swap(&mut server.session, &mut other);
         server.line("subscribe a");

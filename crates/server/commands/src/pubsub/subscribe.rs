@@ -4,7 +4,7 @@
 //! that the connection now subscribes to. Shard channels are counted separately. Unsubscribing from everything without
 //! any subscriptions is confirmed with a null name.
 
-use engine::pubsub::{Kind, confirm};
+use engine::connections::pubsub::{Kind, confirm};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, Channels, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -145,7 +145,7 @@ fn punsubscribe(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn begin(cx: &mut Context<'_>, args: &mut Args<'_>, kind: Kind, verb: &str) {
     while let Some(name) = args.next() {
-        cx.node.pubsub.subscribe(cx.session, kind, name);
+        cx.node.connections().pubsub.subscribe(cx.session, kind, name);
         confirm(cx.session, kind, verb, Some(name), &mut cx.reply);
     }
 }
@@ -153,7 +153,7 @@ fn begin(cx: &mut Context<'_>, args: &mut Args<'_>, kind: Kind, verb: &str) {
 fn end(cx: &mut Context<'_>, args: &mut Args<'_>, kind: Kind, verb: &str) {
     if args.left() > 0 {
         while let Some(name) = args.next() {
-            cx.node.pubsub.unsubscribe(cx.session, kind, name);
+            cx.node.connections().pubsub.unsubscribe(cx.session, kind, name);
             confirm(cx.session, kind, verb, Some(name), &mut cx.reply);
         }
         return;
@@ -163,7 +163,7 @@ fn end(cx: &mut Context<'_>, args: &mut Args<'_>, kind: Kind, verb: &str) {
         confirm(cx.session, kind, verb, None, &mut cx.reply);
     }
     for name in names {
-        cx.node.pubsub.unsubscribe(cx.session, kind, &name);
+        cx.node.connections().pubsub.unsubscribe(cx.session, kind, &name);
         confirm(cx.session, kind, verb, Some(&name), &mut cx.reply);
     }
 }

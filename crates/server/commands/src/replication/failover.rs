@@ -34,7 +34,7 @@ pub const FAILOVER: Command = Command {
 };
 
 fn failover(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    if cx.node.slots.is_on() {
+    if cx.node.data().slots.is_on() {
         let text =
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.";
         return Err(CommandError::text(text));
@@ -46,8 +46,8 @@ fn failover(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.keys.release();
     cx.effects.carry_out(cx.node);
     let done = match order {
-        Some(order) => engine::failover::begin(cx.node, alone, order),
-        None => engine::failover::abort(cx.node, alone),
+        Some(order) => engine::role::failover::begin(cx.node, alone, order),
+        None => engine::role::failover::abort(cx.node, alone),
     };
     done.map_err(|refused: FailoverError| CommandError::Text(format!("ERR {refused}")))?;
     cx.reply.ok();
@@ -106,7 +106,7 @@ mod tests {
             server.check(line, expected);
         }
         let rows = vec![row(1, "online", Offset(0)), row(2, "send_bulk", Offset(0))];
-        server.node().replication.publish_replicas(rows, vec![], vec![], 1);
+        server.node().role().replication.publish_replicas(rows, vec![], vec![], 1);
         for (line, expected) in [
             ("failover force timeout 100", force),
             ("failover to 127.0.0.1 1 force", force),
@@ -126,7 +126,7 @@ mod tests {
         let mut server = Server::new();
         server.check("append k v", ":1\r\n");
         let rows = vec![row(1, "online", Offset(0))];
-        server.node().replication.publish_replicas(rows, vec![Offset(0)], vec![], 1);
+        server.node().role().replication.publish_replicas(rows, vec![Offset(0)], vec![], 1);
         server.check("FAILOVER TO 127.0.0.1 1 TIMEOUT 60000", "+OK\r\n");
         assert_eq!(state(&mut server), "waiting-for-sync");
         server.check("failover", "-ERR FAILOVER already in progress.\r\n");
@@ -134,11 +134,11 @@ mod tests {
         server.check("psync ? -1", "-NOMASTERLINK Can't SYNC while failing over\r\n");
         server.check("client unpause", "+OK\r\n");
         let now = base::clock::monotonic();
-        assert!(server.node().pause.is_running(now), "only FAILOVER can end its pause");
+        assert!(server.node().role().pause.is_running(now), "only FAILOVER can end its pause");
         server.check("get k", "$1\r\nv\r\n");
         server.check("failover abort", "+OK\r\n");
         assert_eq!(state(&mut server), "no-failover");
-        assert!(!server.node().pause.is_running(now));
+        assert!(!server.node().role().pause.is_running(now));
         server.check("append k v", ":2\r\n");
     }
 }

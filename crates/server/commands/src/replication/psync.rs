@@ -47,11 +47,12 @@ pub const SYNC: Command = Command {
 fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = args.request();
     let requests_takeover = request.len() > 3 && request.word(3).eq_ignore_ascii_case(b"failover");
-    if cx.node.pause.is_failing_over() {
+    if cx.node.role().pause.is_failing_over() {
         return Err(CommandError::text("NOMASTERLINK Can't SYNC while failing over"));
     }
     // A replica that is being promoted does not need a link to a primary.
-    let is_link_down = cx.node.replication.is_replica() && !cx.node.replication.is_link_up();
+    let is_link_down =
+        cx.node.role().replication.is_replica() && !cx.node.role().replication.is_link_up();
     if is_link_down && !requests_takeover {
         return Err(CommandError::text(
             "NOMASTERLINK Can't SYNC while not connected with my master",
@@ -80,7 +81,7 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
     use engine::context::Outcome;
-    use engine::replication::{Link, LinkState};
+    use engine::role::replication::{Link, LinkState};
 
     #[test]
     fn the_connection_is_detached_with_its_arguments() {
@@ -101,7 +102,7 @@ mod tests {
         server.check("psync ? -1", refusal);
         server.check("sync", refusal);
         let link = Link { state: LinkState::Connected, ..Link::default() };
-        server.node().replication.publish_link(link);
+        server.node().role().replication.publish_link(link);
         assert!(matches!(server.run(&[b"sync"]).1, Outcome::Detach));
     }
 

@@ -58,9 +58,9 @@ fn replconf(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     replica.options.extend(options);
     if requests_identity {
-        let history = cx.node.replication.state().history;
-        let primary_history = (!cx.node.replication.is_replica()).then_some(&history);
-        cx.reply.simple(cx.node.identity().replconf_reply(primary_history));
+        let history = cx.node.role().replication.state().history;
+        let primary_history = (!cx.node.role().replication.is_replica()).then_some(&history);
+        cx.reply.simple(cx.node.role().identity().replconf_reply(primary_history));
     } else {
         cx.reply.ok();
     }
@@ -118,7 +118,7 @@ mod tests {
         let mut server = Server::new();
         let id = "a".repeat(40);
         let reply = server.line(&format!("replconf redoubt-group-id {id} redoubt-epoch 3"));
-        let node = server.node().node_id;
+        let node = server.node().role().node_id;
         assert!(reply.starts_with("+OK redoubt-group-id "), "{reply}");
         assert!(reply.contains(&format!(" redoubt-node-id {node} ")), "{reply}");
     }

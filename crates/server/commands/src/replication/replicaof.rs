@@ -5,7 +5,7 @@
 
 use base::HostPort;
 use engine::error::CommandError;
-use engine::role::RoleChange;
+use engine::role::change::RoleChange;
 use engine::{Args, Command, CommandResult, Context, Node};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -53,10 +53,10 @@ pub const SLAVEOF: Command = Command {
 };
 
 fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    if cx.node.slots.is_on() {
+    if cx.node.data().slots.is_on() {
         return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
     }
-    if cx.node.pause.is_failing_over() {
+    if cx.node.role().pause.is_failing_over() {
         return Err(CommandError::text("ERR REPLICAOF not allowed while failing over."));
     }
     let (host, port) = (args.bytes()?, args.bytes()?);
@@ -68,22 +68,22 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
     let alone = cx.exclusive.ok_or(CommandError::Internal)?;
-    if primary.is_none() && cx.node.failure.has_failed() {
+    if primary.is_none() && cx.node.data().failure.has_failed() {
         refuse_incomplete_promotion(cx.node)?;
     }
     let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
     // A sentinel would select this replica again and again, and leave the group without a primary.
-    if primary.is_none() && cx.node.replication.is_replica() && !by_sentinel {
+    if primary.is_none() && cx.node.role().replication.is_replica() && !by_sentinel {
         let prepared = cx.node.prepare_promotion(alone);
         prepared.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
-    if primary.is_none() && cx.node.failure.has_failed() {
-        engine::recovery::accept(cx.node, alone);
+    if primary.is_none() && cx.node.data().failure.has_failed() {
+        engine::data::recovery::accept(cx.node, alone);
     }
-    let present = cx.node.replication.state().primary.clone();
+    let present = cx.node.role().replication.state().primary.clone();
     if present == primary {
         if present.is_some() {
-            engine::failover::confirm(cx.node);
+            engine::role::failover::confirm(cx.node);
             cx.reply.simple("OK Already connected to specified master");
         } else {
             cx.reply.ok();
@@ -110,10 +110,12 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 /// Refuses to promote a failed replica, which is missing all writes from the failed command onward.
 fn refuse_incomplete_promotion(node: &Node) -> CommandResult {
-    if !node.replication.is_replica() || node.settings.replica_allow_incomplete_promotion.get() {
+    if !node.role().replication.is_replica()
+        || node.settings().replica_allow_incomplete_promotion.get()
+    {
         return Ok(());
     }
-    let reason = node.failure.reason().unwrap_or_default();
+    let reason = node.data().failure.reason().unwrap_or_default();
     Err(CommandError::Text(format!(
         "ERR Cannot promote this replica: its data is incomplete ({reason}). Wait for its next full \
          sync, or accept the loss with CONFIG SET replica-allow-incomplete-promotion yes"
@@ -134,15 +136,15 @@ mod tests {
         }
         server.check("slaveof no two", "-ERR Invalid master port\r\n");
         server.check("replicaof a", "-ERR wrong number of arguments for 'replicaof' command\r\n");
-        let replid = server.node().replication.state().history.replid;
+        let replid = server.node().role().replication.state().history.replid;
         server.check("replicaof 127.0.0.1 6380", "+OK\r\n");
-        assert!(server.node().replication.is_replica());
+        assert!(server.node().role().replication.is_replica());
         let same = "+OK Already connected to specified master\r\n";
         server.check("slaveof 127.0.0.1 6380", same);
         server.check("append k v", "-READONLY You can't write against a read only replica.\r\n");
         server.check("replicaof NO ONE", "+OK\r\n");
-        assert!(!server.node().replication.is_replica());
-        let history = server.node().replication.state().history;
+        assert!(!server.node().role().replication.is_replica());
+        let history = server.node().role().replication.state().history;
         assert_ne!(history.replid, replid, "a promotion begins a new history");
         assert_eq!(history.replid2, replid);
         server.check("append k v", ":1\r\n");
@@ -175,12 +177,12 @@ mod tests {
     #[test]
     fn what_a_transaction_wrote_before_it_joins_the_old_history() {
         let mut server = Server::new();
-        let before = server.node().log.end();
+        let before = server.node().role().log.end();
         server.check("multi", "+OK\r\n");
         server.check("append k v", "+QUEUED\r\n");
         server.check("slaveof 127.0.0.1 6380", "+QUEUED\r\n");
         server.check("exec", "*2\r\n:1\r\n+OK\r\n");
-        assert!(server.node().log.end() > before);
+        assert!(server.node().role().log.end() > before);
     }
 
     #[test]
@@ -189,7 +191,7 @@ mod tests {
             let mut server = Server::new();
             server.check(&format!("client setname \"{name}\""), "+OK\r\n");
             server.check("replicaof 127.0.0.1 6380", "+OK\r\n");
-            assert_eq!(server.node().replication.state().is_meant, is_meant, "{name}");
+            assert_eq!(server.node().role().replication.state().is_meant, is_meant, "{name}");
         }
     }
 
@@ -199,7 +201,7 @@ mod tests {
         server.check("multi", "+OK\r\n");
         server.check("slaveof 127.0.0.1 6380", "+QUEUED\r\n");
         server.check("exec", "*1\r\n+OK\r\n");
-        assert!(server.node().replication.is_replica());
+        assert!(server.node().role().replication.is_replica());
         server.check("multi", "+OK\r\n");
         server.check("slaveof no one", "+QUEUED\r\n");
         server.check("role", "+QUEUED\r\n");

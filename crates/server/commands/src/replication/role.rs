@@ -1,6 +1,6 @@
 //! ROLE: reports the node's replication role to sentinels and clients.
 
-use engine::replication::LinkState;
+use engine::role::replication::LinkState;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Category, CommandSpec, Flag, Group, ReplyShape};
 
@@ -29,9 +29,9 @@ pub const ROLE: Command = Command {
 };
 
 fn role(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let end = i64::try_from(cx.node.log.end().0).unwrap_or(i64::MAX);
+    let end = i64::try_from(cx.node.role().log.end().0).unwrap_or(i64::MAX);
     let (primary, link, replicas) = {
-        let state = cx.node.replication.state();
+        let state = cx.node.role().replication.state();
         (state.primary.clone(), state.link.state, state.replicas.clone())
     };
     let reply = &mut cx.reply;
@@ -69,7 +69,7 @@ fn role(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::{Server, replica_row};
     use base::Offset;
-    use engine::replication::{Link, LinkState, ReplicaRow};
+    use engine::role::replication::{Link, LinkState, ReplicaRow};
 
     fn row(port: u16, state: &'static str) -> ReplicaRow {
         replica_row(port, state, Offset(7))
@@ -80,7 +80,7 @@ mod tests {
         let mut server = Server::new();
         server.check("role", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
         let rows = vec![row(7001, "online"), row(7002, "wait_bgsave")];
-        server.node().replication.publish_replicas(rows, vec![Offset(7)], vec![], 1);
+        server.node().role().replication.publish_replicas(rows, vec![Offset(7)], vec![], 1);
         server.check(
             "role",
             "*3\r\n$6\r\nmaster\r\n:0\r\n*1\r\n*3\r\n$9\r\n127.0.0.1\r\n$4\r\n7001\r\n$1\r\n7\r\n",
@@ -99,7 +99,7 @@ mod tests {
             (LinkState::Connected, "$9\r\nconnected\r\n:0"),
         ];
         for (state, expected) in states {
-            server.node().replication.publish_link(Link { state, ..Link::default() });
+            server.node().role().replication.publish_link(Link { state, ..Link::default() });
             let head = "*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:7000\r\n";
             server.check("role", &format!("{head}{expected}\r\n"));
         }

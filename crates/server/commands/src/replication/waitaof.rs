@@ -8,7 +8,7 @@
 //! Source: Redis documentation, "WAITAOF".
 
 use super::wait::wait_for;
-use engine::copies::{Copies, NO_FILE};
+use engine::connections::copies::{Copies, NO_FILE};
 use engine::error::CommandError;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
@@ -48,13 +48,13 @@ fn waitaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         .map_err(|_| CommandError::text("ERR value is out of range, must be positive"))?;
     let timeout = args.bytes()?;
     wait_for(cx, Copies::Durable { local, replicas }, timeout, |cx| {
-        if cx.node.replication.is_replica() {
+        if cx.node.role().replication.is_replica() {
             return Err(CommandError::text(
                 "ERR WAITAOF cannot be used with replica instances. Please also note that writes to \
                  replicas are just local and are not propagated.",
             ));
         }
-        if local && !cx.node.settings.appendonly.get() {
+        if local && !cx.node.settings().appendonly.get() {
             return Err(CommandError::text(NO_FILE));
         }
         Ok(())
@@ -65,9 +65,9 @@ fn waitaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
     use base::Offset;
+    use engine::connections::copies::Copies;
+    use engine::connections::session::Blocked;
     use engine::context::Outcome;
-    use engine::copies::Copies;
-    use engine::session::Blocked;
     use persist::append_only;
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
         let mut server = Server::new();
         server.check("waitaof 0 0 0", "*2\r\n:0\r\n:0\r\n");
         server.check("append k v", ":1\r\n");
-        let end = server.node().log.end();
+        let end = server.node().role().log.end();
         assert!(matches!(server.run(&[b"waitaof", b"0", b"1", b"0"]).1, Outcome::Blocked));
         let blocked = server.session.blocked.take();
         let required = Copies::Durable { local: false, replicas: 1 };
@@ -83,7 +83,8 @@ mod tests {
             panic!("{blocked:?}")
         };
         assert_eq!((copies, offset), (required, end));
-        let (replication, file) = (&server.node().replication, &server.node().append_only);
+        let (replication, file) =
+            (&server.node().role().replication, &server.node().persistence().append_only);
         // One replica has the write but reports no file; the other's file does not contain it yet.
         replication.publish_replicas(vec![], vec![end, end], vec![Offset(0)], 2);
         assert!(!required.are_there(replication, file, end));
@@ -102,21 +103,21 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::new();
         let node = server.node();
-        node.settings.dir.set(dir.path().to_string_lossy().as_bytes().into());
-        node.settings.appendfsync.set(conf::AppendFsync::No);
-        node.settings.appendonly.set(true);
+        node.settings().dir.set(dir.path().to_string_lossy().as_bytes().into());
+        node.settings().appendfsync.set(conf::AppendFsync::No);
+        node.settings().appendonly.set(true);
         append_only::start(node, None).expect("a file");
         server.check("append k v", ":1\r\n");
-        let end = node.log.end();
-        assert!(!node.append_only.is_durable(end));
+        let end = node.role().log.end();
+        assert!(!node.persistence().append_only.is_durable(end));
         assert!(matches!(server.run(&[b"waitaof", b"1", b"0", b"0"]).1, Outcome::Blocked));
         server.session.blocked = None;
         append_only::flush(node).expect("durable");
         server.check("waitaof 1 0 0", "*2\r\n:1\r\n:0\r\n");
         // After the replication history changes, none of it is in the file yet, regardless of offsets.
-        node.log.reset(Offset(1));
-        node.append_only.history_replaced(&node.barrier);
-        assert!(!node.append_only.is_durable(Offset(1)));
+        node.role().log.reset(Offset(1));
+        node.persistence().append_only.history_replaced(&node.role().barrier);
+        assert!(!node.persistence().append_only.is_durable(Offset(1)));
         append_only::stop(node).expect("closed");
     }
 

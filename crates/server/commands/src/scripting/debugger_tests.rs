@@ -3,7 +3,7 @@
 
 use crate::harness::Server;
 use engine::context::Outcome;
-use engine::debug_session::{Console, DebuggerInput};
+use engine::scripts::debug_session::{Console, DebuggerInput};
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;

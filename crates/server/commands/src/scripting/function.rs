@@ -3,7 +3,7 @@
 
 use crate::help;
 use base::glob;
-use engine::functions::LoadingHost;
+use engine::scripts::functions::LoadingHost;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use rdb::payload;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
@@ -168,7 +168,7 @@ const STATS: Command = command(
 
 /// Applies the request to the libraries and replicates it verbatim.
 fn apply(cx: &mut Context<'_>, args: &Args<'_>) -> CommandResult {
-    cx.node.functions.apply(args.request())?;
+    cx.node.scripts().functions.apply(args.request())?;
     cx.effects.changed_silently();
     Ok(())
 }
@@ -180,7 +180,7 @@ fn change(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn dump(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.reply.bulk(payload::dump_libraries(cx.node.functions.libraries().codes()));
+    cx.reply.bulk(payload::dump_libraries(cx.node.scripts().functions.libraries().codes()));
     Ok(())
 }
 
@@ -207,7 +207,7 @@ fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             return Err(CommandError::Text(format!("ERR Unknown argument {word}")));
         }
     }
-    let compiled = cx.node.functions.libraries().compile()?;
+    let compiled = cx.node.scripts().functions.libraries().compile()?;
     let is_selected =
         |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, true));
     let selected: Vec<_> = compiled.iter().filter(|(name, _)| is_selected(name)).collect();
@@ -248,7 +248,7 @@ fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let word = String::from_utf8_lossy(args.bytes()?);
         return Err(CommandError::Text(format!("ERR Unknown option given: {word}")));
     }
-    let mut compiled = cx.node.functions.libraries().compile()?;
+    let mut compiled = cx.node.scripts().functions.libraries().compile()?;
     let name = compiled.load(args.bytes()?, replace, &mut LoadingHost::default())?;
     apply(cx, args)?;
     cx.reply.bulk(name);
@@ -273,7 +273,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     let codes =
         payload::libraries(payload).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
-    let mut compiled = cx.node.functions.libraries().compile()?;
+    let mut compiled = cx.node.scripts().functions.libraries().compile()?;
     if flushes {
         compiled.clear();
     }
@@ -283,18 +283,18 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn kill(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.long_scripts.kill(true)?;
+    cx.node.scripts().long_scripts.kill(true)?;
     cx.reply.ok();
     Ok(())
 }
 
 fn stats(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let running = cx.node.long_scripts.running();
+    let running = cx.node.scripts().long_scripts.running();
     let is_script = running.as_ref().is_some_and(|running| !running.is_function);
-    if let Some(busy) = cx.node.long_scripts.refusal().filter(|_| is_script) {
+    if let Some(busy) = cx.node.scripts().long_scripts.refusal().filter(|_| is_script) {
         return Err(busy);
     }
-    let functions = &cx.node.functions;
+    let functions = &cx.node.scripts().functions;
     let number = |count| i64::try_from(count).unwrap_or(i64::MAX);
     let (libraries, functions) = (number(functions.libraries().len()), number(functions.count()));
     let reply = &mut cx.reply;

@@ -17,7 +17,7 @@ const ABORTED: &str = "-EXECABORT Transaction discarded because of: BUSY Redis i
 fn begin(server: &mut Server, words: &[&str]) -> Session {
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     assert!(matches!(server.begin(&words).1, Outcome::Blocked), "{words:?}");
-    while server.node().long_scripts.running().is_none() {
+    while server.node().scripts().long_scripts.running().is_none() {
         thread::yield_now();
     }
     let next = server.other_session();
@@ -25,7 +25,7 @@ fn begin(server: &mut Server, words: &[&str]) -> Session {
 }
 
 fn wait_until_late(server: &Server) {
-    while server.node().long_scripts.refusal().is_none() {
+    while server.node().scripts().long_scripts.refusal().is_none() {
         thread::yield_now();
     }
 }
@@ -39,7 +39,7 @@ fn end(server: &mut Server, session: Session) -> String {
 #[test]
 fn other_commands_run_and_reserved_keys_are_busy() {
     let mut server = Server::new();
-    server.node().settings.busy_reply_threshold.set(0);
+    server.node().settings().busy_reply_threshold.set(0);
     server.check("set other 1", "+OK\r\n");
     let spins = "redis.call('get', KEYS[1]) while true do end";
     let session = begin(&mut server, &["eval", spins, "1", "k"]);
@@ -69,7 +69,7 @@ fn other_commands_run_and_reserved_keys_are_busy() {
     assert!(response.starts_with("-ERR Script killed by user with SCRIPT KILL..."), "{response}");
     server.check("get k", "$-1\r\n");
 
-    server.node().settings.busy_reply_threshold.set(1);
+    server.node().settings().busy_reply_threshold.set(1);
     let session = begin(&mut server, &["eval", spins, "1", "k"]);
     wait_until_late(&server);
     for line in
@@ -98,7 +98,7 @@ fn a_role_change_kills_a_read_only_script() {
     while matches!(server.begin(&[b"exec"]).1, Outcome::Parked) {
         thread::yield_now();
     }
-    assert!(server.node().replication.is_replica());
+    assert!(server.node().role().replication.is_replica());
     let waited = base::clock::monotonic().since(started).0;
     assert!(
         waited >= 500,
@@ -132,7 +132,7 @@ fn a_script_that_has_written_cannot_be_killed() {
 #[test]
 fn functions_that_run_are_described() {
     let mut server = Server::new();
-    server.node().settings.busy_reply_threshold.set(1);
+    server.node().settings().busy_reply_threshold.set(1);
     let library = "#!lua name=l\nredis.register_function('f', function() while true do end end)";
     server.run(&[b"function", b"load", library.as_bytes()]);
     let session = begin(&mut server, &["fcall", "f", "1", "kk", "arg one"]);
@@ -151,7 +151,7 @@ fn functions_that_run_are_described() {
 #[test]
 fn scripts_queued_after_a_long_one_are_refused() {
     let mut server = Server::new();
-    server.node().settings.busy_reply_threshold.set(100);
+    server.node().settings().busy_reply_threshold.set(100);
     let session = begin(&mut server, &["eval", "while true do end", "0"]);
     server.line("multi");
     server.line("eval 'return 1' 0");

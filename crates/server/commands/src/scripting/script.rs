@@ -1,7 +1,7 @@
 //! SCRIPT: manages the script cache, and debugs or kills scripts.
 
 use crate::help;
-use engine::debug_session::DebugRequest;
+use engine::scripts::debug_session::DebugRequest;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -150,7 +150,7 @@ fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn exists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.reply.array(args.left());
     while let Some(sha) = args.next() {
-        cx.reply.integer(i64::from(cx.node.scripts.has(sha)));
+        cx.reply.integer(i64::from(cx.node.scripts().cache.has(sha)));
     }
     Ok(())
 }
@@ -159,26 +159,26 @@ fn flush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let _either = args.take_token("ASYNC") || args.take_token("SYNC");
     args.end()
         .map_err(|_| CommandError::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"))?;
-    cx.node.scripts.flush();
-    cx.node.long_scripts.wake();
+    cx.node.scripts().cache.flush();
+    cx.node.scripts().long_scripts.wake();
     cx.reply.ok();
     Ok(())
 }
 
 fn kill(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.long_scripts.kill(false)?;
+    cx.node.scripts().long_scripts.kill(false)?;
     cx.reply.ok();
     Ok(())
 }
 
 fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let text = cx.node.scripts.text(args.bytes()?).ok_or(CommandError::NoScript)?;
+    let text = cx.node.scripts().cache.text(args.bytes()?).ok_or(CommandError::NoScript)?;
     cx.reply.bulk(text);
     Ok(())
 }
 
 fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let sha = cx.node.scripts.load(args.bytes()?)?;
+    let sha = cx.node.scripts().cache.load(args.bytes()?)?;
     cx.reply.bulk(sha);
     Ok(())
 }

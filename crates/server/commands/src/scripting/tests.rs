@@ -132,9 +132,9 @@ fn a_script_that_cannot_lock_a_key_restarts() {
     let node = server.node();
     let (held, is_held) = mpsc::channel();
     let holder = thread::spawn(move || {
-        let shard = node.keyspace.lock(KeyLocation::of(b"other").shard());
+        let shard = node.data().keyspace.lock(KeyLocation::of(b"other").shard());
         held.send(()).unwrap();
-        while !node.reservations.any() {
+        while !node.data().reservations.any() {
             thread::yield_now();
         }
         drop(shard);
@@ -334,7 +334,7 @@ fn a_transaction_with_a_script_that_may_write_is_refused_at_a_replica() {
         ),
         ("#!lua flags=no-writes\nreturn 1", "*1\r\n:1\r\n"),
     ] {
-        let primary = server.node().keyspace.global_lock.exclusive();
+        let primary = server.node().data().keyspace.global_lock.exclusive();
         server.node().change_role(&primary, None);
         drop(primary);
         server.line("multi");

@@ -2,7 +2,7 @@
 
 use super::slowlog;
 use crate::help;
-use engine::commandlog::Reason;
+use engine::telemetry::commandlog::Reason;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -98,13 +98,13 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn len(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let len = cx.node.commandlogs.of(reason(args.bytes()?)?).len();
+    let len = cx.node.telemetry().commandlogs.of(reason(args.bytes()?)?).len();
     cx.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));
     Ok(())
 }
 
 fn reset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    cx.node.commandlogs.of(reason(args.bytes()?)?).clear();
+    cx.node.telemetry().commandlogs.of(reason(args.bytes()?)?).clear();
     cx.reply.ok();
     Ok(())
 }

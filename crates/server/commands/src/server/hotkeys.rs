@@ -5,7 +5,7 @@
 
 use crate::help;
 use base::Millis;
-use engine::hotkeys::Options;
+use engine::telemetry::hotkeys::Options;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -166,7 +166,7 @@ fn start(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             return Err(CommandError::Syntax);
         }
     }
-    if !cx.node.hotkeys.start(options) {
+    if !cx.node.telemetry().hotkeys.start(options) {
         return Err(CommandError::text("ERR hotkey tracking session already in progress"));
     }
     cx.node.refresh();
@@ -175,7 +175,7 @@ fn start(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn stop(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    if !cx.node.hotkeys.stop() {
+    if !cx.node.telemetry().hotkeys.stop() {
         return Err(CommandError::text("ERR hotkeys tracking is not active"));
     }
     cx.node.refresh();
@@ -184,7 +184,7 @@ fn stop(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 }
 
 fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    if !cx.node.hotkeys.reset() {
+    if !cx.node.telemetry().hotkeys.reset() {
         return Err(CommandError::text(
             "ERR hotkey tracking session in progress, stop tracking first",
         ));
@@ -194,7 +194,7 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 }
 
 fn get(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let Some(report) = cx.node.hotkeys.report() else {
+    let Some(report) = cx.node.telemetry().hotkeys.report() else {
         cx.reply.null();
         return Ok(());
     };

@@ -44,8 +44,8 @@ fn list(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 /// Writes the list of modules for MODULE LIST and HELLO.
 pub(crate) fn write_modules(reply: &mut Writer<'_>, node: &Node) {
-    reply.array(node.extensions.iter().count());
-    for (extension, _) in node.extensions.iter() {
+    reply.array(node.data().extensions.iter().count());
+    for (extension, _) in node.data().extensions.iter() {
         reply.map(4);
         reply.bulk("name");
         reply.bulk(extension.name);

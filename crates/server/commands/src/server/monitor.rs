@@ -23,7 +23,7 @@ fn monitor(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     if cx.session.executing {
         return Err(CommandError::text("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
-    cx.node.monitors.add(cx.session);
+    cx.node.connections().monitors.add(cx.session);
     cx.reply.ok();
     Ok(())
 }
@@ -31,7 +31,7 @@ fn monitor(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
-    use engine::mailbox::Message;
+    use engine::connections::mailbox::Message;
 
     /// Returns the lines queued for the event loop, without timestamps.
     fn lines(server: &Server) -> Vec<String> {
@@ -81,6 +81,6 @@ mod tests {
         server.check("reset", "+RESET\r\n");
         lines(&server);
         server.line("ping");
-        assert!(lines(&server).is_empty() && !server.node().monitors.any());
+        assert!(lines(&server).is_empty() && !server.node().connections().monitors.any());
     }
 }

@@ -96,7 +96,7 @@ fn running() -> CommandError {
 fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
-    if cx.node.saves.state().running.is_some() {
+    if cx.node.persistence().saves.state().running.is_some() {
         return Err(running());
     }
     save_now(cx.node, alone).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
@@ -113,7 +113,7 @@ fn bgsave(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
-    if cx.node.saves.state().running.is_some() {
+    if cx.node.persistence().saves.state().running.is_some() {
         return Err(running());
     }
     // A snapshot must not split a transaction, and a node without event loops cannot save in the background.
@@ -128,7 +128,7 @@ fn bgsave(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             ));
         }
         Some(Err(SaveRefusal::TooManyWalks)) | None => {
-            cx.node.saves.state().scheduled = true;
+            cx.node.persistence().saves.state().scheduled = true;
             cx.reply.simple("Background saving scheduled");
         }
     }
@@ -136,7 +136,7 @@ fn bgsave(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn cancel_save(cx: &mut Context<'_>) -> CommandResult {
-    let saves = &cx.node.saves;
+    let saves = &cx.node.persistence().saves;
     let was_scheduled = std::mem::take(&mut saves.state().scheduled);
     if saves.state().running.is_some() {
         saves.abort();
@@ -155,7 +155,7 @@ fn bgrewriteaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     args.end()?;
     let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
-    let saves = cx.node.saves.state().running.is_some();
+    let saves = cx.node.persistence().saves.state().running.is_some();
     let refused = if cx.session.executing || saves {
         // A snapshot must not split a transaction, and only one snapshot should write to the disk at a time.
         Err(RewriteRefusal::NotNow)
@@ -170,7 +170,7 @@ fn bgrewriteaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             ));
         }
         Err(RewriteRefusal::NotNow) => {
-            cx.node.append_only.schedule(Millis(0));
+            cx.node.persistence().append_only.schedule(Millis(0));
             cx.reply.simple("Background append only file rewriting scheduled");
         }
     }
@@ -178,7 +178,7 @@ fn bgrewriteaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn lastsave(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let last_s = cx.node.saves.state().last_save_s;
+    let last_s = cx.node.persistence().saves.state().last_save_s;
     cx.reply.integer(i64::try_from(last_s).unwrap_or(i64::MAX));
     Ok(())
 }
@@ -192,12 +192,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::new();
         let path = dir.path().to_string_lossy().into_owned();
-        server.node().settings.dir.set(path.as_bytes().into());
+        server.node().settings().dir.set(path.as_bytes().into());
         server.check("append k v", ":1\r\n");
         server.check("save", "+OK\r\n");
         let file = std::fs::read(dir.path().join("dump.rdb")).expect("a file");
         assert!(file.starts_with(b"REDIS00"));
-        let last = server.node().saves.state().last_save_s;
+        let last = server.node().persistence().saves.state().last_save_s;
         server.check("lastsave", &format!(":{last}\r\n"));
         let info = server.line("info persistence");
         assert!(info.contains("\r\nrdb_changes_since_last_save:0\r\n"), "{info}");
@@ -210,7 +210,7 @@ mod tests {
         server.check("multi", "+OK\r\n");
         server.check("bgsave", "+QUEUED\r\n");
         server.check("exec", "*1\r\n+Background saving scheduled\r\n");
-        assert!(server.node().saves.state().scheduled);
+        assert!(server.node().persistence().saves.state().scheduled);
         server.check("bgsave foo", "-ERR syntax error\r\n");
         server.check("bgsave cancel", "+Scheduled background saving cancelled\r\n");
         let nothing = "-ERR Background saving is currently not in progress or scheduled\r\n";
@@ -222,8 +222,8 @@ mod tests {
     #[test]
     fn a_failure_is_reported_only_to_the_caller() {
         let mut server = Server::new();
-        server.node().settings.dir.set(b"/nonexistent"[..].into());
-        server.node().settings.save.set(vec![(900, 1)].into());
+        server.node().settings().dir.set(b"/nonexistent"[..].into());
+        server.node().settings().save.set(vec![(900, 1)].into());
         assert!(server.line("save").starts_with("-ERR "));
         assert!(server.line("info persistence").contains("\r\nrdb_last_bgsave_status:ok\r\n"));
         server.check("set k v", "+OK\r\n");

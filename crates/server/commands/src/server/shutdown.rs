@@ -1,8 +1,9 @@
 //! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]: stops the server. Replies only if the shutdown fails.
 
+use engine::connections::session::Blocked;
 use engine::context::Outcome;
+use engine::services::ProcessService;
 use engine::services::ShutdownRequest;
-use engine::session::Blocked;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -54,24 +55,26 @@ fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if abort && options > 1 {
         return Err(CommandError::Syntax);
     }
-    let services = cx.node.services();
+    let process = cx.node.services().process();
     if abort {
-        if services.is_some_and(engine::Services::abort_shutdown) {
+        if process.is_some_and(ProcessService::abort_shutdown) {
             cx.reply.ok();
             return Ok(());
         }
         return Err(CommandError::text("ERR No shutdown in progress."));
     }
-    if let Some(busy) = cx.node.long_scripts.refusal().filter(|_| request.save != Some(false)) {
+    if let Some(busy) =
+        cx.node.scripts().long_scripts.refusal().filter(|_| request.save != Some(false))
+    {
         return Err(busy);
     }
-    let Some(services) = services else {
+    let Some(process) = process else {
         return Err(CommandError::text("ERR Errors trying to SHUTDOWN. Check logs."));
     };
     request.asked_by = Some((cx.session.info.id, cx.session.info.loop_index));
     cx.session.blocked = Some(Blocked::Shutdown);
     *cx.outcome = Outcome::Blocked;
-    services.shut_down(request);
+    process.shut_down(request);
     Ok(())
 }
 

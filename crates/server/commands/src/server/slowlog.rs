@@ -1,7 +1,7 @@
 //! SLOWLOG: the log of slow commands, which is also available through COMMANDLOG.
 
 use crate::help;
-use engine::commandlog::Reason;
+use engine::telemetry::commandlog::Reason;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -99,7 +99,7 @@ pub(super) fn count(word: &[u8]) -> Result<usize, CommandError> {
 /// Replies with the newest entries of a log.
 pub(super) fn show(cx: &mut Context<'_>, reason: Reason, count: usize) {
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let entries = cx.node.commandlogs.of(reason).newest(count);
+    let entries = cx.node.telemetry().commandlogs.of(reason).newest(count);
     cx.reply.array(entries.len());
     for entry in entries {
         cx.reply.array(6);
@@ -117,12 +117,14 @@ pub(super) fn show(cx: &mut Context<'_>, reason: Reason, count: usize) {
 }
 
 fn len(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.reply.integer(i64::try_from(cx.node.commandlogs.of(Reason::Slow).len()).unwrap_or(i64::MAX));
+    cx.reply.integer(
+        i64::try_from(cx.node.telemetry().commandlogs.of(Reason::Slow).len()).unwrap_or(i64::MAX),
+    );
     Ok(())
 }
 
 fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.commandlogs.of(Reason::Slow).clear();
+    cx.node.telemetry().commandlogs.of(Reason::Slow).clear();
     cx.reply.ok();
     Ok(())
 }

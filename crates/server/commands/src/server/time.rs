@@ -27,7 +27,7 @@ pub const TIME: Command = Command {
 
 fn time(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let now_us = base::clock::unix_us();
-    let frozen_us = match cx.node.settings.busy_reply_threshold.get().unsigned_abs() {
+    let frozen_us = match cx.node.settings().busy_reply_threshold.get().unsigned_abs() {
         0 => FROZEN_MS_MAX,
         threshold_ms => threshold_ms.min(FROZEN_MS_MAX),
     } * 1000;
@@ -65,7 +65,7 @@ mod tests {
             (3_600_000, 5_001, true),
         ] {
             let mut server = Server::new();
-            server.node().settings.busy_reply_threshold.set(threshold_ms);
+            server.node().settings().busy_reply_threshold.set(threshold_ms);
             let began_us = base::clock::unix_us() - elapsed_ms * 1000;
             server.session.script_us = Some(began_us);
             let reply = server.line("time");

@@ -5,7 +5,7 @@ mod members;
 mod random;
 mod scan;
 
-use engine::image::Limits;
+use engine::data::image::Limits;
 use engine::{Command, Context};
 use values::SetLimits;
 
@@ -32,5 +32,5 @@ pub const COMMANDS: &[&Command] = &[
 
 /// Returns the size limits of compactly encoded sets.
 fn limits(cx: &Context<'_>) -> SetLimits {
-    Limits::of(&cx.node.settings).set
+    Limits::of(cx.node.settings()).set
 }

@@ -13,8 +13,8 @@ mod scan;
 mod tests;
 
 use crate::count::count;
+use engine::data::image::Limits;
 use engine::effects::Event;
-use engine::image::Limits;
 use engine::{Command, CommandResult, Context};
 use std::ops::Range;
 use values::{SortedSet, SortedSetLimits};
@@ -62,7 +62,7 @@ pub const COMMANDS: &[&Command] = &[
 
 /// Returns the size limits of a listpack-encoded sorted set.
 pub(crate) fn limits(cx: &Context<'_>) -> SortedSetLimits {
-    Limits::of(&cx.node.settings).sorted_set
+    Limits::of(cx.node.settings()).sorted_set
 }
 
 /// Removes the members at `ranks` from the sorted set at `key`.

@@ -4,7 +4,7 @@
 
 use crate::numkeys::PopMany;
 use crate::waiting::{wait, wait_time};
-use engine::blocking::TimeoutReply;
+use engine::connections::blocking::TimeoutReply;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};

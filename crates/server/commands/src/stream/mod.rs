@@ -49,7 +49,7 @@ pub const COMMANDS: &[&Command] = &[
 
 /// Returns the size limits of stream blocks.
 fn limits(cx: &Context<'_>) -> Limits {
-    let settings = &cx.node.settings;
+    let settings = cx.node.settings();
     Limits {
         block_bytes: settings.stream_node_max_bytes.size(),
         block_entries: settings.stream_node_max_entries.size(),

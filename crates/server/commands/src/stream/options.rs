@@ -199,7 +199,7 @@ impl Options {
             ));
         }
         if trim.approximate {
-            let per_node = cx.node.settings.stream_node_max_entries.size() as u64;
+            let per_node = cx.node.settings().stream_node_max_entries.size() as u64;
             let usual = match per_node.saturating_mul(100) {
                 0 => LIMIT_WITHOUT_NODES,
                 limit => limit.min(LIMIT_MAX),

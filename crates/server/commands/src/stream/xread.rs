@@ -7,7 +7,7 @@ use super::ids;
 use super::reply::write_entries;
 use base::Millis;
 use engine::args::OwnedRequest;
-use engine::blocking::{TimeoutReply, Wait};
+use engine::connections::blocking::{TimeoutReply, Wait};
 use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, BeginSearch, CommandSpec, FindKeys, Flag, Group, KeyFlag, KeySpec, ReplyShape};

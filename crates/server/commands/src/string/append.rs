@@ -50,7 +50,7 @@ mod tests {
         let long = "x".repeat((1 << 20) + 1);
         server.line("multi");
         server.line(&format!("append k {long}"));
-        server.node().settings.proto_max_bulk_len.set(1 << 20);
+        server.node().settings().proto_max_bulk_len.set(1 << 20);
         let too_long = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n";
         server.check("exec", "*1\r\n:1048577\r\n");
         server.check("append k x", too_long);

@@ -77,14 +77,14 @@ fn delete_if(
     key: &[u8],
     comparison: Option<Comparison<'_>>,
 ) -> CommandResult {
-    let in_background = cx.node.settings.lazyfree_lazy_user_del.get();
+    let in_background = cx.node.settings().lazyfree_lazy_user_del.get();
     let holds = |entry: &Entry| {
         let Some(comparison) = comparison else { return Ok(true) };
         comparison.holds(Text::of(entry)?.bytes(&mut itoa::Buffer::new()))
     };
     let deletes = cx.keys.peek(key).map_or(Ok(false), holds)?;
     if let Some(entry) = deletes.then(|| cx.keys.remove(key)).flatten() {
-        cx.node.lazyfree.entry(entry, in_background);
+        cx.node.memory().lazyfree.entry(entry, in_background);
         cx.effects.changed(cx.keys.db, key, Event::Delete);
         cx.effects.log_instead(cx.keys.db, &[b"DEL", key]);
     }

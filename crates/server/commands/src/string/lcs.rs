@@ -78,7 +78,7 @@ fn lcs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (one, other) = (args.key()?, args.key()?);
     let (one, other) = (text_at(cx, one)?, text_at(cx, other)?);
     let options = Options::parse(args)?;
-    let bytes_max = usize::try_from(cx.node.settings.proto_max_bulk_len.get()).unwrap_or(0);
+    let bytes_max = usize::try_from(cx.node.settings().proto_max_bulk_len.get()).unwrap_or(0);
     if options.idx {
         let least = usize::try_from(options.minmatchlen).unwrap_or(0);
         let common = common_idx(&one, &other, least, bytes_max)?;

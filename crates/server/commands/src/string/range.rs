@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn the_length_limit_does_not_apply_to_the_primary() {
         let mut server = Server::new();
-        server.node().settings.proto_max_bulk_len.set(1 << 20);
+        server.node().settings().proto_max_bulk_len.set(1 << 20);
         server.follow("127.0.0.1", 1);
         let mut link = server.session_of_primary();
         for line in [

@@ -3,8 +3,9 @@
 //! The pipeline queues and executes the commands. The handlers in this file start a transaction, discard one, and
 //! report an error if there is none.
 
+use engine::connections::transaction;
 use engine::error::CommandError;
-use engine::{Args, Command, CommandResult, Context, transaction};
+use engine::{Args, Command, CommandResult, Context};
 use spec::{CommandSpec, Flag, Group, ReplyShape};
 
 /// MULTI.
@@ -135,7 +136,7 @@ mod tests {
     #[test]
     fn server_commands_can_be_mixed_with_others() {
         let mut server = Server::new();
-        server.node().settings.enable_debug_command.set(conf::ProtectedAction::Yes);
+        server.node().settings().enable_debug_command.set(conf::ProtectedAction::Yes);
         server.check("watch other", "+OK\r\n");
         server.check("multi", "+OK\r\n");
         let lines = [

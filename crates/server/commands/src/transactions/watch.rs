@@ -3,10 +3,11 @@
 //! The connection's flag is registered under the lock of each key's shard, so no change is missed. A key that expires
 //! while it is watched counts as changed. A key that had already expired does not, even when it is removed.
 
+use engine::connections::session::{WatchedKeys, name_bytes};
+use engine::connections::transaction;
 use engine::error::CommandError;
 use engine::keys::KeyLocation;
-use engine::session::{WatchedKeys, name_bytes};
-use engine::{Args, Command, CommandResult, Context, transaction};
+use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::sync::atomic::Ordering;
 

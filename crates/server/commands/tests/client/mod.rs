@@ -1,7 +1,7 @@
 //! A client without a socket, which runs commands on the calling thread.
 
 use engine::args::OwnedRequest;
-use engine::client::Origin;
+use engine::connections::client::Origin;
 use engine::context::Outcome;
 use engine::pipeline::{Worker, prepare};
 use engine::{Node, Session};
@@ -23,7 +23,7 @@ impl<'n> Client<'n> {
     /// Runs a line and returns the reply without waiting for the reply barrier.
     pub fn run(&mut self, line: &str) -> String {
         let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
-        let prepared = prepare(&self.node.table, owned.request());
+        let prepared = prepare(self.node.table(), owned.request());
         let mut out = Vec::new();
         loop {
             self.worker.enter();
@@ -35,7 +35,7 @@ impl<'n> Client<'n> {
             }
             thread::yield_now();
         }
-        self.node.log.wake_readers();
+        self.node.role().log.wake_readers();
         String::from_utf8(out).expect("text")
     }
 }

@@ -3,12 +3,12 @@
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
-use crate::commandlog::{self, Reason};
+use crate::connections::session::Session;
+use crate::data::slots::{Usage, named};
 use crate::node::Node;
-use crate::observer_flags;
-use crate::session::Session;
-use crate::slots::{Usage, named};
-use crate::stats::add;
+use crate::telemetry::commandlog::{self, Reason};
+use crate::telemetry::observer_flags;
+use crate::telemetry::stats::add;
 use base::Millis;
 use keyspace::Slot;
 use spec::Flag;
@@ -89,20 +89,20 @@ impl Worker<'_> {
         if failed && let Some(stat) = self.stats.commands.get(command.index) {
             add(&stat.failed, 1);
         }
-        let monitored = self.node.settings.latency_monitor_threshold.get();
+        let monitored = self.node.settings().latency_monitor_threshold.get();
         if monitored > 0 {
             let fast = command.flags.has(Flag::Fast);
             let event = if fast { "fast-command" } else { "command" };
-            self.node.latency.note(monitored, event, spent);
+            self.node.telemetry().latency.note(monitored, event, spent);
         }
-        if self.node.observers.enabled() & observer_flags::OF_COMMANDS != 0 {
+        if self.node.telemetry().observers.enabled() & observer_flags::OF_COMMANDS != 0 {
             self.note_usage(session, command, request, (spent, reply_bytes));
         }
         self.timing.may_share = self.may_share();
         if command.flags.has(Flag::SkipSlowlog) {
             return;
         }
-        let settings = &self.node.settings;
+        let settings = self.node.settings();
         let log_command = |threshold: i64, amount: u64, reason: Reason| {
             if threshold >= 0 && amount >= threshold.unsigned_abs() {
                 self.log_command(session, command, request, (reason, amount));
@@ -115,13 +115,13 @@ impl Worker<'_> {
 
     /// Returns whether the settings allow commands to share a clock reading.
     fn may_share(&self) -> bool {
-        let settings = &self.node.settings;
+        let settings = self.node.settings();
         let beyond = |threshold: i64, least: i64| threshold < 0 || threshold > least;
         let bytes = SHARED_BYTES_MAX.cast_signed();
         beyond(settings.slowlog_log_slower_than.get(), DETECTABLE_US)
             && beyond(settings.commandlog_request_larger_than.get(), bytes)
             && beyond(settings.commandlog_reply_larger_than.get(), bytes)
-            && self.node.observers.enabled() & observer_flags::OF_COMMANDS == 0
+            && self.node.telemetry().observers.enabled() & observer_flags::OF_COMMANDS == 0
     }
 
     /// Reads the clock and returns the microseconds since the last reading.
@@ -137,7 +137,7 @@ impl Worker<'_> {
         if let Some(stat) = self.stats.commands.get(command.index) {
             add(&stat.calls, calls);
             add(&stat.usec, spent);
-            if self.node.settings.latency_tracking.get() {
+            if self.node.settings().latency_tracking.get() {
                 stat.latency.record(spent / calls.max(1), calls);
             }
         }
@@ -153,10 +153,10 @@ impl Worker<'_> {
         request: Request<'_>,
         (spent, reply_bytes): (u64, usize),
     ) {
-        if self.node.hotkeys.is_active() {
+        if self.node.telemetry().hotkeys.is_active() {
             let bytes = (request.span_bytes() + reply_bytes) as u64;
             let keys = command.keys(request).map(|(_, key)| key);
-            self.node.hotkeys.note(keys, spent, bytes);
+            self.node.telemetry().hotkeys.note(keys, spent, bytes);
         }
         if self.node.examines_for_cluster() {
             self.node.examine(session, named(command, request));
@@ -183,11 +183,11 @@ impl Worker<'_> {
         reply_bytes: usize,
     ) {
         let Some(slot) = slot else { return };
-        let replicas = self.node.replication.state().replicas.len();
+        let replicas = self.node.role().replication.state().replicas.len();
         let logged = self.effects.logged_bytes() * replicas;
         let replied = if session.info.primary { 0 } else { reply_bytes };
         let usage = Usage { micros, bytes_in, bytes_out: (replied + logged) as u64 };
-        self.node.slots.usages.add(slot, usage);
+        self.node.data().slots.usages.add(slot, usage);
     }
 
     #[cold]
@@ -198,7 +198,7 @@ impl Worker<'_> {
         request: Request<'_>,
         (reason, amount): (Reason, u64),
     ) {
-        let settings = &self.node.settings;
+        let settings = self.node.settings();
         let len_max = match reason {
             Reason::Slow => settings.slowlog_max_len.size(),
             Reason::LargeRequest => settings.commandlog_large_request_max_len.size(),
@@ -210,7 +210,7 @@ impl Worker<'_> {
         let name = session.info.names.lock().name.clone();
         let redacted = commandlog::redacted(command.command.spec.secrets, request);
         let request = redacted.as_ref().map_or(request, OwnedRequest::request);
-        let log = self.node.commandlogs.of(reason);
+        let log = self.node.telemetry().commandlogs.of(reason);
         let limits = commandlog::LogLimits {
             entries: len_max,
             arguments: settings.slowlog_entry_max_argc.size(),

@@ -14,9 +14,9 @@ use super::worker::Worker;
 use super::{PreparedRequest, prepare};
 use crate::args::{OwnedRequest, Request};
 use crate::command::Scope;
+use crate::connections::session::Session;
+use crate::connections::transaction;
 use crate::keys::KeyLocation;
-use crate::session::Session;
-use crate::transaction;
 use keyspace::LockSet;
 use smallvec::SmallVec;
 use spec::Flag;
@@ -90,7 +90,7 @@ impl Worker<'_> {
     }
 
     fn prepare(&self, request: Request<'_>) -> PreparedRequest {
-        prepare(&self.node.table, request)
+        prepare(self.node.table(), request)
     }
 
     fn step(
@@ -136,9 +136,9 @@ impl Worker<'_> {
         if let Some(native) = self.native(request)? {
             if let Native::Select(db) = native {
                 session.db = db;
-                self.node.replication.set_stream_db(db);
+                self.node.role().replication.set_stream_db(db);
             }
-            self.node.log.append_raw(raw);
+            self.node.role().log.append_raw(raw);
             return Ok(ApplyResult::Done);
         }
         self.apply_all(session, &[(request, prepared)], raw, current)
@@ -168,7 +168,7 @@ impl Worker<'_> {
         reply: &mut Vec<u8>,
         current: &dyn Fn() -> bool,
     ) -> Result<ApplyResult, String> {
-        let keyspace = &self.node.keyspace;
+        let keyspace = &self.node.data().keyspace;
         let (all, mut shards) = shards_of(requests);
         if requests.iter().any(|(_, prepared)| runs_script(prepared)) {
             let reservation = self.reserve();
@@ -189,7 +189,8 @@ impl Worker<'_> {
         }
         loop {
             let locks = LockSet::keys(keyspace, &mut shards);
-            let is_reserved = shards.iter().any(|&shard| self.node.reservations.holds(shard));
+            let is_reserved =
+                shards.iter().any(|&shard| self.node.data().reservations.holds(shard));
             if let Some(mut locks) = locks.filter(|_| !is_reserved) {
                 return self.call(session, &mut locks, None, reply).apply(requests, raw);
             }
@@ -218,8 +219,8 @@ impl Worker<'_> {
         }
         let ranges = (4..request.len()).step_by(2).filter_map(|at| slot(at).zip(slot(at + 1)));
         let slots = ranges.flat_map(|(first, last)| first..=last).collect();
-        if let (Some(services), Some(above)) = (self.node.services(), number(3)) {
-            services.granted_to_primary(slots, above);
+        if let (Some(cluster), Some(above)) = (self.node.services().cluster(), number(3)) {
+            cluster.granted_to_primary(slots, above);
         }
     }
 
@@ -233,7 +234,7 @@ impl Worker<'_> {
             return Ok(Some(Native::Done));
         }
         if is(request, b"function") {
-            self.node.functions.apply(request).map_err(|error| error.to_string())?;
+            self.node.scripts().functions.apply(request).map_err(|error| error.to_string())?;
             return Ok(Some(Native::Done));
         }
         if !is(request, b"select") {
@@ -260,8 +261,8 @@ impl Call<'_, '_> {
             self.apply_one(*request, prepared)?;
         }
         self.finish();
-        self.worker.node.replication.set_stream_db(self.session.db);
-        self.worker.node.log.append_raw(raw);
+        self.worker.node.role().replication.set_stream_db(self.session.db);
+        self.worker.node.role().log.append_raw(raw);
         Ok(ApplyResult::Done)
     }
 

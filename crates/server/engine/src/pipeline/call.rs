@@ -7,14 +7,14 @@
 use super::worker::Worker;
 use crate::args::{Args, Request};
 use crate::command::CommandEntry;
+use crate::connections::Connections;
+use crate::connections::session::{Blocked, Session};
+use crate::connections::tracking;
 use crate::context::{Context, Outcome};
+use crate::data::fail::PanicGuard;
 use crate::error::CommandError;
-use crate::failure::PanicGuard;
 use crate::keys::{ExpiredMembers, KeyLocation, KeyRecords, Keys, LookupEffects};
-use crate::node::Node;
-use crate::session::{Blocked, Session};
-use crate::stats::add;
-use crate::tracking;
+use crate::telemetry::stats::add;
 use keyspace::{Exclusive, LockSet, Reservation};
 use resp::reply::Writer;
 use spec::Flag;
@@ -65,8 +65,13 @@ impl Call<'_, '_> {
         let start = self.reply.len();
         let (node, now) = (self.worker.node, self.worker.now);
         let session = &mut *self.session;
-        if node.monitors.any() && !session.served {
-            node.monitors.feed(&node.loops, session, &command.command.spec, request);
+        if node.connections().monitors.any() && !session.served {
+            node.connections().monitors.feed(
+                &node.connections().loops,
+                session,
+                &command.command.spec,
+                request,
+            );
         }
         self.worker.effects.begin(node);
         // Earlier changes of the transaction are not in the log yet either.
@@ -78,8 +83,8 @@ impl Call<'_, '_> {
         }
         if !keys.expires() && command.flags.has(Flag::Write) {
             keys.ending_in_a_pause();
-            if node.replication.is_replica() && !session.info.primary {
-                node.own_keys.note(session.db, command.keys(request).map(|(_, key)| key));
+            if node.role().replication.is_replica() && !session.info.primary {
+                node.data().own_keys.note(session.db, command.keys(request).map(|(_, key)| key));
             }
         }
         if session.is_replaying {
@@ -129,7 +134,7 @@ impl Call<'_, '_> {
     fn answer_error(&mut self, start: usize, error: &CommandError) {
         self.reply.truncate(start);
         let text = error.wire();
-        self.worker.node.stats.count_error(&text);
+        self.worker.node.telemetry().stats.count_error(&text);
         add(&self.worker.stats.errors, 1);
         Writer::new(self.reply, self.session.protocol).error(text);
     }
@@ -153,7 +158,8 @@ impl Call<'_, '_> {
         let session = &*self.session;
         if command.flags.has(Flag::ReadOnly) && !matches!(outcome, Outcome::Blocked) {
             let keys = command.keys(request).map(|(_, key)| key);
-            let Node { tracking, clients, loops, settings, .. } = self.worker.node;
+            let Connections { tracking, clients, loops, .. } = self.worker.node.connections();
+            let settings = self.worker.node.settings();
             tracking.note_reads(clients, &session.info, keys);
             tracking.limit(settings, clients, loops);
         }

@@ -6,13 +6,13 @@ use super::refusal::admissible;
 use super::script_thread::POLL_INTERVAL;
 use crate::args::Request;
 use crate::command::{CommandEntry, Scope};
+use crate::data::slots::{SlotScope, error_for_script};
 use crate::error::CommandError;
 use crate::gates::{Admission, Verdict};
-use crate::interpreter::{self, ScriptHandle};
 use crate::keys::KeyLocation;
-use crate::long_scripts::{RunningGuard, RunningScript};
-use crate::placement::Yielder;
-use crate::slots::{SlotScope, error_for_script};
+use crate::process::placement::Yielder;
+use crate::scripts::interpreter::{self, ScriptHandle};
+use crate::scripts::long_scripts::{RunningGuard, RunningScript};
 use acl::{Context, Denial, Entry};
 use base::Millis;
 use cluster::Redirect;
@@ -99,7 +99,8 @@ impl Caller<'_, '_> {
         }
         let worker = &*self.call.worker;
         let keys = command.keys(request).map(|(_, key)| key);
-        if worker.node.slots.hold_any(keys) || worker.reserved_by(command, request).is_some() {
+        if worker.node.data().slots.hold_any(keys) || worker.reserved_by(command, request).is_some()
+        {
             Err(AbortReason::Blocked)
         } else {
             Ok(())
@@ -118,7 +119,7 @@ impl Caller<'_, '_> {
         let may_be_called = !command.flags.has(Flag::NoScript)
             || command.flags.has(Flag::Blocking)
             || command.flags.has(Flag::WaitsOutsideScripts);
-        if !may_be_called && !node.debug.allows_all_in_scripts.load(Ordering::Relaxed) {
+        if !may_be_called && !node.debug().allows_all_in_scripts.load(Ordering::Relaxed) {
             return Err(CommandError::text("ERR This Redis command is not allowed from script"));
         }
         self.permit(command, request)?;
@@ -137,10 +138,10 @@ impl Caller<'_, '_> {
                 error => error,
             });
         }
-        if node.slots.is_on() && !self.call.session.is_replaying {
+        if node.data().slots.is_on() && !self.call.session.is_replaying {
             self.await_slots(command, request)?;
             let case = Admission { node, session: self.call.session, command, request };
-            node.slots.admit_call(&case, &mut self.reach)?;
+            node.data().slots.admit_call(&case, &mut self.reach)?;
         } else if node.examines_for_cluster() && !self.reach.includes(command, request) {
             node.mark_incompatible(self.call.session);
         }
@@ -171,7 +172,7 @@ impl Caller<'_, '_> {
         request: Request<'_>,
     ) -> Result<(), CommandError> {
         let node = self.call.worker.node;
-        let is_held = || node.slots.hold_any(command.keys(request).map(|(_, key)| key));
+        let is_held = || node.data().slots.hold_any(command.keys(request).map(|(_, key)| key));
         if self.call.program.is_none() || !is_held() {
             return Ok(());
         }
@@ -180,7 +181,7 @@ impl Caller<'_, '_> {
             if self.must_stop() {
                 return Err(CommandError::text(KILLED));
             }
-            if node.reservations.holds_any() || base::clock::monotonic() > deadline {
+            if node.data().reservations.holds_any() || base::clock::monotonic() > deadline {
                 return Err(error_for_script(&CommandError::Redirect(Redirect::TryAgain)));
             }
             self.call.worker.seat.leave();
@@ -222,7 +223,7 @@ impl Caller<'_, '_> {
     pub(super) fn note_refused(&mut self) {
         let Call { worker, session, .. } = &self.call;
         for entry in self.refused.drain(..) {
-            worker.node.accounts.note(&session.info, entry);
+            worker.node.connections().accounts.note(&session.info, entry);
         }
     }
 
@@ -250,7 +251,7 @@ impl Host for Caller<'_, '_> {
             Some((same, place)) if same == key => place,
             _ => KeyLocation::of(key),
         };
-        let prepared = prepare_with(&self.call.worker.node.table, request, place);
+        let prepared = prepare_with(self.call.worker.node.table(), request, place);
         self.call.session.protocol = reply.protocol();
         let first = prepared.first(request);
         self.call.reply.clear();
@@ -294,7 +295,7 @@ impl Host for Caller<'_, '_> {
 
     fn may_call(&mut self, words: CommandArgs<'_>) -> Option<bool> {
         let request = Request::new(words.bytes, words.ranges);
-        let command = self.call.worker.node.table.resolve(request)?;
+        let command = self.call.worker.node.table().resolve(request)?;
         let session = &self.call.session;
         Some(
             session
@@ -321,7 +322,7 @@ impl Host for Caller<'_, '_> {
             }
             return self.end.is_some();
         }
-        let programs = &self.call.worker.node.long_scripts;
+        let programs = &self.call.worker.node.scripts().long_scripts;
         let running = self.shown.is_none().then(|| self.running());
         self.shown = self.shown.take().or_else(|| running.map(|running| programs.show(running)));
         if self.shown.as_ref().is_some_and(RunningGuard::is_killed) {

@@ -8,13 +8,13 @@ use super::script_thread::POLL_INTERVAL;
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
 use crate::command::{CommandEntry, Scope};
+use crate::connections::session::Session;
 use crate::context::Outcome;
-use crate::debug_session::{Console, DebugRequest};
 use crate::error::CommandError;
-use crate::interpreter::Interpreter;
 use crate::keys::KeyLocation;
 use crate::node::Node;
-use crate::session::Session;
+use crate::scripts::debug_session::{Console, DebugRequest};
+use crate::scripts::interpreter::Interpreter;
 use ahash::AHashSet;
 use keyspace::{Entry, SHARD_COUNT};
 use scripting::DebuggerInput;
@@ -102,16 +102,16 @@ impl CopySource {
             Ok(())
         };
         let seat = loop {
-            match self.node.keyspace.global_lock.reader_slot() {
+            match self.node.data().keyspace.global_lock.reader_slot() {
                 Some(seat) => break seat,
                 None => thread::park_timeout(POLL_INTERVAL),
             }
         };
         loop {
             seat.enter();
-            let shard = self.node.keyspace.lock(index);
+            let shard = self.node.data().keyspace.lock(index);
             // A reserved shard may contain a script's uncommitted changes.
-            if !self.node.reservations.holds(index) {
+            if !self.node.data().reservations.holds(index) {
                 for (number, db) in shard.dbs() {
                     if let Some(key) = key {
                         let entry = shard.find(number, KeyLocation::of(key).hash, key);
@@ -129,7 +129,7 @@ impl CopySource {
         }
         drop(seat);
         self.seen.extend(key.map(Box::from));
-        let mut shard = into.keyspace.lock(index);
+        let mut shard = into.data().keyspace.lock(index);
         for (db, entry) in copies {
             let hash = KeyLocation::of(entry.key()).hash;
             shard.insert(db, hash, entry);
@@ -142,8 +142,8 @@ impl Node {
     /// Creates a node with the same role, for a script that works on copies of this node's keys.
     pub fn for_copies(&self) -> Node {
         let node = self.staging_node();
-        let primary = self.replication.state().primary.clone();
-        node.replication.set_primary(primary);
+        let primary = self.role().replication.state().primary.clone();
+        node.role().replication.set_primary(primary);
         node.refresh();
         node
     }
@@ -188,14 +188,14 @@ impl Worker<'_> {
             return;
         };
         let request = request.request();
-        let Some(command) = self.node.table.resolve(request) else { return };
+        let Some(command) = self.node.table().resolve(request) else { return };
         let original = original.map(|node| CopySource {
             node,
             seen: AHashSet::new(),
             has_seen_all: false,
             copied_bytes: 0,
         });
-        let timeout_ms = match self.node.settings.busy_reply_threshold.get().unsigned_abs() {
+        let timeout_ms = match self.node.settings().busy_reply_threshold.get().unsigned_abs() {
             0 => DEFAULT_TIMEOUT_MS,
             timeout_ms => timeout_ms,
         };
@@ -222,11 +222,11 @@ impl Worker<'_> {
         let mut output = std::mem::replace(&mut self.interpreter, usual).final_debugger_reply();
         self.count_lua();
         output.extend_from_slice(&reply);
-        let generation = self.node.barrier.generation();
+        let generation = self.node.role().barrier.generation();
         while self.node.must_hold(session.last_write, base::clock::monotonic()) {
             thread::park_timeout(POLL_INTERVAL);
         }
-        let is_valid = generation == self.node.barrier.generation();
+        let is_valid = generation == self.node.role().barrier.generation();
         if let Some(mut debugger) = self.debugger.take().filter(|_| is_valid) {
             debugger.console.send(&output);
         }

@@ -7,14 +7,15 @@ use super::script_thread::ReservedBy;
 use super::worker::Worker;
 use crate::args::Request;
 use crate::command::{CommandEntry, Scope};
+use crate::connections::session::{Queue, Session, WatchedKeys};
+use crate::connections::tracking;
+use crate::connections::transaction;
 use crate::context::Outcome;
+use crate::data::slots::named_in;
 use crate::error::CommandError;
 use crate::gates::Verdict;
 use crate::keys::KeyLocation;
 use crate::reply_size::ReplySizeLimit;
-use crate::session::{Queue, Session, WatchedKeys};
-use crate::slots::named_in;
-use crate::{tracking, transaction};
 use acl::{Context, Denial};
 use keyspace::LockSet;
 use resp::reply::Writer;
@@ -41,7 +42,7 @@ impl Worker<'_> {
         if queue.runs_script {
             return self.send_to_script_thread(session, command, request, out);
         }
-        let keyspace = &self.node.keyspace;
+        let keyspace = &self.node.data().keyspace;
         let (all, mut shards) = transaction::shards(self.node, queue, session.watched.as_deref());
         if all {
             let ran = self.try_with_exclusive(|worker, exclusive| {
@@ -77,7 +78,7 @@ impl Worker<'_> {
         session.executing = true;
         let refusal = queue.requests.iter().find_map(|owned| {
             let request = owned.request();
-            let queued = self.node.table.resolve(request)?;
+            let queued = self.node.table().resolve(request)?;
             match self.ask(session, queued, request) {
                 Verdict::Refuse(error) => Some(error),
                 Verdict::Pass | Verdict::Wait => self.refuse_script(session, queued, request),
@@ -92,13 +93,13 @@ impl Worker<'_> {
     /// change.
     #[inline]
     fn reservation_of_queued(&self, session: &Session) -> Option<ReservedBy> {
-        let queue = session.queue.as_ref().filter(|_| self.node.reservations.any())?;
+        let queue = session.queue.as_ref().filter(|_| self.node.data().reservations.any())?;
         queue.requests.iter().find_map(|owned| {
             let request = owned.request();
-            let command = self.node.table.resolve(request)?;
+            let command = self.node.table().resolve(request)?;
             let changes_all =
                 command.scope_of(request) == Scope::All && command.flags.has(Flag::Write);
-            let meets_move = changes_all && self.node.reservations.any_moves();
+            let meets_move = changes_all && self.node.data().reservations.any_moves();
             if meets_move { Some(ReservedBy::Move) } else { self.reserved_by(command, request) }
         })
     }
@@ -140,7 +141,7 @@ impl Call<'_, '_> {
         } else {
             self.run_queued(&queue)
         };
-        if self.worker.node.monitors.any() {
+        if self.worker.node.connections().monitors.any() {
             self.worker.feed_exec(self.session);
         }
         self.session.asks_until = 0;
@@ -170,7 +171,7 @@ impl Call<'_, '_> {
             // Release the shards that the previous command locked, so that the next one can lock them.
             self.locks.release();
             let request = owned.request();
-            let prepared = prepare(&self.worker.node.table, request);
+            let prepared = prepare(self.worker.node.table(), request);
             let Some(queued) = prepared.command else { continue };
             let one = if self.is_still_permitted(queued, request) {
                 self.run_any(queued, request, prepared.first(request))
@@ -200,7 +201,7 @@ impl Call<'_, '_> {
             return true;
         }
         let (accounts, acl_request) = (
-            &self.worker.node.accounts,
+            &self.worker.node.connections().accounts,
             command.acl_request(request, self.worker.node, self.session.db),
         );
         let permitted = accounts.permit(self.session, acl_request, Context::Multi);

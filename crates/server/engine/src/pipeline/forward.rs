@@ -1,18 +1,19 @@
-//! Starts forwarding a request ([`crate::forward`]): to the primary, or to the owners of its slots.
+//! Starts forwarding a request ([`crate::connections::forward`]): to the primary, or to the owners of its slots.
 
 use super::worker::Worker;
 use crate::args::Request;
-use crate::blocking::{Wait, Waiter};
 use crate::command::CommandEntry;
+use crate::connections::blocking::{Wait, Waiter};
+use crate::connections::forward::{Destination, Failure, Fallback, Forward, Join, Part};
+use crate::connections::session::{Blocked, Session};
+use crate::connections::tracking;
+use crate::connections::transaction;
 use crate::context::Outcome;
+use crate::data::slots::all_named;
 use crate::error::CommandError;
-use crate::failover::SETTLED_AFTER;
-use crate::forward::{Destination, Failure, Fallback, Forward, Join, Part};
 use crate::gates::Admission;
 use crate::node::Node;
-use crate::session::{Blocked, Session};
-use crate::slots::all_named;
-use crate::{tracking, transaction};
+use crate::role::failover::SETTLED_AFTER;
 use cluster::Redirect;
 use keyspace::Slot;
 use resp::reply::Writer;
@@ -62,7 +63,7 @@ impl Worker<'_> {
         let node = self.node;
         // A client that caches keys would miss the other node's invalidations. A restricted connection belongs to another
         // node's forwarder, which follows redirections itself; forwarding again could form a cycle.
-        let is_allowed = node.settings.cluster_forward.get()
+        let is_allowed = node.settings().cluster_forward.get()
             && !session.info.tracks(tracking::flag::ON)
             && !session.info.login.is_restricted()
             && !NODE_SPECIFIC.iter().any(|flag| command.flags.has(*flag))
@@ -110,12 +111,12 @@ impl Node {
     /// The caller has checked [`Node::is_for_primary`] and [`Node::can_forward_to_primary`].
     pub(crate) fn forward_to_primary(&self, waiting: Arc<Waiter>, session: Box<Session>) {
         let is_switchover = self.is_switching_over(&session.info);
-        let is_announced = !self.pause.is_settling(base::clock::monotonic() + SETTLED_AFTER);
-        if is_announced && !self.settings.replica_forward.get() {
+        let is_announced = !self.role().pause.is_settling(base::clock::monotonic() + SETTLED_AFTER);
+        if is_announced && !self.settings().replica_forward.get() {
             // The client connected after Sentinel disconnected the others. It must query Sentinel again, too.
             session.info.leaves.store(true, Ordering::Relaxed);
         }
-        let (command, request) = (self.table.at(waiting.command), waiting.request.request());
+        let (command, request) = (self.table().at(waiting.command), waiting.request.request());
         let case = Admission { node: self, session: &session, command, request };
         let parts = (vec![encode(&case, Destination::Primary)], Join::Any);
         let fallback = if is_switchover { Fallback::Disconnect } else { Fallback::RunLocally };
@@ -129,7 +130,7 @@ impl Node {
         (parts, join): (Vec<Part>, Join),
         fallback: Fallback,
     ) {
-        let (command, request) = (self.table.at(waiting.command), waiting.request.request());
+        let (command, request) = (self.table().at(waiting.command), waiting.request.request());
         let case = Admission { node: self, session: &session, command, request };
         let (needs_remote_checks, selects) = (needs_remote_checks(&case), selects(&case));
         let forward = Box::new(Forward {
@@ -143,8 +144,8 @@ impl Node {
             waiting,
             session,
         });
-        let sent = match self.services() {
-            Some(services) => services.forward(forward),
+        let sent = match self.services().process() {
+            Some(process) => process.forward(forward),
             None => Err(forward),
         };
         if let Err(forward) = sent {
@@ -216,14 +217,14 @@ fn encode_command(case: &Admission<'_>, request: Request<'_>, out: &mut Vec<u8>)
     let name: Option<&[u8]> =
         if is(b"evalsha") { Some(b"EVAL") } else { is(b"evalsha_ro").then_some(b"EVAL_RO") };
     if let Some(name) = name
-        && let Some(eval) = case.node.table.find(name)
+        && let Some(eval) = case.node.table().find(name)
         && case
             .session
             .info
             .login
             .ask(|user| user.check(eval.acl_request(request, case.node, case.session.db)))
             .is_ok()
-        && let Some(text) = case.node.scripts.text(request.word(1))
+        && let Some(text) = case.node.scripts().cache.text(request.word(1))
     {
         let arguments = request.words().into_iter().skip(2);
         let words: Vec<&[u8]> = [name, &text].into_iter().chain(arguments).collect();

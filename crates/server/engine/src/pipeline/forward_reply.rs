@@ -1,13 +1,13 @@
-//! Completes a forwarded request ([`crate::forward`]): returns the session and the reply to the client's event loop.
+//! Completes a forwarded request ([`crate::connections::forward`]): returns the session and the reply to the client's event loop.
 
 use super::script_thread;
-use crate::accounts::refusal;
-use crate::forward::{Failure, Fallback, Forward, Reply};
-use crate::long_scripts::ScriptJob;
-use crate::mailbox::Answer;
+use crate::connections::accounts::refusal;
+use crate::connections::forward::{Failure, Fallback, Forward, Reply};
+use crate::connections::mailbox::Answer;
+use crate::connections::transaction;
 use crate::node::Node;
 use crate::outcome::Outcome;
-use crate::transaction;
+use crate::scripts::long_scripts::ScriptJob;
 use acl::Context;
 use base::Offset;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,8 @@ impl Node {
             (Err(Failure::Refused), Fallback::RunLocally) => {
                 session.runs_locally = true;
                 let job = ScriptJob { waiting: waiting.clone(), session };
-                let Err(job) = self.long_scripts.send(job, || script_thread::start(self)) else {
+                let Err(job) = self.scripts().long_scripts.send(job, || script_thread::start(self))
+                else {
                     return;
                 };
                 session = job.session;
@@ -55,16 +56,21 @@ impl Node {
     pub fn delays_disconnect(&self, forward: &Forward) -> bool {
         forward.is_for_switchover()
             && !forward.waiting.client.leaves.load(Ordering::Relaxed)
-            && self.pause.is_settling(base::clock::monotonic())
+            && self.role().pause.is_settling(base::clock::monotonic())
     }
 
     /// Returns the error for a blocking request that the client's user is no longer allowed to run.
     pub fn revocation(&self, forward: &Forward) -> Option<Reply> {
         let waiting = &forward.waiting;
-        let command = self.table.at(waiting.command);
+        let command = self.table().at(waiting.command);
         let acl_request = command.acl_request(waiting.request.request(), self, waiting.db);
         let denial = waiting.client.login.ask(|user| user.check(acl_request)).err()?;
-        self.accounts.note_denial(&waiting.client, acl_request, denial, Context::TopLevel);
+        self.connections().accounts.note_denial(
+            &waiting.client,
+            acl_request,
+            denial,
+            Context::TopLevel,
+        );
         Some(Reply::error(&refusal(denial, &command.full_name).wire()))
     }
 }

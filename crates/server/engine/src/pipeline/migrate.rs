@@ -1,12 +1,12 @@
 //! The second run of `MIGRATE`, after the transfer.
 
 use super::worker::Worker;
+use crate::connections::mailbox::Answer;
+use crate::connections::session::Session;
+use crate::data::migration::{Delivery, Migration, SerializedKey};
 use crate::error::CommandError;
 use crate::gates::{PAUSED, PAUSED_WRITES};
 use crate::keys::KeyLocation;
-use crate::mailbox::Answer;
-use crate::migration::{Delivery, Migration, SerializedKey};
-use crate::session::Session;
 use base::Offset;
 use keyspace::LockSet;
 use smallvec::SmallVec;
@@ -24,8 +24,8 @@ impl<'n> Worker<'n> {
     /// Passes a migration to the server. Must be called without locks.
     #[cold]
     pub(super) fn hand_off(&mut self, migration: Box<Migration>) {
-        let refused = match self.node.services() {
-            Some(services) => services.migrate(migration).err(),
+        let refused = match self.node.services().process() {
+            Some(process) => process.migrate(migration).err(),
             None => Some(migration),
         };
         if let Some(migration) = refused {
@@ -68,7 +68,7 @@ impl<'n> Worker<'n> {
         let mut shards: SmallVec<[u16; 8]> =
             command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()).collect();
         let mut locks = self.lock_unpaused(&mut shards);
-        if migration.as_primary && self.node.replication.is_replica() {
+        if migration.as_primary && self.node.role().replication.is_replica() {
             delivery = Delivery::failed(ROLE_CHANGED);
         }
         session.delivered = Some(Box::new(delivery));
@@ -76,7 +76,7 @@ impl<'n> Worker<'n> {
         let mut call = self.call(session, &mut locks, None, reply);
         call.run(command, request, None);
         call.worker.release(migration);
-        if call.worker.node.reservations.take_held_back() {
+        if call.worker.node.data().reservations.take_held_back() {
             call.worker.effects.everything_ready();
         }
         call.finish();
@@ -86,7 +86,7 @@ impl<'n> Worker<'n> {
     /// Clears the moving marks of the keys. `COPY` sets no marks, so any that exist belong to another migration.
     fn release(&self, migration: &Migration) {
         if !migration.target.copy {
-            self.node.reservations.end_move(names(&migration.serialized_keys));
+            self.node.data().reservations.end_move(names(&migration.serialized_keys));
         }
     }
 
@@ -95,7 +95,7 @@ impl<'n> Worker<'n> {
         let node = self.node;
         loop {
             let paused = node.shut_gates() & (PAUSED | PAUSED_WRITES) != 0;
-            if !paused && let Some(locks) = LockSet::keys(&node.keyspace, shards) {
+            if !paused && let Some(locks) = LockSet::keys(&node.data().keyspace, shards) {
                 return locks;
             }
             self.leave();

@@ -1,18 +1,18 @@
 //! Slots that are migrating or importing key by key.
 //!
-//! While a slot moves between cluster nodes, the slot admission check ([`crate::slots`]) admits commands on its keys,
+//! While a slot moves between cluster nodes, the slot admission check ([`crate::data::slots`]) admits commands on its keys,
 //! because their presence can only be determined under their locks. The command then either runs or is redirected.
 
 use super::call::Call;
 use super::worker::Worker;
 use crate::args::Request;
 use crate::command::CommandEntry;
+use crate::connections::session::Session;
 use crate::context::Outcome;
+use crate::data::slots::{all_named, crosses_databases};
 use crate::error::CommandError;
 use crate::gates::Admission;
 use crate::keys::KeyLocation;
-use crate::session::Session;
-use crate::slots::{all_named, crosses_databases};
 use cluster::{KeyPresence, Redirect, Route};
 use keyspace::LockSet;
 
@@ -28,7 +28,7 @@ impl Call<'_, '_> {
         command: &CommandEntry,
         request: Request<'_>,
     ) -> Result<(), CommandError> {
-        if self.worker.node.reservations.has_open_slots() && !self.session.is_replaying {
+        if self.worker.node.data().reservations.has_open_slots() && !self.session.is_replaying {
             self.check_key_presence(command, request)?;
         }
         Ok(())
@@ -42,10 +42,10 @@ impl Call<'_, '_> {
     ) -> Result<(), CommandError> {
         let node = self.worker.node;
         let case = Admission { node, session: self.session, command, request };
-        if node.slots.is_served_locally(&case) {
+        if node.data().slots.is_served_locally(&case) {
             return Ok(());
         }
-        let Route::Depends(opening) = node.slots.route(&case)? else { return Ok(()) };
+        let Route::Depends(opening) = node.data().slots.route(&case)? else { return Ok(()) };
         if crosses_databases(&case) {
             // Each database of the slot migrates separately.
             return Err(CommandError::Redirect(Redirect::TryAgain));
@@ -54,7 +54,9 @@ impl Call<'_, '_> {
         let names: Vec<Box<[u8]>> = all_named(&case).map(|(name, _)| name.into()).collect();
         if self.program.is_some() {
             let shards = names.iter().map(|name| KeyLocation::of(name).shard()).collect();
-            self.take(shards, || node.reservations.moves_any(names.iter().map(|name| &**name)));
+            self.take(shards, || {
+                node.data().reservations.moves_any(names.iter().map(|name| &**name))
+            });
         }
         let (mut found, now) = (KeyPresence::default(), base::clock::unix());
         for name in &names {

@@ -4,12 +4,12 @@ use super::PreparedRequest;
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
+use crate::connections::Connections;
+use crate::connections::session::Session;
+use crate::connections::transaction;
 use crate::context::Outcome;
 use crate::error::CommandError;
-use crate::node::Node;
-use crate::session::Session;
-use crate::stats::add;
-use crate::transaction;
+use crate::telemetry::stats::add;
 use resp::reply::Writer;
 use spec::Flag;
 
@@ -55,7 +55,7 @@ impl Worker<'_> {
                 transaction::unwatch(self.node, session);
             }
         }
-        if is_exec && self.node.monitors.any() {
+        if is_exec && self.node.connections().monitors.any() {
             self.feed_exec(session);
         }
         // Clients recognize a redirection only if it is not wrapped.
@@ -64,7 +64,7 @@ impl Worker<'_> {
             let reason = text.strip_prefix("ERR ").unwrap_or(&text);
             text = format!("EXECABORT Transaction discarded because of: {reason}");
         }
-        self.node.stats.count_error(&text);
+        self.node.telemetry().stats.count_error(&text);
         add(&self.stats.errors, 1);
         Writer::new(out, session.protocol).error(text);
         Outcome::Done
@@ -74,8 +74,8 @@ impl Worker<'_> {
     #[cold]
     pub(super) fn feed_exec(&self, session: &Session) {
         let owned = OwnedRequest::from_words([&b"exec"[..]]);
-        if let Some(command) = self.node.table.find(b"exec") {
-            let Node { monitors, loops, .. } = self.node;
+        if let Some(command) = self.node.table().find(b"exec") {
+            let Connections { monitors, loops, .. } = self.node.connections();
             monitors.feed(loops, session, &command.command.spec, owned.request());
         }
     }

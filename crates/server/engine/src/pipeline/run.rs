@@ -6,13 +6,13 @@ use super::script_thread::ReservedBy;
 use super::worker::Worker;
 use crate::args::Request;
 use crate::command::{CommandEntry, Scope};
+use crate::connections::session::{ReplyMode, Session};
+use crate::connections::transaction;
 use crate::context::Outcome;
 use crate::error::CommandError;
-use crate::evict::EvictionResult;
 use crate::gates::{self, Admission, Verdict};
 use crate::keys::KeyLocation;
-use crate::session::{ReplyMode, Session};
-use crate::transaction;
+use crate::memory::evict::EvictionResult;
 use keyspace::LockSet;
 use resp::reply::Writer;
 use spec::Flag;
@@ -149,7 +149,7 @@ impl Worker<'_> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let keyspace = &self.node.keyspace;
+        let keyspace = &self.node.data().keyspace;
         let scope = command.scope_of(request);
         if scope == Scope::All {
             return if command.flags.has(Flag::RunsScript) {
@@ -172,7 +172,7 @@ impl Worker<'_> {
             Some(LockSet::none(keyspace))
         };
         let Some(mut locks) = locks else { return Outcome::Parked };
-        if self.node.reservations.any()
+        if self.node.data().reservations.any()
             && let Some(outcome) =
                 self.check_locked_keys(session, command, request, &mut locks, out)
         {
@@ -199,10 +199,10 @@ impl Worker<'_> {
                     return worker.refuse(session, Some(command), &error, out);
                 }
             }
-            if command.flags.has(Flag::Write) && worker.node.reservations.any_moves() {
+            if command.flags.has(Flag::Write) && worker.node.data().reservations.any_moves() {
                 return worker.hold_back(ReservedBy::Move, session, command, out);
             }
-            let mut locks = LockSet::all(&worker.node.keyspace);
+            let mut locks = LockSet::all(&worker.node.data().keyspace);
             let mut call = worker.call(session, &mut locks, Some(exclusive), out);
             if let Err(error) = call.check_open_slots(command, request) {
                 return worker.refuse(session, Some(command), &error, out);

@@ -16,17 +16,17 @@ use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
 use crate::args::{Args, Request};
 use crate::command::CommandEntry;
+use crate::connections::session::Session;
+use crate::connections::tracking;
 use crate::context::Outcome;
+use crate::data::slots::SlotScope;
 use crate::error::CommandError;
 use crate::gates::{self, Admission};
-use crate::interpreter::{Interpreter, ScriptHandle};
 use crate::keys::KeyLocation;
 use crate::node::Node;
-use crate::placement::Yielder;
-use crate::session::Session;
-use crate::slots::SlotScope;
-use crate::stats::add;
-use crate::tracking;
+use crate::process::placement::Yielder;
+use crate::scripts::interpreter::{Interpreter, ScriptHandle};
+use crate::telemetry::stats::add;
 use keyspace::{LockSet, Slot};
 use resp::reply::Writer;
 use scripting::Flags;
@@ -68,13 +68,13 @@ impl Worker<'_> {
         let starts_on_script_thread =
             found.as_ref().is_ok_and(|program| program.starts_on_script_thread());
         // Monitors must see each command once, and none that is rolled back.
-        if starts_on_script_thread || self.node.monitors.any() {
+        if starts_on_script_thread || self.node.connections().monitors.any() {
             return self.send_to_script_thread(session, command, request, out);
         }
         let first = prepared.first(request);
         let shard = |at| KeyLocation::known(request.word(at), first).shard();
         let mut shards = (3..3 + count_keys(command, request).unwrap_or(0)).map(shard).collect();
-        let Some(mut locks) = LockSet::keys(&self.node.keyspace, &mut shards) else {
+        let Some(mut locks) = LockSet::keys(&self.node.data().keyspace, &mut shards) else {
             return Outcome::Parked;
         };
         if let Some(reserved_by) = self.reserved_by(command, request) {
@@ -122,9 +122,9 @@ impl Worker<'_> {
     ) -> Result<(), CommandError> {
         let mut concerned = gates::STALE;
         if let Some(flags) = flags {
-            if self.node.slots.is_on() {
+            if self.node.data().slots.is_on() {
                 let case = Admission { node: self.node, session, command, request };
-                self.node.slots.admit_script(&case, flags)?;
+                self.node.data().slots.admit_script(&case, flags)?;
             }
             concerned = if flags.no_writes { 0 } else { gates::WRITES };
             concerned |= if flags.allow_stale { 0 } else { gates::STALE };
@@ -203,8 +203,13 @@ impl Call<'_, '_> {
         let words = request.words();
         let (keys, args) = words[3..].split_at(count_keys(command, request)?);
         let node = self.worker.node;
-        if node.monitors.any() {
-            node.monitors.feed(&node.loops, self.session, &command.command.spec, request);
+        if node.connections().monitors.any() {
+            node.connections().monitors.feed(
+                &node.connections().loops,
+                self.session,
+                &command.command.spec,
+                request,
+            );
         }
         let flags = self.worker.interpreter.flags(program);
         if !self.session.info.primary {
@@ -272,7 +277,7 @@ impl Call<'_, '_> {
         let ending = interpreter.run(program, words, &mut host, &mut out);
         let slot = host.reach.slot();
         host.call.worker.effects.reset_targets();
-        if node.long_scripts.is_late() && host.shown.take().is_some() {
+        if node.scripts().long_scripts.is_late() && host.shown.take().is_some() {
             node.refresh();
         }
         if let Some(end @ (AbortReason::Blocked | AbortReason::Irreversible)) = host.end {
@@ -291,7 +296,7 @@ impl Call<'_, '_> {
         }
         if ending.is_some_and(|ending| ending.has_new_error) {
             let text = self.reply[start..].strip_prefix(b"-").unwrap_or(b"ERR");
-            node.stats.count_script_error(&String::from_utf8_lossy(text));
+            node.telemetry().stats.count_script_error(&String::from_utf8_lossy(text));
             add(&self.worker.stats.errors, 1);
         }
         Ok(slot)
@@ -347,7 +352,7 @@ fn count_keys(command: &CommandEntry, request: Request<'_>) -> Result<usize, Com
 
 /// Returns how long a script may run on the script thread before other clients receive `BUSY`, in microseconds.
 fn busy_after_us(node: &Node) -> u64 {
-    match node.settings.busy_reply_threshold.get().unsigned_abs() {
+    match node.settings().busy_reply_threshold.get().unsigned_abs() {
         0 => u64::MAX,
         // A script that works on copies blocks no other client.
         _ if node.is_staging() => u64::MAX,

@@ -2,11 +2,11 @@
 //!
 //! A script or function first runs [speculatively](super::speculative) on its client's event loop. If it runs for more than
 //! [`SPECULATION_US_MAX`], or does something that cannot be undone, it is rolled back and its request is passed to the script
-//! thread ([`crate::long_scripts`]). So is an `EXEC` that contains a script. The connection blocks as if on a key, and
+//! thread ([`crate::scripts::long_scripts`]). So is an `EXEC` that contains a script. The connection blocks as if on a key, and
 //! its event loop continues.
 //!
 //! On the script thread, a script may run indefinitely and holds no locks between commands. Each command locks its
-//! shards as usual and [reserves](crate::reservations) them until the script has finished and its effects are in the log. No
+//! shards as usual and [reserves](crate::data::reservations) them until the script has finished and its effects are in the log. No
 //! client sees partial results, and the log order is a valid serial order. A command that needs the entire keyspace
 //! reserves all shards. The global keyspace lock is also reserved, so no other thread can get exclusive access.
 //!
@@ -16,17 +16,17 @@
 use super::call::Call;
 use super::worker::Worker;
 use crate::args::Request;
-use crate::blocking::{Wait, Waiter};
 use crate::command::{CommandEntry, Scope};
+use crate::connections::blocking::{Wait, Waiter};
+use crate::connections::mailbox::Answer;
+use crate::connections::session::{Blocked, Session};
 use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::gates::Verdict;
 use crate::keys::KeyLocation;
-use crate::long_scripts::ScriptJob;
-use crate::mailbox::Answer;
 use crate::node::Node;
-use crate::placement::{Slices, place};
-use crate::session::{Blocked, Session};
+use crate::process::placement::{Slices, place};
+use crate::scripts::long_scripts::ScriptJob;
 use keyspace::{LockSet, Reservation, SHARD_COUNT};
 use smallvec::SmallVec;
 use spec::Flag;
@@ -48,7 +48,7 @@ const GIVE_WAY: Duration = Duration::from_micros(100);
 pub(super) fn start(node: &Node) -> io::Result<Thread> {
     let node = node.shared().ok_or(io::ErrorKind::NotFound)?;
     let body = move || {
-        place(&[&node.settings.server_cpulist]);
+        place(&[&node.settings().server_cpulist]);
         node.take_slices(Slices::Long);
         let Some(mut worker) = Worker::new(&node) else {
             return tracing::error!(
@@ -56,7 +56,7 @@ pub(super) fn start(node: &Node) -> io::Result<Thread> {
             );
         };
         loop {
-            if let Some(job) = node.long_scripts.next() {
+            if let Some(job) = node.scripts().long_scripts.next() {
                 worker.run_script_job(job);
             } else {
                 worker.tidy_programs();
@@ -86,12 +86,16 @@ impl<'n> Worker<'n> {
         command: &CommandEntry,
         request: Request<'_>,
     ) -> Option<ReservedBy> {
-        if self.node.reservations.any() { self.find_reservation(command, request) } else { None }
+        if self.node.data().reservations.any() {
+            self.find_reservation(command, request)
+        } else {
+            None
+        }
     }
 
     #[cold]
     fn find_reservation(&self, command: &CommandEntry, request: Request<'_>) -> Option<ReservedBy> {
-        let reservations = &self.node.reservations;
+        let reservations = &self.node.data().reservations;
         let keys = || command.keys(request).map(|(_, key)| key);
         let is_held = || keys().any(|key| reservations.holds(KeyLocation::of(key).shard()));
         // WATCH only registers the key, so it may proceed.
@@ -116,14 +120,14 @@ impl<'n> Worker<'n> {
     ) -> Outcome {
         let is_killed = reserved_by == ReservedBy::Script
             && self.changes_role(session, command)
-            && self.node.long_scripts.make_way();
+            && self.node.scripts().long_scripts.make_way();
         if reserved_by == ReservedBy::Script
             && !is_killed
-            && let Some(busy) = self.node.long_scripts.refusal()
+            && let Some(busy) = self.node.scripts().long_scripts.refusal()
         {
             return self.refuse(session, Some(command), &busy, out);
         }
-        self.node.reservations.note_held_back();
+        self.node.data().reservations.note_held_back();
         session.postponed = true;
         session.info.blocked.store(true, Ordering::Relaxed);
         Outcome::Parked
@@ -133,7 +137,7 @@ impl<'n> Worker<'n> {
     fn changes_role(&self, session: &Session, command: &CommandEntry) -> bool {
         let does = |command: &CommandEntry| command.flags.has(Flag::ChangesRole);
         let queued = session.queue.iter().flat_map(|queue| &queue.requests);
-        let mut queued = queued.filter_map(|owned| self.node.table.resolve(owned.request()));
+        let mut queued = queued.filter_map(|owned| self.node.table().resolve(owned.request()));
         does(command) || command.flags.has(Flag::RunsQueued) && queued.any(does)
     }
 
@@ -146,13 +150,17 @@ impl<'n> Worker<'n> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        if let Some(busy) = self.node.long_scripts.refusal() {
+        if let Some(busy) = self.node.scripts().long_scripts.refusal() {
             return self.refuse(session, Some(command), &busy, out);
         }
         let waiting = session.wait(command.index, request, Wait::for_itself());
         let own = Box::new(session.lend());
         session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
-        match self.node.long_scripts.send(ScriptJob { waiting, session: own }, || start(self.node))
+        match self
+            .node
+            .scripts()
+            .long_scripts
+            .send(ScriptJob { waiting, session: own }, || start(self.node))
         {
             Ok(()) => Outcome::Blocked,
             Err(job) => {
@@ -183,7 +191,7 @@ impl<'n> Worker<'n> {
         if self.resume_delayed_clients() {
             thread::park_timeout(GIVE_WAY);
         }
-        self.node.long_scripts.give_way();
+        self.node.scripts().long_scripts.give_way();
     }
 
     fn reply_to_script_job(
@@ -205,8 +213,9 @@ impl<'n> Worker<'n> {
     /// Replies `BUSY` to all queued requests, which have waited long enough.
     #[cold]
     pub(super) fn reject_script_jobs(&mut self) {
-        while let Some(busy) = self.node.long_scripts.refusal()
-            && let Some(ScriptJob { waiting, mut session }) = self.node.long_scripts.next()
+        while let Some(busy) = self.node.scripts().long_scripts.refusal()
+            && let Some(ScriptJob { waiting, mut session }) =
+                self.node.scripts().long_scripts.next()
         {
             let mut reply = Vec::new();
             let (command, _) = self.request_of(&waiting);
@@ -264,7 +273,7 @@ impl<'n> Worker<'n> {
     /// Reserves the global keyspace lock, leaving the request batch while it waits.
     pub(super) fn reserve(&mut self) -> Reservation<'n> {
         self.leave();
-        let reservation = self.node.keyspace.global_lock.reserve();
+        let reservation = self.node.data().keyspace.global_lock.reserve();
         self.enter();
         reservation
     }
@@ -279,7 +288,7 @@ impl<'n> Worker<'n> {
         action: impl FnOnce(&mut Call<'_, 'n>) -> T,
     ) -> T {
         self.holds_reservations = true;
-        let mut locks = LockSet::none(&self.node.keyspace);
+        let mut locks = LockSet::none(&self.node.data().keyspace);
         let mut call = self.call(session, &mut locks, None, out);
         call.program = Some(reservation);
         let result = action(&mut call);
@@ -291,13 +300,13 @@ impl<'n> Worker<'n> {
     /// Releases the reservations of the script that ran on this thread, if any. Its effects must be in the log.
     pub(super) fn end_script(&mut self) {
         if std::mem::take(&mut self.holds_reservations) {
-            self.node.reservations.release_shards();
+            self.node.data().reservations.release_shards();
         }
     }
 
     /// Waits while the script is suspended. Leaves the request batch so that other threads are not blocked.
     pub(super) fn wait_while_halted(&mut self) {
-        while self.node.long_scripts.is_halted() {
+        while self.node.scripts().long_scripts.is_halted() {
             self.seat.leave();
             thread::park_timeout(POLL_INTERVAL);
             self.seat.enter();
@@ -306,7 +315,7 @@ impl<'n> Worker<'n> {
 
     /// Resumes the clients that were delayed by the released reservations. Returns whether there were any.
     pub(super) fn resume_delayed_clients(&mut self) -> bool {
-        if !self.node.reservations.take_held_back() {
+        if !self.node.data().reservations.take_held_back() {
             return false;
         }
         self.enter();
@@ -357,7 +366,7 @@ impl Call<'_, '_> {
 
     /// Locks and reserves the shards of the command's keys.
     pub(super) fn reserve_key_shards(&mut self, command: &CommandEntry, request: Request<'_>) {
-        let reservations = &self.worker.node.reservations;
+        let reservations = &self.worker.node.data().reservations;
         let keys = || command.keys(request).map(|(_, key)| key);
         let shards = keys().map(|key| KeyLocation::of(key).shard()).collect();
         self.take(shards, || reservations.moves_any(keys()));
@@ -365,16 +374,16 @@ impl Call<'_, '_> {
 
     /// Unlocks the script's shards, which stay reserved.
     pub(super) fn unlock_shards(&mut self) {
-        *self.locks = LockSet::none(&self.worker.node.keyspace);
+        *self.locks = LockSet::none(&self.worker.node.data().keyspace);
     }
 
     /// Locks and reserves `shards`, once none of the command's keys is being migrated.
     pub(super) fn take(&mut self, mut shards: SmallVec<[u16; 8]>, moves: impl Fn() -> bool) {
         let node = self.worker.node;
         loop {
-            match LockSet::keys(&node.keyspace, &mut shards) {
+            match LockSet::keys(&node.data().keyspace, &mut shards) {
                 Some(locks) if !moves() => {
-                    shards.iter().for_each(|&shard| node.reservations.take(shard));
+                    shards.iter().for_each(|&shard| node.data().reservations.take(shard));
                     *self.locks = locks;
                     return;
                 }
@@ -392,14 +401,14 @@ impl Call<'_, '_> {
     /// Reserves all shards and waits for running key migrations. No new ones can start.
     fn reserve_all_shards(&mut self, program: &Reservation<'_>) {
         let node = self.worker.node;
-        if !node.reservations.holds_all() {
+        if !node.data().reservations.holds_all() {
             self.worker.seat.leave();
             let exclusive = program.exclusive();
-            (0..SHARD_COUNT).for_each(|shard| node.reservations.take(shard));
+            (0..SHARD_COUNT).for_each(|shard| node.data().reservations.take(shard));
             drop(exclusive);
             self.worker.seat.enter();
         }
-        while node.reservations.any_moves() {
+        while node.data().reservations.any_moves() {
             thread::park_timeout(POLL_INTERVAL);
         }
     }
@@ -413,7 +422,7 @@ impl Call<'_, '_> {
     ) -> Outcome {
         self.worker.seat.leave();
         let exclusive = program.exclusive();
-        let mut locks = LockSet::all(&self.worker.node.keyspace);
+        let mut locks = LockSet::all(&self.worker.node.data().keyspace);
         let mut call = Call {
             worker: &mut *self.worker,
             session: &mut *self.session,

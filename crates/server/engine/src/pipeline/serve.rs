@@ -2,15 +2,15 @@
 
 use super::worker::Worker;
 use crate::args::Request;
-use crate::blocking::{DbKey, Waiter};
 use crate::command::CommandEntry;
+use crate::connections::blocking::{DbKey, Waiter};
+use crate::connections::mailbox::{Answer, Message};
+use crate::connections::session::Session;
 use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::gates::{self, Admission, Verdict};
 use crate::keys::{KeyLocation, kind_of};
-use crate::mailbox::{Answer, Message};
-use crate::session::Session;
-use crate::stats::add;
+use crate::telemetry::stats::add;
 use base::{Millis, Offset};
 use keyspace::{Exclusive, LockSet};
 use smallvec::SmallVec;
@@ -39,7 +39,9 @@ impl<'n> Worker<'n> {
         self.now = base::clock::unix();
         while let Some(key) = self.effects.next_ready(self.node) {
             let (mut last, mut is_deferred) = (0, false);
-            while let Some((ticket, waiting)) = self.node.waiters.next_of_key(&key, last) {
+            while let Some((ticket, waiting)) =
+                self.node.connections().waiters.next_of_key(&key, last)
+            {
                 last = ticket;
                 // Once a waiter is deferred, all later ones are too, which preserves their order.
                 let result = if is_deferred {
@@ -49,7 +51,8 @@ impl<'n> Worker<'n> {
                 };
                 match result {
                     ServeResult::Done => {}
-                    ServeResult::KeyMissing if self.node.waiters.has_deletion_waiters(&key) => {}
+                    ServeResult::KeyMissing
+                        if self.node.connections().waiters.has_deletion_waiters(&key) => {}
                     ServeResult::KeyMissing => break,
                     ServeResult::Deferred => {
                         is_deferred = true;
@@ -66,7 +69,7 @@ impl<'n> Worker<'n> {
         while self.effects.has_ready()
             && let Some(key) = self.effects.next_ready(self.node)
         {
-            let waiting = self.node.waiters.of_key(&key);
+            let waiting = self.node.connections().waiters.of_key(&key);
             self.deferred.extend(waiting.into_iter().map(|waiting| (key.clone(), waiting)));
         }
         if !self.deferred.is_empty() {
@@ -84,7 +87,7 @@ impl<'n> Worker<'n> {
                 command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()).collect();
             shards.push(KeyLocation::of(&key.1).shard());
             let mut locks = loop {
-                match LockSet::keys(&self.node.keyspace, &mut shards) {
+                match LockSet::keys(&self.node.data().keyspace, &mut shards) {
                     Some(locks) => break locks,
                     None => std::thread::yield_now(),
                 }
@@ -115,7 +118,7 @@ impl<'n> Worker<'n> {
     /// Records a command whose wait ended without being served. `error` is its error reply, if any.
     pub fn count_unserved(&mut self, session: &Session, waiting: &Waiter, error: Option<&str>) {
         if let Some(text) = error {
-            self.node.stats.count_error(text);
+            self.node.telemetry().stats.count_error(text);
             add(&self.stats.errors, 1);
         }
         self.clock_us = base::clock::monotonic_us();
@@ -128,7 +131,7 @@ impl<'n> Worker<'n> {
         &self,
         waiting: &'w Waiter,
     ) -> (&'static CommandEntry, Request<'w>) {
-        (self.node.table.at(waiting.command), waiting.request.request())
+        (self.node.table().at(waiting.command), waiting.request.request())
     }
 
     /// Records a blocked command that was rejected because its user lost the permission.
@@ -136,7 +139,7 @@ impl<'n> Worker<'n> {
         if let Some(stat) = self.stats.commands.get(waiting.command) {
             add(&stat.rejected, 1);
         }
-        self.node.stats.count_error(text);
+        self.node.telemetry().stats.count_error(text);
         add(&self.stats.errors, 1);
     }
 
@@ -158,7 +161,7 @@ impl<'n> Worker<'n> {
             return ServeResult::Deferred;
         }
         let keys = command.keys(request).map(|(_, key)| key);
-        if self.node.slots.hold_any(keys) || self.reserved_by(command, request).is_some() {
+        if self.node.data().slots.hold_any(keys) || self.reserved_by(command, request).is_some() {
             return ServeResult::Done;
         }
         let (place, now) = (KeyLocation::of(&key.1), self.now);
@@ -192,12 +195,15 @@ impl<'n> Worker<'n> {
         if matches!(outcome, Outcome::Blocked) {
             waiting.run_again_in(session.again_in);
             if !waiting.unclaim() {
-                self.node.waiters.remove(waiting);
+                self.node.connections().waiters.remove(waiting);
             } else if session.again_in.is_some() {
-                self.node.loops.send(&waiting.client, Message::Timed(waiting.client.id));
+                self.node
+                    .connections()
+                    .loops
+                    .send(&waiting.client, Message::Timed(waiting.client.id));
             }
         } else {
-            self.node.waiters.remove(waiting);
+            self.node.connections().waiters.remove(waiting);
             self.node.answer(Arc::clone(waiting), Answer::Served(reply), tag);
         }
         // Invalidations follow the reply, as for commands that do not block.

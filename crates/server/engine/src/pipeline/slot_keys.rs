@@ -10,7 +10,6 @@ use crate::effects::Event;
 use crate::gates::{PAUSED, PAUSED_WRITES};
 use crate::keys::KeyLocation;
 use keyspace::{Shard, Slot};
-use std::sync::atomic::Ordering;
 use std::thread;
 
 /// Keys processed per lock acquisition.
@@ -76,8 +75,8 @@ impl Worker<'_> {
         if !node.originates() {
             return Some(0);
         }
-        let mut shard = node.keyspace.lock(slot.shard());
-        if node.reservations.holds(slot.shard())
+        let mut shard = node.data().keyspace.lock(slot.shard());
+        if node.data().reservations.holds(slot.shard())
             || node.shut_gates() & (PAUSED | PAUSED_WRITES) != 0
         {
             return None;
@@ -100,11 +99,11 @@ impl Worker<'_> {
 
 fn drop_key(worker: &mut Worker<'_>, shard: &mut Shard, db: u32, key: &[u8]) {
     let node = worker.node;
-    let lazily = node.settings.lazyfree_lazy_server_del.get();
+    let lazily = node.settings().lazyfree_lazy_server_del.get();
     let verb: &[u8] = if lazily { b"UNLINK" } else { b"DEL" };
     if let Some(entry) = shard.remove(db, KeyLocation::of(key).hash, key) {
-        node.lazyfree.entry(entry, lazily);
-        node.changes.fetch_add(1, Ordering::Relaxed);
+        node.memory().lazyfree.entry(entry, lazily);
+        node.data().add_changes(1);
         worker.effects.delete(node, db, &[verb, key], Event::Delete);
     }
 }
@@ -114,7 +113,7 @@ fn settle_key(worker: &mut Worker<'_>, shard: &mut Shard, db: u32, key: &[u8]) {
     if let Some(entry) = shard.remove(db, hash, key) {
         let to = worker.node.staged_for(db);
         shard.insert(to, hash, entry);
-        worker.node.changes.fetch_add(1, Ordering::Relaxed);
+        worker.node.data().add_changes(1);
         worker.effects.brought(worker.node, (db, to), key);
     }
 }

@@ -65,7 +65,7 @@ impl Speculation<'_, '_, '_> {
     /// Rolls back all changes, including replies and the selected database. Statistics still count the commands.
     pub(super) fn roll_back(self) {
         let Call { worker, session, locks, reply, .. } = &mut *self.call;
-        let lazyfree = &worker.node.lazyfree;
+        let lazyfree = &worker.node.memory().lazyfree;
         locks.held().for_each(|shard| shard.roll_back(|entry| lazyfree.entry(entry, true)));
         worker.effects.roll_back(worker.node);
         session.db = self.db;

@@ -6,10 +6,10 @@
 
 use super::worker::Worker;
 use crate::command::CommandEntry;
+use crate::connections::session::Session;
+use crate::connections::transaction;
 use crate::context::Outcome;
-use crate::failover::SETTLED_AFTER;
-use crate::session::Session;
-use crate::transaction;
+use crate::role::failover::SETTLED_AFTER;
 use resp::reply::Writer;
 use spec::Flag;
 use std::sync::atomic::Ordering;
@@ -26,7 +26,8 @@ impl Worker<'_> {
         let (node, now) = (self.node, base::clock::monotonic());
         let is_watching = command.flags.has(Flag::RunsQueued) && session.watched.is_some();
         let is_announced = session.info.leaves.load(Ordering::Relaxed)
-            || node.pause.is_settling(now) && !node.pause.is_settling(now + SETTLED_AFTER);
+            || node.role().pause.is_settling(now)
+                && !node.role().pause.is_settling(now + SETTLED_AFTER);
         if !is_announced || !(is_watching || command.flags.has(Flag::Blocking)) {
             return None;
         }

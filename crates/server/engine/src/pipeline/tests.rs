@@ -3,19 +3,20 @@
 
 use super::*;
 use crate::args::{Args, OwnedRequest};
-use crate::blocking::{TimeoutReply, Wait};
-use crate::client::Origin;
 use crate::command::Command;
+use crate::connections::blocking::{TimeoutReply, Wait};
+use crate::connections::client::Origin;
+use crate::connections::session::Session;
+use crate::connections::transaction;
 use crate::context::{Context, Outcome};
+use crate::data::expiry::Expirer;
+use crate::data::migration::{Delivery, Migration, SerializedKey, Target};
+use crate::data::recovery;
 use crate::error::{CommandError, CommandResult};
-use crate::expiry::Expirer;
-use crate::migration::{Delivery, Migration, SerializedKey, Target};
+use crate::gates;
 use crate::node::Node;
-use crate::pause::Extent;
-use crate::services::{Services, ShutdownRequest};
-use crate::session::{ReplicaHandshake, Session};
-use crate::transaction;
-use crate::{gates, recovery};
+use crate::role::pause::Extent;
+use crate::services::ProcessService;
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis};
 use conf::Settings;
@@ -24,7 +25,6 @@ use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use transport::Socket;
 
 const KEY: &[KeySpec] = &[KeySpec::one(1, &[KeyFlag::ReadWrite])];
 
@@ -130,7 +130,7 @@ fn multi(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 }
 
 fn node() -> Node {
-    Node::new(Arc::new(Settings::default()), None, &COMMANDS, &[], 4, None)
+    Node::new(Arc::new(Settings::default()), &COMMANDS, 4)
 }
 
 /// A connection with its own worker.
@@ -149,7 +149,7 @@ impl<'n> Client<'n> {
     fn once(&mut self, line: &str) -> (Outcome, String) {
         let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
         let request = owned.request();
-        let prepared = prepare(&self.worker.node().table, request);
+        let prepared = prepare(self.worker.node().table(), request);
         let mut out = Vec::new();
         self.worker.enter();
         let outcome = self.worker.execute(&mut self.session, &prepared, request, &mut out);
@@ -184,8 +184,8 @@ fn panic_returns_an_error_and_releases_all_locks() {
         let reply_text = client.call(line);
         assert!(reply_text.starts_with("-ERR ") && reply_text.ends_with("\r\n"), "{reply_text}");
         // All locks are released. Reads continue, but writes do not.
-        drop(node.keyspace.global_lock.exclusive());
-        let before = node.log.end();
+        drop(node.data().keyspace.global_lock.exclusive());
+        let before = node.role().log.end();
         assert!(
             matches!(client.once("put k w"), (Outcome::Parked, _)),
             "writes wait for a switchover"
@@ -193,10 +193,10 @@ fn panic_returns_an_error_and_releases_all_locks() {
         recovery::poll(&node);
         assert!(client.call("put k w").starts_with("-FAILED "));
         client.check("take k", "$1\r\nv\r\n");
-        assert_eq!(node.log.end(), before);
-        node.end_failure(&node.keyspace.global_lock.exclusive());
+        assert_eq!(node.role().log.end(), before);
+        node.end_failure(&node.data().keyspace.global_lock.exclusive());
         client.check("put k w", "+OK\r\n");
-        assert!(node.log.end() > before);
+        assert!(node.role().log.end() > before);
     }
 }
 
@@ -206,17 +206,17 @@ fn panicking_read_fails_the_node_only_if_it_removed_data() {
     let mut client = Client::new(&node);
     client.check("put k v", "+OK\r\n");
     assert!(client.call("boomread k").starts_with("-ERR "));
-    assert!(!node.failure.has_failed());
+    assert!(!node.data().failure.has_failed());
     client.check("until k 1", "+OK\r\n");
     assert!(client.call("boomread k").starts_with("-ERR "));
-    assert_eq!(node.failure.reason().as_deref(), Some("boomread panicked"));
+    assert_eq!(node.data().failure.reason().as_deref(), Some("boomread panicked"));
 }
 
 #[test]
 fn unserved_waiter_stays_blocked_unless_disconnected() {
     let node = node();
     let client = Client::new(&node);
-    let command = node.table.find(b"take").expect("a command");
+    let command = node.table().find(b"take").expect("a command");
     let owned = OwnedRequest::from_words([&b"take"[..], b"k"]);
     let keys: &[&[u8]] = &[b"k"];
     let waits = || {
@@ -245,7 +245,7 @@ fn waiter_added_before_the_shard_lock_sees_key_removal() {
     let node = node();
     let mut client = Client::new(&node);
     client.worker.effects.begin(&node);
-    let command = node.table.find(b"take").expect("a command");
+    let command = node.table().find(b"take").expect("a command");
     let owned = OwnedRequest::from_words([&b"take"[..], b"k"]);
     let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
     let wait = Wait {
@@ -258,7 +258,7 @@ fn waiter_added_before_the_shard_lock_sees_key_removal() {
         again_in: None,
     };
     let waiting = client.session.wait(command.index, owned.request(), wait);
-    node.waiters.add(&waiting);
+    node.connections().waiters.add(&waiting);
     client.worker.effects.expired(&node, 0, b"k");
     assert!(client.worker.effects.has_ready());
 }
@@ -266,16 +266,7 @@ fn waiter_added_before_the_shard_lock_sees_key_removal() {
 /// Services that store migrations instead of sending them.
 struct StoredMigrations(Arc<Mutex<Vec<Migration>>>);
 
-impl Services for StoredMigrations {
-    fn follow(&self, _: Option<HostPort>) {}
-    fn hand_over(&self) {}
-    fn adopt_replica(&self, _: u64, _: ReplicaHandshake, _: Socket, _: Vec<u8>) {}
-    fn debug_script(&self, _: Box<Session>, _: Socket, _: Vec<u8>) {}
-    fn kill_link(&self, _: u64) {}
-    fn shut_down(&self, _: ShutdownRequest) {}
-    fn abort_shutdown(&self) -> bool {
-        false
-    }
+impl ProcessService for StoredMigrations {
     fn migrate(&self, migration: Box<Migration>) -> Result<(), Box<Migration>> {
         self.0.lock().push(*migration);
         Ok(())
@@ -286,7 +277,7 @@ impl Services for StoredMigrations {
 fn finishing_a_copy_does_not_release_a_moving_key() {
     let node = node();
     let stored = Arc::new(Mutex::new(Rank::Leaf, Vec::new()));
-    node.set_services(Box::new(StoredMigrations(Arc::clone(&stored))));
+    node.services().set_process(Box::new(StoredMigrations(Arc::clone(&stored))));
     let [mut copies, mut sends, mut puts] = [(); 3].map(|()| Client::new(&node));
     puts.check("put k v", "+OK\r\n");
     assert!(matches!(copies.once("copy k"), (Outcome::Blocked, _)));
@@ -350,7 +341,7 @@ fn admission_is_rechecked_after_waiting_for_exclusive_access() {
     thread::scope(|scope| {
         scope.spawn(|| {
             for number in 0..2_000 {
-                let exclusive = node.keyspace.global_lock.exclusive();
+                let exclusive = node.data().keyspace.global_lock.exclusive();
                 node.change_role(&exclusive, (number % 2 == 0).then(address).flatten());
                 drop(exclusive);
                 thread::yield_now();
@@ -384,7 +375,7 @@ fn role_change_updates_admission_checks_immediately_and_permanently() {
         for number in 0..2_000 {
             let is_replica = number % 2 == 0;
             let address = HostPort::new("nowhere", 1);
-            let exclusive = node.keyspace.global_lock.exclusive();
+            let exclusive = node.data().keyspace.global_lock.exclusive();
             node.change_role(&exclusive, is_replica.then_some(address));
             drop(exclusive);
             for _ in 0..3_000 {
@@ -406,19 +397,19 @@ fn log_does_not_grow_while_writes_are_paused() {
     client.call("put k v");
     client.call("put other v");
     client.call("until k 1");
-    node.pause.begin(Millis(u64::MAX), Extent::Writes);
+    node.role().pause.begin(Millis(u64::MAX), Extent::Writes);
     node.refresh();
-    let end = node.log.end();
+    let end = node.role().log.end();
     client.check("take k", "$-1\r\n");
     client.worker.enter();
     assert!(!Expirer::new(0, 1).step(&mut client.worker));
     client.worker.leave();
-    assert_eq!((node.log.end(), node.keyspace.count(0)), (end, (2, 1)));
-    node.pause.end();
+    assert_eq!((node.role().log.end(), node.data().keyspace.count(0)), (end, (2, 1)));
+    node.role().pause.end();
     node.refresh();
     client.check("take k", "$-1\r\n");
-    assert_eq!(node.keyspace.count(0), (1, 0));
-    assert!(node.log.end() > end);
+    assert_eq!(node.data().keyspace.count(0), (1, 0));
+    assert!(node.role().log.end() > end);
 }
 
 #[test]
@@ -432,14 +423,14 @@ fn active_expiry_removes_expired_keys() {
         // The key is not accessed again, so only active expiration can remove it.
         client.call(&format!("until {{tag}}{number} {at}"));
     }
-    let before = node.log.end();
+    let before = node.role().log.end();
     let mut expirer = Expirer::new(0, 1);
     client.worker.enter();
     while expirer.step(&mut client.worker) {}
     client.worker.leave();
-    assert_eq!(node.keyspace.count(0), (200, 200));
-    assert_eq!(node.stats.expired_keys.load(Ordering::Relaxed), 400);
-    assert!(node.log.end() > before);
+    assert_eq!(node.data().keyspace.count(0), (200, 200));
+    assert_eq!(node.telemetry().stats.expired_keys.load(Ordering::Relaxed), 400);
+    assert!(node.role().log.end() > before);
 }
 
 #[test]
@@ -452,11 +443,13 @@ fn statistics_count_transactions_and_their_commands() {
     client.call("take none");
     client.call("exec");
     let calls = |name: &str| {
-        let command = node.table.find(name.as_bytes()).expect("a command");
-        node.stats.command(command.index)[0]
+        let command = node.table().find(name.as_bytes()).expect("a command");
+        node.telemetry().stats.command(command.index)[0]
     };
     assert_eq!([calls("multi"), calls("put"), calls("take"), calls("exec")], [1, 1, 2, 1]);
-    let sum = |counter: fn(&crate::stats::LoopStats) -> &AtomicU64| node.stats.sum(counter);
+    let sum = |counter: fn(&crate::telemetry::stats::LoopStats) -> &AtomicU64| {
+        node.telemetry().stats.sum(counter)
+    };
     assert_eq!((sum(|stats| &stats.hits), sum(|stats| &stats.misses)), (1, 1));
     assert_eq!(sum(|stats| &stats.processed), 5);
 }
@@ -473,26 +466,27 @@ fn speculative_call_can_be_rolled_back() {
     let shard = KeyLocation::of(KEYS[0]).shard();
     let watches = KEYS.map(|key| {
         let flag = WatchFlag::default();
-        node.keyspace.lock(shard).watch(0, key, &flag, Millis(0));
+        node.data().keyspace.lock(shard).watch(0, key, &flag, Millis(0));
         flag
     });
     let look = || {
-        let shard = node.keyspace.lock(shard);
+        let shard = node.data().keyspace.lock(shard);
         let seen = KEYS.map(|key| {
             let entry = shard.find(0, KeyLocation::of(key).hash, key);
             entry.map(|entry| (format!("{:?}", entry.value()), entry.expire_at()))
         });
-        (seen, watches.clone().map(|flag| flag.is_dirty()), node.log.end())
+        (seen, watches.clone().map(|flag| flag.is_dirty()), node.role().log.end())
     };
     let before = look();
     for is_taken_back in [true, false] {
         client.worker.enter();
-        let (mut locks, mut reply) = (LockSet::one(&node.keyspace, shard).expect("free"), vec![]);
+        let (mut locks, mut reply) =
+            (LockSet::one(&node.data().keyspace, shard).expect("free"), vec![]);
         let mut call = client.worker.call(&mut client.session, &mut locks, None, &mut reply);
         let trial = call.speculate();
         for line in ["put {k} w", "until {k} 99999999999999", "take {k}gone", "put {k}new v"] {
             let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
-            let command = node.table.resolve(owned.request()).expect("a command");
+            let command = node.table().resolve(owned.request()).expect("a command");
             trial.call.run(command, owned.request(), None);
         }
         if is_taken_back {

@@ -5,13 +5,13 @@
 
 use super::account::Timing;
 use super::debugger::Debugger;
-use crate::blocking::{DbKey, Waiter};
+use crate::connections::blocking::{DbKey, Waiter};
+use crate::connections::session::Session;
 use crate::effects::Effects;
-use crate::evict::Evictor;
-use crate::interpreter::Interpreter;
+use crate::memory::evict::Evictor;
 use crate::node::Node;
-use crate::session::Session;
-use crate::stats::LoopStats;
+use crate::scripts::interpreter::Interpreter;
+use crate::telemetry::stats::LoopStats;
 use base::Millis;
 use keyspace::{Exclusive, ReaderSlot};
 use std::collections::VecDeque;
@@ -53,10 +53,10 @@ impl<'n> Worker<'n> {
         let read = (base::clock::unix(), base::clock::monotonic_us());
         Some(Worker {
             node,
-            seat: node.keyspace.global_lock.reader_slot()?,
+            seat: node.data().keyspace.global_lock.reader_slot()?,
             effects,
             deferred: VecDeque::new(),
-            stats: node.stats.add_loop(node.table.all().len()),
+            stats: node.telemetry().stats.add_loop(node.table().all().len()),
             unsent_reply: Vec::new(),
             holds_reservations: false,
             interpreter: Interpreter::default(),
@@ -111,7 +111,7 @@ impl<'n> Worker<'n> {
     /// Yields to a thread that waits for exclusive access. Called between two commands of a batch.
     #[inline]
     pub fn give_way(&mut self) {
-        if self.node.keyspace.global_lock.is_closed() {
+        if self.node.data().keyspace.global_lock.is_closed() {
             self.leave();
             self.enter();
         }
@@ -124,7 +124,7 @@ impl<'n> Worker<'n> {
         action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T,
     ) -> T {
         self.leave();
-        let exclusive = self.node.keyspace.global_lock.exclusive();
+        let exclusive = self.node.data().keyspace.global_lock.exclusive();
         self.act_exclusively(exclusive, action)
     }
 
@@ -134,7 +134,7 @@ impl<'n> Worker<'n> {
         action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T,
     ) -> Option<T> {
         self.leave();
-        let exclusive = self.node.keyspace.global_lock.try_exclusive();
+        let exclusive = self.node.data().keyspace.global_lock.try_exclusive();
         let Some(exclusive) = exclusive else {
             self.seat.enter();
             return None;
@@ -160,7 +160,7 @@ impl<'n> Worker<'n> {
         if self.effects.has_unlogged_changes() {
             self.node.fail("a script panicked after writing");
         }
-        self.node.failure.panics.fetch_add(1, Ordering::Relaxed);
+        self.node.data().failure.panics.fetch_add(1, Ordering::Relaxed);
         self.effects = Effects::default();
         self.effects.begin(self.node);
     }

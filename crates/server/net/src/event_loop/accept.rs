@@ -6,7 +6,7 @@ use super::handshakes::HandshakePool;
 use crate::connection::Connection;
 use crate::listener::Listener;
 use engine::Session;
-use engine::client::Origin;
+use engine::connections::client::Origin;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd};
@@ -24,7 +24,7 @@ impl LoopState<'_> {
     /// Applies a pending change of the listeners. At startup, accepting is delayed briefly: most loads finish in that
     /// time, so clients see no LOADING errors.
     pub(super) fn change_listeners(&mut self) {
-        if self.node.loading.load(Ordering::Acquire) && self.now < self.accept_delayed_until {
+        if self.node.is_loading() && self.now < self.accept_delayed_until {
             return;
         }
         let wanted = {
@@ -66,7 +66,7 @@ impl LoopState<'_> {
 
     pub(super) fn accept(&mut self, at: usize) {
         let Some(listener) = self.listeners.get(at).cloned() else { return };
-        let handshakes_max = self.node.settings.max_new_tls_connections_per_cycle.count();
+        let handshakes_max = self.node.settings().max_new_tls_connections_per_cycle.count();
         let most = if listener.is_encrypted() { handshakes_max } else { ACCEPTS_MAX };
         if let Err(error) = self.accept_from(&listener, most) {
             tracing::warn!("Accepting client connection: {error}");
@@ -112,7 +112,7 @@ impl LoopState<'_> {
             let _ = socket.write(FULL.as_bytes());
             return Ok(());
         }
-        let socket = self.node.tls.accept(socket)?;
+        let socket = self.node.process().tls.accept(socket)?;
         if self.handshakes.is_none() {
             self.handshakes = Some(HandshakePool::start(&self.home.handles)?);
         }
@@ -126,9 +126,9 @@ impl LoopState<'_> {
     /// Returns whether `maxclients` is reached, counting `pending` connections that are not clients yet. If so, counts a
     /// rejected connection.
     fn is_full(&self, pending: usize) -> bool {
-        let clients = (self.node.clients.count() + pending) as u64;
-        let is_full = clients >= self.node.settings.maxclients.get().unsigned_abs();
-        self.node.clients.rejected.fetch_add(u64::from(is_full), Ordering::Relaxed);
+        let clients = (self.node.connections().clients.count() + pending) as u64;
+        let is_full = clients >= self.node.settings().maxclients.get().unsigned_abs();
+        self.node.connections().clients.rejected.fetch_add(u64::from(is_full), Ordering::Relaxed);
         is_full
     }
 
@@ -147,13 +147,18 @@ impl LoopState<'_> {
 
     pub(super) fn adopt(&mut self, accepted: NewConnection) {
         let NewConnection { socket, is_unix, is_own, early, has_ended } = accepted;
-        let settings = &self.node.settings;
+        let settings = self.node.settings();
         let (address, local_address, is_local) = describe(&socket, is_unix, settings);
         let refusal = if !is_own && self.is_full(0) {
             Some(FULL)
         } else if settings.protected_mode.get()
             && !is_local
-            && self.node.accounts.user(b"default").is_some_and(|user| user.needs_no_password())
+            && self
+                .node
+                .connections()
+                .accounts
+                .user(b"default")
+                .is_some_and(|user| user.needs_no_password())
         {
             Some(PROTECTED)
         } else {
@@ -186,7 +191,7 @@ impl LoopState<'_> {
         });
         if let Err(error) = self.driver.add(slot, socket.as_fd(), is_encrypted) {
             tracing::warn!("Cannot watch a client's socket: {error}");
-            self.node.clients.remove(id);
+            self.node.connections().clients.remove(id);
             self.free.push(slot);
             self.forget_connection();
             return;
@@ -198,7 +203,7 @@ impl LoopState<'_> {
             return;
         }
         let certificate = || connection.socket.peer_certificate();
-        self.node.accounts.recognise(&connection.session.info, certificate);
+        self.node.connections().accounts.recognise(&connection.session.info, certificate);
         // Output left over from the handshake is sent first.
         connection.in_flight = connection.socket.pending_tls_bytes();
         let read = match () {

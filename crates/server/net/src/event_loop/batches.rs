@@ -3,11 +3,11 @@
 use super::LoopState;
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
 use engine::CommandEntry;
+use engine::connections::mailbox::Message;
+use engine::connections::session::{Blocked, ReplyMode};
+use engine::connections::tracking::flag;
 use engine::context::Outcome;
 use engine::gates::CLIENTS;
-use engine::mailbox::Message;
-use engine::session::{Blocked, ReplyMode};
-use engine::tracking::flag;
 use resp::reply::Writer;
 use resp::request::{Limits, Progress};
 use std::sync::atomic::Ordering;
@@ -53,7 +53,7 @@ impl LoopState<'_> {
         if connection.dead || connection.closing || waits {
             return true;
         }
-        let limit = self.node.settings.proto_max_bulk_len.get();
+        let limit = self.node.settings().proto_max_bulk_len.get();
         let limits = Limits {
             authenticated: connection.session.info.login.is_authenticated(),
             bulk_bytes_max: usize::try_from(limit).unwrap_or(usize::MAX),
@@ -68,7 +68,7 @@ impl LoopState<'_> {
             match connection.parser.parse(input, &limits, &mut self.arguments) {
                 Ok(Progress::Complete { consumed }) => {
                     connection.parsed = start + consumed;
-                    let (table, arguments) = (&self.node.table, &self.arguments);
+                    let (table, arguments) = (self.node.table(), &self.arguments);
                     let (from, end) = ((slot, connection.session.db), connection.parsed);
                     self.window.push(from, arguments, &connection.input, start, end, table);
                     let last = self.window.pending.last();
@@ -86,7 +86,7 @@ impl LoopState<'_> {
                     if !connection.ended {
                         if !input.is_empty() {
                             connection.keeps_input = true;
-                            connection.publish(&self.node.clients);
+                            connection.publish(&self.node.connections().clients);
                         }
                         if !connection.interest.0 {
                             // Reading was throttled; the write phase enables it again.
@@ -139,7 +139,7 @@ impl LoopState<'_> {
         self.worker.enter();
         let window = std::mem::take(&mut self.window);
         for (at, pending) in window.pending.iter().enumerate() {
-            window.prefetch(at, &self.node.keyspace);
+            window.prefetch(at, &self.node.data().keyspace);
             let Some(connection) = self.slots[pending.slot].as_mut() else { continue };
             // A connection that was suspended, even briefly, restarts parsing after its last executed request.
             let is_rewound = connection.parsed < pending.end;
@@ -197,19 +197,19 @@ impl LoopState<'_> {
         let waits_for_key = matches!(connection.session.blocked, Some(Blocked::Keys(_)));
         let is_executing = matches!(
             &connection.session.blocked,
-            Some(Blocked::Keys(waiting)) if self.node.table.is_executing(waiting)
+            Some(Blocked::Keys(waiting)) if self.node.table().is_executing(waiting)
         );
         let waits_for_copies = matches!(connection.session.blocked, Some(Blocked::Replicas { .. }));
         if matches!(outcome, Outcome::Blocked) && waits_for_copies {
             // Count the waiter now, because closing the connection decrements the count.
-            self.node.replication.note_waiting(true);
+            self.node.role().replication.note_waiting(true);
         }
         if connection.has_much_output() {
-            if connection.exceeds_output_limit(&self.node.settings, self.now) {
+            if connection.exceeds_output_limit(self.node.settings(), self.now) {
                 return self.close_for_output(slot);
             }
             if self.node.shut_gates() & CLIENTS != 0 {
-                connection.publish(&self.node.clients);
+                connection.publish(&self.node.connections().clients);
                 // Evict clients before the next request evicts a key.
                 self.limit_clients();
                 match self.slots[slot].as_mut() {

@@ -6,7 +6,7 @@ use crate::connection::{Connection, Suspension};
 use crate::listener::Listeners;
 use base::Millis;
 use engine::Session;
-use engine::session::Blocked;
+use engine::connections::session::Blocked;
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 
@@ -46,7 +46,7 @@ impl LoopState<'_> {
     pub(super) fn is_left_to_run(&self, slot: usize) -> bool {
         self.slots[slot].as_ref().is_some_and(|connection| match connection.hold {
             Suspension::None => connection.queued && !connection.closing,
-            Suspension::Parked => !self.node.pause.is_running(self.now),
+            Suspension::Parked => !self.node.role().pause.is_running(self.now),
             Suspension::Writing => !connection.closing,
             Suspension::Executing => true,
             Suspension::Blocked => false,
@@ -59,7 +59,7 @@ impl LoopState<'_> {
             && let Some(Blocked::Keys(waiting)) = &connection.session.blocked
             && waiting.abandon()
         {
-            self.node.waiters.remove(waiting);
+            self.node.connections().waiters.remove(waiting);
         }
     }
 
@@ -69,7 +69,7 @@ impl LoopState<'_> {
             && !connection.dead
         {
             connection.dead = true;
-            self.node.clients.set_memory(&connection.session.info, 0);
+            self.node.connections().clients.set_memory(&connection.session.info, 0);
             self.dead.push(slot);
             self.stop_waiting(slot);
         }
@@ -89,7 +89,7 @@ impl LoopState<'_> {
     /// Returns whether the reply barrier has held the replies of `slot` for too long while AOF writes fail.
     fn has_aof_wait_expired(&mut self, slot: usize) -> bool {
         let Some(connection) = self.slots[slot].as_mut() else { return false };
-        if !connection.dirty || !self.node.append_only.refuses() {
+        if !connection.dirty || !self.node.persistence().append_only.refuses() {
             connection.held_since = None;
             return false;
         }
@@ -98,11 +98,11 @@ impl LoopState<'_> {
     }
 
     pub(super) fn close_idle(&mut self) {
-        let timeout_ms = self.node.settings.timeout.get().unsigned_abs() * 1000;
+        let timeout_ms = self.node.settings().timeout.get().unsigned_abs() * 1000;
         for slot in 0..self.slots.len() {
             let Some(connection) = self.slots[slot].as_mut() else { continue };
             connection.tidy(&mut self.pool, self.now);
-            connection.publish(&self.node.clients);
+            connection.publish(&self.node.connections().clients);
             let session = &connection.session;
             let last = Millis(session.info.last_interaction.load(Ordering::Relaxed));
             let exempt = session.blocked.is_some()
@@ -118,7 +118,7 @@ impl LoopState<'_> {
             if idle {
                 tracing::debug!("Closing idle client");
             }
-            let over = connection.exceeds_output_limit(&self.node.settings, self.now);
+            let over = connection.exceeds_output_limit(self.node.settings(), self.now);
             let id = connection.session.info.id;
             if over {
                 self.close_for_output(slot);
@@ -155,13 +155,15 @@ impl LoopState<'_> {
     fn end_session(&mut self, mut connection: Box<Connection>) {
         let session = &mut connection.session;
         match session.blocked.take() {
-            Some(Blocked::Keys(waiting)) if waiting.abandon() => self.node.waiters.remove(&waiting),
-            Some(Blocked::Replicas { .. }) => self.node.replication.note_waiting(false),
+            Some(Blocked::Keys(waiting)) if waiting.abandon() => {
+                self.node.connections().waiters.remove(&waiting)
+            }
+            Some(Blocked::Replicas { .. }) => self.node.role().replication.note_waiting(false),
             Some(Blocked::Keys(_) | Blocked::Shutdown) | None => {}
         }
         self.node.end_session(session);
-        self.node.clients.set_memory(&session.info, 0);
-        self.node.clients.remove(session.info.id);
+        self.node.connections().clients.set_memory(&session.info, 0);
+        self.node.connections().clients.remove(session.info.id);
         self.pool.give(&mut connection.input);
         self.pool.give(&mut connection.output);
     }
@@ -179,7 +181,9 @@ impl LoopState<'_> {
                 // Send as much of the remaining output as the socket accepts, if the reply barrier allows it.
                 let tag = Self::tag_of(&mut connection, self.node);
                 let may_send = !self.node.must_hold(tag, now)
-                    && connection.held_in.is_none_or(|held| held == self.node.barrier.generation());
+                    && connection
+                        .held_in
+                        .is_none_or(|held| held == self.node.role().barrier.generation());
                 if connection.in_flight == 0 && may_send {
                     let _ = connection.write();
                 }
@@ -209,16 +213,16 @@ impl LoopState<'_> {
             let Connection { socket, mut session, .. } = *connection;
             let id = session.info.id;
             session.info.blocked.store(false, Ordering::Relaxed);
-            self.node.clients.set_memory(&session.info, 0);
-            let Some(services) = self.node.services() else {
-                self.node.clients.remove(id);
-                continue;
-            };
-            if let Some(facts) = session.replica.take_if(|facts| !facts.request.is_empty()) {
-                session.info.replica.store(true, Ordering::Relaxed);
-                services.adopt_replica(id, *facts, socket, unread);
-            } else {
-                services.debug_script(Box::new(session), socket, unread);
+            self.node.connections().clients.set_memory(&session.info, 0);
+            let services = self.node.services();
+            let handshake = session.replica.take_if(|handshake| !handshake.request.is_empty());
+            match (handshake, services.replication(), services.process()) {
+                (Some(handshake), Some(replication), _) => {
+                    session.info.replica.store(true, Ordering::Relaxed);
+                    replication.adopt_replica(id, *handshake, socket, unread);
+                }
+                (None, _, Some(process)) => process.debug_script(Box::new(session), socket, unread),
+                _ => self.node.connections().clients.remove(id),
             }
         }
     }

@@ -3,7 +3,7 @@
 use crate::listener::{BindError, Listeners};
 use base::lock::{Mutex, Rank};
 use conf::Settings;
-use engine::mailbox::Mailbox;
+use engine::connections::mailbox::Mailbox;
 use rustix::event::{EventfdFlags, eventfd};
 use std::io;
 use std::os::fd::OwnedFd;

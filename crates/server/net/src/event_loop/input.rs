@@ -2,7 +2,7 @@
 
 use super::LoopState;
 use crate::connection::Suspension;
-use engine::stats::add;
+use engine::telemetry::stats::add;
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 use transport::Read;
@@ -62,9 +62,10 @@ impl LoopState<'_> {
                 let info = &connection.session.info;
                 info.total_in.fetch_add(count as u64, Ordering::Relaxed);
                 info.last_interaction.store(self.now.0, Ordering::Relaxed);
-                let limit = self.node.settings.client_query_buffer_limit.get().unsigned_abs();
+                let limit = self.node.settings().client_query_buffer_limit.get().unsigned_abs();
                 if (connection.input.len() - connection.consumed) as u64 > limit {
                     self.node
+                        .telemetry()
                         .stats
                         .query_buffer_limit_disconnections
                         .fetch_add(1, Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! Delivers mailbox messages, which any thread can send to the connections of this event loop.
 
 use super::LoopState;
-use engine::mailbox::{Mailbox, Message, Push, Via};
-use engine::pubsub::{Kind, confirm};
+use engine::connections::mailbox::{Mailbox, Message, Push, Via};
+use engine::connections::pubsub::{Kind, confirm};
 use resp::reply::{Protocol, Writer};
 
 impl LoopState<'_> {
@@ -67,7 +67,7 @@ impl LoopState<'_> {
             return;
         }
         let session = &mut connection.session;
-        if self.node.pubsub.unsubscribe(session, Kind::Shard, name) {
+        if self.node.connections().pubsub.unsubscribe(session, Kind::Shard, name) {
             let mut out = Writer::new(&mut connection.output, session.protocol);
             confirm(session, Kind::Shard, "sunsubscribe", Some(name), &mut out);
             self.mark_dirty(slot);
@@ -103,7 +103,7 @@ impl LoopState<'_> {
             }
             _ => connection.output.extend_from_slice(bytes),
         }
-        if connection.exceeds_output_limit(&self.node.settings, self.now) {
+        if connection.exceeds_output_limit(self.node.settings(), self.now) {
             self.close_for_output(slot);
         } else {
             self.mark_dirty(slot);

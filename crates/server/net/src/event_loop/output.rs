@@ -5,9 +5,9 @@ use super::LoopState;
 use crate::connection::{Connection, Suspension};
 use base::{Millis, Offset};
 use engine::Node;
+use engine::connections::mailbox::Message;
 use engine::gates::CLIENTS;
-use engine::mailbox::Message;
-use engine::stats::{LoopStats, add};
+use engine::telemetry::stats::{LoopStats, add};
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 
@@ -27,7 +27,7 @@ impl LoopState<'_> {
     pub(super) fn write_all(&mut self) {
         self.node.hand_over();
         while let Some(tag) = self.write_passing() {
-            if !self.node.barrier.hold(tag, base::clock::monotonic()) {
+            if !self.node.role().barrier.hold(tag, base::clock::monotonic()) {
                 break;
             }
         }
@@ -36,8 +36,8 @@ impl LoopState<'_> {
     /// Returns the offset that the reply barrier must reach before the connection's output can be sent. If reads also
     /// wait for the barrier, the offset is fixed and the connection stalls until then.
     pub(super) fn tag_of(connection: &mut Connection, node: &Node) -> Offset {
-        if node.barrier.orders_reads() {
-            *connection.tag.get_or_insert_with(|| node.log.end())
+        if node.role().barrier.orders_reads() {
+            *connection.tag.get_or_insert_with(|| node.role().log.end())
         } else {
             connection.session.last_write
         }
@@ -64,7 +64,7 @@ impl LoopState<'_> {
 
     /// Writes the output that passes the reply barrier, and returns the lowest tag that is still held.
     fn write_passing(&mut self) -> Option<Offset> {
-        let (mut least, generation) = (None, self.node.barrier.generation());
+        let (mut least, generation) = (None, self.node.role().barrier.generation());
         let mut dirty = std::mem::take(&mut self.dirty);
         for slot in dirty.drain(..) {
             let Some(connection) = self.slots[slot].as_mut() else { continue };
@@ -73,7 +73,11 @@ impl LoopState<'_> {
                 self.dirty.push(slot);
                 continue;
             }
-            if connection.held_in.take().is_some_and(|old| old != self.node.barrier.generation()) {
+            if connection
+                .held_in
+                .take()
+                .is_some_and(|old| old != self.node.role().barrier.generation())
+            {
                 // A full sync has discarded the writes that these replies would confirm.
                 self.kill(slot);
                 continue;
@@ -117,13 +121,13 @@ impl LoopState<'_> {
             if blocked {
                 connection.queue_output();
             }
-            if blocked && connection.exceeds_output_limit(&self.node.settings, self.now) {
+            if blocked && connection.exceeds_output_limit(self.node.settings(), self.now) {
                 self.close_for_output(slot);
                 continue;
             }
             connection.rest(&mut self.pool);
             connection.session.info.last_interaction.store(self.now.0, Ordering::Relaxed);
-            connection.publish(&self.node.clients);
+            connection.publish(&self.node.connections().clients);
             self.watch(slot, blocked);
         }
         if self.dirty.is_empty() {
@@ -157,10 +161,10 @@ impl LoopState<'_> {
             info.id,
             info.address
         );
-        let limits = &self.node.stats.output_buffer_limit_disconnections;
+        let limits = &self.node.telemetry().stats.output_buffer_limit_disconnections;
         limits.fetch_add(1, Ordering::Relaxed);
         // Remove the client from the list immediately.
-        self.node.clients.remove(info.id);
+        self.node.connections().clients.remove(info.id);
         self.kill(slot);
     }
 
@@ -170,10 +174,10 @@ impl LoopState<'_> {
             return;
         }
         let Some(limit) = self.node.clients_limit() else { return };
-        if self.node.clients.memory() <= limit {
+        if self.node.connections().clients.memory() <= limit {
             return;
         }
-        for client in self.node.clients.evict(limit) {
+        for client in self.node.connections().clients.evict(limit) {
             tracing::info!("Evicting client: id={} addr={}", client.id, client.address);
             match self.slot_of(client.id) {
                 Some(slot) => {

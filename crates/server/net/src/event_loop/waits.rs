@@ -3,11 +3,11 @@
 use super::LoopState;
 use crate::connection::Suspension;
 use base::{Millis, Offset};
-use engine::blocking::Waiter;
+use engine::connections::blocking::Waiter;
+use engine::connections::copies::NO_FILE;
+use engine::connections::mailbox::Answer;
+use engine::connections::session::Blocked;
 use engine::context::Outcome;
-use engine::copies::NO_FILE;
-use engine::mailbox::Answer;
-use engine::session::Blocked;
 use resp::reply::Writer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -116,10 +116,10 @@ impl LoopState<'_> {
         let mut again = std::mem::take(&mut self.waits.parked);
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
-            let is_pausing = self.node.pause.is_running(self.now)
+            let is_pausing = self.node.role().pause.is_running(self.now)
                 || self.node.is_full()
-                || self.node.reservations.any()
-                || self.node.slots.hold_some();
+                || self.node.data().reservations.any()
+                || self.node.data().slots.hold_some();
             if is_pausing {
                 self.waits.retry_at = self.now + Millis(PAUSED_SLEEP_MS);
             }
@@ -199,12 +199,16 @@ impl LoopState<'_> {
             let Some(Blocked::Replicas { copies, offset, .. }) = connection.session.blocked else {
                 continue;
             };
-            if self.node.replication.is_replica() {
-                let reports = self.node.replication.state().reports_demotion;
+            if self.node.role().replication.is_replica() {
+                let reports = self.node.role().replication.state().reports_demotion;
                 self.fail_wait(slot, reports.then_some(ROLE_CHANGED), true);
-            } else if copies.need_file() && !self.node.settings.appendonly.get() {
+            } else if copies.need_file() && !self.node.settings().appendonly.get() {
                 self.fail_wait(slot, Some(NO_FILE), false);
-            } else if copies.are_there(&self.node.replication, &self.node.append_only, offset) {
+            } else if copies.are_there(
+                &self.node.role().replication,
+                &self.node.persistence().append_only,
+                offset,
+            ) {
                 self.reply_to_wait(slot);
             }
         }
@@ -219,7 +223,7 @@ impl LoopState<'_> {
         // If another thread is serving the client right now, its reply arrives through the mailbox.
         if waiting.claim() {
             let waiting = Arc::clone(waiting);
-            self.node.waiters.remove(&waiting);
+            self.node.connections().waiters.remove(&waiting);
             self.end_wait(slot, &waiting, Answer::TimedOut, Offset(0));
         }
     }
@@ -266,7 +270,9 @@ impl LoopState<'_> {
                 self.worker.count_unserved(session, waiting, None);
                 waiting.timeout_reply()
             }
-            Answer::RoleChanged if !self.node.replication.state().reports_demotion => Vec::new(),
+            Answer::RoleChanged if !self.node.role().replication.state().reports_demotion => {
+                Vec::new()
+            }
             Answer::Unblocked | Answer::RoleChanged => {
                 let text = if close { ROLE_CHANGED } else { UNBLOCKED };
                 self.worker.count_unserved(session, waiting, Some(text));
@@ -303,7 +309,7 @@ impl LoopState<'_> {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         connection.session.blocked = None;
         connection.closing |= close;
-        self.node.replication.note_waiting(false);
+        self.node.role().replication.note_waiting(false);
         self.send_deferred_reply(slot, |reply| {
             if let Some(text) = error {
                 reply.error(text);
@@ -318,9 +324,9 @@ impl LoopState<'_> {
             return;
         };
         let node = self.node;
-        node.replication.note_waiting(false);
+        node.role().replication.note_waiting(false);
         self.send_deferred_reply(slot, |reply| {
-            copies.reply(&node.replication, &node.append_only, offset, reply);
+            copies.reply(&node.role().replication, &node.persistence().append_only, offset, reply);
         });
     }
 

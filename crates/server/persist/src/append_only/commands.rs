@@ -8,7 +8,7 @@
 use aof::{Annotation, Appender};
 use base::disk::Disk;
 use base::{Millis, Offset, RunId, double};
-use engine::image::{self, Limits};
+use engine::data::image::{self, Limits};
 use engine::keys::{Text, kind_of, view};
 use keyspace::Entry;
 use rdb::file::IncrementalSync;

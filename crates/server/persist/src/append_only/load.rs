@@ -14,9 +14,9 @@ use aof::{
 use base::{Offset, RunId};
 use engine::Node;
 use engine::args::OwnedRequest;
-use engine::client::Origin;
+use engine::connections::client::Origin;
+use engine::connections::session::Session;
 use engine::pipeline::{ApplyResult, Worker};
-use engine::session::Session;
 use rdb::LoadError;
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -256,7 +256,7 @@ impl<'n> AofLoader<'n> {
             let (file, reason) = (directory.name().to_owned(), "No free worker slot".to_owned());
             return Err(AofError::Refused { file, offset: 0, reason });
         };
-        let info = scratch.clients.add(Origin { primary: true, ..Origin::default() });
+        let info = scratch.connections().clients.add(Origin { primary: true, ..Origin::default() });
         Ok(AofLoader {
             scratch,
             worker,
@@ -321,7 +321,8 @@ impl<'n> AofLoader<'n> {
         input: impl Read + 'r,
     ) -> Result<(Rest<'r>, u64), AofError> {
         let before = self.read;
-        let read = read_dataset(input, self.options, |bytes| node.load.note(before + bytes));
+        let read =
+            read_dataset(input, self.options, |bytes| node.data().loading.note(before + bytes));
         let (dataset, rest, offset) =
             read.map_err(|error| AofError::Snapshot(piece.name.clone(), error))?;
         self.dataset = dataset;
@@ -363,7 +364,7 @@ impl<'n> AofLoader<'n> {
             }
             count += 1;
             if count % PROGRESS_REQUESTS == 0 {
-                node.load.note(self.read + records.offset() - begin);
+                node.data().loading.note(self.read + records.offset() - begin);
             }
         };
         self.worker.leave();
@@ -384,7 +385,7 @@ impl<'n> AofLoader<'n> {
             ApplyResult::Overtaken => Err("Request was superseded".to_owned()),
             ApplyResult::Failed(reason) => {
                 let name = arguments.first().map_or(&[][..], Vec::as_slice);
-                if self.scratch.table.find(name).is_none() {
+                if self.scratch.table().find(name).is_none() {
                     return Err(format!("Unknown command '{}'", String::from_utf8_lossy(name)));
                 }
                 Err(reason)
@@ -407,7 +408,7 @@ fn check_corruption(
     torn: bool,
 ) -> Result<(), AofError> {
     let file = piece.name.clone();
-    if torn && node.settings.aof_load_truncated.get() {
+    if torn && node.settings().aof_load_truncated.get() {
         tracing::warn!("!!! Warning: short read while loading the AOF file {file}!!!");
         tracing::warn!("AOF {file} loaded anyway because aof-load-truncated is enabled: {damage}");
         return Ok(());

@@ -23,7 +23,7 @@ pub(super) fn begin(
     let walk = Arc::clone(point.walk());
     let walked = Arc::clone(&walk);
     let body = move || {
-        saved.place_saver(&saved.settings.aof_rewrite_cpulist);
+        saved.place_saver(&saved.settings().aof_rewrite_cpulist);
         let written =
             snapshot::catch(&walked, || write(&saved, &target, point, number, is_snapshot))
                 .unwrap_or_else(|| Err("the rewrite panicked".to_owned()));
@@ -31,7 +31,7 @@ pub(super) fn begin(
     };
     if let Err(error) = thread::Builder::new().name("aof-rewrite".into()).spawn(body) {
         walk.abort();
-        node.keyspace.run_scan(&walk, |_| false);
+        node.data().keyspace.run_scan(&walk, |_| false);
         handle.send(Request::Rewritten(number, Err(error.to_string())));
     }
 }
@@ -49,8 +49,8 @@ fn write(
     }
     let snapshot = directory.file(&format!("temp-rewriteaof-bg-{number}.aof"));
     let end = (point.stream_db(), (point.replid, point.offset));
-    let incremental_sync = node.settings.aof_rewrite_incremental_fsync.get();
-    let options = rdb::Options { incremental_sync, ..snapshot::options(&node.settings, &point) };
+    let incremental_sync = node.settings().aof_rewrite_incremental_fsync.get();
+    let options = rdb::Options { incremental_sync, ..snapshot::options(node.settings(), &point) };
     let mut point = Some(point);
     let written =
         rdb::write_and_sync(directory.disk(), &snapshot, options, |writer| match point.take() {
@@ -65,7 +65,7 @@ fn write(
         if is_snapshot {
             return Ok(snapshot.clone());
         }
-        let has_timestamps = node.settings.aof_timestamp_enabled.get();
+        let has_timestamps = node.settings().aof_timestamp_enabled.get();
         let timestamp_s = has_timestamps.then(|| base::clock::unix().0 / 1000);
         let requests = directory.file(&format!("temp-rewriteaof-{number}.aof"));
         let result = commands::transcribe(

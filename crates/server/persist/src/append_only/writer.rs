@@ -15,8 +15,8 @@ use base::lock::MutexGuard;
 use base::{Millis, Offset};
 use conf::AppendFsync;
 use engine::Node;
-use engine::append_only::AofStatus;
-use engine::placement::{Slices, place};
+use engine::persistence::append_only::AofStatus;
+use engine::process::placement::{Slices, place};
 use engine::services::DataLock;
 use keyspace::SnapshotScan;
 use oplog::{Reader, Sleeper};
@@ -94,7 +94,7 @@ pub struct AofTail {
 pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
     let handle = Arc::new(Handle::default());
     let waker = Arc::downgrade(&handle);
-    let sleeper = node.log.subscribe(Arc::new(move || {
+    let sleeper = node.role().log.subscribe(Arc::new(move || {
         if let Some(handle) = waker.upgrade() {
             handle.wake();
         }
@@ -102,7 +102,7 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
     let mut writer = Writer::new(node, Arc::clone(&handle), sleeper);
     let resumes = tail.is_some();
     if let Some(tail) = tail {
-        let end = node.log.end();
+        let end = node.role().log.end();
         if end != tail.end {
             // The AOF would silently miss the writes in between.
             return Err(format!(
@@ -110,7 +110,7 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
                 tail.end
             ));
         }
-        let reader = node.log.pinned_reader(end).map_err(|error| error.to_string())?;
+        let reader = node.role().log.pinned_reader(end).map_err(|error| error.to_string())?;
         let failed = |error| format!("Can't open the append-only file: {error}");
         writer.resume(tail, reader).map_err(failed)?;
     }
@@ -118,7 +118,7 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
     let body = move || {
         let node = thread_node;
         node.take_slices(Slices::Short);
-        place(&[&node.settings.bio_cpulist]);
+        place(&[&node.settings().bio_cpulist]);
         if catch_unwind(AssertUnwindSafe(|| writer.run())).is_err() {
             // The data is intact. As after a disk error, PING also fails, so Sentinel fails over.
             tracing::error!("The AOF writer thread panicked; writes are refused");
@@ -129,9 +129,9 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
     let spawned = thread::Builder::new().name("aof".into()).spawn(body);
     let thread = spawned.map_err(|error| format!("Cannot start the AOF writer thread: {error}"))?;
     handle.set_thread(thread.thread().clone());
-    node.append_only.set_writer(handle);
-    if node.settings.appendonly.get() && !resumes {
-        let alone = node.keyspace.global_lock.exclusive();
+    node.persistence().append_only.set_writer(handle);
+    if node.settings().appendonly.get() && !resumes {
+        let alone = node.data().keyspace.global_lock.exclusive();
         let begun = rewrite(node, &alone);
         drop(alone);
         begun.map_err(|_| {
@@ -150,7 +150,7 @@ impl Writer {
             node: Arc::clone(node),
             handle,
             sleeper,
-            directory: directory(&node.settings, &node.disk),
+            directory: directory(node.settings(), &node.persistence().disk),
             manifest: Manifest::default(),
             open: None,
             rewrite: None,
@@ -163,11 +163,11 @@ impl Writer {
     /// Opens the last incremental file of `tail`, or creates the next one.
     fn resume(&mut self, tail: AofTail, reader: Reader) -> Result<(), DirectoryError> {
         self.manifest = tail.manifest;
-        self.node.log.force_select();
+        self.node.role().log.force_select();
         let last = self.manifest.increments.last().map(|piece| piece.name.clone());
         let (appender, start) = if let (Some(length), Some(name)) = (tail.length, last) {
             let path = self.directory.file(&name);
-            let replid = self.node.replication.state().history.replid;
+            let replid = self.node.role().replication.state().history.replid;
             let place = (replid, reader.position());
             let opened = Appender::reopen(self.directory.disk(), &path, length, place);
             let failed = |source| DirectoryError::Disk { action: "Cannot open", path, source };
@@ -179,11 +179,11 @@ impl Writer {
             let (appender, manifest) = self.next_increment()?;
             self.directory.write_manifest(&manifest)?;
             self.manifest = manifest;
-            let select = Some(self.node.replication.stream_db());
+            let select = Some(self.node.role().replication.stream_db());
             (appender, IncrementStart { recorded_replid: None, select })
         };
         self.open = Some(OpenIncrement::new(appender, reader, start, None));
-        if !self.node.settings.aof_disable_auto_gc.get() {
+        if !self.node.settings().aof_disable_auto_gc.get() {
             self.directory.sweep(&mut self.manifest)?;
         }
         let size = self.size();
@@ -198,17 +198,19 @@ impl Writer {
     /// Updates the file inventory after a manifest change, so that the next startup can detect files that were added
     /// externally.
     fn update_inventory(&self) {
-        if self.node.saves.state().running.is_some() {
+        if self.node.persistence().saves.state().running.is_some() {
             // The save updates the inventory when it ends.
             return;
         }
-        if let Err(error) = inventory::note(&self.node.settings, &self.node.disk, None) {
+        if let Err(error) =
+            inventory::note(self.node.settings(), &self.node.persistence().disk, None)
+        {
             tracing::warn!("Cannot update the data file inventory (redoubt.*.note): {error}");
         }
     }
 
     fn facts(&self) -> MutexGuard<'_, AofStatus> {
-        self.node.append_only.facts()
+        self.node.persistence().append_only.facts()
     }
 
     fn run(mut self) {
@@ -236,7 +238,7 @@ impl Writer {
     fn take(&mut self, request: Request) {
         match request {
             Request::Settings => {
-                if !self.node.settings.aof_disable_auto_gc.get() {
+                if !self.node.settings().aof_disable_auto_gc.get() {
                     self.sweep();
                 }
                 self.publish();
@@ -316,7 +318,7 @@ impl Writer {
 
     /// Writes the current contents of the log, stopping at a disk error.
     fn write_all(&mut self) {
-        let end = self.node.log.end();
+        let end = self.node.role().log.end();
         let is_behind = |open: &OpenIncrement| open.reader.position() < end;
         while self.write(base::clock::monotonic()) && self.open.as_ref().is_some_and(is_behind) {}
     }
@@ -367,7 +369,7 @@ impl Writer {
     fn write_piece(&mut self, now: Millis, wrote: &mut bool) -> Result<(), AppendError> {
         let Some(open) = &mut self.open else { return Ok(()) };
         self.handle.while_busy(|| open.appender.write(&open.piece))?;
-        self.node.append_only.facts().size += open.piece.len() as u64;
+        self.node.persistence().append_only.facts().size += open.piece.len() as u64;
         open.piece.clear();
         open.piece.shrink_to(PIECE_BYTES_KEPT);
         open.unsynced_since.get_or_insert(now);
@@ -379,7 +381,7 @@ impl Writer {
             *wrote = true;
         }
         self.retry_at = None;
-        if open.is_listed() && self.node.append_only.refuses() {
+        if open.is_listed() && self.node.persistence().append_only.refuses() {
             tracing::warn!("AOF write error looks solved. The server can write again.");
             set_error(&self.node, None);
         }
@@ -425,7 +427,7 @@ impl Writer {
         // A rewrite that is already queued also recreates the AOF.
         if facts.end_rewrite(self.last_number) {
             facts.is_open = false;
-            if self.node.settings.appendonly.get() {
+            if self.node.settings().appendonly.get() {
                 facts.scheduled = Some(at);
             }
         }
@@ -434,7 +436,7 @@ impl Writer {
     }
 
     fn policy(&self) -> AppendFsync {
-        self.node.settings.appendfsync.get()
+        self.node.settings().appendfsync.get()
     }
 
     fn size(&self) -> u64 {
@@ -455,7 +457,7 @@ impl Writer {
         if let Some(open) = &self.open {
             if let Some(at) = self.retry_at {
                 until = until.min(at);
-            } else if !self.node.log.may_sleep(self.sleeper, open.reader.position()) {
+            } else if !self.node.role().log.may_sleep(self.sleeper, open.reader.position()) {
                 return None;
             }
             if let Some(since) = open.unsynced_since

@@ -2,7 +2,7 @@
 
 use super::bar::{Bar, ClearingWriter};
 use base::Millis;
-use engine::image::{self, BadValue, Limits, LoadedEntry};
+use engine::data::image::{self, BadValue, Limits, LoadedEntry};
 use rdb::{Item, LoadError, LoadedValue, Loader};
 use std::collections::BTreeMap;
 use std::fs::File;

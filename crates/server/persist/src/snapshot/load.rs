@@ -7,8 +7,8 @@ use base::disk::Disk;
 use base::{Millis, Offset, RunId};
 use build::{Batch, LoadContext, WorkerPool};
 use conf::Number;
-use engine::access::AccessClock;
-use engine::image::Limits;
+use engine::data::access::AccessClock;
+use engine::data::image::Limits;
 use engine::{AuxData, Node};
 use keyspace::{Exclusive, SHARD_COUNT, Shard};
 use psync::history::History;
@@ -87,14 +87,14 @@ pub struct LoadOptions<'a> {
 impl LoadOptions<'_> {
     /// Returns the options for the settings of `node`.
     pub fn of(node: &Node, expired_before: Option<Millis>) -> LoadOptions<'_> {
-        let settings = &node.settings;
+        let settings = node.settings();
         LoadOptions {
             expired_before,
             keeps_expired: false,
             databases: node.stored_databases(),
             checksum: settings.rdbchecksum.get(),
             limits: Limits::of(settings),
-            indexes_slots: node.slots.is_on(),
+            indexes_slots: node.data().slots.is_on(),
             modules: node.module_policy(),
             hides_keys: settings.hide_user_data_from_log.get(),
             clock: node.access_clock(),
@@ -158,7 +158,7 @@ impl Dataset {
     /// Moves all data out of the staging node `node`.
     pub(crate) fn take_from(&mut self, node: &Node) {
         self.aux_data = node.aux_data();
-        let take = |index| node.keyspace.lock(index).take_data();
+        let take = |index| node.data().keyspace.lock(index).take_data();
         self.shards = (0..SHARD_COUNT).map(take).collect();
         let databases = self.shards.iter().flat_map(Shard::dbs);
         self.keys = databases.map(|(_, db)| db.len() as u64).sum();
@@ -167,12 +167,12 @@ impl Dataset {
     /// Installs the dataset in `node` at startup, and continues the replication log from its position.
     pub fn adopt(self, node: &Node) {
         let (history, stream_db) = (self.history, self.stream_db);
-        let alone = node.keyspace.global_lock.exclusive();
+        let alone = node.data().keyspace.global_lock.exclusive();
         drop(self.install(node, &alone));
         if let Some((replid, offset)) = history {
-            node.log.reset(offset);
-            node.replication.set_stream_db(stream_db);
-            let mut state = node.replication.state();
+            node.role().log.reset(offset);
+            node.role().replication.set_stream_db(stream_db);
+            let mut state = node.role().replication.state();
             state.history = History::new(replid);
             state.link.ever_synced = true;
         }
@@ -180,9 +180,9 @@ impl Dataset {
 
     /// Replaces all data of `node` with the dataset, and returns the old shards for the caller to free.
     pub fn install(mut self, node: &Node, _alone: &Exclusive<'_>) -> Vec<Shard> {
-        node.saves.state().dropped_keys = self.lost + self.left_out;
+        node.persistence().saves.state().dropped_keys = self.lost + self.left_out;
         let old = self.put_into(node);
-        let opaque: u64 = node.keyspace.opaque_keys().values().sum();
+        let opaque: u64 = node.data().keyspace.opaque_keys().values().sum();
         if opaque > 0 {
             tracing::warn!(
                 "Loaded {opaque} keys of types that Redoubt has no commands for. They are retained as \
@@ -196,7 +196,7 @@ impl Dataset {
     pub(crate) fn put_into(&mut self, node: &Node) -> Vec<Shard> {
         let (mut old, now) = (Vec::new(), base::clock::unix());
         for (index, mut new) in (0..SHARD_COUNT).zip(std::mem::take(&mut self.shards)) {
-            let mut shard = node.keyspace.lock(index);
+            let mut shard = node.data().keyspace.lock(index);
             let mut taken = Shard::default();
             let numbers: BTreeSet<u32> = shard.dbs().chain(new.dbs()).map(|(db, _)| db).collect();
             for db in numbers {

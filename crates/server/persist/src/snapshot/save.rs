@@ -4,7 +4,7 @@ use super::{SnapshotPoint, catch};
 use crate::inventory;
 use conf::{RdbFormat, Settings};
 use engine::Node;
-use engine::services::Data;
+use engine::services::DataFiles;
 use rdb::Dialect;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,12 +30,12 @@ fn target(settings: &Settings) -> (PathBuf, String) {
 
 /// Starts a save. The caller has exclusive access to the keyspace.
 fn begin(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<SnapshotPoint, SaveRefusal> {
-    if node.saves.state().running.is_some() {
+    if node.persistence().saves.state().running.is_some() {
         return Err(SaveRefusal::Running);
     }
-    let point = SnapshotPoint::take(node, alone, dialect(&node.settings))
+    let point = SnapshotPoint::take(node, alone, dialect(node.settings()))
         .ok_or(SaveRefusal::TooManyWalks)?;
-    let mut state = node.saves.state();
+    let mut state = node.persistence().saves.state();
     state.running = Some(Arc::clone(point.walk()));
     state.started = Some(base::clock::monotonic());
     state.keys_saved = 0;
@@ -78,26 +78,27 @@ fn store(
     point: &mut Option<SnapshotPoint>,
     options: rdb::Options,
 ) -> Result<(), rdb::SaveError> {
-    let (dir, name) = target(&node.settings);
-    let held = node.services().map_or(Ok(None), |services| services.hold(Data::Snapshot));
-    let _held = held.map_err(|text| rdb::SaveError {
+    let (dir, name) = target(node.settings());
+    let held = node.services().lock_files(DataFiles::Snapshot);
+    let _held = held.map_err(|error| rdb::SaveError {
         action: "Cannot replace",
         path: dir.join(&name),
-        source: io::Error::other(text),
+        source: io::Error::other(error),
     })?;
-    let incremental_sync = node.settings.rdb_save_incremental_fsync.get();
+    let incremental_sync = node.settings().rdb_save_incremental_fsync.get();
     let options = rdb::Options { incremental_sync, ..options };
     let write = |writer: &mut _| match point.take() {
         Some(point) => point.write(node, writer, |keys| {
-            node.saves.state().keys_saved = keys;
+            node.persistence().saves.state().keys_saved = keys;
             true
         }),
         None => Err(io::ErrorKind::InvalidInput.into()),
     };
-    let announce = |next: &Path| inventory::note(&node.settings, &node.disk, Some(next));
-    let saved = rdb::save_to_file(&*node.disk, &dir, &name, options, write, announce);
+    let announce =
+        |next: &Path| inventory::note(node.settings(), &node.persistence().disk, Some(next));
+    let saved = rdb::save_to_file(&*node.persistence().disk, &dir, &name, options, write, announce);
     // Also after a failure: the file may have been listed, and other threads leave the update to a running save.
-    if let Err(error) = inventory::note(&node.settings, &node.disk, None) {
+    if let Err(error) = inventory::note(node.settings(), &node.persistence().disk, None) {
         tracing::warn!("Cannot update the data file inventory (redoubt.*.note): {error}");
     }
     saved.map(drop)
@@ -105,12 +106,12 @@ fn store(
 
 fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb::SaveError> {
     let (changes, walk) = (point.changes, Arc::clone(point.walk()));
-    let options = options(&node.settings, &point);
+    let options = options(node.settings(), &point);
     let mut point = Some(point);
     let save = || store(node, &mut point, options);
     let result = catch(&walk, save).unwrap_or_else(|| {
         let source = io::Error::other("the save panicked");
-        let (dir, name) = target(&node.settings);
+        let (dir, name) = target(node.settings());
         Err(rdb::SaveError { action: "Cannot write", path: dir.join(name), source })
     });
     if let Some(point) = point {
@@ -118,7 +119,7 @@ fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb
         point.discard(node);
     }
     let now_s = base::clock::unix().0 / 1000;
-    let mut state = node.saves.state();
+    let mut state = node.persistence().saves.state();
     let took = state.started.map_or(0, |at| base::clock::monotonic().since(at).0 / 1000);
     state.running = None;
     state.started = None;
@@ -134,7 +135,7 @@ fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb
     }
     let records_failure = mode == SaveMode::Background && !aborted;
     let is_ok = result.is_ok() || (!records_failure && state.last_ok);
-    node.saves.set_last_ok(&mut state, is_ok);
+    node.persistence().saves.set_last_ok(&mut state, is_ok);
     drop(state);
     node.refresh();
     result
@@ -152,7 +153,7 @@ pub fn save_in_background(
     let (saver, walk) = (Arc::clone(node), Arc::clone(point.walk()));
     tracing::info!("Background saving started");
     let spawned = thread::Builder::new().name("saver".into()).spawn(move || {
-        saver.place_saver(&saver.settings.bgsave_cpulist);
+        saver.place_saver(&saver.settings().bgsave_cpulist);
         match run_save(&saver, point, SaveMode::Background) {
             Ok(()) => tracing::info!("Background saving terminated with success"),
             Err(error) if error.source.kind() == io::ErrorKind::Interrupted => {
@@ -164,8 +165,8 @@ pub fn save_in_background(
     if let Err(error) = spawned {
         tracing::error!("Cannot start the background save thread: {error}");
         walk.abort();
-        node.keyspace.run_scan(&walk, |_| false);
-        let mut state = node.saves.state();
+        node.data().keyspace.run_scan(&walk, |_| false);
+        let mut state = node.persistence().saves.state();
         (state.running, state.started) = (None, None);
         return Err(SaveRefusal::TooManyWalks);
     }
@@ -187,14 +188,14 @@ pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), Stri
 /// Returns the error message.
 pub fn save_at_exit(node: &Node) -> Result<(), String> {
     loop {
-        let alone = node.keyspace.global_lock.exclusive();
+        let alone = node.data().keyspace.global_lock.exclusive();
         let point = begin(node, &alone);
         drop(alone);
         if !matches!(point, Err(SaveRefusal::Running)) {
             return finish(node, point);
         }
-        while node.saves.state().running.is_some() {
-            node.saves.abort();
+        while node.persistence().saves.state().running.is_some() {
+            node.persistence().saves.abort();
             thread::sleep(POLL_INTERVAL);
         }
     }
@@ -269,16 +270,19 @@ mod tests {
 
     #[test]
     fn save_that_panics_ends_as_failed() {
-        let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        let node = Arc::new(node.another(Arc::clone(&node.settings), Arc::new(PanickingDisk), 1));
-        save_in_background(&node, &node.keyspace.global_lock.exclusive()).expect("begun");
-        while node.saves.state().running.is_some() && Arc::strong_count(&node) > 1 {
+        let node = Node::new(Arc::new(Settings::default()), &[], 1);
+        let node = Arc::new(node.another(Arc::clone(node.settings()), Arc::new(PanickingDisk), 1));
+        save_in_background(&node, &node.data().keyspace.global_lock.exclusive()).expect("begun");
+        while node.persistence().saves.state().running.is_some() && Arc::strong_count(&node) > 1 {
             thread::yield_now();
         }
-        assert!(node.saves.state().running.is_none() && node.saves.last_failed());
-        assert!(!node.failure.has_failed(), "the data are as they were");
-        save_now(&node, &node.keyspace.global_lock.exclusive()).expect_err("a bug");
-        assert!(node.saves.state().running.is_none());
+        assert!(
+            node.persistence().saves.state().running.is_none()
+                && node.persistence().saves.last_failed()
+        );
+        assert!(!node.data().failure.has_failed(), "the data are as they were");
+        save_now(&node, &node.data().keyspace.global_lock.exclusive()).expect_err("a bug");
+        assert!(node.persistence().saves.state().running.is_none());
     }
 
     #[test]
@@ -286,18 +290,18 @@ mod tests {
         let memory = MemoryDisk::default();
         let settings = Arc::new(Settings::default());
         settings.dir.set(b"/d"[..].into());
-        let node = Node::new(Arc::clone(&settings), None, &[], &[], 1, None);
+        let node = Node::new(Arc::clone(&settings), &[], 1);
         let node = Arc::new(node.another(settings, Arc::new(memory.clone()), 1));
         let is_shut = || node.shut_gates() & gates::DISK != 0;
         // The file cannot be created.
         memory.set_fault(Some(Fault::From(1, io::ErrorKind::StorageFull)));
         save_at_exit(&node).expect_err("a full disk");
         assert!(!is_shut(), "only the caller gets the error");
-        save_in_background(&node, &node.keyspace.global_lock.exclusive()).expect("begun");
+        save_in_background(&node, &node.data().keyspace.global_lock.exclusive()).expect("begun");
         while !is_shut() {
             thread::yield_now();
         }
-        assert_eq!(node.keyspace.scans(), 0);
+        assert_eq!(node.data().keyspace.scans(), 0);
         memory.set_fault(None);
         save_at_exit(&node).expect("a save");
         assert!(!is_shut());
@@ -308,9 +312,9 @@ mod tests {
         let memory = MemoryDisk::default();
         let settings = Arc::new(Settings::default());
         settings.dir.set(b"/d"[..].into());
-        let node = Node::new(Arc::clone(&settings), None, &[], &[], 1, None);
+        let node = Node::new(Arc::clone(&settings), &[], 1);
         let node = node.another(Arc::clone(&settings), Arc::new(memory.clone()), 1);
-        let save = || save_now(&node, &node.keyspace.global_lock.exclusive());
+        let save = || save_now(&node, &node.data().keyspace.global_lock.exclusive());
         save().unwrap();
         let before = memory.calls();
         save().unwrap();
@@ -324,7 +328,7 @@ mod tests {
             memory.set_fault(None);
             if has_failed {
                 failures += 1;
-                let origin = || inventory::origin(&settings, &node.disk).unwrap();
+                let origin = || inventory::origin(&settings, &node.persistence().disk).unwrap();
                 assert_eq!(origin(), inventory::Origin::Server, "call {call}");
                 memory.put(Path::new("/d/dump.rdb"), b"a backup");
                 assert_eq!(origin(), inventory::Origin::External, "call {call}");

@@ -2,7 +2,7 @@
 //! under the shard lock, and the scan thread writes them without the lock. A writer copies each node or block that it
 //! modifies, once per scan. Overwritten or deleted data stays in memory until it has been written.
 
-use engine::image;
+use engine::data::image;
 use keyspace::Entry;
 use rdb::format::value_type;
 use rdb::{Attributes, Encoder, ListNode, StreamImage};

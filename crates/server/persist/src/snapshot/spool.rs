@@ -10,7 +10,7 @@
 
 use base::disk::{Disk, Scratch};
 use base::lock::{Mutex, Rank};
-use engine::snapshot_queues::SnapshotQueues;
+use engine::persistence::snapshot_queues::SnapshotQueues;
 use rdb::Draft;
 use std::io::{self, SeekFrom};
 use std::mem;

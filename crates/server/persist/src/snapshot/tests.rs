@@ -3,8 +3,8 @@
 use super::*;
 use base::disk::memory::MemoryDisk;
 use conf::{MaxmemoryPolicy, Settings};
-use engine::access::{AccessClock, Lfu};
-use engine::image;
+use engine::data::access::{AccessClock, Lfu};
+use engine::data::image;
 use engine::keys::new_entry;
 use keyspace::{Change, Entry};
 use rdb::{Attributes, Item, LoadedValue, Loader};
@@ -41,7 +41,7 @@ impl<F: FnOnce()> Write for SlowSink<F> {
 }
 
 fn form(node: &Node) -> Encoding {
-    let compression = node.settings.rdbcompression.get();
+    let compression = node.settings().rdbcompression.get();
     Encoding { compression, dialect: Dialect::Redis }
 }
 
@@ -58,7 +58,7 @@ fn put_all(node: &Node, fill: u8) {
         let key = key(number);
         let value = vec![fill; VALUE_BYTES];
         let entry = Entry::new(&key, NewValue::Bytes(&value), None);
-        let mut shard = node.keyspace.lock(Keyspace::shard_of(&key));
+        let mut shard = node.data().keyspace.lock(Keyspace::shard_of(&key));
         shard.insert(0, Keyspace::hash(&key), entry);
     }
 }
@@ -66,12 +66,12 @@ fn put_all(node: &Node, fill: u8) {
 #[test]
 fn records_for_a_slow_sink_are_spilled_to_disk() {
     let disk = Arc::new(MemoryDisk::default());
-    let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-    let node = node.another(Arc::clone(&node.settings), disk, 1);
-    node.settings.rdbcompression.set(false);
+    let node = Node::new(Arc::new(Settings::default()), &[], 1);
+    let node = node.another(Arc::clone(node.settings()), disk, 1);
+    node.settings().rdbcompression.set(false);
     put_all(&node, b'a');
     let limits = Limits { spill_bytes: 2 << 20, max_bytes: 4 << 20 };
-    let alone = node.keyspace.global_lock.exclusive();
+    let alone = node.data().keyspace.global_lock.exclusive();
     let cut = SnapshotPoint::with_limits(&node, &alone, form(&node), limits).expect("a walk");
     drop(alone);
     let records = Arc::clone(&cut.records);
@@ -89,10 +89,10 @@ fn records_for_a_slow_sink_are_spilled_to_disk() {
     let options = LoadOptions::default();
     let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
     assert_eq!(loaded.keys, u64::from(KEYS));
-    loaded.install(&node, &node.keyspace.global_lock.exclusive());
+    loaded.install(&node, &node.data().keyspace.global_lock.exclusive());
     for number in 0..KEYS {
         let key = key(number);
-        let shard = node.keyspace.lock(Keyspace::shard_of(&key));
+        let shard = node.data().keyspace.lock(Keyspace::shard_of(&key));
         let entry = shard.find(0, Keyspace::hash(&key), &key).expect("there");
         assert!(matches!(entry.value(), ValueRef::Bytes(bytes) if bytes == [b'a'; VALUE_BYTES]));
     }
@@ -246,8 +246,8 @@ fn digests(keyspace: &Keyspace) -> Vec<(u32, Vec<u8>, String, Option<Millis>)> {
 
 #[test]
 fn large_values_are_saved_as_of_the_snapshot_point() {
-    let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-    let node = node.another(Arc::clone(&node.settings), Arc::new(MemoryDisk::default()), 1);
+    let node = Node::new(Arc::new(Settings::default()), &[], 1);
+    let node = node.another(Arc::clone(node.settings()), Arc::new(MemoryDisk::default()), 1);
     let kinds = [
         Kind::String,
         Kind::List,
@@ -262,19 +262,19 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
         for number in 0..8 {
             let key = format!("{}{}{number}", kind.name(), "-".repeat(number)).into_bytes();
             let db = u32::from(number > 5);
-            let mut shard = node.keyspace.lock(Keyspace::shard_of(&key));
+            let mut shard = node.data().keyspace.lock(Keyspace::shard_of(&key));
             shard.insert(db, Keyspace::hash(&key), large(&key, kind));
             keys.push((db, key));
         }
     }
-    let before = digests(&node.keyspace);
-    let alone = node.keyspace.global_lock.exclusive();
+    let before = digests(&node.data().keyspace);
+    let alone = node.data().keyspace.global_lock.exclusive();
     let cut = SnapshotPoint::take(&node, &alone, Dialect::Redis).expect("a walk");
     drop(alone);
     // One third of the keys is modified, deleted or renamed before the scan starts, and the rest during it.
     let act = |at: usize, (db, key): &(u32, Vec<u8>)| {
         let hash = Keyspace::hash(key);
-        let mut shard = node.keyspace.lock(Keyspace::shard_of(key));
+        let mut shard = node.data().keyspace.lock(Keyspace::shard_of(key));
         match at % 4 {
             0 | 1 => modify(shard.change(*db, hash, key).expect("it is there")),
             2 => drop(shard.remove(*db, hash, key)),
@@ -283,7 +283,7 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
                 drop(shard);
                 let to = [key, b"-moved".as_slice()].concat();
                 let (hash, mut shard) =
-                    (Keyspace::hash(&to), node.keyspace.lock(Keyspace::shard_of(&to)));
+                    (Keyspace::hash(&to), node.data().keyspace.lock(Keyspace::shard_of(&to)));
                 shard.insert(1 - *db, hash, entry.renamed(&to));
                 modify(shard.change(1 - *db, hash, &to).expect("it was put in"));
             }
@@ -298,11 +298,11 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
     let mut writer = rdb::Writer::begin(out, rdb::Options::default()).expect("begun");
     cut.write(&node, &mut writer, |_| true).expect("written");
     let bytes = writer.finish().expect("finished").bytes;
-    assert_ne!(digests(&node.keyspace), before);
+    assert_ne!(digests(&node.data().keyspace), before);
     let options = LoadOptions::default();
     let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
-    loaded.install(&node, &node.keyspace.global_lock.exclusive());
-    let after = digests(&node.keyspace);
+    loaded.install(&node, &node.data().keyspace.global_lock.exclusive());
+    let after = digests(&node.data().keyspace);
     for (one, other) in before.iter().zip(&after) {
         assert_eq!(one, other);
     }
@@ -314,32 +314,32 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
 #[test]
 fn shared_large_value_blocks_no_writer() {
     for kind in [Kind::List, Kind::Stream, Kind::Module] {
-        let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        let node = node.another(Arc::clone(&node.settings), Arc::new(MemoryDisk::default()), 1);
+        let node = Node::new(Arc::new(Settings::default()), &[], 1);
+        let node = node.another(Arc::clone(node.settings()), Arc::new(MemoryDisk::default()), 1);
         let (hash, shard) = (Keyspace::hash(b"k"), Keyspace::shard_of(b"k"));
         let entry = large(b"k", kind);
         let ValueRef::Boxed(object) = entry.value() else { panic!("a large value") };
         let heap_bytes = object.heap_bytes();
         let limits = Limits { spill_bytes: heap_bytes / 4, max_bytes: heap_bytes / 2 };
-        node.keyspace.lock(shard).insert(0, hash, entry);
-        let alone = node.keyspace.global_lock.exclusive();
+        node.data().keyspace.lock(shard).insert(0, hash, entry);
+        let alone = node.data().keyspace.global_lock.exclusive();
         let cut = SnapshotPoint::with_limits(&node, &alone, form(&node), limits).expect("a walk");
         drop(alone);
         let records = Arc::clone(&cut.records);
-        modify(node.keyspace.lock(shard).change(0, hash, b"k").expect("it is there"));
+        modify(node.data().keyspace.lock(shard).change(0, hash, b"k").expect("it is there"));
         assert!(!node.is_full(), "{kind:?}");
-        assert_eq!(node.snapshot_queues.bytes(), heap_bytes, "{kind:?}");
+        assert_eq!(node.persistence().snapshot_queues.bytes(), heap_bytes, "{kind:?}");
         records.spool.disable_spilling();
         assert!(!records.spool.has_overflowed(), "{kind:?}");
         let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
         assert_eq!(cut.write(&node, &mut writer, |_| true).expect("written"), 1, "{kind:?}");
-        assert_eq!(node.snapshot_queues.bytes(), 0, "{kind:?}");
+        assert_eq!(node.persistence().snapshot_queues.bytes(), 0, "{kind:?}");
     }
 }
 
 /// Returns a snapshot of `node` and the attributes of each key in it.
 fn told(node: &Node) -> (Vec<u8>, Vec<(Vec<u8>, Attributes)>) {
-    let alone = node.keyspace.global_lock.exclusive();
+    let alone = node.data().keyspace.global_lock.exclusive();
     let cut = SnapshotPoint::take(node, &alone, Dialect::Redis).expect("a walk");
     drop(alone);
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
@@ -373,12 +373,12 @@ fn access_data_is_saved_if_the_eviction_policy_uses_it() {
         let settings = Settings::default();
         settings.maxmemory_policy.set(policy);
         settings.lfu_decay_time.set(0);
-        let node = Node::new(Arc::new(settings), None, &[], &[], 1, None);
+        let node = Node::new(Arc::new(settings), &[], 1);
         let large = kinds.iter().map(|kind| large(kind.name().as_bytes(), *kind));
         let small = Entry::new(b"small", NewValue::Bytes(b"value"), None);
         for entry in large.chain([large_of_module(b"module", None), small]) {
             entry.set_access(node.access_clock().restored(&used).expect("of that kind"));
-            let mut shard = node.keyspace.lock(Keyspace::shard_of(entry.key()));
+            let mut shard = node.data().keyspace.lock(Keyspace::shard_of(entry.key()));
             shard.insert(0, Keyspace::hash(entry.key()), entry);
         }
         let (bytes, told) = told(&node);
@@ -393,8 +393,8 @@ fn access_data_is_saved_if_the_eviction_policy_uses_it() {
         let options = LoadOptions::of(&node, None);
         let clock = options.clock;
         let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
-        loaded.install(&node, &node.keyspace.global_lock.exclusive());
-        node.keyspace.each_shard(|_, shard| {
+        loaded.install(&node, &node.data().keyspace.global_lock.exclusive());
+        node.data().keyspace.each_shard(|_, shard| {
             for entry in shard.dbs().flat_map(|(_, db)| db.iter()) {
                 let access = entry.access();
                 match (is_saved, clock.is_lfu()) {
@@ -427,10 +427,10 @@ fn access_data_of_the_other_policy_is_ignored() {
         let clock = AccessClock::new(1_000_000, lfu);
         let options = LoadOptions { clock, ..LoadOptions::default() };
         let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
-        let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        loaded.install(&node, &node.keyspace.global_lock.exclusive());
+        let node = Node::new(Arc::new(Settings::default()), &[], 1);
+        loaded.install(&node, &node.data().keyspace.global_lock.exclusive());
         for (key, access) in [(b"i", of_idle), (b"f", of_often)] {
-            let shard = node.keyspace.lock(Keyspace::shard_of(key));
+            let shard = node.data().keyspace.lock(Keyspace::shard_of(key));
             assert_eq!(shard.find(0, Keyspace::hash(key), key).expect("there").access(), access);
         }
     }
@@ -439,7 +439,7 @@ fn access_data_of_the_other_policy_is_ignored() {
 /// Large values of every type compress to a fraction of their size.
 #[test]
 fn large_values_are_compressed() {
-    let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &[], 1);
     let text = "{\"id\":17,\"state\":\"active\",\"tags\":[\"a\",\"b\"]},".repeat(200);
     let limits = image::Limits::default();
     let field = |number: usize, value: &str| rdb::HashField {
@@ -458,23 +458,30 @@ fn large_values_are_compressed() {
         for (number, value) in values.into_iter().enumerate() {
             let key = format!("{count} {number}").into_bytes();
             let entry = image::entry(&key, value, None, &limits).expect("sound").entry;
-            node.keyspace.lock(Keyspace::shard_of(&key)).insert(0, Keyspace::hash(&key), entry);
+            node.data().keyspace.lock(Keyspace::shard_of(&key)).insert(
+                0,
+                Keyspace::hash(&key),
+                entry,
+            );
         }
     }
     let bytes_of = |compression: bool| {
-        node.settings.rdbcompression.set(compression);
-        let cut =
-            SnapshotPoint::take(&node, &node.keyspace.global_lock.exclusive(), Dialect::Redis)
-                .expect("a walk");
-        let options = options(&node.settings, &cut);
+        node.settings().rdbcompression.set(compression);
+        let cut = SnapshotPoint::take(
+            &node,
+            &node.data().keyspace.global_lock.exclusive(),
+            Dialect::Redis,
+        )
+        .expect("a walk");
+        let options = options(node.settings(), &cut);
         let mut writer = rdb::Writer::begin(Vec::new(), options).expect("begun");
         cut.write(&node, &mut writer, |_| true).expect("written");
         writer.finish().expect("finished")
     };
     let (packed, plain) = (bytes_of(true), bytes_of(false));
     assert!(packed.len() * 20 < plain.len(), "{} of {}", packed.len(), plain.len());
-    let before = digests(&node.keyspace);
+    let before = digests(&node.data().keyspace);
     let (loaded, ..) = read_dataset(&packed[..], LoadOptions::default(), |_| {}).expect("sound");
-    loaded.install(&node, &node.keyspace.global_lock.exclusive());
-    assert!(digests(&node.keyspace) == before);
+    loaded.install(&node, &node.data().keyspace.global_lock.exclusive());
+    assert!(digests(&node.data().keyspace) == before);
 }

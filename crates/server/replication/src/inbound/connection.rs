@@ -2,7 +2,7 @@
 
 use base::HostPort;
 use engine::Node;
-use engine::client::{ClientInfo, Origin};
+use engine::connections::client::{ClientInfo, Origin};
 use net::wake::{Ready, Watch};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -41,7 +41,7 @@ impl Connection {
         // Rotate the addresses, so that an unresponsive one does not prevent trying the others.
         let first = attempt.checked_rem(addresses.len()).unwrap_or(0);
         addresses.rotate_left(first);
-        let source = node.settings.bind_source_addr.string();
+        let source = node.settings().bind_source_addr.string();
         let sources = net::sources(&source);
         let mut refused = io::Error::other(format!("{host} has no address"));
         let socket = addresses.iter().find_map(|&address| {
@@ -52,10 +52,10 @@ impl Connection {
             begun.map_err(|error| refused = error).ok()
         });
         let Some(mut socket) = socket else { return Err(refused) };
-        if node.settings.tls_replication.get() {
-            socket = node.tls.connector()?.connect(socket, None)?;
+        if node.settings().tls_replication.get() {
+            socket = node.process().tls.connector()?.connect(socket, None)?;
         }
-        let info = node.clients.add(Origin {
+        let info = node.connections().clients.add(Origin {
             address: format!("{host}:{port}"),
             fd: socket.as_fd().as_raw_fd(),
             primary: true,

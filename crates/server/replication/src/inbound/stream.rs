@@ -3,7 +3,7 @@
 use base::Millis;
 use engine::Session;
 use engine::args::Request;
-use engine::client::ClientInfo;
+use engine::connections::client::ClientInfo;
 use engine::pipeline::{ApplyResult, RequestBatch, Stop, Worker};
 use psync::Replica;
 use resp::request::{Arguments, Limits, Parser};
@@ -56,7 +56,7 @@ impl<'n> Stream<'n> {
     pub(super) fn begin(&mut self, info: &Arc<ClientInfo>) {
         self.end();
         let mut session = Session::new(Arc::clone(info));
-        session.db = self.worker.node().replication.stream_db();
+        session.db = self.worker.node().role().replication.stream_db();
         self.session = Some(session);
     }
 
@@ -97,7 +97,7 @@ impl<'n> Stream<'n> {
                 &self.input,
                 &mut self.at,
                 self.session.as_ref().map_or(0, |session| session.db),
-                &node.table,
+                node.table(),
             );
             if let Err(fed) = self.run_window(now, &mut done, machine, current) {
                 break fed;
@@ -114,7 +114,7 @@ impl<'n> Stream<'n> {
             self.input = Vec::new();
         }
         if matches!(result, FeedResult::ApplyResult) {
-            machine.applied(node.log.end());
+            machine.applied(node.role().log.end());
             if self.input.len() > INPUT_BYTES_MAX {
                 return FeedResult::Failed(
                     "a command or transaction exceeds the maximum size".to_owned(),
@@ -141,6 +141,7 @@ impl<'n> Stream<'n> {
                 // Empty lines that no command follows yet.
                 self.worker
                     .node()
+                    .role()
                     .log
                     .append_raw(self.input.get(*done..self.at).unwrap_or_default());
                 *done = self.at;
@@ -150,10 +151,10 @@ impl<'n> Stream<'n> {
         self.worker.enter();
         let mut result = Ok(());
         for (at, pending) in self.window.pending.iter().enumerate() {
-            self.window.prefetch(at, &self.worker.node().keyspace);
+            self.window.prefetch(at, &self.worker.node().data().keyspace);
             let request = self.window.request(pending, &self.input);
             if is_getack(request) {
-                machine.applied(self.worker.node().log.end());
+                machine.applied(self.worker.node().role().log.end());
                 machine.handle_getack(now);
             }
             let raw = self.input.get(*done..pending.end).unwrap_or_default();

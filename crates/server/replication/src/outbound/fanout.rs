@@ -76,7 +76,7 @@ impl Fanout {
         targets: Vec<Arc<Target>>,
         cancelled: Arc<AtomicBool>,
     ) -> Fanout {
-        let timeout = Millis(shared.node.settings.repl_timeout.get().unsigned_abs() * 1000);
+        let timeout = Millis(shared.node.settings().repl_timeout.get().unsigned_abs() * 1000);
         let timeout = timeout + TIMEOUT_MARGIN;
         Fanout { shared: Arc::clone(shared), targets, cancelled, timeout }
     }

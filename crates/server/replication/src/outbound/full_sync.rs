@@ -62,14 +62,14 @@ impl Outbound<'_> {
             Dialect::Valkey => rdb::Dialect::Valkey,
         };
         // Other replicas depend on this thread, so it does not wait for a script.
-        let Some(exclusive) = self.node.keyspace.global_lock.try_exclusive() else {
+        let Some(exclusive) = self.node.data().keyspace.global_lock.try_exclusive() else {
             let text = "a long-running script is in progress".to_owned();
             return self.machine.handle_snapshot_started(now, id, Err(text), RunId::zero());
         };
-        engine::recovery::accept_unless_replicated(self.node, &exclusive);
-        let history = self.node.replication.state().history;
+        engine::data::recovery::accept_unless_replicated(self.node, &exclusive);
+        let history = self.node.role().replication.state().history;
         let same = history.replid == self.machine.history().replid;
-        let has_failed = self.node.failure.has_failed();
+        let has_failed = self.node.data().failure.has_failed();
         let made =
             if same { SnapshotPoint::for_replicas(self.node, &exclusive, dialect) } else { None };
         let Some(cut) = made else {
@@ -89,7 +89,7 @@ impl Outbound<'_> {
         let offset = cut.offset;
         for replica in replicas {
             if let Some(link) = self.links().by_client.get_mut(&replica.0) {
-                link.held = self.node.log.reader(offset).ok().map(Source::from);
+                link.held = self.node.role().log.reader(offset).ok().map(Source::from);
             }
         }
         drop(exclusive);
@@ -124,7 +124,7 @@ impl Outbound<'_> {
             (Arc::clone(self.shared), running.cut.take(), running.file.take());
         let (content, walk) = (running.content, Arc::clone(&running.walk));
         let body = move || {
-            shared.node.place_saver(&shared.node.settings.bgsave_cpulist);
+            shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let send = || match (cut, mark, file) {
                 (Some(cut), Some(mark), _) => stream(&shared.node, (cut, content), fanout, mark),
                 (_, _, Some(file)) => copy(file, fanout),
@@ -135,7 +135,7 @@ impl Outbound<'_> {
             }
         };
         match thread::Builder::new().name("repl-snapshot".into()).spawn(body) {
-            Ok(sender) if self.node.replication.stops_at_syncs.load(Ordering::Relaxed) => {
+            Ok(sender) if self.node.role().replication.stops_at_syncs.load(Ordering::Relaxed) => {
                 // As after a fork, the snapshot continues while everything else is paused.
                 let _ = sender.join();
                 self.shared.stop_at_sync();
@@ -153,7 +153,7 @@ impl Outbound<'_> {
         let (shared, cut) = (Arc::clone(self.shared), running.cut.take());
         let (content, walk) = (running.content, Arc::clone(&running.walk));
         let body = move || {
-            shared.node.place_saver(&shared.node.settings.bgsave_cpulist);
+            shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let Some(cut) = cut else { return };
             let written = catch(&walk, || write_to_file(&shared.node, (cut, content)));
             let message = match written.unwrap_or_else(panicked) {
@@ -175,7 +175,7 @@ fn panicked<T>() -> io::Result<T> {
 
 /// Runs the snapshot scan and writes the result to `out`.
 fn write<W: Write>(node: &Node, (cut, content): (SnapshotPoint, Content), out: W) -> io::Result<W> {
-    let writer = rdb::Writer::begin(out, persist::snapshot::options(&node.settings, &cut));
+    let writer = rdb::Writer::begin(out, persist::snapshot::options(node.settings(), &cut));
     match writer {
         Ok(mut writer) => {
             match content {
@@ -213,7 +213,7 @@ fn write_to_file(
     node: &Node,
     cut: (SnapshotPoint, Content),
 ) -> io::Result<(Box<dyn Scratch>, u64)> {
-    let file = match node.disk.scratch(&PathBuf::from(node.settings.dir.string())) {
+    let file = match node.persistence().disk.scratch(&PathBuf::from(node.settings().dir.string())) {
         Ok(file) => file,
         Err(error) => {
             cut.0.discard(node);

@@ -7,7 +7,7 @@ use crate::disk_backlog::DiskBacklog;
 use base::{Millis, Offset};
 use conf::ClassLimit;
 use engine::Node;
-use engine::client::ClientInfo;
+use engine::connections::client::ClientInfo;
 use oplog::{Log, ReadError};
 use resp::request::{Arguments, Limits, Parser, Progress};
 use std::io;
@@ -59,7 +59,7 @@ impl ReplicaLink {
         socket: Socket,
         unread: Vec<u8>,
     ) -> ReplicaLink {
-        socket.set_delays(node.settings.repl_disable_tcp_nodelay.get());
+        socket.set_delays(node.settings().repl_disable_tcp_nodelay.get());
         info.replica.store(true, Ordering::Relaxed);
         let ip = info.address.rsplit_once(':').map_or("", |(ip, _)| ip);
         let ip = ip.trim_matches(['[', ']']).to_owned();

@@ -3,7 +3,7 @@
 use super::{Outbound, SLEEP_MAX};
 use crate::settings;
 use base::{Millis, Offset};
-use engine::replication::ReplicaRow;
+use engine::role::replication::ReplicaRow;
 use psync::primary::ReplicaState;
 use std::sync::atomic::Ordering;
 
@@ -14,7 +14,7 @@ const LAG_STEP: Millis = Millis(100);
 impl Outbound<'_> {
     /// Returns the interval at which an unchanged status is published again.
     pub(super) fn publish_period(&self) -> Millis {
-        let writes_depend = self.good > 0 && self.node.settings.min_replicas_to_write.get() > 0;
+        let writes_depend = self.good > 0 && self.node.settings().min_replicas_to_write.get() > 0;
         if writes_depend { LAG_STEP } else { SLEEP_MAX }
     }
 
@@ -24,7 +24,7 @@ impl Outbound<'_> {
             return;
         }
         (self.changed, self.published) = (false, now);
-        let end = self.node.log.end();
+        let end = self.node.role().log.end();
         let (mut acked, mut durable) = (Vec::new(), Vec::new());
         let rows = self.machine.rows(now).into_iter().map(|row| {
             if row.state == ReplicaState::Online {
@@ -45,16 +45,16 @@ impl Outbound<'_> {
         for offsets in [&mut acked, &mut durable] {
             offsets.sort_unstable_by(|a, b| b.cmp(a));
         }
-        let max_lag = self.node.settings.min_replicas_max_lag.get().unsigned_abs() * 1000;
+        let max_lag = self.node.settings().min_replicas_max_lag.get().unsigned_abs() * 1000;
         // Redis would have disconnected a replica with more lag, and users of the replica count rely on that.
         let least = Offset(end.0.saturating_sub(settings::limits(self.node).0));
         let good = self.machine.good_replicas(now, Millis(max_lag) + LAG_STEP, least);
         let has_new_acks = acked != self.acked || durable != self.durable;
         self.acked.clone_from(&acked);
         self.durable.clone_from(&durable);
-        self.node.replication.publish_replicas(rows, acked, durable, good);
+        self.node.role().replication.publish_replicas(rows, acked, durable, good);
         {
-            let mut state = self.node.replication.state();
+            let mut state = self.node.role().replication.state();
             (state.snapshots, state.awaited_replicas) =
                 (self.cuts.len(), self.machine.awaited_count());
         }
@@ -63,14 +63,14 @@ impl Outbound<'_> {
             self.good = good;
             self.node.refresh();
         }
-        if has_new_acks && self.node.replication.anyone_waits() {
+        if has_new_acks && self.node.role().replication.anyone_waits() {
             self.node.wake_loops();
         }
     }
 
     fn count(&mut self) {
         let (now, before) = (self.machine.counts(), self.counted);
-        let stats = &self.node.stats;
+        let stats = &self.node.telemetry().stats;
         stats.sync_full.fetch_add(now.full - before.full, Ordering::Relaxed);
         stats.sync_partial_ok.fetch_add(now.partial_ok - before.partial_ok, Ordering::Relaxed);
         stats.sync_partial_err.fetch_add(now.partial_err - before.partial_err, Ordering::Relaxed);

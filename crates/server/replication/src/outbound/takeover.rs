@@ -5,7 +5,7 @@
 
 use super::{Message, Outbound};
 use base::Millis;
-use engine::replication::State;
+use engine::role::replication::State;
 use psync::failover::{FailoverTarget, TakeoverDecision};
 use transport::Socket;
 
@@ -55,7 +55,7 @@ impl Outbound<'_> {
             return TakeoverDecision::Later;
         }
         self.takeover.since = None;
-        if self.node.failure.has_failed() {
+        if self.node.data().failure.has_failed() {
             return TakeoverDecision::Refused(
                 "ERR The dataset of this replica may be inconsistent.",
             );
@@ -64,7 +64,7 @@ impl Outbound<'_> {
             return decided;
         }
         // The role cannot change during a long-running script.
-        let Some(exclusive) = self.node.keyspace.global_lock.try_exclusive() else {
+        let Some(exclusive) = self.node.data().keyspace.global_lock.try_exclusive() else {
             self.takeover.since = Some(since);
             return TakeoverDecision::Later;
         };
@@ -80,18 +80,18 @@ impl Outbound<'_> {
         }
         self.node.change_role(&exclusive, None);
         drop(exclusive);
-        let from = self.node.clients.get(client).map(|info| info.address.clone());
+        let from = self.node.connections().clients.get(client).map(|info| info.address.clone());
         let from = from.unwrap_or_default();
         tracing::info!("MASTER MODE enabled (failover request from 'id={client} addr={from}')");
         TakeoverDecision::Now
     }
 
     fn successor(&self) -> FailoverTarget {
-        let State { history, .. } = *self.node.replication.state();
+        let State { history, .. } = *self.node.role().replication.state();
         FailoverTarget {
-            is_replica: self.node.replication.is_replica(),
+            is_replica: self.node.role().replication.is_replica(),
             history,
-            end: self.node.log.end(),
+            end: self.node.role().log.end(),
         }
     }
 }

@@ -32,7 +32,7 @@ impl ReplicaLink {
 impl Outbound<'_> {
     /// Starts or stops throttling writes.
     pub(super) fn throttle(&mut self, now: Millis) {
-        let is_on = self.node.settings.repl_throttle_writes.get();
+        let is_on = self.node.settings().repl_throttle_writes.get();
         if !is_on && !self.throttle.holds {
             return;
         }
@@ -46,7 +46,7 @@ impl Outbound<'_> {
             return;
         }
         self.throttle.holds = pressed.is_some();
-        if self.node.log.hold_back(pressed.is_some()) {
+        if self.node.role().log.hold_back(pressed.is_some()) {
             self.node.wake_loops();
         }
         if let Some(address) = pressed

@@ -8,7 +8,7 @@ fn a_paused_server_does_not_reconnect() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
-    let handle = replica.handle.get().unwrap();
+    let handle = &replica.handle;
     let link = handle.shared.link_client.load(Ordering::Acquire);
     let began = base::clock::monotonic();
     handle.pause(Duration::from_secs(1));

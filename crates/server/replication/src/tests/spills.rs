@@ -23,9 +23,9 @@ impl Server {
         with.replica_full_sync_buffer_limit.set(1 << 20);
         let replica = Server::start(with);
         self.client().check("MSET a 1 b 2 c 3", "+OK\r\n");
-        self.node.settings.rdb_key_save_delay.set(100_000_000);
+        self.node.settings().rdb_key_save_delay.set(100_000_000);
         replica.follow(Some(self.port));
-        until("the full sync has begun", || self.node.keyspace.scans() == 1);
+        until("the full sync has begun", || self.node.data().keyspace.scans() == 1);
         replica
     }
 
@@ -42,17 +42,17 @@ impl Server {
     fn spill_megabytes(&self, count: u64) {
         self.write_megabytes(LIMIT_MB - 1);
         for _ in (LIMIT_MB - 1..count).step_by(20) {
-            until("memory holds little", || self.node.log.memory() < 8 << 20);
+            until("memory holds little", || self.node.role().log.memory() < 8 << 20);
             self.write_megabytes(20);
         }
     }
 
     fn on_disk(&self) -> u64 {
-        self.node.replication.disk_backlog_bytes()
+        self.node.role().replication.disk_backlog_bytes()
     }
 
     fn dropped(&self) -> u64 {
-        self.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed)
+        self.node.telemetry().stats.output_buffer_limit_disconnections.load(Ordering::Relaxed)
     }
 }
 
@@ -64,7 +64,7 @@ fn a_replica_joins_in_one_pass_and_the_disk_is_used_no_longer_than_that() {
         let replica = primary.with_slow_copy();
         primary.spill_megabytes(2 * LIMIT_MB);
         assert!(primary.client().run("INFO replication").contains("repl_backlog_disk_bytes:"));
-        primary.node.settings.rdb_key_save_delay.set(0);
+        primary.node.settings().rdb_key_save_delay.set(0);
         under_load(&primary, 23, || until("the link is up", || replica.is_linked()));
         check_equal(&primary, &replica);
         assert_eq!((primary.syncs().0, primary.dropped()), (1, 0), "{has_two_channels}");
@@ -86,7 +86,7 @@ fn raising_the_limit_preserves_the_spill_files() {
         until("the files grow, or are lost", || {
             primary.on_disk() > (LIMIT_MB + 30) * MB || primary.dropped() > 0
         });
-        primary.node.settings.rdb_key_save_delay.set(0);
+        primary.node.settings().rdb_key_save_delay.set(0);
         check_equal(&primary, &replica);
         assert_eq!((primary.syncs().0, primary.dropped()), (1, 0), "{limit}");
     }
@@ -98,7 +98,7 @@ fn a_small_lag_does_not_use_the_disk() {
     let primary = primary_on(&disk, false);
     let replica = primary.with_slow_copy();
     primary.write_megabytes(60);
-    primary.node.settings.rdb_key_save_delay.set(0);
+    primary.node.settings().rdb_key_save_delay.set(0);
     check_equal(&primary, &replica);
     assert_eq!(disk.calls(), 0);
 }
@@ -109,14 +109,14 @@ fn without_disk_space_the_output_limit_applies_exactly() {
         let disk = MemoryDisk::default();
         disk.set_fault(fault);
         let primary = primary_on(&disk, false);
-        primary.node.settings.repl_spill_size.set(size);
+        primary.node.settings().repl_spill_size.set(size);
         let _replica = primary.with_slow_copy();
         primary.write_megabytes(LIMIT_MB - 1);
         until("the disk was accessed", || size == 0 || disk.calls() > 0);
         assert_eq!((primary.dropped(), primary.on_disk()), (0, 0), "{fault:?} {size}");
         primary.write_megabytes(2);
         until("the replica is dropped", || primary.dropped() == 1);
-        primary.node.settings.rdb_key_save_delay.set(0);
+        primary.node.settings().rdb_key_save_delay.set(0);
     }
 }
 
@@ -125,7 +125,7 @@ fn a_replica_is_dropped_when_the_files_are_full_or_the_disk_is() {
     for is_disk_full in [false, true] {
         let disk = MemoryDisk::default();
         let primary = primary_on(&disk, false);
-        primary.node.settings.repl_spill_size.set(150 << 20);
+        primary.node.settings().repl_spill_size.set(150 << 20);
         let replica = primary.with_slow_copy();
         primary.spill_megabytes(130);
         until("all is on disk", || primary.on_disk() > 130 * MB);
@@ -134,7 +134,7 @@ fn a_replica_is_dropped_when_the_files_are_full_or_the_disk_is() {
         primary.write_megabytes(if is_disk_full { 1 } else { 20 });
         until("the replica is dropped", || primary.dropped() == 1);
         until("the files are deleted", || primary.on_disk() == 0);
-        primary.node.settings.rdb_key_save_delay.set(0);
+        primary.node.settings().rdb_key_save_delay.set(0);
         check_equal(&primary, &replica);
     }
 }
@@ -147,11 +147,11 @@ fn a_replica_beyond_its_limit_continues_but_does_not_count_as_good() {
     until("the link is up", || replica.is_linked());
     primary.client().check("SET k v", "+OK\r\n");
     check_equal(&primary, &replica);
-    let standstill = replica.node.keyspace.global_lock.exclusive();
+    let standstill = replica.node.data().keyspace.global_lock.exclusive();
     primary.spill_megabytes(2 * LIMIT_MB);
     // The replica's last acknowledgement stays recent enough.
-    primary.node.settings.min_replicas_max_lag.set(3600);
-    primary.node.settings.min_replicas_to_write.set(1);
+    primary.node.settings().min_replicas_max_lag.set(3600);
+    primary.node.settings().min_replicas_to_write.set(1);
     primary.node.refresh();
     until("writes are refused", || primary.client().run("SET k v").starts_with("-NOREPLICAS"));
     drop(standstill);

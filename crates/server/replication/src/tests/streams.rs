@@ -4,8 +4,8 @@ use super::*;
 
 /// Returns the reply to a replica that sends this checksum and requests to resume at the end of the primary's stream.
 fn answer(primary: &Server, sum: &str) -> String {
-    let (end, id) = (primary.node.log.end(), "b".repeat(40));
-    let replid = primary.node.replication.state().history.replid;
+    let (end, id) = (primary.node.role().log.end(), "b".repeat(40));
+    let replid = primary.node.role().replication.state().history.replid;
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
     let request = format!(
         "REPLCONF redoubt-node-id {id} redoubt-stream-sum {sum}\r\nREPLCONF capa eof capa psync2\r\n"
@@ -34,9 +34,9 @@ fn with_a_long_stream() -> (Server, Server) {
 #[test]
 fn a_diverged_stream_is_reported_and_forces_a_full_sync() {
     let (primary, _replica) = with_a_long_stream();
-    let (from, to) = (primary.node.log.summed_from(), primary.node.log.end());
-    let sum = primary.node.log.sum(from, to).unwrap();
-    let diverged = || primary.node.stats.sync_diverged.load(Ordering::Relaxed);
+    let (from, to) = (primary.node.role().log.summed_from(), primary.node.role().log.end());
+    let sum = primary.node.role().log.sum(from, to).unwrap();
+    let diverged = || primary.node.telemetry().stats.sync_diverged.load(Ordering::Relaxed);
     let claimed = |sum: u64| format!("{from}-{to}-{sum:016x}");
     assert!(answer(&primary, &claimed(sum)).starts_with("+CONTINUE"));
     // A checksum of a range that the primary does not have, and an invalid checksum.
@@ -51,22 +51,22 @@ fn a_diverged_stream_is_reported_and_forces_a_full_sync() {
 fn a_replica_sends_checksums_of_its_stream() {
     let (primary, replica) = with_a_long_stream();
     // A different stream of the same length, as after an undetected fault.
-    let end = replica.node.log.end();
-    let exclusive = replica.node.keyspace.global_lock.exclusive();
-    replica.node.log.reset(Offset(0));
-    replica.node.log.append_raw(&vec![b'\n'; usize::try_from(end.0).unwrap()]);
+    let end = replica.node.role().log.end();
+    let exclusive = replica.node.data().keyspace.global_lock.exclusive();
+    replica.node.role().log.reset(Offset(0));
+    replica.node.role().log.append_raw(&vec![b'\n'; usize::try_from(end.0).unwrap()]);
     drop(exclusive);
-    let link = replica.handle.get().unwrap().shared.link_client.load(Ordering::Acquire);
-    replica.handle.get().unwrap().kill_link(link);
+    let link = replica.handle.shared.link_client.load(Ordering::Acquire);
+    replica.handle.kill_link(link);
     until("a full sync", || primary.syncs().0 == 2 && replica.is_linked());
-    assert_eq!(primary.node.stats.sync_diverged.load(Ordering::Relaxed), 1);
+    assert_eq!(primary.node.telemetry().stats.sync_diverged.load(Ordering::Relaxed), 1);
     check_equal(&primary, &replica);
 }
 
 #[test]
 fn the_stream_is_canonical_however_a_request_came() {
     let primary = Server::start(settings());
-    let mut reader = primary.node.log.reader(primary.node.log.end()).unwrap();
+    let mut reader = primary.node.role().log.reader(primary.node.role().log.end()).unwrap();
     let canonical = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
     let forms = [
         canonical,
@@ -110,7 +110,7 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
         snapshot.extend(byte);
     }
     slow.get_mut().write_all(b"REPLCONF ACK 0\r\n").unwrap();
-    let is_online = || primary.node.replication.state().is_followed();
+    let is_online = || primary.node.role().replication.state().is_followed();
     until("it is online", is_online);
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -132,7 +132,7 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
         // Throttled writers resume when the replica disconnects.
         drop(slow);
     });
-    let dropped = &primary.node.stats.output_buffer_limit_disconnections;
+    let dropped = &primary.node.telemetry().stats.output_buffer_limit_disconnections;
     assert_eq!(dropped.load(Ordering::Relaxed), 0);
 }
 
@@ -143,9 +143,9 @@ fn a_replica_that_was_away_for_long_continues_from_the_disk() {
     let (primary, replica) = (Server::start(with), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
-    let on_disk = || primary.node.replication.disk_backlog_bytes();
-    let held_from = primary.node.log.backlog().unwrap().first;
-    let is_on_disk = || held_from + on_disk() == primary.node.log.end();
+    let on_disk = || primary.node.role().replication.disk_backlog_bytes();
+    let held_from = primary.node.role().log.backlog().unwrap().first;
+    let is_on_disk = || held_from + on_disk() == primary.node.role().log.end();
     let mut client = primary.client();
     client.check("SET k v", "+OK\r\n");
     until("the stream goes to the disk", is_on_disk);
@@ -154,7 +154,7 @@ fn a_replica_that_was_away_for_long_continues_from_the_disk() {
         client.check(&format!("SET k{number} {}", "v".repeat(200_000)), "+OK\r\n");
     }
     until("the rest is on disk", is_on_disk);
-    let window = primary.node.log.backlog().unwrap();
+    let window = primary.node.role().log.backlog().unwrap();
     assert!(window.first > Offset(8_000_000), "the replica's offset is no longer in memory");
     under_load(&primary, 21, || {
         replica.follow(Some(primary.port));
@@ -163,7 +163,7 @@ fn a_replica_that_was_away_for_long_continues_from_the_disk() {
     check_equal(&primary, &replica);
     assert_eq!(primary.syncs(), (1, 1, 0), "no second full sync");
     // Without the files, the default behavior applies.
-    primary.node.settings.repl_backlog_disk_size.set(0);
+    primary.node.settings().repl_backlog_disk_size.set(0);
     until("the files are deleted", || on_disk() == 0);
 }
 
@@ -179,15 +179,15 @@ fn in_a_long_full_sync(has_two_channels: bool) -> (Server, Server) {
         Server::start(with)
     });
     primary.client().check("MSET a 1 b 2 c 3", "+OK\r\n");
-    primary.node.settings.rdb_key_save_delay.set(100_000_000);
+    primary.node.settings().rdb_key_save_delay.set(100_000_000);
     replica.follow(Some(primary.port));
-    until("the full sync has begun", || primary.node.keyspace.scans() == 1);
+    until("the full sync has begun", || primary.node.data().keyspace.scans() == 1);
     (primary, replica)
 }
 
 /// Writes 1 MB, and waits until the disk backlog has grown.
 fn write_to_the_disk(primary: &Server, number: usize) {
-    let on_disk = || primary.node.replication.disk_backlog_bytes();
+    let on_disk = || primary.node.role().replication.disk_backlog_bytes();
     let before = on_disk();
     primary.client().check(&format!("SET k{} {}", number % 7, "v".repeat(1_000_000)), "+OK\r\n");
     until("the stream goes to the disk", || on_disk() >= before + 1_000_000);
@@ -198,12 +198,17 @@ fn writes_during_a_long_full_sync_are_buffered_on_disk() {
     for has_two_channels in [false, true] {
         let (primary, replica) = in_a_long_full_sync(has_two_channels);
         (0..60).for_each(|number| write_to_the_disk(&primary, number));
-        until("memory holds little", || primary.node.log.memory() < 8 << 20);
+        until("memory holds little", || primary.node.role().log.memory() < 8 << 20);
         assert!(!replica.is_linked());
-        primary.node.settings.rdb_key_save_delay.set(0);
+        primary.node.settings().rdb_key_save_delay.set(0);
         under_load(&primary, 22, || until("the link is up", || replica.is_linked()));
         check_equal(&primary, &replica);
-        let dropped = primary.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed);
+        let dropped = primary
+            .node
+            .telemetry()
+            .stats
+            .output_buffer_limit_disconnections
+            .load(Ordering::Relaxed);
         assert_eq!((primary.syncs().0, dropped), (1, 0), "two channels: {has_two_channels}");
     }
 }
@@ -213,12 +218,12 @@ fn a_full_sync_is_aborted_as_soon_as_the_disk_has_lost_its_stream() {
     for has_two_channels in [false, true] {
         let (primary, replica) = in_a_long_full_sync(has_two_channels);
         (0..60).for_each(|number| write_to_the_disk(&primary, number));
-        let dropped = &primary.node.stats.output_buffer_limit_disconnections;
+        let dropped = &primary.node.telemetry().stats.output_buffer_limit_disconnections;
         assert_eq!(dropped.load(Ordering::Relaxed), 0);
-        primary.node.settings.repl_spill_size.set(0);
-        primary.node.settings.repl_backlog_disk_size.set(0);
+        primary.node.settings().repl_spill_size.set(0);
+        primary.node.settings().repl_backlog_disk_size.set(0);
         until("the replica is dropped", || dropped.load(Ordering::Relaxed) == 1);
-        primary.node.settings.rdb_key_save_delay.set(0);
+        primary.node.settings().rdb_key_save_delay.set(0);
         check_equal(&primary, &replica);
     }
 }
@@ -229,7 +234,7 @@ fn a_replica_counts_each_command_of_a_burst() {
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     // The commands accumulate in the socket in the meantime.
-    let exclusive = replica.node.keyspace.global_lock.exclusive();
+    let exclusive = replica.node.data().keyspace.global_lock.exclusive();
     let mut client = primary.client();
     for number in 0..1000 {
         client.run(if number % 100 < 93 { "SET k v" } else { "INCR n" });

@@ -6,8 +6,8 @@ use super::slot_keys::SlotKeys;
 use super::{Counts, Shared, unsaved};
 use ::cluster::{Action, Level};
 use base::{Millis, Offset, clock};
-use engine::blocking::Waiter;
-use engine::mailbox::Answer;
+use engine::connections::blocking::Waiter;
+use engine::connections::mailbox::Answer;
 use net::Listener;
 use net::wake::{self, Watch};
 use resp::Value;
@@ -53,7 +53,7 @@ impl Driver<'_> {
         drop(machine);
         if knows {
             // After a process pause, the event loops wait until this thread has received messages from the other nodes.
-            self.shared.node.primary_guard.confirm(now);
+            self.shared.node.role().fence.confirm(now);
         }
         self.publish();
         self.try_apply_role();
@@ -109,7 +109,11 @@ impl Driver<'_> {
                     if publication.is_sharded {
                         node.publish_to_shard(channel, message);
                     } else {
-                        node.pubsub.publish(&node.loops, channel, message);
+                        node.connections().pubsub.publish(
+                            &node.connections().loops,
+                            channel,
+                            message,
+                        );
                     }
                 }
                 Action::Log(level, text) => log(level, &text),
@@ -124,7 +128,7 @@ impl Driver<'_> {
         if !self.has_pending_role {
             return;
         }
-        if let Some(exclusive) = self.shared.node.keyspace.global_lock.try_exclusive() {
+        if let Some(exclusive) = self.shared.node.data().keyspace.global_lock.try_exclusive() {
             self.shared.apply_role(&exclusive);
             self.has_pending_role = false;
         } else {

@@ -85,7 +85,7 @@ impl<'s> Links<'s> {
     fn connect_to(&mut self, id: LinkId, to: SocketAddr, name: Option<(String, IpAddr)>) {
         match self.begin(to) {
             Ok(socket) => {
-                let timeout = Millis(self.shared.node.settings.cluster_node_timeout.count());
+                let timeout = Millis(self.shared.node.settings().cluster_node_timeout.count());
                 let deadline = clock::monotonic() + timeout.max(CONNECT_MIN);
                 self.insert(id, socket, Some(deadline)).name = name;
             }
@@ -100,11 +100,11 @@ impl<'s> Links<'s> {
     }
 
     fn begin(&self, to: SocketAddr) -> io::Result<Socket> {
-        let settings = &self.shared.node.settings;
+        let settings = self.shared.node.settings();
         let sources = net::sources(&settings.bind_source_addr.string());
         let socket = Socket::begin(to, &sources, |_| ())?;
         if settings.tls_cluster.get() {
-            return self.shared.node.tls.connector()?.connect(socket, None);
+            return self.shared.node.process().tls.connector()?.connect(socket, None);
         }
         Ok(socket)
     }
@@ -123,8 +123,11 @@ impl<'s> Links<'s> {
             let Ok((peer, own)) = addresses else { continue };
             let is_encrypted = listener.is_encrypted();
             // The bus has no password, so `tls-auth-clients` does not apply to it.
-            let socket =
-                if is_encrypted { self.shared.node.tls.accept_node(socket) } else { Ok(socket) };
+            let socket = if is_encrypted {
+                self.shared.node.process().tls.accept_node(socket)
+            } else {
+                Ok(socket)
+            };
             let Ok(socket) = socket else { continue };
             if self.open.len() >= ACCEPTED_MAX {
                 tracing::warn!(

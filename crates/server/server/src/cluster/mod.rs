@@ -28,9 +28,10 @@ use base::lock::{Mutex, Rank};
 use base::{HostPort, RunId};
 use conf::Settings;
 use config_file::ConfigFile;
-use engine::Node;
-use engine::blocking::Waiter;
-use engine::placement::Slices;
+use engine::connections::blocking::Waiter;
+use engine::process::placement::Slices;
+use engine::services::ClusterService;
+use engine::{CommandError, Node};
 use keyspace::Exclusive;
 use keyspace::Slot;
 use net::Listener;
@@ -121,10 +122,10 @@ pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, String> {
 ///
 /// # Errors
 /// Returns an error if a database is out of range, the state cannot be saved, or a system call fails.
-pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<Handle> {
+pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<Arc<Handle>> {
     let StartupResources { listeners, config_file, machine } = prepared;
     check_databases(&node, config_file.is_new())?;
-    let history = node.replication.state().history.replid;
+    let history = node.role().replication.state().history.replid;
     let shared = Arc::new(Shared {
         node,
         config_file: Mutex::new(Rank::ClusterFile, config_file),
@@ -140,26 +141,26 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<H
     shared.machine.lock().handle_loaded(&with_keys);
     shared.report_keys();
     shared.save().map_err(io::Error::other)?;
-    shared.apply_role(&shared.node.keyspace.global_lock.exclusive());
+    shared.apply_role(&shared.node.data().keyspace.global_lock.exclusive());
     let of_thread = Arc::clone(&shared);
     let thread = thread::Builder::new().name("cluster".to_owned()).spawn(move || {
         net::take_slices(Slices::Short);
-        engine::placement::place(&[&of_thread.node.settings.server_cpulist]);
+        engine::process::placement::place(&[&of_thread.node.settings().server_cpulist]);
         let body = AssertUnwindSafe(|| driver::run(&of_thread, listeners));
         // Otherwise the other nodes would consider this node failed while clients still use it.
-        if catch_unwind(body).is_err()
-            && let Some(services) = of_thread.node.services()
-        {
-            services.thread_failed("cluster");
+        if catch_unwind(body).is_err() {
+            of_thread.node.services().thread_failed("cluster");
         }
     })?;
-    Ok(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)) })
+    let handle = Arc::new(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)) });
+    handle.shared.node.services().set_cluster(handle.clone());
+    Ok(handle)
 }
 
 /// Rejects keys in databases that clients cannot select. A new node has no staged keys from a slot migration.
 fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
     let (count, mut beyond) = (node.databases(), None);
-    node.keyspace.each_shard(|_, shard| {
+    node.data().keyspace.each_shard(|_, shard| {
         let is_beyond = |db: &u32| *db >= count && (is_new || !node.is_stage(*db));
         beyond = beyond.or(shard.dbs().map(|(db, _)| db).find(is_beyond));
     });
@@ -168,49 +169,43 @@ fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
     })
 }
 
-impl Handle {
-    /// Handles `CLUSTER` with the arguments `arguments`. Commands that change the state hold the exclusive keyspace lock
-    /// (`exclusive`).
-    pub(crate) fn answer(
+impl ClusterService for Handle {
+    fn execute(
         &self,
         arguments: &[&[u8]],
-        asker: &Client,
+        client: &Client,
         exclusive: Option<&Exclusive<'_>>,
     ) -> ::cluster::CommandOutput {
         let shared = &self.shared;
         let keys = Counts(&shared.node);
         let mut machine = shared.machine.lock();
         let now = shared.learn(&mut machine);
-        let answer = machine.handle_command(now, arguments, &keys, asker);
+        let output = machine.handle_command(now, arguments, &keys, client);
         drop(machine);
         if let Some(exclusive) = exclusive {
             shared.apply_slot_losses(exclusive);
         }
         shared.wake.wake();
-        answer
+        output
     }
 
-    /// Sends `reply` once the change has been saved and applied.
-    pub(crate) fn answer_when_saved(&self, waiting: Arc<Waiter>, reply: Value) {
+    fn reply_when_saved(&self, waiting: Arc<Waiter>, reply: Value) {
         self.shared.unanswered.lock().push((waiting, reply));
         self.shared.wake.wake();
     }
 
-    /// Saves and applies the change immediately.
-    pub(crate) fn finish(&self, exclusive: &Exclusive<'_>) -> Result<(), String> {
-        self.shared.save().map_err(|reason| unsaved(&reason))?;
+    fn save(&self, exclusive: &Exclusive<'_>) -> Result<(), CommandError> {
+        self.shared.save().map_err(|reason| CommandError::Text(unsaved(&reason)))?;
         self.shared.apply_role(exclusive);
         Ok(())
     }
 
-    /// Sleeps, and pauses the bus thread for the same time.
-    pub(crate) fn sleep(&self, how_long: Duration) {
+    fn sleep(&self, duration: Duration) {
         let _machine = self.shared.machine.lock();
-        thread::sleep(how_long);
+        thread::sleep(duration);
     }
 
-    /// Queues a message published on this node for the other nodes.
-    pub(crate) fn publish(&self, publication: Publication) {
+    fn publish(&self, publication: Publication) {
         let mut waiting = self.shared.publications.lock();
         if waiting.len() < PUBLICATIONS_MAX {
             waiting.push_back(publication);
@@ -219,6 +214,33 @@ impl Handle {
         self.shared.wake.wake();
     }
 
+    fn granted_to_primary(&self, slots: SlotSet, above: u64) {
+        self.shared.machine.lock().note_grant(slots, above);
+    }
+
+    fn import_ended(&self, name: RunId) {
+        self.shared.machine.lock().handle_import_ended(name);
+        self.shared.wake.wake();
+    }
+
+    fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>) {
+        let settings = settings::of_machine(self.shared.node.settings());
+        self.shared.machine.lock().set_settings(settings);
+        if let Some(exclusive) = exclusive {
+            self.shared.apply_slot_losses(exclusive);
+        }
+        self.shared.wake.wake();
+    }
+
+    fn links(&self) -> (usize, usize) {
+        let bytes = |one: &Publication| size_of_val(one) + one.channel.len() + one.message.len();
+        let waiting: usize = self.shared.publications.lock().iter().map(bytes).sum();
+        let (count, held) = self.shared.machine.lock().links();
+        (count, held + waiting)
+    }
+}
+
+impl Handle {
     /// Returns the address of the node that owns `slot`.
     pub(crate) fn server_of(&self, slot: u16) -> Option<HostPort> {
         self.shared.machine.lock().server_of(slot)
@@ -227,35 +249,6 @@ impl Handle {
     /// Returns the address of the cluster member that a redirection names.
     pub(crate) fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
         self.shared.machine.lock().server_announced_as(announced)
-    }
-
-    /// Records a grant of slots to this node's primary, received in the replication stream.
-    pub(crate) fn granted_to_primary(&self, slots: SlotSet, above: u64) {
-        self.shared.machine.lock().note_grant(slots, above);
-    }
-
-    /// Reports that the connection of a slot import has closed.
-    pub(crate) fn import_ended(&self, name: RunId) {
-        self.shared.machine.lock().handle_import_ended(name);
-        self.shared.wake.wake();
-    }
-
-    /// Reloads the settings. With the exclusive keyspace lock (`exclusive`), also applies them to redirections immediately.
-    pub(crate) fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>) {
-        let settings = settings::of_machine(&self.shared.node.settings);
-        self.shared.machine.lock().set_settings(settings);
-        if let Some(exclusive) = exclusive {
-            self.shared.apply_slot_losses(exclusive);
-        }
-        self.shared.wake.wake();
-    }
-
-    /// Returns the number of bus connections and their memory usage in bytes.
-    pub(crate) fn links(&self) -> (usize, usize) {
-        let bytes = |one: &Publication| size_of_val(one) + one.channel.len() + one.message.len();
-        let waiting: usize = self.shared.publications.lock().iter().map(bytes).sum();
-        let (count, held) = self.shared.machine.lock().links();
-        (count, held + waiting)
     }
 
     /// Stops the bus thread.
@@ -290,10 +283,6 @@ impl KeyCounts for Counts<'_> {
     }
 
     fn is_empty(&self) -> bool {
-        let mut keys = 0;
-        self.0.keyspace.each_shard(|_, shard| {
-            keys += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
-        });
-        keys == 0
+        self.0.data().key_count() == 0
     }
 }

@@ -14,7 +14,7 @@ use super::pace::Pace;
 use ::cluster::{MigrationTask, Phase};
 use base::{Millis, Offset, RunId, clock};
 use engine::args::Request;
-use engine::slots::KeyBatch;
+use engine::data::slots::KeyBatch;
 use keyspace::Slot;
 use progress::CopyProgress;
 use rdb::Encoder;
@@ -88,8 +88,8 @@ fn migrate_slots(shared: &Shared, task: MigrationTask) -> Result<(), String> {
     }
     let mut target = Target::connect(shared, task.name)?;
     begin(shared, &task, &mut target)?;
-    let tail = Tail::new(&shared.node.log);
-    let encoder = Encoder::new(shared.node.settings.rdbcompression.get());
+    let tail = Tail::new(&shared.node.role().log);
+    let encoder = Encoder::new(shared.node.settings().rdbcompression.get());
     let mut mover =
         Mover { shared, task, target, tail, copied: CopyProgress::default(), encoder, held: None };
     mover.copy()?;
@@ -232,17 +232,17 @@ impl Mover<'_> {
     /// Pauses the clients of the slots until the target has received all writes.
     fn hold(&mut self) -> Result<(), String> {
         // The lock comes first: a running script must finish before the slots that it may access are held.
-        let exclusive = self.shared.node.keyspace.global_lock.exclusive();
+        let exclusive = self.shared.node.data().keyspace.global_lock.exclusive();
         self.carry_on(Phase::Holding)?;
         self.shared.apply_role(&exclusive);
         drop(exclusive);
         self.held = Some(clock::monotonic());
         // A MIGRATE that is still in progress finishes by deleting the keys that it has sent.
-        while self.shared.node.reservations.any_moves() {
+        while self.shared.node.data().reservations.any_moves() {
             self.carry_on(Phase::Holding)?;
             thread::sleep(POLL_INTERVAL);
         }
-        let end = self.shared.node.log.end();
+        let end = self.shared.node.role().log.end();
         while self.tail.position() < end {
             self.forward_writes()?;
         }
@@ -274,7 +274,7 @@ impl Mover<'_> {
         if self.shared.stopping.load(Ordering::Acquire) {
             return Err("The server is shutting down".to_owned());
         }
-        let longest = self.shared.node.settings.cluster_slot_migration_write_pause_timeout.get();
+        let longest = self.shared.node.settings().cluster_slot_migration_write_pause_timeout.get();
         let longest = Millis(longest.unsigned_abs());
         if self.held.is_some_and(|since| clock::monotonic().since(since) > longest) {
             return Err(
@@ -286,7 +286,7 @@ impl Mover<'_> {
 
     /// Forwards the writes up to the current end of the replication log.
     fn forward_writes(&mut self) -> Result<(), String> {
-        let end = self.shared.node.log.end();
+        let end = self.shared.node.role().log.end();
         while self.tail.position() < end {
             let Mover { shared, task, target, tail, copied, encoder, .. } = self;
             let mut relay = Relay { shared, task, target, copied, encoder };
@@ -313,7 +313,7 @@ struct Relay<'a, 's> {
 impl Relay<'_, '_> {
     fn pass(&mut self, at: Offset, db: u32, request: Request<'_>) -> Result<(), String> {
         let node = &self.shared.node;
-        let Some(command) = node.table.resolve(request) else { return Ok(()) };
+        let Some(command) = node.table().resolve(request) else { return Ok(()) };
         let all = command.keys(request).map(|(_, key)| key);
         let keys: Vec<&[u8]> = all
             .filter(|key| !node.is_stage(db) && self.task.slots.contains(Slot::of(key).0))

@@ -1,7 +1,7 @@
 //! Makes threads that iterate over the keys of slots yield the CPU often. A migration keeps several such threads busy,
 //! and a client would otherwise wait until the next scheduler tick for each of them.
 
-use engine::placement::Slices;
+use engine::process::placement::Slices;
 use std::thread;
 
 /// Keys between two yields: about 0.1 ms of work.

@@ -25,23 +25,23 @@ impl Shared {
     pub(super) fn learn(&self, machine: &mut Cluster) -> Millis {
         let node = &self.node;
         let (link, history, primary) = {
-            let state = node.replication.state();
+            let state = node.role().replication.state();
             (state.link.clone(), state.history.replid, state.primary.clone())
         };
         // The server may still be replicating from its previous primary.
         let is_replica = primary.is_some() && primary == machine.followed();
         // A link that went up and down since the last check has left the primary's replication history on this node.
-        let is_linked = node.replication.is_link_up();
+        let is_linked = node.role().replication.is_link_up();
         let is_synced = is_linked || history != *self.history_before.lock();
         let last_heard = link.down_since.or(link.last_io);
         let facts = Facts {
             unix: base::clock::unix(),
-            offset: node.log.end().0,
+            offset: node.role().log.end().0,
             // A replica that failed to apply the stream must not be elected with its data.
-            silence: last_heard.filter(|_| link.ever_synced && !node.failure.has_failed()),
+            silence: last_heard.filter(|_| link.ever_synced && !node.data().failure.has_failed()),
             is_synced: is_replica && is_synced,
             is_linked: is_replica && is_linked,
-            is_paused: node.pause.is_failing_over(),
+            is_paused: node.role().pause.is_failing_over(),
         };
         let now = base::clock::monotonic();
         machine.update_facts(now, facts);
@@ -50,7 +50,8 @@ impl Shared {
 
     /// Like [`Shared::apply_role`], but does nothing if this node would only gain slots. A gain must be saved first.
     pub(super) fn apply_slot_losses(&self, exclusive: &Exclusive<'_>) {
-        let (before, after) = (self.node.slots.routes(), self.machine.lock().desired_role().routes);
+        let (before, after) =
+            (self.node.data().slots.routes(), self.machine.lock().desired_role().routes);
         let is_mine = |routes: &Routes, slot| routes.owner(slot) == Owner::Me;
         let has_more = |one: &Routes, other: &Routes| {
             (0..SLOTS).any(|slot| is_mine(one, slot) && !is_mine(other, slot))
@@ -71,7 +72,7 @@ impl Shared {
 
     /// Applies the desired role and routes as far as a long-running script allows. The bus thread applies the rest.
     pub(super) fn try_apply_role(&self) {
-        if let Some(exclusive) = self.node.keyspace.global_lock.try_exclusive() {
+        if let Some(exclusive) = self.node.data().keyspace.global_lock.try_exclusive() {
             self.apply_role(&exclusive);
         } else {
             self.apply_routes();
@@ -82,12 +83,12 @@ impl Shared {
     /// Applies the role and routes that the state machine currently requires.
     pub(super) fn apply_role(&self, exclusive: &Exclusive<'_>) {
         let node = &self.node;
-        if node.replication.is_replica() {
+        if node.role().replication.is_replica() {
             self.report_keys();
         }
         let DesiredRole { primary, holds_writes, routes } = self.machine.lock().desired_role();
-        if holds_writes && !node.pause.is_failing_over() {
-            node.pause.begin_failover();
+        if holds_writes && !node.role().pause.is_failing_over() {
+            node.role().pause.begin_failover();
             node.refresh();
         }
         // The order matters: a replica owns no slots, and only a primary may own any.
@@ -98,8 +99,8 @@ impl Shared {
             self.change_role(exclusive, primary);
             node.change_routes(exclusive, routes);
         }
-        if !holds_writes && node.pause.is_failing_over() {
-            node.pause.end_failover();
+        if !holds_writes && node.role().pause.is_failing_over() {
+            node.role().pause.end_failover();
             node.refresh();
             node.wake_loops();
         }
@@ -107,7 +108,7 @@ impl Shared {
 
     fn change_role(&self, exclusive: &Exclusive<'_>, primary: Option<HostPort>) {
         let (present, history) = {
-            let state = self.node.replication.state();
+            let state = self.node.role().replication.state();
             (state.primary.clone(), state.history.replid)
         };
         if present != primary {

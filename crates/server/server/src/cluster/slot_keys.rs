@@ -91,7 +91,7 @@ fn run(shared: &Shared, tasks: &Receiver<SlotTask>) {
 fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
     let (mut deleted, mut pace) = (0, Pace::begin());
     for slot in lost.iter() {
-        let routes = shared.node.slots.routes();
+        let routes = shared.node.data().slots.routes();
         // The slot may have returned in the meantime, or an import may be in progress.
         let is_gone = !routes.is_in_own_shard(slot) && !routes.open.contains_key(&slot);
         let keys = if is_gone { worker.drop_slots([Slot(slot)]) } else { 0 };

@@ -6,7 +6,7 @@ use super::pool::Pool;
 use super::router::{Redirection, Router};
 use base::{HostPort, Millis, Offset, clock};
 use engine::Node;
-use engine::forward::{Destination, Failure, Forward, Reply};
+use engine::connections::forward::{Destination, Failure, Forward, Reply};
 use net::wake::{self, Wake};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -301,9 +301,9 @@ impl<'n> Dispatcher<'n> {
         let node = self.node;
         let is_due = |completion: &mut Completion| match completion.result {
             Ok(_) => {
-                node.log.end() >= completion.offset
+                node.role().log.end() >= completion.offset
                     || now >= completion.deadline
-                    || !node.replication.is_replica()
+                    || !node.role().replication.is_replica()
             }
             Err(_) => !node.delays_disconnect(&completion.forward),
         };

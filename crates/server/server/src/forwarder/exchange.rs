@@ -8,7 +8,7 @@ use super::link::Link;
 use super::pool::Connection;
 use base::{HostPort, Millis, Offset, clock};
 use engine::Node;
-use engine::forward::{Failure, Forward, Part, Reply};
+use engine::connections::forward::{Failure, Forward, Part, Reply};
 use net::wake::Ready;
 use resp::Value;
 use std::io;

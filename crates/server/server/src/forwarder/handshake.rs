@@ -13,8 +13,8 @@
 use super::link::Link;
 use base::HostPort;
 use engine::Node;
-use engine::forward::{Destination, Forward, Reply};
-use engine::login::Identity;
+use engine::connections::forward::{Destination, Forward, Reply};
+use engine::connections::login::Identity;
 use resp::reply::Protocol;
 
 /// Everything that determines the state of a connection. Requests with equal profiles can use the same connection in turn.
@@ -53,7 +53,7 @@ pub(super) enum Step {
 impl Profile {
     /// Returns the profile for sending `forward` to `address`.
     pub(super) fn new(node: &Node, forward: &Forward, address: HostPort) -> Profile {
-        let (settings, waiting) = (&node.settings, &forward.waiting);
+        let (settings, waiting) = (node.settings(), &forward.waiting);
         let is_for_primary =
             forward.parts.iter().all(|part| part.destination == Destination::Primary);
         let is_tls = if is_for_primary {

@@ -2,7 +2,7 @@
 
 use base::{HostPort, Millis, clock};
 use engine::Node;
-use engine::forward::Reply;
+use engine::connections::forward::Reply;
 use net::wake::Watch;
 use resp::Value;
 use resp::value::Decoder;
@@ -42,7 +42,7 @@ impl Link {
         mut candidates: VecDeque<SocketAddr>,
         is_tls: bool,
     ) -> io::Result<Link> {
-        let sources = net::sources(&node.settings.bind_source_addr.string());
+        let sources = net::sources(&node.settings().bind_source_addr.string());
         let mut socket = loop {
             let address = candidates.pop_front().ok_or(io::ErrorKind::NotFound)?;
             let socket = Socket::begin(address, &sources, |_| ());
@@ -51,7 +51,7 @@ impl Link {
             }
         };
         if is_tls {
-            socket = node.tls.connector()?.connect(socket, None)?;
+            socket = node.process().tls.connector()?.connect(socket, None)?;
         }
         Ok(Link {
             stream: transport::Link::new(socket),

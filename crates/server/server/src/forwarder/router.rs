@@ -3,13 +3,13 @@
 use crate::cluster;
 use base::HostPort;
 use engine::Node;
-use engine::forward::Destination;
-use std::sync::OnceLock;
+use engine::connections::forward::Destination;
+use std::sync::{Arc, OnceLock};
 
 /// This node's view of its primary and of the cluster.
 pub(super) struct Router<'n> {
     pub(super) node: &'n Node,
-    pub(super) cluster: &'n OnceLock<cluster::Handle>,
+    pub(super) cluster: &'n OnceLock<Arc<cluster::Handle>>,
 }
 
 /// Where a part is sent next.
@@ -25,14 +25,15 @@ impl Router<'_> {
     /// Returns the current address of `destination`.
     pub(super) fn resolve(&self, destination: Destination) -> Option<HostPort> {
         match destination {
-            Destination::Primary => self.node.replication.state().primary.clone(),
+            Destination::Primary => self.node.role().replication.state().primary.clone(),
             Destination::Slot(slot) => self.cluster.get()?.server_of(slot),
         }
     }
 
     /// Returns whether a reply from `destination`, which was at `address`, is still worth waiting for.
     pub(super) fn is_current(&self, destination: Destination, address: Option<&HostPort>) -> bool {
-        let is_up = destination != Destination::Primary || self.node.replication.is_link_up();
+        let is_up =
+            destination != Destination::Primary || self.node.role().replication.is_link_up();
         is_up && self.resolve(destination).as_ref() == address
     }
 

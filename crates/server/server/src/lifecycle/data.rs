@@ -157,8 +157,8 @@ impl StartupData {
         node: &Arc<Node>,
         will_follow: bool,
     ) -> Result<Option<AofTail>, String> {
-        let settings = &node.settings;
-        let directory = append_only::directory(settings, &node.disk);
+        let settings = node.settings();
+        let directory = append_only::directory(settings, &node.persistence().disk);
         let began = base::clock::monotonic();
         let options = LoadOptions::of(node, (!will_follow).then(base::clock::unix));
         let took = || {
@@ -186,7 +186,7 @@ impl StartupData {
             StartupData::AppendOnly { file, until, spares_snapshot } => {
                 // Load the expired keys of the base file too, because later commands may refer to them.
                 let options = LoadOptions { expired_before: None, ..options };
-                node.load.begin(file.bytes);
+                node.data().loading.begin(file.bytes);
                 let loaded = load::load(node, &directory, *file, options);
                 let loaded = loaded.map_err(|error| error.to_string())?;
                 let lost = loaded.dataset.lost + loaded.dataset.left_out;
@@ -327,20 +327,27 @@ fn spare_lost(path: &Path, count: u64) {
 
 /// Saves the data, and preserves the existing snapshot.
 fn save_preserving_old(node: &Node) -> Result<(), String> {
-    if let Some(preserved) = keep(&inventory::snapshot(&node.settings))? {
+    if let Some(preserved) = keep(&inventory::snapshot(node.settings()))? {
         tracing::warn!("The old snapshot is preserved as {}.", preserved.display());
     }
-    let exclusive = node.keyspace.global_lock.exclusive();
+    let exclusive = node.data().keyspace.global_lock.exclusive();
     let saved = persist::snapshot::save_now(node, &exclusive);
     saved.map_err(|error| format!("Cannot save the restored data: {error}"))
 }
 
 fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), String> {
-    let name = node.settings.dbfilename.string();
-    node.load.begin(node.disk.metadata(Path::new(&name)).map_or(0, |facts| facts.bytes));
-    let loaded = persist::snapshot::load_file(&*node.disk, Path::new(&name), options, |bytes| {
-        node.load.note(bytes);
-    });
+    let name = node.settings().dbfilename.string();
+    node.data()
+        .loading
+        .begin(node.persistence().disk.metadata(Path::new(&name)).map_or(0, |facts| facts.bytes));
+    let loaded = persist::snapshot::load_file(
+        &*node.persistence().disk,
+        Path::new(&name),
+        options,
+        |bytes| {
+            node.data().loading.note(bytes);
+        },
+    );
     let loaded = loaded.map_err(|error| {
         // The checker's report contains key names.
         if !options.hides_keys {
@@ -351,7 +358,7 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), Strin
     })?;
     let Some(dataset) = loaded else { return Ok(()) };
     dataset.log_loaded();
-    spare_lost(&inventory::snapshot(&node.settings), dataset.lost + dataset.left_out);
+    spare_lost(&inventory::snapshot(node.settings()), dataset.lost + dataset.left_out);
     adopt(node, dataset);
     Ok(())
 }
@@ -369,7 +376,7 @@ fn log_corruption(name: &str, error: &LoadError) {
 }
 
 fn adopt(node: &Arc<Node>, dataset: Dataset) {
-    node.saves.state().loaded = (dataset.keys, dataset.expired);
+    node.persistence().saves.state().loaded = (dataset.keys, dataset.expired);
     dataset.adopt(node);
 }
 

@@ -50,7 +50,7 @@ pub(super) fn start(
     sentinel: Option<&sentinel::Handle>,
     tls: &Arc<Tls>,
 ) {
-    let settings = &node.settings;
+    let settings = node.settings();
     let port = u16::try_from(settings.metrics_port.get()).unwrap_or(0);
     let Some(entrance) = entrance.filter(|_| port > 0) else { return };
     let listeners = match net::listen(&addresses(settings), port, false, BACKLOG) {
@@ -135,12 +135,12 @@ impl Pages {
     /// host name (DNS rebinding).
     fn protects(&self, request: &Request) -> Option<Response> {
         let is_open = || {
-            let user = self.node.accounts.user(b"default");
+            let user = self.node.connections().accounts.user(b"default");
             user.is_some_and(|user| user.needs_no_password())
         };
         let is_local =
             request.peer.ip().to_canonical().is_loopback() && is_local_host(&request.host);
-        let refuses = self.node.settings.protected_mode.get() && !is_local && is_open();
+        let refuses = self.node.settings().protected_mode.get() && !is_local && is_open();
         let text = "DENIED Redis is running in protected mode: these pages are only served locally until the default \
                     user has a password";
         refuses.then(|| Response::text(403, text))
@@ -163,7 +163,7 @@ impl Pages {
 
     /// Connects to another node with the credentials of the request.
     fn reach(&self, node: &HostPort, request: &Request) -> Result<Connection, String> {
-        let encrypts = self.node.settings.tls_replication.get();
+        let encrypts = self.node.settings().tls_replication.get();
         let connector = encrypts.then(|| self.tls.keeper().connector()).transpose();
         let connector = connector.map_err(|error| error.to_string())?;
         let tls = connector.as_ref().map(|connector| (connector, None));

@@ -5,8 +5,8 @@ use crate::descriptors::{self, SENTINEL_CLIENTS};
 use crate::sentinel::{self, Exit, Options, ServerUsers, UserConfig};
 use crate::tls::Tls;
 use conf::{Settings, TlsClientUser};
-use engine::accounts::Accounts;
-use engine::stale_primary::StalePrimaryGuard;
+use engine::connections::accounts::Accounts;
+use engine::role::fence::Fence;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::path::Path;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(crate) fn embedded(
 pub(crate) fn start_embedded(
     ready: &PreparedConfig,
     tls: &Tls,
-    primary_guard: &Arc<StalePrimaryGuard>,
+    fence: &Arc<Fence>,
     accounts: &Arc<Accounts>,
 ) -> Result<Option<sentinel::Handle>, String> {
     let settings = &ready.settings;
@@ -52,7 +52,7 @@ pub(crate) fn start_embedded(
         supervised_by: ready.supervisor.name(),
         renamed: embedded_renames(&ready.loaded.renamed),
         tls: Arc::clone(tls.keeper()),
-        primary_guard: Some(Arc::clone(primary_guard)),
+        fence: Some(Arc::clone(fence)),
         ..embedded_options(settings, accounts, options)
     };
     sentinel::start(options).map(Some).map_err(|error| error.to_string())

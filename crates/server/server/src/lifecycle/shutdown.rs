@@ -3,7 +3,7 @@
 use crate::sentinel;
 use base::Millis;
 use engine::Node;
-use engine::mailbox::Message;
+use engine::connections::mailbox::Message;
 use engine::services::ShutdownRequest;
 use persist::append_only;
 use std::sync::Arc;
@@ -71,17 +71,17 @@ fn hand_over(
     is_aborted: &dyn Fn() -> bool,
 ) {
     let is_time_left = || base::clock::monotonic() < deadline;
-    if node.replication.is_replica() || !is_time_left() {
+    if node.role().replication.is_replica() || !is_time_left() {
         return;
     }
-    let over = sentinel.hand_over(node.run_id);
+    let over = sentinel.hand_over(node.process().run_id);
     let goes_on = || {
         let result = over.recv_timeout(Duration::from_millis(POLL_INTERVAL_MS));
         result == Err(RecvTimeoutError::Timeout)
     };
     // When the entire group shuts down, no replica remains to take over.
     let has_failover_target =
-        || node.replication.is_replica() || node.replication.state().is_followed();
+        || node.role().replication.is_replica() || node.role().replication.state().is_followed();
     while has_failover_target() && goes_on() && is_time_left() && !is_aborted() {}
     disconnect_forwarded_clients(node);
 }
@@ -89,12 +89,15 @@ fn hand_over(
 /// Disconnects clients whose writes are forwarded to the new primary, each after its pending reply. That reply would
 /// otherwise be lost when the process exits.
 fn disconnect_forwarded_clients(node: &Node) {
-    for client in node.clients.all().iter().filter(|client| node.allows_last_request(client)) {
+    for client in
+        node.connections().clients.all().iter().filter(|client| node.allows_last_request(client))
+    {
         client.leaves.store(true, Ordering::Relaxed);
     }
     let began = base::clock::monotonic();
-    let are_there =
-        || node.clients.all().iter().any(|client| client.leaves.load(Ordering::Relaxed));
+    let are_there = || {
+        node.connections().clients.all().iter().any(|client| client.leaves.load(Ordering::Relaxed))
+    };
     while are_there() && base::clock::monotonic().since(began) < DRAIN_TIMEOUT {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
@@ -110,13 +113,13 @@ pub(crate) fn prepare(
     tracing::warn!("User requested shutdown...");
     if request.save == Some(false) {
         // Do not wait for a script that may never finish; its changes are not saved anyway.
-        node.long_scripts.halt();
+        node.scripts().long_scripts.halt();
     } else {
-        node.long_scripts.kill_harmless();
+        node.scripts().long_scripts.kill_harmless();
     }
     // Signals count as handled by cron, so DEBUG PAUSE-CRON delays them.
     let is_signal = request.asked_by.is_none();
-    while is_signal && node.debug.cron_paused.load(Ordering::Relaxed) && !is_aborted() {
+    while is_signal && node.debug().cron_paused.load(Ordering::Relaxed) && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
     if is_signal && !request.force {
@@ -125,7 +128,7 @@ pub(crate) fn prepare(
     if is_aborted() {
         return false;
     }
-    let timeout = Millis(node.settings.shutdown_timeout.get().unsigned_abs() * 1000);
+    let timeout = Millis(node.settings().shutdown_timeout.get().unsigned_abs() * 1000);
     let deadline = base::clock::monotonic() + timeout;
     if !request.now
         && let Some(sentinel) = sentinel
@@ -164,7 +167,7 @@ pub(crate) fn prepare(
 
 /// Saves the final snapshot, if one is required. Returns false if a failure prevents the exit.
 fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
-    let wanted = request.save.unwrap_or_else(|| !node.settings.save.get().is_empty());
+    let wanted = request.save.unwrap_or_else(|| !node.settings().save.get().is_empty());
     if wanted {
         tracing::info!("Saving the final RDB snapshot before exiting.");
         // No write may be acknowledged that is missing from the snapshot.
@@ -183,8 +186,9 @@ fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
 /// Waits while the initial append-only file is written, because the sender of a signal, such as systemd, does not
 /// retry. Clients are served in the meantime.
 fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) {
-    let failures = node.append_only.facts().failures;
-    let goes_on = || append_only_file(node).1 && node.append_only.facts().failures == failures;
+    let failures = node.persistence().append_only.facts().failures;
+    let goes_on =
+        || append_only_file(node).1 && node.persistence().append_only.facts().failures == failures;
     if goes_on() {
         tracing::info!("Writing initial AOF, can't exit until it is complete.");
     }
@@ -196,10 +200,10 @@ fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) {
 /// Returns whether the append-only file is open, whether its initial version is still incomplete, and the error that
 /// closed it, if any.
 fn append_only_file(node: &Node) -> (bool, bool, Option<String>) {
-    let facts = node.append_only.facts();
+    let facts = node.persistence().append_only.facts();
     // A file that is waiting for a save to finish is also incomplete.
     let waits = facts.scheduled.is_some() && facts.error.is_none();
-    let waits = waits && !facts.is_open && node.settings.appendonly.get();
+    let waits = waits && !facts.is_open && node.settings().appendonly.get();
     // After such an error, the existing file does not contain all data in memory.
     let lost_to = facts.error.clone().filter(|_| !facts.is_open);
     (facts.is_open, waits || facts.is_open && !facts.is_listed, lost_to)
@@ -207,8 +211,8 @@ fn append_only_file(node: &Node) -> (bool, bool, Option<String>) {
 
 /// Logs the lagging replicas, and the number of replicas that are in sync.
 fn log_replica_status(node: &Node) {
-    let end = node.log.end();
-    let state = node.replication.state();
+    let end = node.role().log.end();
+    let state = node.role().replication.state();
     let lagging = state.replicas.iter().filter(|row| row.offset < end);
     for row in lagging.clone() {
         tracing::info!(
@@ -240,18 +244,18 @@ pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
 /// Pauses writes until the replicas have caught up or the deadline passes. Returns false if the shutdown was aborted.
 fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> bool) -> bool {
     let lagging = || {
-        let end = node.log.end();
-        let state = node.replication.state();
+        let end = node.role().log.end();
+        let state = node.role().replication.state();
         state.acked.iter().any(|&acked| acked < end)
     };
-    if node.replication.is_replica() || !lagging() {
+    if node.role().replication.is_replica() || !lagging() {
         return true;
     }
     tracing::info!("Waiting for replicas before shutting down.");
     begin_pause(node);
     // Set this before the replicas thread checks whether it may still request acknowledgements.
-    node.stops_at_ms.store(deadline.0, Ordering::Release);
-    node.replication.note_waiting(true);
+    node.role().pause.set_stop_deadline(Some(deadline));
+    node.role().replication.note_waiting(true);
     let mut go_on = true;
     while lagging() && base::clock::monotonic() < deadline {
         if is_aborted() {
@@ -261,8 +265,8 @@ fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> boo
         // Polling is sufficient, because this thread has nothing else to do.
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
-    node.replication.note_waiting(false);
-    node.stops_at_ms.store(0, Ordering::Release);
+    node.role().replication.note_waiting(false);
+    node.role().pause.set_stop_deadline(None);
     if !go_on {
         end_pause(node);
     }
@@ -271,19 +275,19 @@ fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> boo
 
 /// Pauses writes, and waits for the writes in progress to finish.
 fn begin_pause(node: &Node) {
-    node.pause.begin_stop();
+    node.role().pause.begin_stop();
     node.refresh();
     // A command that has already passed the admission checks holds its reader slot until it finishes.
-    if node.long_scripts.is_halted() {
-        node.keyspace.global_lock.settle();
+    if node.scripts().long_scripts.is_halted() {
+        node.data().keyspace.global_lock.settle();
     } else {
-        drop(node.keyspace.global_lock.exclusive());
+        drop(node.data().keyspace.global_lock.exclusive());
     }
 }
 
 /// Resumes writes after a failed or aborted shutdown. A CLIENT PAUSE stays in effect.
 fn end_pause(node: &Node) {
-    node.pause.end_stop();
+    node.role().pause.end_stop();
     node.refresh();
     node.wake_loops();
 }
@@ -296,17 +300,17 @@ mod tests {
     #[test]
     fn shutdown_waits_for_running_commands() {
         let settings = Arc::new(Settings::default());
-        let node = Node::new(settings, None, &commands::all(), &[], 1, None);
-        let writer = node.keyspace.global_lock.reader_slot().expect("a reader slot is free");
+        let node = Node::new(settings, &commands::all(), 1);
+        let writer = node.data().keyspace.global_lock.reader_slot().expect("a reader slot is free");
         writer.enter();
         thread::scope(|scope| {
             let stopping = scope.spawn(|| begin_pause(&node));
-            while !node.keyspace.global_lock.is_closed() && !stopping.is_finished() {
+            while !node.data().keyspace.global_lock.is_closed() && !stopping.is_finished() {
                 thread::yield_now();
             }
             let is_early = stopping.is_finished();
             writer.leave();
-            assert!(!is_early && node.pause.is_running(base::clock::monotonic()));
+            assert!(!is_early && node.role().pause.is_running(base::clock::monotonic()));
         });
     }
 
@@ -315,17 +319,17 @@ mod tests {
         let settings = Arc::new(Settings::default());
         settings.appendonly.set(true);
         settings.save.set(Arc::default());
-        let node = Arc::new(Node::new(settings, None, &commands::all(), &[], 1, None));
+        let node = Arc::new(Node::new(settings, &commands::all(), 1));
         let prepared = |force| {
             let request = ShutdownRequest { force, now: true, ..ShutdownRequest::default() };
             prepare(&node, None, &request, &|| false)
         };
         assert!(prepared(false));
-        node.append_only.facts().error = Some("Input/output error".to_owned());
+        node.persistence().append_only.facts().error = Some("Input/output error".to_owned());
         // The file is about to be rewritten.
-        node.append_only.schedule(base::clock::monotonic() + Millis(1000));
+        node.persistence().append_only.schedule(base::clock::monotonic() + Millis(1000));
         assert!(!prepared(false));
-        assert!(!node.pause.is_running(base::clock::monotonic()), "writes continue");
+        assert!(!node.role().pause.is_running(base::clock::monotonic()), "writes continue");
         assert!(prepared(true));
     }
 
@@ -333,13 +337,13 @@ mod tests {
     fn a_signal_waits_for_the_first_file_no_longer_than_it_can_be_written() {
         let settings = Arc::new(Settings::default());
         settings.appendonly.set(true);
-        let node = Arc::new(Node::new(settings, None, &commands::all(), &[], 1, None));
-        node.append_only.schedule(base::clock::monotonic() + Millis(1000));
+        let node = Arc::new(Node::new(settings, &commands::all(), 1));
+        node.persistence().append_only.schedule(base::clock::monotonic() + Millis(1000));
         let looks = AtomicU64::new(0);
         let fails_meanwhile = || {
-            assert!(!node.pause.is_running(base::clock::monotonic()), "clients are served");
+            assert!(!node.role().pause.is_running(base::clock::monotonic()), "clients are served");
             if looks.fetch_add(1, Ordering::Relaxed) == 2 {
-                node.append_only.facts().failures += 1;
+                node.persistence().append_only.facts().failures += 1;
             }
             false
         };

@@ -12,7 +12,6 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::{process, thread};
 
@@ -43,11 +42,11 @@ pub(super) fn watch(
                 tracing::warn!("You insist... exiting now.");
                 leave(&node, 1);
             }
-            if node.loading.load(Ordering::Acquire) {
+            if node.is_loading() {
                 tracing::warn!("Received shutdown signal during loading, exiting now.");
                 leave(&node, 0);
             }
-            let settings = &node.settings;
+            let settings = node.settings();
             let (name, on) = if signal == SIGINT {
                 ("SIGINT", settings.shutdown_on_sigint.get())
             } else {
@@ -65,13 +64,16 @@ pub(super) fn watch(
 
 /// Exits without saving. Removes the PID file, the Unix socket and any partly written snapshot.
 pub(super) fn leave(node: &Node, code: i32) -> ! {
-    for path in [super::pid_path(&node.settings), Some(node.settings.unixsocket.string())] {
+    for path in [super::pid_path(node.settings()), Some(node.settings().unixsocket.string())] {
         // The files may not exist.
         let _ = path.filter(|path| !path.is_empty()).map(std::fs::remove_file);
     }
-    let (dir, name) = (node.settings.dir.string(), node.settings.dbfilename.string());
+    let (dir, name) = (node.settings().dir.string(), node.settings().dbfilename.string());
     // This file exists only during a save.
-    let _ = node.disk.remove(&Path::new(&dir).join(rdb::temporary_name(process::id(), &name)));
+    let _ = node
+        .persistence()
+        .disk
+        .remove(&Path::new(&dir).join(rdb::temporary_name(process::id(), &name)));
     process::exit(code)
 }
 

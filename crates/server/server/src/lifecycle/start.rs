@@ -20,16 +20,15 @@ use crate::tls::Tls;
 use ::sentinel::start::Verdict;
 use base::{CpuList, HostPort};
 use conf::Settings;
-use engine::Node;
-use engine::accounts::Accounts;
-use engine::placement::{Slices, place};
-use engine::stale_primary::StalePrimaryGuard;
+use engine::connections::accounts::Accounts;
+use engine::process::placement::{Slices, place};
+use engine::role::fence::Fence;
+use engine::{CommandTable, Node, NodeConfig};
 use net::{LoopHandle, Loops};
 use persist::append_only;
 use persist::file_locks::FileLocks;
 use replication::Identity;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -43,8 +42,8 @@ struct RunningServer {
     orders: Receiver<ControlMessage>,
     loops: Vec<Arc<LoopHandle>>,
     threads: Vec<JoinHandle<()>>,
-    replication: Arc<OnceLock<replication::Handle>>,
-    cluster: Arc<OnceLock<cluster::Handle>>,
+    replication: Option<Arc<replication::Handle>>,
+    cluster: Arc<OnceLock<Arc<cluster::Handle>>>,
     stops: Arc<ShutdownRequests>,
     sentinel: Option<sentinel::Handle>,
     supervisor: Supervisor,
@@ -78,16 +77,16 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let (file_locks, identity) = lock_directory(settings)?;
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
-    let primary_guard = Arc::default();
+    let fence = Arc::default();
     let accounts = super::users::load(settings, ready.loaded.users.clone(), ready.registry)?;
-    let sentinel = sentinel_mode::start_embedded(ready, &tls, &primary_guard, &accounts)?;
+    let sentinel = sentinel_mode::start_embedded(ready, &tls, &fence, &accounts)?;
     tracing::info!("Server initialized");
     let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
     lower_maxclients(settings, descriptors::of_server(settings).clients);
     check_syscall_filter(settings);
     purge_in_background(settings);
     let count = loop_count(settings, ready.loaded.has_io_threads);
-    let node = make_node(ready, count, &identity, &tls, primary_guard, accounts);
+    let node = make_node(ready, count, &identity, &tls, fence, accounts);
     if cluster.is_some() {
         node.enter_cluster();
     }
@@ -103,7 +102,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
         orders,
         loops: handles,
         threads: Vec::new(),
-        replication: Arc::new(OnceLock::new()),
+        replication: None,
         cluster: Arc::new(OnceLock::new()),
         stops,
         sentinel,
@@ -111,7 +110,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
         _pid_file: pid_file,
     };
     node.set_mailboxes(mailboxes);
-    node.set_services(Box::new(ServerServices {
+    node.services().set_process(Box::new(ServerServices {
         node: Arc::downgrade(&node),
         migrator: Migrator::new(&node),
         debug_sessions: DebugSessions::new(&node),
@@ -122,10 +121,8 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
         file_locks,
         tls: Arc::clone(&tls),
         orders: sender.clone(),
-        replication: Arc::clone(&running.replication),
-        cluster: Arc::clone(&running.cluster),
         stops: Arc::clone(&running.stops),
-        listening: Arc::clone(settings),
+        settings: Arc::clone(settings),
         first_loop: running.loops.first().cloned(),
     }));
     // With little or nothing to load, clients wait in the accept queue instead of getting LOADING.
@@ -134,7 +131,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
     let primary = primary_to_follow(settings, &verdict);
     let found = inspected.map_or_else(|| StartupData::inspect(settings, &ready.start), Ok)?;
-    load_and_activate(&running, found, identity, primary, cluster)?;
+    load_and_activate(&mut running, found, identity, primary, cluster)?;
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
@@ -156,25 +153,25 @@ fn make_node(
     loops: usize,
     identity: &Identity,
     tls: &Tls,
-    primary_guard: Arc<StalePrimaryGuard>,
+    fence: Arc<Fence>,
     accounts: Arc<Accounts>,
 ) -> Arc<Node> {
-    let mut node = Node::new(
-        Arc::clone(&ready.settings),
-        ready.loaded.path.clone(),
-        &commands::with_extensions(ready.registry),
-        &ready.loaded.renamed,
+    let table =
+        CommandTable::new(&commands::with_extensions(ready.registry), &ready.loaded.renamed);
+    let config = NodeConfig {
+        settings: Arc::clone(&ready.settings),
+        config_path: ready.loaded.path.clone(),
         loops,
-        Some(identity.node),
-    );
-    node.start_extensions(ready.registry.modules());
-    node.tls = Arc::clone(tls.keeper());
-    node.primary_guard = primary_guard;
-    node.accounts = accounts;
-    let node = Arc::new(node);
-    node.attach_primary_guard();
-    node.loading.store(true, Ordering::Release);
-    node.refresh();
+        node_id: Some(identity.node),
+        tls: Arc::clone(tls.keeper()),
+        fence,
+        accounts: Some(accounts),
+        modules: ready.registry.modules(),
+        ..NodeConfig::default()
+    };
+    let node = Arc::new(Node::with_config(table, config));
+    node.attach_fence();
+    node.set_loading(true);
     node
 }
 
@@ -197,7 +194,7 @@ fn ask_sentinels(
 /// Locks the data directory before touching any file that may belong to another server.
 fn lock_directory(settings: &Settings) -> Result<(FileLocks, Identity), String> {
     let file_locks = FileLocks::default();
-    file_locks.update(settings)?;
+    file_locks.update(settings).map_err(|error| error.to_string())?;
     leftovers::remove(settings);
     // The path must be absolute, because CONFIG SET dir changes the working directory.
     let identity = std::env::current_dir()
@@ -208,7 +205,7 @@ fn lock_directory(settings: &Settings) -> Result<(FileLocks, Identity), String> 
 
 /// Loads the data, starts persistence and replication, and starts serving clients.
 fn load_and_activate(
-    running: &RunningServer,
+    running: &mut RunningServer,
     found: StartupData,
     mut identity: Identity,
     primary: Option<HostPort>,
@@ -220,21 +217,21 @@ fn load_and_activate(
     let is_restored = !follows && found.head().is_restored;
     if is_restored {
         // The higher epoch makes replicas and sentinels accept the restored data, even if theirs has a higher offset.
-        identity.advance(identity.group, identity.epoch + 1)?;
+        identity.advance(identity.group, identity.epoch + 1).map_err(|error| error.to_string())?;
     }
     let tail = found.load(node, follows)?;
     if is_restored {
         // Restored data counts as having a replication history even if its file names none. A node without one is
         // assumed to have lost its data.
-        node.replication.state().link.ever_synced = true;
+        node.role().replication.state().link.ever_synced = true;
     }
     // Start the append-only file first, so that it misses nothing in the log.
     append_only::start(node, tail)?;
     let handle = replication::start(Arc::clone(node), identity);
     let handle = handle.map_err(|error| format!("Cannot start replication: {error}"))?;
-    let _only_here = running.replication.set(handle);
+    running.replication = Some(handle);
     if primary.is_some() {
-        let exclusive = node.keyspace.global_lock.exclusive();
+        let exclusive = node.data().keyspace.global_lock.exclusive();
         node.change_role(&exclusive, primary);
     }
     if let Some(cluster) = cluster {
@@ -242,11 +239,10 @@ fn load_and_activate(
         let handle = handle.map_err(|error| format!("Cannot join the cluster: {error}"))?;
         let _only_here = running.cluster.set(handle);
     }
-    if !follows && running.sentinel.is_some() && !node.settings.cluster_enabled.get() {
-        node.primary_guard.request_recheck(base::clock::monotonic());
+    if !follows && running.sentinel.is_some() && !node.settings().cluster_enabled.get() {
+        node.role().fence.request_recheck(base::clock::monotonic());
     }
-    node.loading.store(false, Ordering::Release);
-    node.refresh();
+    node.set_loading(false);
     // The event loops may not be accepting connections yet.
     node.wake_loops();
     Ok(())
@@ -254,7 +250,7 @@ fn load_and_activate(
 
 /// Returns the status text of a running server for the service manager.
 fn status(node: &Node) -> String {
-    let primary = node.replication.state().primary.clone();
+    let primary = node.role().replication.state().primary.clone();
     status_as(primary.as_ref())
 }
 
@@ -298,7 +294,7 @@ fn check_syscall_filter(settings: &Settings) {
 
 /// Applies `jemalloc-bg-thread`.
 pub(super) fn purge_in_background(settings: &Settings) {
-    if !engine::memory::purge_in_background(settings.jemalloc_bg_thread.get()) {
+    if !engine::memory::usage::purge_in_background(settings.jemalloc_bg_thread.get()) {
         tracing::warn!(
             "Cannot apply jemalloc-bg-thread: the allocator's background threads are unavailable"
         );
@@ -334,7 +330,7 @@ fn run_loops(
         let (node, orders) = (Arc::clone(node), orders.clone());
         let body = move || {
             net::take_slices(Slices::Short);
-            place(&[&node.settings.server_cpulist]);
+            place(&[&node.settings().server_cpulist]);
             let ran = catch_unwind(AssertUnwindSafe(|| event_loop.run(&node)));
             let failed = match ran {
                 Ok(ended) => ended.err().map(|error| error.to_string()),
@@ -412,7 +408,7 @@ fn serve(running: &mut RunningServer) -> i32 {
                 }
                 running.supervisor.status(&status(&running.node));
                 running.stops.end(number);
-                running.node.long_scripts.resume();
+                running.node.scripts().long_scripts.resume();
                 shutdown::report_failure(&running.node, &request);
             }
         }
@@ -432,7 +428,7 @@ fn end(running: RunningServer) {
     if let Some(cluster) = running.cluster.get() {
         cluster.stop();
     }
-    if let Some(replication) = running.replication.get() {
+    if let Some(replication) = &running.replication {
         replication.stop();
     }
 }

@@ -5,8 +5,8 @@ use crate::sentinel;
 use acl::{Commands, RuleContext, SetError, Users};
 use base::disk::SystemDisk;
 use conf::{ForeignLine, LoadError, Loaded, Settings};
-use engine::accounts::{Accounts, UserLine};
 use engine::command::CommandTable;
+use engine::connections::accounts::{Accounts, UserLine};
 use engine::extension::Registry;
 use std::sync::Arc;
 

@@ -212,11 +212,11 @@ impl Driver {
                 Token::Link(link) => self.link_event(link, flags),
                 Token::Client(client) => self.client_event(client, flags),
             }
-            if let Some(primary_guard) = &self.options.primary_guard
+            if let Some(fence) = &self.options.fence
                 && self.machine.is_superseded(began)
             {
                 // The following actions may block on the disk.
-                primary_guard.extend_block(began);
+                fence.extend_block(began);
             }
             self.perform();
         }
@@ -231,15 +231,15 @@ impl Driver {
             self.poll_scripts();
             self.machine.handle_timeout(now);
         }
-        if let Some(primary_guard) = &self.options.primary_guard {
-            if primary_guard.take_recheck_request() {
+        if let Some(fence) = &self.options.fence {
+            if fence.take_recheck_request() {
                 self.machine.reconfirm_primaries(now);
             }
             if self.machine.is_primary_confirmed(now) {
                 // Use the start of the iteration, because the process may have been paused since then.
-                primary_guard.confirm(began);
+                fence.confirm(began);
             }
-            if let Some((server, successor)) = primary_guard.take_successor() {
+            if let Some((server, successor)) = fence.take_successor() {
                 self.machine.handle_switchover(server, successor, now);
             }
         }

@@ -4,7 +4,7 @@
 use super::client::Client;
 use ::sentinel::ServerInfo;
 use base::{Millis, RunId, clock};
-use engine::rate::Rate;
+use engine::telemetry::rate::Rate;
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -9,7 +9,7 @@ use super::users::AclRequest;
 use acl::User;
 use base::HELLO_CHANNEL;
 use conf::Settings;
-use engine::accounts::Accounts;
+use engine::connections::accounts::Accounts;
 use std::sync::Arc;
 
 /// Commands that change nothing outside the connection and reveal neither secrets nor the servers' INFO.

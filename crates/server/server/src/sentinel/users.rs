@@ -9,7 +9,7 @@ use acl::{
 };
 use base::clock;
 use base::disk::SystemDisk;
-use engine::accounts::UserLine;
+use engine::connections::accounts::UserLine;
 use resp::Writer;
 use spec::{CommandSpec, Flag, Group};
 use std::path::Path;

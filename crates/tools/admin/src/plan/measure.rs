@@ -8,7 +8,7 @@ use crate::plan::sizing::Load;
 use base::{HostPort, Millis, clock};
 use client::shard::Shard;
 use client::{ConnectionConfig, Group, Login, info};
-use engine::image::{self, Limits};
+use engine::data::image::{self, Limits};
 use rdb::{HashField, Item, LoadedNode, LoadedValue, Loader};
 use std::fs::File;
 use std::io::BufReader;
@@ -30,9 +30,9 @@ const READ_BYTES: usize = 256 << 10;
 /// Returns the memory usage of a key with this value, or `None` if a server would reject it.
 fn key_bytes(key: &[u8], value: LoadedValue, limits: &Limits) -> Option<u64> {
     let entry = image::entry(key, value, None, limits).ok()?.entry;
-    let held = engine::memory::balance();
+    let held = engine::memory::usage::balance();
     drop(entry);
-    u64::try_from(held - engine::memory::balance()).ok().map(|bytes| bytes + SLOT_BYTES)
+    u64::try_from(held - engine::memory::usage::balance()).ok().map(|bytes| bytes + SLOT_BYTES)
 }
 
 /// Measures the dataset in a snapshot.

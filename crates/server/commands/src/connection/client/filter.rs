@@ -3,9 +3,9 @@
 //!
 //! Source: Valkey documentation, "CLIENT LIST", "CLIENT KILL" (9.0).
 
-use engine::accounts::Accounts;
-use engine::client::{Class, ClientInfo};
-use engine::client_line::flags;
+use engine::connections::accounts::Accounts;
+use engine::connections::client::{Class, ClientInfo};
+use engine::connections::client_line::flags;
 use engine::{Args, CommandError};
 use spec::Arg;
 use std::collections::HashSet;

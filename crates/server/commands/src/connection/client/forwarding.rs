@@ -62,7 +62,7 @@ fn restrict(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > RULES_MAX || bytes > RULES_BYTES_MAX {
         return Err(refusal(&format!("more than {RULES_MAX} rules or {RULES_BYTES_MAX} bytes")));
     }
-    let (book, rules) = (cx.node.accounts.book(), args.words().collect::<Vec<_>>());
+    let (book, rules) = (cx.node.connections().accounts.book(), args.words().collect::<Vec<_>>());
     // The rules are parsed as those of a new user, which starts without permissions.
     let (mut users, name) = (Users::new(&book, b""), b"restriction");
     users.set(name, &rules, &book).map_err(|error| refusal(&error.to_string()))?;

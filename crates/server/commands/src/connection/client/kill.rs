@@ -6,9 +6,9 @@
 
 use super::OTHERS_EXCLUSIVE;
 use super::filter::{Filter, KILL_ARGS};
-use engine::client::{Class, ClientInfo};
+use engine::connections::client::{Class, ClientInfo};
+use engine::connections::mailbox::Message;
 use engine::context::Outcome;
-use engine::mailbox::Message;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 use std::sync::atomic::Ordering;
@@ -46,11 +46,11 @@ fn kill(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let filter = if old_form {
         Filter::of_address(args.bytes()?)
     } else {
-        Filter::of_kill(args)?.known(&cx.node.accounts)?
+        Filter::of_kill(args)?.known(&cx.node.connections().accounts)?
     };
     let caller = cx.session.info.id;
     let mut killed = 0;
-    for client in cx.node.clients.all() {
+    for client in cx.node.connections().clients.all() {
         if filter.matches(&client, caller) {
             close(cx, &client);
             killed += 1;
@@ -70,13 +70,13 @@ pub(crate) fn close(cx: &mut Context<'_>, client: &ClientInfo) {
     if client.id == cx.session.info.id {
         *cx.outcome = Outcome::Close;
     } else if matches!(client.class(), Class::Replica | Class::Primary) {
-        if let Some(services) = cx.node.services() {
-            services.kill_link(client.id);
+        if let Some(replication) = cx.node.services().replication() {
+            replication.kill_link(client.id);
         }
     } else if cx.session.executing && cx.node.allows_last_request(client) {
         client.leaves.store(true, Ordering::Relaxed);
     } else {
-        cx.node.clients.unregister(client);
-        cx.node.loops.send(client, Message::Close(client.id, false));
+        cx.node.connections().clients.unregister(client);
+        cx.node.connections().loops.send(client, Message::Close(client.id, false));
     }
 }

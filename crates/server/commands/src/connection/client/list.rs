@@ -2,8 +2,8 @@
 
 use super::filter::{Filter, LIST_ARGS};
 use super::{OTHERS, OWN};
-use engine::client::ClientInfo;
-use engine::client_line;
+use engine::connections::client::ClientInfo;
+use engine::connections::client_line;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{CommandSpec, Group, ReplyShape};
 use std::sync::atomic::Ordering;
@@ -46,10 +46,10 @@ pub(super) const INFO: Command = Command {
 };
 
 fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let filter = Filter::of_list(args)?.known(&cx.node.accounts)?;
+    let filter = Filter::of_list(args)?.known(&cx.node.connections().accounts)?;
     let caller = cx.session.info.id;
     let mut text = Vec::new();
-    for client in cx.node.clients.all() {
+    for client in cx.node.connections().clients.all() {
         if filter.matches(&client, caller) {
             describe(cx, &client, &mut text);
             text.push(b'\n');
@@ -69,6 +69,6 @@ fn info(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 /// Appends the line of `client`.
 fn describe(cx: &Context<'_>, client: &ClientInfo, text: &mut Vec<u8>) {
-    let command = cx.node.table.all().get(client.last_command.load(Ordering::Relaxed));
+    let command = cx.node.table().all().get(client.last_command.load(Ordering::Relaxed));
     client_line::describe(client, command.map(|command| &*command.full_name), text);
 }

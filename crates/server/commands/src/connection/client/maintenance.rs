@@ -2,12 +2,12 @@
 //!
 //! Client libraries send this automatically, with the type of address they need for the new primary. A server has only
 //! one address for each peer, the one that the peer announces, and sends it if the client can use it
-//! (`engine::maintenance`).
+//! (`engine::connections::maintenance`).
 //!
 //! Source: Redis documentation, "Smart client handoffs"; the requests of redis-py 8.2, go-redis 9.24 and ioredis 6.2.
 
 use super::OWN;
-use engine::maintenance::NotificationMode;
+use engine::connections::maintenance::NotificationMode;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 
@@ -71,13 +71,13 @@ fn maint_notifications(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
-    use engine::maintenance::NotificationMode;
+    use engine::connections::maintenance::NotificationMode;
 
     #[test]
     fn a_connection_selects_its_notifications() {
         let mut server = Server::new();
         let preference = |server: &Server| {
-            NotificationMode::of(&server.node().clients.get(1).expect("the client"))
+            NotificationMode::of(&server.node().connections().clients.get(1).expect("the client"))
         };
         let early =
             "-ERR maintenance notifications are pushed, which needs RESP3: say HELLO 3 before\r\n";

@@ -2,7 +2,7 @@
 
 use super::{OTHERS, OTHERS_EXCLUSIVE};
 use base::Millis;
-use engine::pause::Extent;
+use engine::role::pause::Extent;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 
@@ -57,14 +57,14 @@ fn pause(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let span = values::string::parse_i64(timeout)
         .ok_or_else(|| CommandError::text("ERR timeout is not an integer or out of range"))?;
     let span = u64::try_from(span).map_err(|_| CommandError::text("ERR timeout is negative"))?;
-    cx.node.pause.begin(base::clock::monotonic() + Millis(span), extent);
+    cx.node.role().pause.begin(base::clock::monotonic() + Millis(span), extent);
     cx.node.refresh();
     cx.reply.ok();
     Ok(())
 }
 
 fn unpause(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.pause.end();
+    cx.node.role().pause.end();
     cx.node.refresh();
     cx.node.wake_loops();
     cx.reply.ok();

@@ -1,7 +1,7 @@
 //! CLIENT REPLY, NO-EVICT, NO-TOUCH and CAPA: per-connection options.
 
 use super::{OTHERS, OWN};
-use engine::session::ReplyMode;
+use engine::connections::session::ReplyMode;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 use std::sync::atomic::Ordering;
@@ -110,7 +110,7 @@ fn capa(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         // Unknown capabilities are ignored for forward compatibility.
         if word.eq_ignore_ascii_case(b"redirect") {
             cx.session.info.follows_primary.store(true, Ordering::Relaxed);
-            cx.node.replication.enable_redirects();
+            cx.node.role().replication.enable_redirects();
             cx.node.refresh();
         }
     }

@@ -1,12 +1,12 @@
 //! Tests of CLIENT. The expected messages are those of Redis 7.0.15.
 
 use crate::harness::Server;
-use engine::client::Origin;
+use engine::connections::client::Origin;
 use engine::context::Outcome;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-fn add(server: &Server, address: &str) -> std::sync::Arc<engine::client::ClientInfo> {
+fn add(server: &Server, address: &str) -> std::sync::Arc<engine::connections::client::ClientInfo> {
     let origin = Origin {
         address: address.into(),
         local_address: "127.0.0.1:6379".into(),
@@ -248,22 +248,25 @@ fn a_write_during_a_pause_logs_the_expiry_of_the_old_key() {
 fn a_pause_waits_for_running_commands() {
     let mut server = Server::new();
     let node = server.node();
-    let writer = node.keyspace.global_lock.reader_slot().expect("a reader slot for another thread");
+    let writer =
+        node.data().keyspace.global_lock.reader_slot().expect("a reader slot for another thread");
     writer.enter();
     let has_replied = AtomicBool::new(false);
     thread::scope(|scope| {
         let writing = scope.spawn(|| {
-            while !node.keyspace.global_lock.is_closed() && !has_replied.load(Ordering::Acquire) {
+            while !node.data().keyspace.global_lock.is_closed()
+                && !has_replied.load(Ordering::Acquire)
+            {
                 thread::yield_now();
             }
-            let is_early = node.pause.is_running(base::clock::monotonic());
+            let is_early = node.role().pause.is_running(base::clock::monotonic());
             writer.leave();
             is_early
         });
         server.check("client pause 100000 write", "+OK\r\n");
         has_replied.store(true, Ordering::Release);
         let is_early = writing.join().expect("no panic");
-        assert!(!is_early && node.pause.is_running(base::clock::monotonic()));
+        assert!(!is_early && node.role().pause.is_running(base::clock::monotonic()));
     });
 }
 

@@ -1,7 +1,7 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: client-side caching for a connection.
 
 use super::OWN;
-use engine::tracking::flag;
+use engine::connections::tracking::flag;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 use std::ops::Bound;
@@ -92,8 +92,9 @@ fn parse<'a>(cx: &Context<'_>, args: &mut Args<'a>) -> Result<Options<'a>, Comma
                 let text = "ERR A client can only redirect to a single other client";
                 return Err(CommandError::text(text));
             }
-            let id =
-                u64::try_from(args.integer()?).ok().filter(|&id| cx.node.clients.get(id).is_some());
+            let id = u64::try_from(args.integer()?)
+                .ok()
+                .filter(|&id| cx.node.connections().clients.get(id).is_some());
             options.redirect = id.ok_or_else(|| {
                 CommandError::text("ERR The client ID you want redirect to does not exist")
             })?;
@@ -174,9 +175,15 @@ fn tracking(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if status.eq_ignore_ascii_case(b"on") {
         check(cx, &options)?;
         let Options { flags, redirect, prefixes } = options;
-        cx.node.tracking.begin(&cx.node.observers, cx.session, flags, redirect, &prefixes);
+        cx.node.connections().tracking.begin(
+            &cx.node.telemetry().observers,
+            cx.session,
+            flags,
+            redirect,
+            &prefixes,
+        );
     } else if status.eq_ignore_ascii_case(b"off") {
-        cx.node.tracking.end(&cx.node.observers, cx.session);
+        cx.node.connections().tracking.end(&cx.node.telemetry().observers, cx.session);
     } else {
         return Err(CommandError::Syntax);
     }
@@ -263,7 +270,7 @@ fn tracking_info(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
     use engine::Session;
-    use engine::mailbox::{Message, Via};
+    use engine::connections::mailbox::{Message, Via};
     use std::mem::swap;
 
     /// Returns the messages sent since the last call: the recipient, whether it was redirected, and the content (`_` is
@@ -280,7 +287,7 @@ mod tests {
                 lines.split("\r\n").filter(|l| !l.is_empty() && !l.starts_with(['$', '*', '>']));
             words.collect::<Vec<_>>().join(" ")
         };
-        let row = |push: engine::mailbox::Push| match push.via {
+        let row = |push: engine::connections::mailbox::Push| match push.via {
             Via::Tracking(redirected) => (push.clients[0], redirected, text(&push.resp3)),
             other => panic!("{other:?}"),
         };
@@ -388,8 +395,8 @@ mod tests {
         for (line, expected) in rows {
             server.check(line, expected);
         }
-        assert_eq!(server.node().tracking.clients(), 0);
-        assert_eq!(server.node().tracking.counts(), (0, 0, 0));
+        assert_eq!(server.node().connections().tracking.clients(), 0);
+        assert_eq!(server.node().connections().tracking.counts(), (0, 0, 0));
     }
 
     #[test]
@@ -400,7 +407,7 @@ mod tests {
         server.line("mset a 1 b 1 {c}1 1 {c}2 1");
         server.line("get a");
         server.line("mget {c}1 {c}2 absent");
-        assert_eq!(server.node().tracking.counts(), (4, 4, 0));
+        assert_eq!(server.node().connections().tracking.counts(), (4, 4, 0));
         other(
             &mut server,
             &mut writer,
@@ -440,12 +447,18 @@ mod tests {
         server.line("get b");
         other(&mut server, &mut writer, &["flushall"]);
         assert_eq!(mail(&server), sent(&[(1, false, "invalidate _")]));
-        assert_eq!(server.node().tracking.counts(), (0, 0, 0));
+        assert_eq!(server.node().connections().tracking.counts(), (0, 0, 0));
         (0..20).for_each(|at| drop(server.line(&format!("get key{at}"))));
         server.line("config set tracking-table-max-keys 5");
-        assert_eq!((mail(&server).len(), server.node().tracking.counts()), (15, (5, 5, 0)));
+        assert_eq!(
+            (mail(&server).len(), server.node().connections().tracking.counts()),
+            (15, (5, 5, 0))
+        );
         server.line("get another");
-        assert_eq!((mail(&server).len(), server.node().tracking.counts()), (1, (5, 5, 0)));
+        assert_eq!(
+            (mail(&server).len(), server.node().connections().tracking.counts()),
+            (1, (5, 5, 0))
+        );
     }
 
     #[test]
@@ -457,7 +470,10 @@ mod tests {
         let expected = sent(&[(1, false, "invalidate a1 a2"), (1, false, "invalidate b1")]);
         assert_eq!(mail(&server), expected);
         server.line("set a1 x");
-        assert_eq!((mail(&server), server.node().tracking.counts()), (vec![], (0, 0, 2)));
+        assert_eq!(
+            (mail(&server), server.node().connections().tracking.counts()),
+            (vec![], (0, 0, 2))
+        );
     }
 
     #[test]
@@ -471,7 +487,7 @@ mod tests {
         server.line("get a");
         other(&mut server, &mut writer, &["set a 1"]);
         assert_eq!(mail(&server), sent(&[(id, true, "invalidate a")]));
-        server.node().clients.remove(id);
+        server.node().connections().clients.remove(id);
         server.line("get a");
         other(&mut server, &mut writer, &["set a 1"]);
         let broken = format!("tracking-redir-broken :{id}");
@@ -491,13 +507,13 @@ mod tests {
         for line in ["client caching yes", "multi", "get d", "get e", "exec", "get f"] {
             server.line(line);
         }
-        assert_eq!(server.node().tracking.counts(), (3, 3, 0));
+        assert_eq!(server.node().connections().tracking.counts(), (3, 3, 0));
         server.line("client tracking off");
         server.line("client tracking on optout");
         for line in ["client caching no", "get g", "get h"] {
             server.line(line);
         }
-        assert_eq!(server.node().tracking.counts(), (4, 4, 0));
+        assert_eq!(server.node().connections().tracking.counts(), (4, 4, 0));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! CLIENT UNBLOCK id [TIMEOUT | ERROR]: unblocks another connection.
 
 use super::OTHERS;
-use engine::mailbox::{Answer, Message};
+use engine::connections::mailbox::{Answer, Message};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 use std::sync::Arc;
@@ -47,19 +47,19 @@ fn unblock(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn end_wait(cx: &Context<'_>, id: u64, with_error: bool) -> bool {
-    if let Some(waiting) = cx.node.waiters.of_client(id) {
+    if let Some(waiting) = cx.node.connections().waiters.of_client(id) {
         if !waiting.claim() {
             return false;
         }
-        cx.node.waiters.remove(&waiting);
+        cx.node.connections().waiters.remove(&waiting);
         let answer = if with_error { Answer::Unblocked } else { Answer::TimedOut };
         cx.node.answer(Arc::clone(&waiting), answer, base::Offset(0));
         return true;
     }
-    let Some(client) = cx.node.clients.get(id) else { return false };
+    let Some(client) = cx.node.connections().clients.get(id) else { return false };
     let waits = client.waits_for_copies.load(Ordering::Relaxed);
     if waits {
-        cx.node.loops.send(&client, Message::Unblock(id, with_error));
+        cx.node.connections().loops.send(&client, Message::Unblock(id, with_error));
     }
     waits
 }

@@ -185,7 +185,7 @@ const AT: Millis = Millis(99_999_999_999_999);
 
 /// Returns the expiring members of a large set or sorted set, with their expiration times.
 fn expiries(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
-    let shard = server.node().keyspace.lock(Keyspace::shard_of(key));
+    let shard = server.node().data().keyspace.lock(Keyspace::shard_of(key));
     match shard.find(db, Keyspace::hash(key), key).expect("the set").value() {
         ValueRef::Boxed(object) => {
             object.expiring_members().map(|(member, at)| (member.to_vec(), at)).collect()
@@ -196,7 +196,7 @@ fn expiries(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
 
 /// Sets the expiration time of a member of a large set or sorted set to the distant past.
 fn force_expiry(server: &Server, key: &[u8], member: &[u8]) {
-    let mut shard = server.node().keyspace.lock(Keyspace::shard_of(key));
+    let mut shard = server.node().data().keyspace.lock(Keyspace::shard_of(key));
     let hash = Keyspace::hash(key);
     let mut change = shard.change(0, hash, key).expect("the set");
     let at = Some(Millis(1));
@@ -262,7 +262,7 @@ fn a_replica_waits_for_its_primary() {
         server.apply(&mut link, line);
         server.check("zcard z", members);
     }
-    let alone = server.node().keyspace.global_lock.exclusive();
+    let alone = server.node().data().keyspace.global_lock.exclusive();
     server.node().change_role(&alone, None);
     drop(alone);
     server.check("zcard z", ":0\r\n");
@@ -324,9 +324,9 @@ fn snapshots_preserve_member_expiries() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::new();
     let path = dir.path().to_string_lossy().into_owned();
-    server.node().settings.dir.set(path.as_bytes().into());
+    server.node().settings().dir.set(path.as_bytes().into());
     server.line("config set enable-debug-command yes");
-    server.node().settings.enable_debug_command.set(conf::ProtectedAction::Yes);
+    server.node().settings().enable_debug_command.set(conf::ProtectedAction::Yes);
     server.line("sadd s a b c");
     server.line("sadd other a b");
     server.line("zadd z 1 a -0 b inf c");
@@ -351,8 +351,8 @@ fn snapshots_of_many_and_of_large_sets_keep_it_too() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::new();
     let path = dir.path().to_string_lossy().into_owned();
-    server.node().settings.dir.set(path.as_bytes().into());
-    server.node().settings.enable_debug_command.set(conf::ProtectedAction::Yes);
+    server.node().settings().dir.set(path.as_bytes().into());
+    server.node().settings().enable_debug_command.set(conf::ProtectedAction::Yes);
     for number in 0..4000 {
         server.line(&format!("sadd s{number} a b {number}"));
         server.line(&format!("pexpirememberat s{number} a 99999999999999"));

@@ -103,7 +103,7 @@ fn expired_fields_are_removed_first() {
     server.check("sort_ro l by nosort get h*->f", &array("~"));
     server.apply(&mut link, "sort l by nosort get h*->f store d");
     server.check("lrange d 0 -1", &array("v"));
-    let alone = server.node().keyspace.global_lock.exclusive();
+    let alone = server.node().data().keyspace.global_lock.exclusive();
     server.node().change_role(&alone, None);
     drop(alone);
     server.check_log(

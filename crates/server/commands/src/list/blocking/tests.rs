@@ -3,8 +3,8 @@
 
 use crate::harness::Server;
 use engine::Session;
+use engine::connections::mailbox::{Answer, Message};
 use engine::context::Outcome;
-use engine::mailbox::{Answer, Message};
 use std::collections::BTreeMap;
 
 /// A server and its blocked connections.
@@ -54,7 +54,11 @@ impl BlockedClients {
     fn check(&mut self, line: &str, expected: &str, replies: &[&str]) {
         self.server.check(line, expected);
         assert_eq!(self.replies(), replies, "{line}");
-        assert_eq!(self.server.node().waiters.counts().0, self.waiting.len(), "{line}");
+        assert_eq!(
+            self.server.node().connections().waiters.counts().0,
+            self.waiting.len(),
+            "{line}"
+        );
     }
 
     /// Checks the commands logged since the last call.
@@ -125,7 +129,7 @@ fn blocked_clients_are_served_in_order() {
     clients.check("exists l", ":0\r\n", &[]);
     // No client is blocked on the other keys any more either.
     clients.check("rpush x 1", ":1\r\n", &[]);
-    assert_eq!(clients.server.node().waiters.counts(), (0, 0, 0));
+    assert_eq!(clients.server.node().connections().waiters.counts(), (0, 0, 0));
 }
 
 #[test]

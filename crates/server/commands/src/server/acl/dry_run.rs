@@ -47,13 +47,14 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let user = cx
         .node
+        .connections()
         .accounts
         .user(name)
         .ok_or_else(|| CommandError::Text(format!("ERR User '{}' not found", text(name))))?;
     // A container counts as a command only if no subcommand follows it.
     let is_one =
         |command: &&engine::CommandEntry| command.subcommands.is_empty() || request.len() < 2;
-    let command = cx.node.table.resolve(request).filter(is_one).ok_or_else(|| {
+    let command = cx.node.table().resolve(request).filter(is_one).ok_or_else(|| {
         CommandError::Text(format!("ERR Command '{}' not found", text(request.word(0))))
     })?;
     if !command.fits(request.len()) {

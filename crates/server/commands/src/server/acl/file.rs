@@ -31,7 +31,7 @@ pub(super) const SAVE: Command = Command {
 
 /// Returns the path of the ACL file.
 fn path(cx: &Context<'_>) -> Result<PathBuf, CommandError> {
-    let path = cx.node.settings.aclfile.string();
+    let path = cx.node.settings().aclfile.string();
     if path.is_empty() {
         return Err(CommandError::text(
             "ERR This Redis instance is not configured to use an ACL file. You may want to specify users \
@@ -44,7 +44,7 @@ fn path(cx: &Context<'_>) -> Result<PathBuf, CommandError> {
 
 fn load(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     path(cx)?;
-    let loaded = cx.node.accounts.configured(&*cx.node.disk);
+    let loaded = cx.node.connections().accounts.configured(&*cx.node.persistence().disk);
     let loaded = loaded.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     users::replace(cx, &loaded);
     cx.reply.ok();
@@ -53,7 +53,7 @@ fn load(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let path = path(cx)?;
-    if let Err(error) = cx.node.accounts.save(&path) {
+    if let Err(error) = cx.node.connections().accounts.save(&path) {
         tracing::warn!(
             "Writing ACL file for ACL SAVE: {}: {}",
             path.display(),

@@ -83,7 +83,7 @@ const WHOAMI: Command = Command {
 };
 
 fn cat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let commands = cx.node.accounts.book().commands;
+    let commands = cx.node.connections().accounts.book().commands;
     let Some(name) = args.next() else {
         cx.reply.array(commands.categories().count());
         for category in commands.categories() {
@@ -98,7 +98,7 @@ fn cat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         CommandError::Text(format!("ERR Unknown category '{}'", String::from_utf8_lossy(name)))
     })?;
     let belongs = |one: &&CommandEntry| spec::categories(&one.command.spec).contains(&category);
-    let found: Vec<_> = cx.node.table.all().iter().copied().filter(belongs).collect();
+    let found: Vec<_> = cx.node.table().all().iter().copied().filter(belongs).collect();
     cx.reply.array(found.len());
     for command in found {
         cx.reply.bulk(&command.full_name);

@@ -6,8 +6,8 @@ mod keys;
 use crate::harness::Server;
 use engine::Session;
 use engine::args::OwnedRequest;
+use engine::connections::mailbox::{Answer, Message};
 use engine::context::Outcome;
-use engine::mailbox::{Answer, Message};
 use transport::tls::Certificate;
 
 /// Creates a user with these rules and returns a connection authenticated as that user.
@@ -290,7 +290,7 @@ fn a_certificate_logs_its_user_in() {
             ..Certificate::default()
         };
         let mut session = server.other_session();
-        server.node().accounts.recognise(&session.info, || Some(certificate));
+        server.node().connections().accounts.recognise(&session.info, || Some(certificate));
         let name = format!("${}\r\n{expected}\r\n", expected.len());
         check_as(&mut server, &mut session, &[("acl whoami", &name)]);
         let stats = server.line("info stats");
@@ -315,7 +315,12 @@ fn guide() -> Server {
     let server = Server::new();
     let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
     let lines = GUIDE.iter().map(|line| words(line)).collect();
-    server.node().accounts.load(&*server.node().disk, lines).expect("valid ACL lines");
+    server
+        .node()
+        .connections()
+        .accounts
+        .load(&*server.node().persistence().disk, lines)
+        .expect("valid ACL lines");
     server
 }
 
@@ -339,9 +344,9 @@ fn users_may_run_the_same_commands_as_in_redis() {
     }
     let mut wrong = Vec::new();
     for (name, allowed_to_user) in &allowed {
-        let user = server.node().accounts.user(name.as_bytes()).unwrap();
+        let user = server.node().connections().accounts.user(name.as_bytes()).unwrap();
         for command in &allowed["admin"] {
-            let Some(found) = server.node().table.find_full(command.as_bytes()) else { continue };
+            let Some(found) = server.node().table().find_full(command.as_bytes()) else { continue };
             let owned = OwnedRequest::from_words(
                 words(command, found.arity, "1").iter().map(String::as_bytes),
             );

@@ -83,7 +83,8 @@ pub(super) const USERS: Command = Command {
 fn set_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
     let rules: Vec<&[u8]> = args.words().collect();
-    let (accounts, mut users) = (&cx.node.accounts, cx.node.accounts.users());
+    let (accounts, mut users) =
+        (&cx.node.connections().accounts, cx.node.connections().accounts.users());
     users
         .set(name, &rules, &accounts.book())
         .map_err(|error| CommandError::Text(format!("ERR {error}")))?;
@@ -96,7 +97,7 @@ fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.words().any(|name| name == acl::DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
     }
-    let mut users = cx.node.accounts.users();
+    let mut users = cx.node.connections().accounts.users();
     let deleted = args.words().filter(|name| users.remove(name)).count();
     replace(cx, &users);
     cx.reply.integer(i64::try_from(deleted).unwrap_or(i64::MAX));
@@ -107,23 +108,23 @@ fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 pub(super) fn replace(cx: &mut Context<'_>, users: &Users) {
     // The flags of these commands guarantee exclusive access.
     let Some(alone) = cx.exclusive else { return };
-    for client in engine::users::replace(cx.node, users, alone) {
+    for client in engine::connections::users::replace(cx.node, users, alone) {
         client::close(cx, &client);
     }
 }
 
 fn get_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let user = cx.node.accounts.user(args.bytes()?);
+    let user = cx.node.connections().accounts.user(args.bytes()?);
     replies::user(&mut cx.reply, user.as_deref());
     Ok(())
 }
 
 fn list(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    replies::lines(&mut cx.reply, &cx.node.accounts.users());
+    replies::lines(&mut cx.reply, &cx.node.connections().accounts.users());
     Ok(())
 }
 
 fn users(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    replies::names(&mut cx.reply, &cx.node.accounts.users());
+    replies::names(&mut cx.reply, &cx.node.connections().accounts.users());
     Ok(())
 }

@@ -7,10 +7,10 @@ use spec::{Arg, ArgKind, CommandSpec};
 pub(super) fn docs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut requested: Vec<&CommandEntry> = Vec::new();
     if args.left() == 0 {
-        requested.extend(cx.node.table.commands());
+        requested.extend(cx.node.table().commands());
     }
     while let Some(name) = args.next() {
-        requested.extend(cx.node.table.find_full(name));
+        requested.extend(cx.node.table().find_full(name));
     }
     write_all(&mut cx.reply, &requested);
     Ok(())

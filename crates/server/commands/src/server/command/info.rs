@@ -28,7 +28,7 @@ const SHOWN: &[Flag] = &[
 ];
 
 pub(super) fn all(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let commands = cx.node.table.commands();
+    let commands = cx.node.table().commands();
     cx.reply.array(commands.len());
     for command in commands {
         describe(&mut cx.reply, command);
@@ -42,7 +42,7 @@ pub(super) fn named(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
     }
     cx.reply.array(args.left());
     while let Some(name) = args.next() {
-        match cx.node.table.find_full(name) {
+        match cx.node.table().find_full(name) {
             Some(command) => describe(&mut cx.reply, command),
             None => cx.reply.null(),
         }

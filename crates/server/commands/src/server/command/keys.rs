@@ -13,7 +13,7 @@ fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, Comm
     let request = owned.request();
     let command = cx
         .node
-        .table
+        .table()
         .resolve(request)
         .ok_or_else(|| CommandError::text("ERR Invalid command specified"))?;
     if command.command.spec.keys.is_empty() {

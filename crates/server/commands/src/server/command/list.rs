@@ -40,7 +40,7 @@ pub(super) fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::Syntax);
     };
     let mut names = Vec::new();
-    for command in cx.node.table.commands() {
+    for command in cx.node.table().commands() {
         let subcommands = command.subcommands.iter().copied();
         let passing = std::iter::once(*command).chain(subcommands).filter(|c| filter.passes(c));
         names.extend(passing.map(|command| &command.full_name));

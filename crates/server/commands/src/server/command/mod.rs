@@ -135,7 +135,7 @@ const LIST: Command = Command {
 };
 
 fn count(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.reply.integer(i64::try_from(cx.node.table.commands().len()).unwrap_or(i64::MAX));
+    cx.reply.integer(i64::try_from(cx.node.table().commands().len()).unwrap_or(i64::MAX));
     Ok(())
 }
 

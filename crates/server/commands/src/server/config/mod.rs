@@ -64,7 +64,7 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     while let Some(pattern) = args.next() {
         patterns.push(pattern);
     }
-    let found = cx.node.settings.get(&patterns);
+    let found = cx.node.settings().get(&patterns);
     cx.reply.map(found.len());
     for (name, value) in found {
         // Each name is returned with the spelling that the client used.
@@ -77,16 +77,16 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn reset_stat(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.stats.reset();
-    cx.node.slots.usages.reset();
-    cx.node.scripts.evicted.store(0, Ordering::Relaxed);
-    cx.node.lazyfree.reset();
-    cx.node.defrag.reset();
-    cx.node.clients.accepted.store(0, Ordering::Relaxed);
-    cx.node.clients.rejected.store(0, Ordering::Relaxed);
-    cx.node.clients.evicted.store(0, Ordering::Relaxed);
-    cx.node.saves.state().saves = 0;
-    let mut file = cx.node.append_only.facts();
+    cx.node.telemetry().stats.reset();
+    cx.node.data().slots.usages.reset();
+    cx.node.scripts().cache.evicted.store(0, Ordering::Relaxed);
+    cx.node.memory().lazyfree.reset();
+    cx.node.memory().defrag.reset();
+    cx.node.connections().clients.accepted.store(0, Ordering::Relaxed);
+    cx.node.connections().clients.rejected.store(0, Ordering::Relaxed);
+    cx.node.connections().clients.evicted.store(0, Ordering::Relaxed);
+    cx.node.persistence().saves.state().saves = 0;
+    let mut file = cx.node.persistence().append_only.facts();
     (file.rewrites, file.failures, file.delayed_syncs) = (0, 0, 0);
     drop(file);
     cx.reply.ok();

@@ -27,7 +27,7 @@ fn rewrite(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 /// Returns the user lines for the configuration file, or `None` if users are stored in an ACL file.
 fn user_lines(cx: &Context<'_>) -> Option<UserLines> {
-    let (accounts, settings) = (&cx.node.accounts, &cx.node.settings);
+    let (accounts, settings) = (&cx.node.connections().accounts, cx.node.settings());
     if !settings.aclfile.is_empty() {
         return None;
     }
@@ -44,14 +44,12 @@ fn user_lines(cx: &Context<'_>) -> Option<UserLines> {
 
 /// Writes the settings that differ, or all settings if `everything` is set.
 pub(in crate::server) fn write(cx: &mut Context<'_>, everything: bool) -> CommandResult {
-    let Some(path) = &cx.node.config_path else {
+    let Some(path) = &cx.node.process().config_path else {
         return Err(CommandError::text("ERR The server is running without a config file"));
     };
     let users = user_lines(cx);
     let context = RewriteContext { everything, users, ..RewriteContext::default() };
-    let by_services = cx.node.services().and_then(|services| services.rewrite_settings(&context));
-    let written = by_services.unwrap_or_else(|| cx.node.settings.rewrite(path, &context));
-    if let Err(error) = written {
+    if let Err(error) = cx.node.settings().rewrite(path, &context) {
         tracing::warn!("CONFIG REWRITE failed: {error}");
         return Err(CommandError::Text(format!("ERR Rewriting config file: {error}")));
     }

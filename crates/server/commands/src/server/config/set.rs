@@ -4,10 +4,10 @@
 //! settings.
 
 use conf::{Action, Caller, SetError, table};
+use engine::services::SettingRefused;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use persist::append_only;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape, Secrets};
-use std::sync::atomic::Ordering;
 
 pub(super) const SET: Command = Command {
     spec: CommandSpec {
@@ -46,11 +46,11 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         pairs.push((name, args.bytes()?));
     }
     let waits = |(name, _): &(&[u8], &[u8])| table::row(name).is_some_and(|row| row.waits_for_data);
-    if cx.node.loading.load(Ordering::Acquire) && pairs.iter().any(waits) {
+    if cx.node.is_loading() && pairs.iter().any(waits) {
         return Err(CommandError::Loading);
     }
     cx.keys.release();
-    let settings = &cx.node.settings;
+    let settings = cx.node.settings();
     let change = settings.change(&pairs, caller(cx)).map_err(|error| refusal(&error))?;
     let actions = change.actions();
     if let Err((failed, error)) = perform(cx, actions.range(..)) {
@@ -63,9 +63,7 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         return Err(refusal(&error));
     }
-    if let Some(services) = cx.node.services() {
-        services.settings_changed(cx.exclusive);
-    }
+    cx.node.services().settings_changed(cx.exclusive);
     cx.node.refresh();
     cx.reply.ok();
     Ok(())
@@ -77,22 +75,27 @@ fn perform<'a>(
     actions: impl Iterator<Item = (&'a Action, &'a &'static str)>,
 ) -> Result<(), (Action, SetError)> {
     for (action, name) in actions {
-        let refused = |text| (*action, SetError::Apply((*name).to_owned(), text));
-        act(cx, *action).map_err(refused)?;
+        let refused = |error: SettingRefused| {
+            (*action, SetError::Apply((*name).to_owned(), error.to_string()))
+        };
+        apply(cx, *action).map_err(refused)?;
     }
     Ok(())
 }
 
-fn act(cx: &Context<'_>, action: Action) -> Result<(), String> {
-    let (node, settings) = (cx.node, &cx.node.settings);
+fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
+    let (node, settings) = (cx.node, cx.node.settings());
     match action {
         Action::Defragmentation => {
-            if settings.activedefrag.get() && !node.defrag.is_possible() {
-                return Err(NO_DEFRAGMENTATION.to_owned());
+            if settings.activedefrag.get() && !node.memory().defrag.is_possible() {
+                return Err(SettingRefused::Defragmentation(NO_DEFRAGMENTATION));
             }
         }
         Action::Program(action) => {
-            return node.services().map_or(Ok(()), |services| services.act(action));
+            return node
+                .services()
+                .process()
+                .map_or(Ok(()), |process| process.apply_setting(action));
         }
         Action::AppendOnly => {
             if let Some(alone) = cx.exclusive {
@@ -102,15 +105,15 @@ fn act(cx: &Context<'_>, action: Action) -> Result<(), String> {
         Action::AppendOnlyRules => append_only::rules_changed(node),
         Action::Backlog => {
             settings.repl_backlog_size.set(settings.repl_backlog_size.get().max(BACKLOG_BYTES_MIN));
-            node.log.resize(settings.repl_backlog_size.count());
+            node.role().log.resize(settings.repl_backlog_size.count());
         }
         Action::DefaultPassword => {
             if let Some(alone) = cx.exclusive {
-                let mut users = node.accounts.users();
-                let book = node.accounts.book();
+                let mut users = node.connections().accounts.users();
+                let book = node.connections().accounts.book();
                 users.set_default_password(&settings.requirepass.get(), &book);
                 // No user loses a permission, so no connection needs to be closed.
-                engine::users::replace(node, &users, alone);
+                engine::connections::users::replace(node, &users, alone);
             }
         }
         Action::Gates => {

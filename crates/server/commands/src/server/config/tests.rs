@@ -84,9 +84,9 @@ fn statistics_are_cleared() {
     server.line("get nokey");
     server.line("get");
     let node = server.node();
-    node.saves.state().saves = 1;
-    node.append_only.facts().rewrites = 1;
-    node.clients.evicted.store(1, std::sync::atomic::Ordering::Relaxed);
+    node.persistence().saves.state().saves = 1;
+    node.persistence().append_only.facts().rewrites = 1;
+    node.connections().clients.evicted.store(1, std::sync::atomic::Ordering::Relaxed);
     server.check("config resetstat", "+OK\r\n");
     let rest = server.line("info everything");
     for fact in ["rdb_saves:0", "aof_rewrites:0", "evicted_clients:0"] {

@@ -2,9 +2,9 @@
 
 use crate::generic::object::references;
 use base::Millis;
-use engine::functions::Libraries;
-use engine::image;
+use engine::data::image;
 use engine::keys::{KeyLocation, kind_of};
+use engine::scripts::functions::Libraries;
 use engine::{Args, CommandError, CommandResult, Context};
 use keyspace::{Entry, Keyspace, Shard};
 use persist::append_only::{self, load};
@@ -24,7 +24,7 @@ fn digest_of(initial: ValueDigest, entry: &Entry) -> Digest {
 
 pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let mut dbs: BTreeMap<u32, KeysDigest> = BTreeMap::new();
-    cx.node.keyspace.each_shard(|_, shard| {
+    cx.node.data().keyspace.each_shard(|_, shard| {
         for (number, db) in shard.dbs().filter(|(_, db)| !db.is_empty()) {
             let keys = dbs.entry(number).or_default();
             for entry in db.iter() {
@@ -55,7 +55,7 @@ pub(super) fn digest_value(cx: &mut Context<'_>, args: &mut Args<'_>) -> Command
 fn about_nodes(cx: &Context<'_>, (nodes, count, bytes): (usize, usize, usize)) -> String {
     // In hundredths, truncated.
     let Some(average) = (count * 100).checked_div(nodes) else { return String::new() };
-    let settings = &cx.node.settings;
+    let settings = cx.node.settings();
     format!(
         " ql_nodes:{nodes} ql_avg_node:{}.{:02} ql_listpack_max:{} ql_compressed:{} \
          ql_uncompressed_size:{}",
@@ -70,13 +70,13 @@ fn about_nodes(cx: &Context<'_>, (nodes, count, bytes): (usize, usize, usize)) -
 pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.bytes()?;
     let clock = cx.node.access_clock();
-    let mut encoder = Encoder::new(cx.node.settings.rdbcompression.get());
+    let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     // Include expired keys.
     let (db, place) = (cx.keys.db, KeyLocation::of(key));
     let shard = cx.keys.shard_at(place.shard());
     let entry = shard.and_then(|shard| shard.find(db, place.hash, key));
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
-    let references = references(entry, &cx.node.settings);
+    let references = references(entry, cx.node.settings());
     let encoding = image::encoding(entry);
     // Exclude the leading type byte and the trailer.
     let len = payload::dump(&mut encoder, image::saved(entry)).len() - payload::FRAME_LEN;
@@ -108,7 +108,7 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
         }
         None => None,
     };
-    let limit = cx.node.settings.proto_max_bulk_len.count();
+    let limit = cx.node.settings().proto_max_bulk_len.count();
     if size.is_some_and(|size| size as u64 > limit) {
         return Err(CommandError::TooLong);
     }
@@ -130,7 +130,7 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
 /// Returns the load options for a reload.
 fn load_options<'a>(cx: &Context<'a>, expired_before: Option<Millis>) -> LoadOptions<'a> {
     let options = LoadOptions::of(cx.node, expired_before);
-    let checksum = options.checksum && !cx.node.debug.skip_checksums.load(Ordering::Relaxed);
+    let checksum = options.checksum && !cx.node.debug().skip_checksums.load(Ordering::Relaxed);
     LoadOptions { checksum, ..options }
 }
 
@@ -139,7 +139,7 @@ pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
     let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     let node = cx.node;
-    let directory = append_only::directory(&node.settings, &node.disk);
+    let directory = append_only::directory(node.settings(), &node.persistence().disk);
     let loaded = append_only::flush(node).and_then(|()| {
         let found = load::find(&directory, None).map_err(|error| error.to_string())?;
         let found = found.ok_or("there is no append-only file")?;
@@ -171,7 +171,7 @@ fn merge_previous(
     merges: bool,
 ) -> bool {
     let node = cx.node;
-    let mut joined = Libraries::clone(&node.functions.libraries());
+    let mut joined = Libraries::clone(&node.scripts().functions.libraries());
     let mut clashes = false;
     for code in libraries.codes() {
         clashes |= joined.add(code.to_vec(), false).is_err();
@@ -183,13 +183,13 @@ fn merge_previous(
         }
     }
     let is_there = |(index, db, key): &(u16, u32, Box<[u8]>)| {
-        node.keyspace.lock(*index).find(*db, Keyspace::hash(key), key).is_some()
+        node.data().keyspace.lock(*index).find(*db, Keyspace::hash(key), key).is_some()
     };
     clashes |= keys.iter().any(is_there);
     if clashes && !merges {
-        node.functions.replace(Libraries::clone(libraries));
+        node.scripts().functions.replace(Libraries::clone(libraries));
         for (index, old) in (0..).zip(&mut before) {
-            let mut shard = node.keyspace.lock(index);
+            let mut shard = node.data().keyspace.lock(index);
             let numbers: BTreeSet<u32> = shard.dbs().chain(old.dbs()).map(|(db, _)| db).collect();
             for db in numbers {
                 drop(shard.replace(db, old.clear(db).unwrap_or_default(), cx.now));
@@ -197,11 +197,11 @@ fn merge_previous(
         }
         return false;
     }
-    node.functions.replace(joined);
+    node.scripts().functions.replace(joined);
     for (index, db, key) in keys {
         let hash = Keyspace::hash(&key);
         let entry = before.get_mut(usize::from(index)).and_then(|old| old.remove(db, hash, &key));
-        let mut shard = node.keyspace.lock(index);
+        let mut shard = node.data().keyspace.lock(index);
         if let Some(entry) = entry.filter(|_| shard.find(db, hash, &key).is_none()) {
             shard.insert(db, hash, entry);
         }
@@ -227,12 +227,12 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     if saves {
         save_now(cx.node, alone).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
-    let settings = &cx.node.settings;
+    let settings = cx.node.settings();
     let path = Path::new(&settings.dir.string()).join(settings.dbfilename.string());
-    let options = load_options(cx, (!cx.node.replication.is_replica()).then_some(cx.now));
-    let loaded = load_file(&*cx.node.disk, &path, options, |_| {}).ok().flatten();
+    let options = load_options(cx, (!cx.node.role().replication.is_replica()).then_some(cx.now));
+    let loaded = load_file(&*cx.node.persistence().disk, &path, options, |_| {}).ok().flatten();
     let is_loaded = loaded.is_some_and(|dataset| {
-        let libraries = cx.node.functions.libraries();
+        let libraries = cx.node.scripts().functions.libraries();
         let keys = dataset.install(cx.node, alone);
         flushes || merge_previous(cx, keys, &libraries, merges)
     });

@@ -269,7 +269,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
 ];
 
 fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let allowed = match cx.node.settings.enable_debug_command.get() {
+    let allowed = match cx.node.settings().enable_debug_command.get() {
         ProtectedAction::Yes => true,
         ProtectedAction::Local => caller(cx) == Caller::Local,
         ProtectedAction::No => false,
@@ -302,7 +302,7 @@ fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn mallctl(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
     let value = if args.left() > 0 { Some(args.integer()?) } else { None };
-    let number = engine::memory::number(name, value)
+    let number = engine::memory::usage::number(name, value)
         .ok_or_else(|| CommandError::text("ERR The allocator has no number of that name"))?;
     cx.reply.integer(number);
     Ok(())
@@ -321,14 +321,18 @@ fn log(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn flush_sleep(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let micros = values::string::parse_i64(args.bytes()?).unwrap_or(0);
-    cx.node.append_only.flush_sleep_us.store(micros.unsigned_abs(), Ordering::Relaxed);
+    cx.node
+        .persistence()
+        .append_only
+        .flush_sleep_us
+        .store(micros.unsigned_abs(), Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn set_active_expire(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let on = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.debug.active_expire.store(on, Ordering::Relaxed);
+    cx.node.debug().active_expire.store(on, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -341,45 +345,43 @@ fn panic_on_change(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn stop_at_syncs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let stops = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.replication.stops_at_syncs.store(stops, Ordering::Relaxed);
+    cx.node.role().replication.stops_at_syncs.store(stops, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn main_wait(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let seconds = values::string::parse_i64(args.bytes()?).unwrap_or(0);
-    cx.node.replication.main_wait_s.store(seconds.unsigned_abs(), Ordering::Relaxed);
-    if let Some(services) = cx.node.services() {
-        services.settings_changed(cx.exclusive);
-    }
+    cx.node.role().replication.main_wait_s.store(seconds.unsigned_abs(), Ordering::Relaxed);
+    cx.node.services().settings_changed(cx.exclusive);
     cx.reply.ok();
     Ok(())
 }
 
 fn pause_cron(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let paused = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.debug.cron_paused.store(paused, Ordering::Relaxed);
+    cx.node.debug().cron_paused.store(paused, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn turn_cpu(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let on = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.stats.measures_turn_cpu.store(on, Ordering::Relaxed);
+    cx.node.telemetry().stats.measures_turn_cpu.store(on, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn skip_checksums(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let skips = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.debug.skip_checksums.store(skips, Ordering::Relaxed);
+    cx.node.debug().skip_checksums.store(skips, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn allow_all_in_scripts(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let allows = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.debug.allows_all_in_scripts.store(allows, Ordering::Relaxed);
+    cx.node.debug().allows_all_in_scripts.store(allows, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -395,7 +397,7 @@ fn packed_threshold(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
     let size = size.and_then(|size| usize::try_from(size).ok()).ok_or_else(|| {
         CommandError::text("ERR argument must be a memory value bigger than 1 and smaller than 4gb")
     })?;
-    cx.node.debug.list_long_bytes_min.store(size, Ordering::Relaxed);
+    cx.node.debug().list_long_bytes_min.store(size, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -412,8 +414,11 @@ fn sleep(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let seconds = std::str::from_utf8(args.bytes()?).ok().and_then(|text| text.parse::<f64>().ok());
     let seconds = seconds.filter(|seconds| *seconds > 0.0).unwrap_or(0.0).min(SLEEP_S_MAX);
     let how_long = Duration::try_from_secs_f64(seconds).unwrap_or_default();
-    match cx.node.services() {
-        Some(services) => services.sleep(how_long),
+    if let Some(replication) = cx.node.services().replication() {
+        replication.pause(how_long);
+    }
+    match cx.node.services().cluster() {
+        Some(cluster) => cluster.sleep(how_long),
         None => std::thread::sleep(how_long),
     }
     cx.reply.ok();

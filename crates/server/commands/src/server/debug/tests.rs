@@ -2,11 +2,11 @@
 
 use crate::harness::Server;
 use conf::ProtectedAction;
-use engine::client::Origin;
+use engine::connections::client::Origin;
 
 fn server() -> Server {
     let server = Server::new();
-    server.node().settings.enable_debug_command.set(ProtectedAction::Yes);
+    server.node().settings().enable_debug_command.set(ProtectedAction::Yes);
     server
 }
 
@@ -17,7 +17,7 @@ fn is_off_unless_allowed() {
          \"local\", you can run it from a local connection, otherwise you need to set this option \
          in the configuration file, and then restart the server.\r\n";
     server.check("debug sleep 0", refusal);
-    server.node().settings.enable_debug_command.set(ProtectedAction::Local);
+    server.node().settings().enable_debug_command.set(ProtectedAction::Local);
     server.check("debug sleep 0", refusal);
     let origin = Origin { address: "127.0.0.1:5".into(), ..Origin::default() };
     server.session.info = server.node().connect(origin);
@@ -57,7 +57,7 @@ fn replies_match_redis() {
     for (line, expected) in rows {
         server.check(line, &expected);
     }
-    assert!(!server.node().debug.active_expire.load(std::sync::atomic::Ordering::Relaxed));
+    assert!(!server.node().debug().active_expire.load(std::sync::atomic::Ordering::Relaxed));
     let object = server.line("debug object k");
     assert!(object.starts_with("+Value at:0x"), "{object}");
     assert!(object.contains(" refcount:1 encoding:embstr serializedlength:2 lru:"), "{object}");
@@ -66,13 +66,13 @@ fn replies_match_redis() {
 #[test]
 fn populates_without_replicating() {
     let mut server = server();
-    let before = server.node().log.end();
+    let before = server.node().role().log.end();
     server.check("debug populate 3", "+OK\r\n");
     server.check("debug populate 2 big 20", "+OK\r\n");
     server.check("get key:2", "$7\r\nvalue:2\r\n");
     assert_eq!(server.line("get big:1").len(), "$20\r\n".len() + 20 + 2);
-    assert_eq!(server.node().keyspace.count(0).0, 5);
-    assert_eq!(server.node().log.end(), before);
+    assert_eq!(server.node().data().keyspace.count(0).0, 5);
+    assert_eq!(server.node().role().log.end(), before);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn reloads_what_it_saved() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = server();
     let path = dir.path().to_string_lossy().into_owned();
-    server.node().settings.dir.set(path.as_bytes().into());
+    server.node().settings().dir.set(path.as_bytes().into());
     let failed = "-ERR Error trying to load the RDB dump, check server logs.\r\n";
     server.check("debug reload nosave", failed);
     server.check("append k v", ":1\r\n");
@@ -98,13 +98,13 @@ fn loading_an_append_only_file_honors_the_configured_delay() {
     let mut server = server();
     let dir = tempfile::tempdir().expect("a directory");
     let node = server.node();
-    node.settings.dir.set(dir.path().to_string_lossy().as_bytes().into());
-    node.settings.appendonly.set(true);
+    node.settings().dir.set(dir.path().to_string_lossy().as_bytes().into());
+    node.settings().appendonly.set(true);
     persist::append_only::start(node, None).expect("a file");
     for number in 0..KEYS {
         server.check(&format!("set {number} v"), "+OK\r\n");
     }
-    node.settings.key_load_delay.set(2_000);
+    node.settings().key_load_delay.set(2_000);
     let began = base::clock::monotonic();
     server.check("debug loadaof", "+OK\r\n");
     // The clock has millisecond resolution.

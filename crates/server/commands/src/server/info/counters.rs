@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 /// Writes a line for each command that was called or rejected.
 pub(super) fn commands(facts: &Facts<'_>, text: &mut String) {
-    for command in facts.node.table.all() {
-        let [calls, usec, rejected, failed] = facts.node.stats.command(command.index);
+    for command in facts.node.table().all() {
+        let [calls, usec, rejected, failed] = facts.node.telemetry().stats.command(command.index);
         if calls + rejected + failed == 0 {
             continue;
         }
@@ -22,16 +22,16 @@ pub(super) fn commands(facts: &Facts<'_>, text: &mut String) {
 
 /// Writes a line for each error code that was returned.
 pub(super) fn errors(facts: &Facts<'_>, text: &mut String) {
-    for (code, count) in facts.node.stats.errors() {
+    for (code, count) in facts.node.telemetry().stats.errors() {
         let _ = write!(text, "errorstat_{code}:count={count}\r\n");
     }
 }
 
 /// Writes a line of percentiles, in microseconds, for each command whose latency was measured.
 pub(super) fn latencies(facts: &Facts<'_>, text: &mut String) {
-    let percentiles = facts.node.settings.latency_tracking_info_percentiles.get();
-    for command in facts.node.table.all() {
-        let measured = facts.node.stats.latency(command.index);
+    let percentiles = facts.node.settings().latency_tracking_info_percentiles.get();
+    for command in facts.node.table().all() {
+        let measured = facts.node.telemetry().stats.latency(command.index);
         if measured.total() == 0 {
             continue;
         }

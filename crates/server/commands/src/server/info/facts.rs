@@ -3,10 +3,11 @@
 use super::cpu::Times;
 use base::{HostPort, Millis, RunId};
 use engine::Node;
-use engine::client::ClientInfo;
-use engine::evict::not_counted;
-use engine::memory::used_memory;
-use engine::replication::{Link, ReplicaRow};
+use engine::connections::client::ClientInfo;
+use engine::memory::evict::not_counted;
+use engine::memory::usage::used_memory;
+use engine::role::replication::{Link, ReplicaRow};
+use engine::services::ClusterService;
 use psync::history::History;
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the number of cluster bus connections and their memory usage in bytes.
     pub(in crate::server) fn cluster_links(&self) -> (usize, usize) {
-        self.node.services().map_or((0, 0), engine::Services::cluster_links)
+        self.node.services().cluster().map_or((0, 0), ClusterService::links)
     }
 
     pub(super) fn times(&self) -> &Times {
@@ -82,16 +83,22 @@ impl<'a> Facts<'a> {
     pub(in crate::server) fn memory(&self) -> &Memory {
         self.memory.get_or_init(|| {
             let (used, not_counted) = used_and_not_counted(self.node);
-            let peak = self.node.stats.peak_memory.fetch_max(used, Ordering::Relaxed).max(used);
+            let peak = self
+                .node
+                .telemetry()
+                .stats
+                .peak_memory
+                .fetch_max(used, Ordering::Relaxed)
+                .max(used);
             let bytes = |read: Result<usize, tikv_jemalloc_ctl::Error>| {
                 read.map_or(0, |bytes| bytes as u64)
             };
             let is_replica = |client: &&Arc<ClientInfo>| client.replica.load(Ordering::Relaxed);
             let clients = self.clients().iter().filter(|client| !is_replica(client));
-            let log = self.node.log.memory() as u64;
-            let backlog = self.node.log.backlog().map_or(0, |window| window.capacity);
-            let replicas = self.node.log.lag_bytes().saturating_sub(backlog).min(log);
-            let buffers = self.node.replication.output_buffer_bytes() as u64;
+            let log = self.node.role().log.memory() as u64;
+            let backlog = self.node.role().log.backlog().map_or(0, |window| window.capacity);
+            let replicas = self.node.role().log.lag_bytes().saturating_sub(backlog).min(log);
+            let buffers = self.node.role().replication.output_buffer_bytes() as u64;
             Memory {
                 used,
                 not_counted,
@@ -109,7 +116,7 @@ impl<'a> Facts<'a> {
 
     pub(in crate::server) fn replication(&self) -> &ReplicationFacts {
         self.replication.get_or_init(|| {
-            let state = self.node.replication.state();
+            let state = self.node.role().replication.state();
             ReplicationFacts {
                 primary: state.primary.clone(),
                 history: state.history,
@@ -126,12 +133,12 @@ impl<'a> Facts<'a> {
     }
 
     pub(in crate::server) fn clients(&self) -> &[Arc<ClientInfo>] {
-        self.clients.get_or_init(|| self.node.clients.all())
+        self.clients.get_or_init(|| self.node.connections().clients.all())
     }
 
     /// Returns the uptime in seconds.
     pub(in crate::server) fn uptime_s(&self) -> u64 {
-        self.now.since(self.node.started).0 / 1000
+        self.now.since(self.node.process().started).0 / 1000
     }
 }
 

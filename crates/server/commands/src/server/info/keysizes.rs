@@ -25,7 +25,7 @@ const NAMES: &[(Kind, &str)] = &[
 /// twice that.
 pub(super) fn distributions(facts: &Facts<'_>, text: &mut String) {
     let mut counts: BTreeMap<(u32, usize), BTreeMap<u64, u64>> = BTreeMap::new();
-    facts.node.keyspace.each_shard(|_, shard| {
+    facts.node.data().keyspace.each_shard(|_, shard| {
         for (number, db) in shard.dbs().filter(|(db, _)| !facts.node.is_stage(*db)) {
             for entry in db.iter() {
                 let kind = kind_of(entry);

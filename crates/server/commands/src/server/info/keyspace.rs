@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 pub(super) fn dbs(facts: &Facts<'_>, text: &mut String) {
     let mut counts: BTreeMap<u32, (usize, usize)> = BTreeMap::new();
-    facts.node.keyspace.each_shard(|_, shard| {
+    facts.node.data().keyspace.each_shard(|_, shard| {
         let is_shown = |number: u32, db: &Db| !db.is_empty() && !facts.node.is_stage(number);
         for (number, db) in shard.dbs().filter(|(number, db)| is_shown(*number, db)) {
             let (keys, expires) = counts.entry(number).or_default();

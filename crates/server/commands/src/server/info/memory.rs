@@ -27,19 +27,21 @@ pub(super) const FIELDS: &[Field] = &[
     Always("used_memory_lua", |facts| lua(facts).0.to_string()),
     Always("used_memory_vm_eval", |facts| lua(facts).0.to_string()),
     Always("used_memory_lua_human", |facts| human(lua(facts).0)),
-    Always("used_memory_scripts_eval", |facts| facts.node.scripts.size().1.to_string()),
-    Always("number_of_cached_scripts", |facts| facts.node.scripts.size().0.to_string()),
-    Always("number_of_functions", |facts| facts.node.functions.count().to_string()),
-    Always("number_of_libraries", |facts| facts.node.functions.libraries().len().to_string()),
+    Always("used_memory_scripts_eval", |facts| facts.node.scripts().cache.size().1.to_string()),
+    Always("number_of_cached_scripts", |facts| facts.node.scripts().cache.size().0.to_string()),
+    Always("number_of_functions", |facts| facts.node.scripts().functions.count().to_string()),
+    Always("number_of_libraries", |facts| {
+        facts.node.scripts().functions.libraries().len().to_string()
+    }),
     Always("used_memory_vm_functions", |facts| lua(facts).1.to_string()),
     Always("used_memory_vm_total", |facts| (lua(facts).0 + lua(facts).1).to_string()),
     Always("used_memory_vm_total_human", |facts| human(lua(facts).0 + lua(facts).1)),
     Always("used_memory_functions", |facts| libraries(facts).to_string()),
     Always("used_memory_scripts", |facts| scripts_and_libraries(facts).to_string()),
     Always("used_memory_scripts_human", |facts| human(scripts_and_libraries(facts))),
-    Always("maxmemory", |facts| facts.node.settings.maxmemory.get().to_string()),
-    Always("maxmemory_human", |facts| human(facts.node.settings.maxmemory.count())),
-    Always("maxmemory_policy", |facts| facts.node.settings.maxmemory_policy.get().to_string()),
+    Always("maxmemory", |facts| facts.node.settings().maxmemory.get().to_string()),
+    Always("maxmemory_human", |facts| human(facts.node.settings().maxmemory.count())),
+    Always("maxmemory_policy", |facts| facts.node.settings().maxmemory_policy.get().to_string()),
     Always("allocator_frag_ratio", |facts| over(facts.memory().active, facts.memory().used)),
     Always("allocator_frag_bytes", |facts| beyond(facts.memory().active, facts.memory().used)),
     Always("allocator_rss_ratio", |facts| over(facts.memory().resident, facts.memory().active)),
@@ -60,13 +62,13 @@ pub(super) const FIELDS: &[Field] = &[
     // A table grows by one bucket at a time.
     Always("mem_overhead_db_hashtable_rehashing", |_| "0".into()),
     Always("mem_allocator", |_| "jemalloc-5.3.0".into()),
-    Always("active_defrag_running", |facts| facts.node.defrag.stats().running.to_string()),
-    Always("lazyfree_pending_objects", |facts| facts.node.lazyfree.pending().to_string()),
-    Always("lazyfreed_objects", |facts| facts.node.lazyfree.freed().to_string()),
+    Always("active_defrag_running", |facts| facts.node.memory().defrag.stats().running.to_string()),
+    Always("lazyfree_pending_objects", |facts| facts.node.memory().lazyfree.pending().to_string()),
+    Always("lazyfreed_objects", |facts| facts.node.memory().lazyfree.freed().to_string()),
 ];
 
 pub(in crate::server) fn startup(facts: &Facts<'_>) -> u64 {
-    facts.node.stats.startup_memory.load(Ordering::Relaxed).min(facts.memory().used)
+    facts.node.telemetry().stats.startup_memory.load(Ordering::Relaxed).min(facts.memory().used)
 }
 
 pub(in crate::server) fn overhead(facts: &Facts<'_>) -> u64 {
@@ -80,18 +82,18 @@ pub(in crate::server) fn dataset(facts: &Facts<'_>) -> u64 {
 
 /// Returns the Lua memory usage in bytes for scripts and for functions.
 fn lua(facts: &Facts<'_>) -> (u64, u64) {
-    let stats = &facts.node.stats;
+    let stats = &facts.node.telemetry().stats;
     (stats.sum(|one| &one.scripts_bytes), stats.sum(|one| &one.functions_bytes))
 }
 
 /// Returns the size of the function libraries in bytes, excluding Lua memory.
 fn libraries(facts: &Facts<'_>) -> u64 {
-    facts.node.functions.libraries().codes().map(|code| code.len() as u64).sum()
+    facts.node.scripts().functions.libraries().codes().map(|code| code.len() as u64).sum()
 }
 
 /// Returns the size of scripts and libraries in bytes, excluding Lua memory.
 fn scripts_and_libraries(facts: &Facts<'_>) -> u64 {
-    facts.node.scripts.size().1 as u64 + libraries(facts)
+    facts.node.scripts().cache.size().1 as u64 + libraries(facts)
 }
 
 fn percent(part: u64, whole: u64) -> String {

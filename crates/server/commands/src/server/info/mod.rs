@@ -113,7 +113,9 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["latencystats"], "Latencystats")
     },
     Section {
-        fields: &[Field::Always("cluster_enabled", |facts| facts::flag(facts.node.slots.is_on()))],
+        fields: &[Field::Always("cluster_enabled", |facts| {
+            facts::flag(facts.node.data().slots.is_on())
+        })],
         ..Section::new(&["cluster"], "Cluster")
     },
     Section {

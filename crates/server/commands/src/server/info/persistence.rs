@@ -3,70 +3,91 @@
 
 use super::Field::{self, Always, Lines, When};
 use super::facts::{Facts, flag};
-use engine::append_only;
-use engine::loading::LoadProgress;
+use engine::data::loading::LoadProgress;
+use engine::persistence::append_only;
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::atomic::Ordering;
 
 /// The most types that `opaque_types` lists.
 const OPAQUE_TYPES_MAX: usize = 32;
 
 pub(super) const FIELDS: &[Field] = &[
-    Always("loading", |facts| flag(facts.node.loading.load(Ordering::Acquire))),
+    Always("loading", |facts| flag(facts.node.is_loading())),
     Always("async_loading", |facts| flag(facts.replication().link.is_loading)),
     Always("current_cow_peak", ahead_bytes),
     Always("current_cow_size", ahead_bytes),
     Always("current_cow_size_age", |_| "0".into()),
     Always("current_fork_perc", progress_percent),
-    Always("current_save_keys_processed", |facts| facts.node.saves.state().keys_saved.to_string()),
-    Always("current_save_keys_total", |facts| facts.node.saves.state().keys_total.to_string()),
+    Always("current_save_keys_processed", |facts| {
+        facts.node.persistence().saves.state().keys_saved.to_string()
+    }),
+    Always("current_save_keys_total", |facts| {
+        facts.node.persistence().saves.state().keys_total.to_string()
+    }),
     Always("rdb_changes_since_last_save", |facts| {
-        let saved = facts.node.saves.state().saved_changes;
-        facts.node.changes.load(Ordering::Relaxed).saturating_sub(saved).to_string()
+        let saved = facts.node.persistence().saves.state().saved_changes;
+        facts.node.data().changes().saturating_sub(saved).to_string()
     }),
     // As in Redis, a snapshot for replicas counts as a background save.
     Always("rdb_bgsave_in_progress", |facts| {
         flag(is_saving(facts) || facts.replication().snapshots > 0)
     }),
-    Always("rdb_last_save_time", |facts| facts.node.saves.state().last_save_s.to_string()),
-    Always("rdb_last_bgsave_status", |facts| status(facts.node.saves.state().last_ok)),
+    Always("rdb_last_save_time", |facts| {
+        facts.node.persistence().saves.state().last_save_s.to_string()
+    }),
+    Always("rdb_last_bgsave_status", |facts| {
+        status(facts.node.persistence().saves.state().last_ok)
+    }),
     Always("rdb_last_bgsave_time_sec", |facts| {
-        facts.node.saves.state().last_duration_s.to_string()
+        facts.node.persistence().saves.state().last_duration_s.to_string()
     }),
     Always("rdb_current_bgsave_time_sec", |facts| {
-        let started = facts.node.saves.state().started;
+        let started = facts.node.persistence().saves.state().started;
         started.map_or_else(|| "-1".into(), |at| (facts.now.since(at).0 / 1000).to_string())
     }),
-    Always("rdb_saves", |facts| facts.node.saves.state().saves.to_string()),
-    Always("rdb_last_cow_size", |facts| facts.node.saves.state().last_ahead_bytes.to_string()),
-    Always("rdb_last_load_keys_expired", |facts| facts.node.saves.state().loaded.1.to_string()),
-    Always("rdb_last_load_keys_loaded", |facts| facts.node.saves.state().loaded.0.to_string()),
-    Always("rdb_last_load_keys_dropped", |facts| facts.node.saves.state().dropped_keys.to_string()),
+    Always("rdb_saves", |facts| facts.node.persistence().saves.state().saves.to_string()),
+    Always("rdb_last_cow_size", |facts| {
+        facts.node.persistence().saves.state().last_ahead_bytes.to_string()
+    }),
+    Always("rdb_last_load_keys_expired", |facts| {
+        facts.node.persistence().saves.state().loaded.1.to_string()
+    }),
+    Always("rdb_last_load_keys_loaded", |facts| {
+        facts.node.persistence().saves.state().loaded.0.to_string()
+    }),
+    Always("rdb_last_load_keys_dropped", |facts| {
+        facts.node.persistence().saves.state().dropped_keys.to_string()
+    }),
     Lines(&["opaque_keys", "opaque_types:<type>=<keys>,..."], opaque_keys),
     Always("opaque_module_aux_records", |facts| {
         facts.node.retained_module_data().len().to_string()
     }),
-    Always("aof_enabled", |facts| flag(facts.node.settings.appendonly.get())),
-    Always("aof_rewrite_in_progress", |facts| flag(facts.node.append_only.facts().is_rewriting())),
+    Always("aof_enabled", |facts| flag(facts.node.settings().appendonly.get())),
+    Always("aof_rewrite_in_progress", |facts| {
+        flag(facts.node.persistence().append_only.facts().is_rewriting())
+    }),
     Always("aof_rewrite_scheduled", |facts| {
-        flag(facts.node.append_only.facts().scheduled.is_some())
+        flag(facts.node.persistence().append_only.facts().scheduled.is_some())
     }),
     Always("aof_last_rewrite_time_sec", |facts| {
-        facts.node.append_only.facts().last_rewrite_s.to_string()
+        facts.node.persistence().append_only.facts().last_rewrite_s.to_string()
     }),
     Always("aof_current_rewrite_time_sec", |facts| {
-        let began = facts.node.append_only.facts().rewrite_began;
+        let began = facts.node.persistence().append_only.facts().rewrite_began;
         began.map_or_else(|| "-1".into(), |at| (facts.now.since(at).0 / 1000).to_string())
     }),
     Always("aof_last_bgrewrite_status", |facts| {
-        status(facts.node.append_only.facts().last_rewrite_ok)
+        status(facts.node.persistence().append_only.facts().last_rewrite_ok)
     }),
-    Always("aof_rewrites", |facts| facts.node.append_only.facts().rewrites.to_string()),
+    Always("aof_rewrites", |facts| {
+        facts.node.persistence().append_only.facts().rewrites.to_string()
+    }),
     Always("aof_rewrites_consecutive_failures", |facts| {
-        facts.node.append_only.facts().failures.to_string()
+        facts.node.persistence().append_only.facts().failures.to_string()
     }),
-    Always("aof_last_write_status", |facts| status(facts.node.append_only.facts().error.is_none())),
+    Always("aof_last_write_status", |facts| {
+        status(facts.node.persistence().append_only.facts().error.is_none())
+    }),
     Always("aof_last_cow_size", |_| "0".into()),
     Always("module_fork_in_progress", |_| "0".into()),
     Always("module_fork_last_cow_size", |_| "0".into()),
@@ -74,7 +95,7 @@ pub(super) const FIELDS: &[Field] = &[
     When("aof_base_size", |facts| when_open(facts, |file| file.base_size.to_string())),
     When("aof_pending_rewrite", |facts| when_open(facts, |file| flag(file.scheduled.is_some()))),
     When("aof_buffer_length", |facts| {
-        let end = facts.node.log.end();
+        let end = facts.node.role().log.end();
         when_open(facts, |file| end.0.saturating_sub(file.written.0).to_string())
     }),
     When("aof_pending_bio_fsync", |facts| {
@@ -101,7 +122,7 @@ pub(super) const FIELDS: &[Field] = &[
 fn opaque_keys(facts: &Facts<'_>, text: &mut String) {
     // Encoding versions of a module type have different IDs but the same name.
     let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
-    for (value_type, count) in facts.node.keyspace.opaque_keys() {
+    for (value_type, count) in facts.node.data().keyspace.opaque_keys() {
         *by_name.entry(value_type.name()).or_default() += count;
     }
     // Writing to a string cannot fail.
@@ -115,7 +136,7 @@ fn opaque_keys(facts: &Facts<'_>, text: &mut String) {
 
 /// Returns a field of the load in progress, if any.
 fn while_loading(facts: &Facts<'_>, field: impl Fn(&LoadProgress) -> String) -> Option<String> {
-    facts.node.loading.load(Ordering::Acquire).then(|| field(&facts.node.load.progress()))
+    facts.node.is_loading().then(|| field(&facts.node.data().loading.progress()))
 }
 
 fn status(is_ok: bool) -> String {
@@ -127,22 +148,22 @@ fn when_open(
     facts: &Facts<'_>,
     field: impl Fn(&append_only::AofStatus) -> String,
 ) -> Option<String> {
-    let file = facts.node.append_only.facts();
+    let file = facts.node.persistence().append_only.facts();
     file.is_open.then(|| field(&file))
 }
 
 fn is_saving(facts: &Facts<'_>) -> bool {
-    facts.node.saves.state().running.is_some()
+    facts.node.persistence().saves.state().running.is_some()
 }
 
 /// Returns the bytes that writers have saved ahead of the running snapshot scan.
 fn ahead_bytes(facts: &Facts<'_>) -> String {
-    let state = facts.node.saves.state();
+    let state = facts.node.persistence().saves.state();
     state.running.as_ref().map_or(0, |walk| walk.ahead_bytes()).to_string()
 }
 
 fn progress_percent(facts: &Facts<'_>) -> String {
-    let state = facts.node.saves.state();
+    let state = facts.node.persistence().saves.state();
     let part = super::facts::ratio(state.keys_saved, state.keys_total);
     format!("{:.2}", (part * 100.0).min(100.0))
 }

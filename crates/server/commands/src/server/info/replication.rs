@@ -3,7 +3,7 @@
 use super::Field::{self, Always, Lines, When};
 use super::facts::{Facts, flag, ratio};
 use base::{Millis, Offset};
-use engine::replication::{ApplyErrors, LinkState};
+use engine::role::replication::{ApplyErrors, LinkState};
 use std::fmt::Write;
 
 pub(super) const FIELDS: &[Field] = &[
@@ -19,10 +19,12 @@ pub(super) const FIELDS: &[Field] = &[
     }),
     When("master_sync_in_progress", |facts| of_replica(facts, || flag(is_syncing(facts)))),
     When("slave_read_repl_offset", |facts| {
-        let read = facts.replication().link.read_offset.max(facts.node.log.end());
+        let read = facts.replication().link.read_offset.max(facts.node.role().log.end());
         of_replica(facts, || read.to_string())
     }),
-    When("slave_repl_offset", |facts| of_replica(facts, || facts.node.log.end().to_string())),
+    When("slave_repl_offset", |facts| {
+        of_replica(facts, || facts.node.role().log.end().to_string())
+    }),
     When("master_sync_total_bytes", |facts| of_sync(facts, |total, _| total.to_string())),
     When("master_sync_read_bytes", |facts| of_sync(facts, |_, read| read.to_string())),
     When("master_sync_left_bytes", |facts| {
@@ -55,7 +57,7 @@ pub(super) const FIELDS: &[Field] = &[
         (is_replica(facts) && repeated > 0).then(|| repeated.to_string())
     }),
     When("replica_data_incomplete", |facts| {
-        (is_replica(facts) && facts.node.failure.has_failed()).then(|| flag(true))
+        (is_replica(facts) && facts.node.data().failure.has_failed()).then(|| flag(true))
     }),
     When("replica_apply_errors", |facts| {
         apply_errors(facts).map(|errors| errors.count.to_string())
@@ -68,24 +70,25 @@ pub(super) const FIELDS: &[Field] = &[
     When("replicas_repl_buffer_peak", |facts| of_two_channels(facts, |(_, peak)| peak)),
     When("slave_priority", |facts| {
         // Priority 0 prevents promoting a replica that has no data yet or may have inconsistent data.
-        let is_barred = facts.node.failure.has_failed() || awaits_data(facts);
-        let reported = if is_barred { 0 } else { facts.node.settings.replica_priority.get() };
+        let is_barred = facts.node.data().failure.has_failed() || awaits_data(facts);
+        let reported = if is_barred { 0 } else { facts.node.settings().replica_priority.get() };
         of_replica(facts, || reported.to_string())
     }),
     // Redoubt-specific: sentinels that support it may promote an empty replica if no other has data.
     When("slave_priority_once_synced", |facts| {
-        let priority = facts.node.settings.replica_priority.get();
-        (awaits_data(facts) && !facts.node.failure.has_failed()).then(|| priority.to_string())
+        let priority = facts.node.settings().replica_priority.get();
+        (awaits_data(facts) && !facts.node.data().failure.has_failed())
+            .then(|| priority.to_string())
     }),
     When("slave_read_only", |facts| {
-        of_replica(facts, || flag(facts.node.settings.replica_read_only.get()))
+        of_replica(facts, || flag(facts.node.settings().replica_read_only.get()))
     }),
     When("replica_announced", |facts| {
-        of_replica(facts, || flag(facts.node.settings.replica_announced.get()))
+        of_replica(facts, || flag(facts.node.settings().replica_announced.get()))
     }),
     Always("connected_slaves", |facts| facts.replication().replicas.len().to_string()),
     When("min_slaves_good_slaves", |facts| {
-        let settings = &facts.node.settings;
+        let settings = facts.node.settings();
         let counts =
             settings.min_replicas_to_write.get() > 0 && settings.min_replicas_max_lag.get() > 0;
         counts.then(|| facts.replication().good_replicas.to_string())
@@ -96,26 +99,26 @@ pub(super) const FIELDS: &[Field] = &[
     Always("master_failover_state", |facts| facts.replication().failover.into()),
     Always("master_replid", |facts| facts.replication().history.replid.to_string()),
     Always("master_replid2", |facts| facts.replication().history.replid2.to_string()),
-    Always("master_repl_offset", |facts| facts.node.log.end().to_string()),
+    Always("master_repl_offset", |facts| facts.node.role().log.end().to_string()),
     Always("second_repl_offset", |facts| {
         facts.replication().history.second_repl_offset().to_string()
     }),
-    Always("repl_backlog_active", |facts| flag(facts.node.log.backlog().is_some())),
-    Always("repl_backlog_size", |facts| facts.node.settings.repl_backlog_size.get().to_string()),
+    Always("repl_backlog_active", |facts| flag(facts.node.role().log.backlog().is_some())),
+    Always("repl_backlog_size", |facts| facts.node.settings().repl_backlog_size.get().to_string()),
     Always("repl_backlog_first_byte_offset", |facts| {
-        facts.node.log.backlog().map_or(0, |window| window.first.0 + 1).to_string()
+        facts.node.role().log.backlog().map_or(0, |window| window.first.0 + 1).to_string()
     }),
     Always("repl_backlog_histlen", |facts| {
-        facts.node.log.backlog().map_or(0, |window| window.end - window.first).to_string()
+        facts.node.role().log.backlog().map_or(0, |window| window.end - window.first).to_string()
     }),
     // Redoubt-specific: the on-disk backlog for disconnected or lagging replicas.
     When("repl_backlog_disk_size", |facts| {
-        let size = facts.node.settings.repl_backlog_disk_size.get();
+        let size = facts.node.settings().repl_backlog_disk_size.get();
         (size > 0).then(|| size.to_string())
     }),
     When("repl_backlog_disk_bytes", |facts| {
-        let bytes = facts.node.replication.disk_backlog_bytes();
-        (bytes > 0 || facts.node.settings.repl_backlog_disk_size.get() > 0)
+        let bytes = facts.node.role().replication.disk_backlog_bytes();
+        (bytes > 0 || facts.node.settings().repl_backlog_disk_size.get() > 0)
             .then(|| bytes.to_string())
     }),
 ];
@@ -127,7 +130,7 @@ fn replicas(facts: &Facts<'_>, text: &mut String) {
         let (offset, lag) = (replica.offset, replica.lag_ms / 1000);
         // Valkey 8 always reports the type, but scripts written for Redis parse everything after `lag=` as a number.
         let shows_type =
-            state != "online" || facts.node.settings.dual_channel_replication_enabled.get();
+            state != "online" || facts.node.settings().dual_channel_replication_enabled.get();
         let (word, channel) =
             if shows_type { (",type=", replica.channel.as_str()) } else { ("", "") };
         // Writing to a string cannot fail.
@@ -154,7 +157,7 @@ fn is_up(facts: &Facts<'_>) -> bool {
 /// from its disk.
 fn awaits_data(facts: &Facts<'_>) -> bool {
     let was_up = is_up(facts) || facts.replication().link.down_since.is_some();
-    is_replica(facts) && !was_up && facts.node.log.end() <= Offset(1)
+    is_replica(facts) && !was_up && facts.node.role().log.end() <= Offset(1)
 }
 
 fn is_syncing(facts: &Facts<'_>) -> bool {
@@ -171,7 +174,7 @@ fn of_two_channels(
     facts: &Facts<'_>,
     bytes: impl FnOnce((usize, usize)) -> usize,
 ) -> Option<String> {
-    let may = facts.node.settings.dual_channel_replication_enabled.get();
+    let may = facts.node.settings().dual_channel_replication_enabled.get();
     (is_replica(facts) && may).then(|| bytes(facts.replication().link.kept_bytes).to_string())
 }
 

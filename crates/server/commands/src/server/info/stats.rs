@@ -3,28 +3,32 @@
 use super::Field::{self, Always, Later, When};
 use super::facts::{Facts, count, ratio};
 use acl::DenialReason;
-use engine::defrag::DefragStats;
-use engine::pubsub::Kind;
-use engine::rate::Rate;
-use engine::stats::{LoopStats, Rates};
+use engine::connections::pubsub::Kind;
+use engine::memory::defrag::DefragStats;
+use engine::telemetry::rate::Rate;
+use engine::telemetry::stats::{LoopStats, Rates};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) const FIELDS: &[Field] = &[
-    Always("total_connections_received", |facts| count(&facts.node.clients.accepted)),
+    Always("total_connections_received", |facts| count(&facts.node.connections().clients.accepted)),
     Always("total_commands_processed", |facts| sum(facts, |loops| &loops.processed)),
     Always("instantaneous_ops_per_sec", |facts| rate(facts, |rates| &rates.processed).to_string()),
     Always("total_net_input_bytes", |facts| {
-        let stats = &facts.node.stats;
+        let stats = &facts.node.telemetry().stats;
         let replication = stats.repl_bytes_in.load(Ordering::Relaxed);
         (stats.sum(|loops| &loops.bytes_in) + replication).to_string()
     }),
     Always("total_net_output_bytes", |facts| {
-        let stats = &facts.node.stats;
+        let stats = &facts.node.telemetry().stats;
         let replication = stats.repl_bytes_out.load(Ordering::Relaxed);
         (stats.sum(|loops| &loops.bytes_out) + replication).to_string()
     }),
-    Always("total_net_repl_input_bytes", |facts| count(&facts.node.stats.repl_bytes_in)),
-    Always("total_net_repl_output_bytes", |facts| count(&facts.node.stats.repl_bytes_out)),
+    Always("total_net_repl_input_bytes", |facts| {
+        count(&facts.node.telemetry().stats.repl_bytes_in)
+    }),
+    Always("total_net_repl_output_bytes", |facts| {
+        count(&facts.node.telemetry().stats.repl_bytes_out)
+    }),
     Always("instantaneous_input_kbps", |facts| kilobytes(rate(facts, |rates| &rates.bytes_in))),
     Always("instantaneous_output_kbps", |facts| kilobytes(rate(facts, |rates| &rates.bytes_out))),
     Always("instantaneous_input_repl_kbps", |facts| {
@@ -33,43 +37,49 @@ pub(super) const FIELDS: &[Field] = &[
     Always("instantaneous_output_repl_kbps", |facts| {
         kilobytes(rate(facts, |rates| &rates.repl_bytes_out))
     }),
-    Always("rejected_connections", |facts| count(&facts.node.clients.rejected)),
-    Always("sync_full", |facts| count(&facts.node.stats.sync_full)),
-    Always("sync_partial_ok", |facts| count(&facts.node.stats.sync_partial_ok)),
-    Always("sync_partial_err", |facts| count(&facts.node.stats.sync_partial_err)),
+    Always("rejected_connections", |facts| count(&facts.node.connections().clients.rejected)),
+    Always("sync_full", |facts| count(&facts.node.telemetry().stats.sync_full)),
+    Always("sync_partial_ok", |facts| count(&facts.node.telemetry().stats.sync_partial_ok)),
+    Always("sync_partial_err", |facts| count(&facts.node.telemetry().stats.sync_partial_err)),
     // A Redoubt-specific alarm.
     When("sync_diverged", |facts| {
-        let diverged = facts.node.stats.sync_diverged.load(Ordering::Relaxed);
+        let diverged = facts.node.telemetry().stats.sync_diverged.load(Ordering::Relaxed);
         (diverged > 0).then(|| diverged.to_string())
     }),
-    Always("expired_keys", |facts| count(&facts.node.stats.expired_keys)),
+    Always("expired_keys", |facts| count(&facts.node.telemetry().stats.expired_keys)),
     // From Redis 7.4; shown only if nonzero.
     When("expired_subkeys", |facts| {
-        let expired = facts.node.stats.expired_subkeys.load(Ordering::Relaxed);
+        let expired = facts.node.telemetry().stats.expired_subkeys.load(Ordering::Relaxed);
         (expired > 0).then(|| expired.to_string())
     }),
     Always("expired_stale_perc", |_| "0.00".into()),
     Always("expired_time_cap_reached_count", |_| "0".into()),
     Always("expire_cycle_cpu_milliseconds", |facts| {
-        (facts.node.stats.expire_cycle_us.load(Ordering::Relaxed) / 1000).to_string()
+        (facts.node.telemetry().stats.expire_cycle_us.load(Ordering::Relaxed) / 1000).to_string()
     }),
-    Always("evicted_keys", |facts| count(&facts.node.stats.evicted_keys)),
-    Always("evicted_clients", |facts| count(&facts.node.clients.evicted)),
+    Always("evicted_keys", |facts| count(&facts.node.telemetry().stats.evicted_keys)),
+    Always("evicted_clients", |facts| count(&facts.node.connections().clients.evicted)),
     When("evicted_scripts", |facts| {
-        let evicted = facts.node.scripts.evicted.load(Ordering::Relaxed);
+        let evicted = facts.node.scripts().cache.evicted.load(Ordering::Relaxed);
         (evicted > 0).then(|| evicted.to_string())
     }),
     Always("total_eviction_exceeded_time", |_| "0".into()),
     Always("current_eviction_exceeded_time", |_| "0".into()),
     Always("keyspace_hits", |facts| sum(facts, |loops| &loops.hits)),
     Always("keyspace_misses", |facts| sum(facts, |loops| &loops.misses)),
-    Always("pubsub_channels", |facts| facts.node.pubsub.count(Kind::Channel).to_string()),
-    Always("pubsub_patterns", |facts| facts.node.pubsub.count(Kind::Pattern).to_string()),
-    Always("pubsubshard_channels", |facts| facts.node.pubsub.count(Kind::Shard).to_string()),
+    Always("pubsub_channels", |facts| {
+        facts.node.connections().pubsub.count(Kind::Channel).to_string()
+    }),
+    Always("pubsub_patterns", |facts| {
+        facts.node.connections().pubsub.count(Kind::Pattern).to_string()
+    }),
+    Always("pubsubshard_channels", |facts| {
+        facts.node.connections().pubsub.count(Kind::Shard).to_string()
+    }),
     Always("latest_fork_usec", |_| "0".into()),
     Always("total_forks", |_| "0".into()),
     Always("migrate_cached_sockets", |facts| {
-        facts.node.migrate_sockets.load(Ordering::Relaxed).to_string()
+        facts.node.telemetry().stats.migrate_sockets.load(Ordering::Relaxed).to_string()
     }),
     Always("slave_expires_tracked_keys", |_| "0".into()),
     Always("active_defrag_hits", |facts| defrag(facts).hits.to_string()),
@@ -78,9 +88,13 @@ pub(super) const FIELDS: &[Field] = &[
     Always("active_defrag_key_misses", |facts| defrag(facts).key_misses.to_string()),
     Always("total_active_defrag_time", |facts| defrag(facts).total_ms.to_string()),
     Always("current_active_defrag_time", |facts| defrag(facts).current_ms.to_string()),
-    Always("tracking_total_keys", |facts| facts.node.tracking.counts().0.to_string()),
-    Always("tracking_total_items", |facts| facts.node.tracking.counts().1.to_string()),
-    Always("tracking_total_prefixes", |facts| facts.node.tracking.counts().2.to_string()),
+    Always("tracking_total_keys", |facts| facts.node.connections().tracking.counts().0.to_string()),
+    Always("tracking_total_items", |facts| {
+        facts.node.connections().tracking.counts().1.to_string()
+    }),
+    Always("tracking_total_prefixes", |facts| {
+        facts.node.connections().tracking.counts().2.to_string()
+    }),
     Always("unexpected_error_replies", |_| "0".into()),
     Always("total_error_replies", |facts| sum(facts, |loops| &loops.errors)),
     Always("dump_payload_sanitizations", |_| "0".into()),
@@ -91,10 +105,10 @@ pub(super) const FIELDS: &[Field] = &[
     Always("reply_buffer_shrinks", |_| "0".into()),
     Always("reply_buffer_expands", |_| "0".into()),
     Later("client_query_buffer_limit_disconnections", |facts| {
-        count(&facts.node.stats.query_buffer_limit_disconnections)
+        count(&facts.node.telemetry().stats.query_buffer_limit_disconnections)
     }),
     Later("client_output_buffer_limit_disconnections", |facts| {
-        count(&facts.node.stats.output_buffer_limit_disconnections)
+        count(&facts.node.telemetry().stats.output_buffer_limit_disconnections)
     }),
     Later("acl_access_denied_auth", |facts| refused(facts, DenialReason::Auth)),
     Later("acl_access_denied_cmd", |facts| refused(facts, DenialReason::Command)),
@@ -103,10 +117,11 @@ pub(super) const FIELDS: &[Field] = &[
     Later("acl_access_denied_tls_cert", |facts| refused(facts, DenialReason::Certificate)),
     Later("acl_access_denied_db", |facts| refused(facts, DenialReason::Database)),
     When("cluster_incompatible_ops", |facts| {
-        let percent = facts.node.stats.cluster_incompatible_percent.load(Ordering::Relaxed);
+        let percent =
+            facts.node.telemetry().stats.cluster_incompatible_percent.load(Ordering::Relaxed);
         facts.node.examines_for_cluster().then(|| (percent / 100).to_string())
     }),
-    Later("eventloop_cycles", |facts| facts.node.stats.cycles().to_string()),
+    Later("eventloop_cycles", |facts| facts.node.telemetry().stats.cycles().to_string()),
     Later("eventloop_duration_sum", |facts| sum(facts, |loops| &loops.cycle_us)),
     Later("eventloop_duration_cmd_sum", |facts| sum(facts, |loops| &loops.command_us)),
     Later("instantaneous_eventloop_cycles_per_sec", |facts| {
@@ -128,31 +143,31 @@ pub(super) const DEBUG_FIELDS: &[Field] = &[
     Always("eventloop_duration_aof_sum", |_| "0".into()),
     Always("eventloop_duration_cron_sum", |facts| sum(facts, |loops| &loops.cron_us)),
     Always("eventloop_duration_max", |facts| {
-        facts.node.stats.max(|loops| &loops.cycle_us_max).to_string()
+        facts.node.telemetry().stats.max(|loops| &loops.cycle_us_max).to_string()
     }),
     Always("eventloop_cpu_max", |facts| {
-        facts.node.stats.max(|loops| &loops.cycle_cpu_us_max).to_string()
+        facts.node.telemetry().stats.max(|loops| &loops.cycle_cpu_us_max).to_string()
     }),
     Always("eventloop_cpu_long", |facts| sum(facts, |loops| &loops.cycles_cpu_long)),
     Always("eventloop_cmd_per_cycle_max", |facts| {
-        facts.node.stats.max(|loops| &loops.commands_per_cycle_max).to_string()
+        facts.node.telemetry().stats.max(|loops| &loops.commands_per_cycle_max).to_string()
     }),
 ];
 
 fn refused(facts: &Facts<'_>, refusal: DenialReason) -> String {
-    facts.node.accounts.refused(refusal).to_string()
+    facts.node.connections().accounts.refused(refusal).to_string()
 }
 
 fn defrag(facts: &Facts<'_>) -> DefragStats {
-    facts.node.defrag.stats()
+    facts.node.memory().defrag.stats()
 }
 
 fn sum(facts: &Facts<'_>, counter: fn(&LoopStats) -> &AtomicU64) -> String {
-    facts.node.stats.sum(counter).to_string()
+    facts.node.telemetry().stats.sum(counter).to_string()
 }
 
 fn rate(facts: &Facts<'_>, counter: fn(&Rates) -> &Rate) -> u64 {
-    facts.node.stats.rate(counter)
+    facts.node.telemetry().stats.rate(counter)
 }
 
 /// Formats bytes per second as kilobytes per second for INFO.

@@ -12,14 +12,14 @@ pub(super) const FIELDS: &[Field] = &[
     When("tls_ca_cert_serial", |facts| serial(facts, 2)),
     When("tls_ca_cert_expires_in_seconds", |facts| seconds_left(facts, 2)),
     When("tls_handshake_failures", |facts| {
-        Some(facts.node.tls.handshake_failures()?.count.to_string())
+        Some(facts.node.process().tls.handshake_failures()?.count.to_string())
     }),
-    When("tls_handshake_last_error", |facts| facts.node.tls.handshake_failures()?.last),
+    When("tls_handshake_last_error", |facts| facts.node.process().tls.handshake_failures()?.last),
 ];
 
 /// Returns the server certificate (0), the client certificate (1) or the CA certificate (2).
 fn certificate(facts: &Facts<'_>, which: usize) -> Option<Certificate> {
-    facts.node.tls.certificates().into_iter().nth(which).flatten()
+    facts.node.process().tls.certificates().into_iter().nth(which).flatten()
 }
 
 fn serial(facts: &Facts<'_>, which: usize) -> Option<String> {

@@ -1,7 +1,7 @@
 //! The LATENCY DOCTOR report: the latency of each event type, and common remedies.
 
 use engine::Node;
-use engine::latency::Series;
+use engine::telemetry::latency::Series;
 use std::fmt::Write;
 
 /// The advice for each event type.
@@ -28,8 +28,8 @@ const ADVICE: &[(&str, &str)] = &[
 
 /// Builds the report for a node.
 pub(super) fn report(node: &Node) -> String {
-    let threshold = node.settings.latency_monitor_threshold.get();
-    let all = node.latency.all();
+    let threshold = node.settings().latency_monitor_threshold.get();
+    let all = node.telemetry().latency.all();
     if threshold <= 0 && all.is_empty() {
         return "Latency monitoring is disabled in this instance. Enable it with \"CONFIG SET \
                 latency-monitor-threshold <milliseconds>\".\n"

@@ -1,6 +1,6 @@
 //! The graph of LATENCY GRAPH: one column per sample, four rows of three levels each, and the age of each sample below.
 
-use engine::latency::Series;
+use engine::telemetry::latency::Series;
 use std::fmt::Write;
 
 const ROWS: u64 = 4;
@@ -64,7 +64,7 @@ fn draw_part(columns: &[(u64, String)], span: u64, text: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::latency::Sample;
+    use engine::telemetry::latency::Sample;
 
     #[test]
     fn columns_are_above_their_ages() {

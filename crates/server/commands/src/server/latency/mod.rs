@@ -4,7 +4,7 @@ mod doctor;
 mod graph;
 
 use crate::help;
-use engine::latency::Series;
+use engine::telemetry::latency::Series;
 use engine::{Args, Command, CommandEntry, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -129,7 +129,7 @@ fn doctor(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 fn graph(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let event = args.bytes()?;
-    let (name, series) = cx.node.latency.find(event).ok_or_else(|| {
+    let (name, series) = cx.node.telemetry().latency.find(event).ok_or_else(|| {
         let event = String::from_utf8_lossy(event);
         CommandError::Text(format!("ERR No samples available for event '{event}'"))
     })?;
@@ -139,7 +139,7 @@ fn graph(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn history(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let series = cx.node.latency.find(args.bytes()?).map(|(_, series)| series);
+    let series = cx.node.telemetry().latency.find(args.bytes()?).map(|(_, series)| series);
     let samples = series.unwrap_or_default().samples;
     cx.reply.array(samples.len());
     for sample in samples {
@@ -151,7 +151,7 @@ fn history(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn latest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let all = cx.node.latency.all();
+    let all = cx.node.telemetry().latency.all();
     cx.reply.array(all.len());
     for (event, Series { samples, max_ms }) in all {
         let last = samples.back().map_or((0, 0), |last| (last.time_s, last.latency_ms));
@@ -167,17 +167,17 @@ fn latest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 fn reset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut forgotten = 0;
     if args.left() == 0 {
-        forgotten = cx.node.latency.clear();
+        forgotten = cx.node.telemetry().latency.clear();
     }
     while let Some(event) = args.next() {
-        forgotten += usize::from(cx.node.latency.forget(event));
+        forgotten += usize::from(cx.node.telemetry().latency.forget(event));
     }
     cx.reply.integer(i64::try_from(forgotten).unwrap_or(i64::MAX));
     Ok(())
 }
 
 fn histogram(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let table = &cx.node.table;
+    let table = cx.node.table();
     let mut requested: Vec<&CommandEntry> = Vec::new();
     if args.left() == 0 {
         requested.extend(table.all());
@@ -202,7 +202,7 @@ fn histogram(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let measured: Vec<_> = requested
         .into_iter()
-        .map(|command| (&command.full_name, cx.node.stats.latency(command.index)))
+        .map(|command| (&command.full_name, cx.node.telemetry().stats.latency(command.index)))
         .filter(|(_, measured)| measured.total() > 0)
         .collect();
     cx.reply.map(measured.len());
@@ -239,8 +239,8 @@ mod tests {
         for (line, expected) in rows {
             server.check(line, expected);
         }
-        server.node().latency.note(1, "fork", 5_000);
-        server.node().latency.note(1, "fast-command", 12_000);
+        server.node().telemetry().latency.note(1, "fork", 5_000);
+        server.node().telemetry().latency.note(1, "fast-command", 12_000);
         let latest = server.line("latency latest");
         assert!(latest.starts_with("*2\r\n*4\r\n$12\r\nfast-command\r\n:"), "{latest}");
         assert!(latest.ends_with(":5\r\n:5\r\n"), "{latest}");

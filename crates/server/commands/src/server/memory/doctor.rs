@@ -73,7 +73,7 @@ const FINDINGS: &[Finding] = &[
 /// Builds the report for a node.
 pub(super) fn report(facts: &Facts<'_>) -> String {
     let memory = facts.memory();
-    let startup = facts.node.stats.startup_memory.load(Ordering::Relaxed);
+    let startup = facts.node.telemetry().stats.startup_memory.load(Ordering::Relaxed);
     if memory.used.saturating_sub(startup.min(memory.used)) < ANALYZED_BYTES_MIN {
         return "This node is empty or uses too little memory to be analyzed.\n".into();
     }

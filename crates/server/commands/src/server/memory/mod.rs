@@ -121,7 +121,7 @@ fn stats(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 }
 
 fn purge(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    if !engine::memory::purge() {
+    if !engine::memory::usage::purge() {
         return Err(CommandError::text("ERR Error purging dirty pages"));
     }
     cx.reply.ok();

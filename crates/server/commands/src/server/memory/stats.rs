@@ -14,7 +14,7 @@ struct Tables {
 
 fn tables(facts: &Facts<'_>) -> BTreeMap<u32, Tables> {
     let mut tables = BTreeMap::new();
-    facts.node.keyspace.each_shard(|_, shard| {
+    facts.node.data().keyspace.each_shard(|_, shard| {
         let is_shown = |number: u32, db: &Db| !db.is_empty() && !facts.node.is_stage(number);
         for (number, db) in shard.dbs().filter(|(number, db)| is_shown(*number, db)) {
             let table = tables.entry(number).or_insert(Tables { keys: 0, bytes: 0 });

@@ -2,9 +2,9 @@
 
 use super::*;
 use engine::Session;
+use engine::connections::mailbox::{Answer, Message};
+use engine::connections::session::Blocked;
 use engine::context::Outcome;
-use engine::mailbox::{Answer, Message};
-use engine::session::Blocked;
 
 /// Blocks another connection.
 #[track_caller]
@@ -41,7 +41,7 @@ fn blocked_readers_receive_new_entries() {
         replies(&server),
         [format!("*2 *2 $1 n {entry}*2 $1 n {entry}"), format!("*1 *2 $1 n {entry}")]
     );
-    assert_eq!(server.node().waiters.counts().0, 0);
+    assert_eq!(server.node().connections().waiters.counts().0, 0);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::listener::Listeners;
 use base::Millis;
 use conf::Settings;
 use engine::Session;
-use engine::client::{Clients, Origin};
+use engine::connections::client::{Clients, Origin};
 use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;

@@ -5,8 +5,8 @@ use crate::append_only::increment::OpenIncrement;
 use base::lock::MutexGuard;
 use base::{Millis, Offset};
 use conf::AppendFsync;
-use engine::append_only::AofStatus;
-use engine::barrier::Watermark;
+use engine::persistence::append_only::AofStatus;
+use engine::role::barrier::Watermark;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
@@ -37,15 +37,15 @@ impl Writer {
 
     /// Returns whether syncs are deferred because a snapshot is being written to disk.
     pub(super) fn defers_syncs(&self) -> bool {
-        self.node.settings.no_appendfsync_on_rewrite.get()
-            && (self.rewrite.is_some() || self.node.saves.state().running.is_some())
+        self.node.settings().no_appendfsync_on_rewrite.get()
+            && (self.rewrite.is_some() || self.node.persistence().saves.state().running.is_some())
     }
 
     /// Makes the written data durable.
     pub(super) fn sync(&mut self) -> std::io::Result<()> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let began = base::clock::monotonic();
-        let slowed_us = self.node.append_only.flush_sleep_us.load(Ordering::Relaxed);
+        let slowed_us = self.node.persistence().append_only.flush_sleep_us.load(Ordering::Relaxed);
         self.handle.while_busy(|| {
             if slowed_us > 0 {
                 thread::sleep(Duration::from_micros(slowed_us));
@@ -53,7 +53,7 @@ impl Writer {
             open.sync()
         })?;
         if base::clock::monotonic().since(began) > OVERDUE_AGE {
-            self.node.append_only.facts().delayed_syncs += 1;
+            self.node.persistence().append_only.facts().delayed_syncs += 1;
         }
         if self.open.as_ref().is_some_and(OpenIncrement::is_listed) {
             self.publish_overdue(None);
@@ -64,7 +64,7 @@ impl Writer {
 
     /// Publishes to the reply barrier the time from which replies wait for a sync.
     pub(super) fn publish_overdue(&self, at: Option<Millis>) {
-        if self.node.barrier.publish_overdue(at) {
+        if self.node.role().barrier.publish_overdue(at) {
             self.node.wake_loops();
         }
     }
@@ -91,14 +91,14 @@ impl Writer {
         let is_more = std::mem::replace(&mut facts.durable, durable) < durable;
         drop(facts);
         if let Some(durable) = durable.filter(|_| is_more) {
-            self.node.append_only.report_durable(durable);
-            if self.node.replication.anyone_waits() {
+            self.node.persistence().append_only.report_durable(durable);
+            if self.node.role().replication.anyone_waits() {
                 self.node.wake_loops();
             }
         }
         // Write errors can last indefinitely, so reads do not wait during them.
         let orders_reads = always && !refuses && (is_lost || listed.is_some());
-        if self.node.barrier.set_orders_reads(orders_reads) {
+        if self.node.role().barrier.set_orders_reads(orders_reads) {
             self.node.wake_loops();
         }
         // While the AOF is lost, the reply barrier does not advance.
@@ -106,12 +106,12 @@ impl Writer {
             return;
         }
         let at = listed.map(|open| if always { open.synced } else { open.written });
-        if self.node.barrier.publish(Watermark::Appended, at) {
+        if self.node.role().barrier.publish(Watermark::Appended, at) {
             self.node.wake_loops();
         }
         if listed.is_some_and(|open| !open.reader.is_current()) {
             // The history was just replaced, so the published offset is not valid in the new one.
-            self.node.barrier.publish(Watermark::Appended, Some(Offset(0)));
+            self.node.role().barrier.publish(Watermark::Appended, Some(Offset(0)));
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::append_only::{rewrite, set_error};
 use crate::snapshot::SnapshotPoint;
 use aof::{Appender, DirectoryError, Manifest};
 use base::Millis;
-use engine::services::Data;
+use engine::services::DataFiles;
 use oplog::Reader;
 use std::io;
 use std::path::Path;
@@ -51,12 +51,11 @@ impl Writer {
             return self.refuse_rewrite(number, point);
         }
         self.last_number = number;
-        let services = self.node.services();
-        let held = match services.map_or(Ok(None), |services| services.hold(Data::AppendOnly)) {
+        let held = match self.node.services().lock_files(DataFiles::AppendOnly) {
             Ok(held) => held,
             Err(error) => {
                 point.discard(&self.node);
-                return self.rewrite_failed(&error);
+                return self.rewrite_failed(&error.to_string());
             }
         };
         let mut rewrite = Rewrite {
@@ -208,7 +207,7 @@ impl Writer {
                 open.temporary = None;
             }
         }
-        if !self.node.settings.aof_disable_auto_gc.get() {
+        if !self.node.settings().aof_disable_auto_gc.get() {
             self.sweep();
         }
         Ok(())
@@ -249,7 +248,7 @@ impl Writer {
         // A rewrite that is already queued also recreates the AOF.
         if facts.end_rewrite(self.last_number) && begins {
             facts.is_open = false;
-            if self.node.settings.appendonly.get() {
+            if self.node.settings().appendonly.get() {
                 facts.scheduled = Some(now + RESTART);
             }
         }

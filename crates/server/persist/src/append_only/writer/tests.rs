@@ -16,10 +16,10 @@ fn node(disk: &MemoryDisk, is_on: bool) -> Arc<Node> {
     settings.appendonly.set(is_on);
     settings.dir.set(b"/data"[..].into());
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &[], 1);
     let node = Arc::new(node.another(settings, disk, 1));
     let replid = RunId::generate(&mut Random::from_seed(1));
-    node.replication.state().history.shift(Offset(0), replid);
+    node.role().replication.state().history.shift(Offset(0), replid);
     node
 }
 
@@ -29,14 +29,14 @@ fn log(node: &Node, bytes: usize) {
     batch.begin();
     batch.command(0, &[b"SET", b"k", &vec![b'v'; bytes]]);
     batch.finish(Framing::Plain);
-    node.log.append(&batch);
-    node.log.wake_readers();
+    node.role().log.append(&batch);
+    node.role().log.wake_readers();
 }
 
 /// Returns a writer with an open incremental file and no thread.
 fn open_writer(node: &Arc<Node>) -> Writer {
-    let reader = node.log.pinned_reader(node.log.end()).expect("a reader");
-    let sleeper = node.log.subscribe(Arc::new(|| {}));
+    let reader = node.role().log.pinned_reader(node.role().log.end()).expect("a reader");
+    let sleeper = node.role().log.subscribe(Arc::new(|| {}));
     let mut writer = Writer::new(node, Arc::default(), sleeper);
     let (appender, manifest) = writer.next_increment().expect("an increment");
     writer.manifest = manifest;
@@ -45,7 +45,7 @@ fn open_writer(node: &Arc<Node>) -> Writer {
 }
 
 fn rewrite(node: &Node) {
-    let alone = node.keyspace.global_lock.exclusive();
+    let alone = node.data().keyspace.global_lock.exclusive();
     super::rewrite(node, &alone).expect("begun");
 }
 
@@ -54,31 +54,37 @@ fn second_rewrite_of_a_starting_aof_fails() {
     let disk = MemoryDisk::default();
     let node = node(&disk, false);
     start(&node, None).expect("a start");
-    node.settings.appendonly.set(true);
+    node.settings().appendonly.set(true);
     disk.hold_syncs(Some("temp-rewriteaof"));
     rewrite(&node);
     while !disk.is_held() {
         thread::yield_now();
     }
     // Pretend that no rewrite is in progress.
-    node.append_only.facts().rewrite_began = None;
+    node.persistence().append_only.facts().rewrite_began = None;
     rewrite(&node);
     log(&node, 10);
     flush(&node).expect("a flush");
-    assert!(!node.append_only.facts().is_rewriting() && !node.append_only.facts().is_listed);
+    assert!(
+        !node.persistence().append_only.facts().is_rewriting()
+            && !node.persistence().append_only.facts().is_listed
+    );
     disk.hold_syncs(None);
-    while !node.append_only.facts().is_listed {
+    while !node.persistence().append_only.facts().is_listed {
         thread::yield_now();
     }
     log(&node, 10);
     flush(&node).expect("a flush");
-    assert_eq!(node.append_only.facts().rewrites, 1, "the first went on");
-    assert!(node.append_only.is_durable(node.log.end()));
+    assert_eq!(node.persistence().append_only.facts().rewrites, 1, "the first went on");
+    assert!(node.persistence().append_only.is_durable(node.role().log.end()));
     // The writer appends to the file that a restart would load.
-    let listed = directory(&node.settings, &node.disk).open().expect("sound").expect("a manifest");
+    let listed = directory(node.settings(), &node.persistence().disk)
+        .open()
+        .expect("sound")
+        .expect("a manifest");
     let names: Vec<&str> = listed.pieces().map(|piece| piece.name.as_str()).collect();
     assert_eq!(names, ["appendonly.aof.1.base.rdb", "appendonly.aof.1.incr.aof"]);
-    let path = directory(&node.settings, &node.disk).file(names[1]);
+    let path = directory(node.settings(), &node.persistence().disk).file(names[1]);
     let bytes = disk.bytes(&path).expect("an increment");
     assert_eq!(bytes.windows(10).filter(|bytes| bytes == b"vvvvvvvvvv").count(), 2);
     stop(&node).expect("closed");
@@ -91,13 +97,13 @@ fn end_of_the_rewrite_is_visible_when_a_new_aof_is_reported() {
     start(&node, None).expect("a start");
     let (sender, receiver) = channel();
     let seen = Arc::downgrade(&node);
-    node.append_only.set_waker(Box::new(move || {
-        let told = seen.upgrade().map(|node| node.append_only.facts().is_rewriting());
+    node.persistence().append_only.set_waker(Box::new(move || {
+        let told = seen.upgrade().map(|node| node.persistence().append_only.facts().is_rewriting());
         sender.send(told).expect("a receiver");
     }));
     log(&node, 10);
-    node.append_only.wake_when_durable(node.log.end());
-    node.settings.appendonly.set(true);
+    node.persistence().append_only.wake_when_durable(node.role().log.end());
+    node.settings().appendonly.set(true);
     rewrite(&node);
     assert_eq!(receiver.recv().expect("told"), Some(false));
     stop(&node).expect("closed");
@@ -113,10 +119,10 @@ fn fast_growing_log_does_not_starve_the_writer() {
     let now = base::clock::monotonic();
     assert!(writer.write(now), "more data remains");
     writer.sync().expect("a sync in the middle of a batch");
-    assert!(node.append_only.facts().written < node.log.end());
+    assert!(node.persistence().append_only.facts().written < node.role().log.end());
     // `write_all` writes the entire log.
     writer.write_all();
-    assert_eq!(writer.open.as_ref().map(|open| open.written), Some(node.log.end()));
+    assert_eq!(writer.open.as_ref().map(|open| open.written), Some(node.role().log.end()));
     assert!(!writer.write(now), "there is no more");
 }
 
@@ -128,7 +134,7 @@ fn written_data_is_synced_when_the_disk_is_full() {
     log(&node, 10);
     let now = base::clock::monotonic();
     assert!(!writer.write(now));
-    let end = node.log.end();
+    let end = node.role().log.end();
     writer.retry_at = Some(now + RETRY);
     writer.sync_if_due(now + SYNC_AGE);
     assert_eq!(writer.open.as_ref().map(|open| open.synced), Some(end));
@@ -138,16 +144,16 @@ fn written_data_is_synced_when_the_disk_is_full() {
 fn deferred_sync_keeps_the_writer_asleep() {
     let disk = MemoryDisk::default();
     let node = node(&disk, true);
-    node.settings.no_appendfsync_on_rewrite.set(true);
+    node.settings().no_appendfsync_on_rewrite.set(true);
     let mut writer = open_writer(&node);
     log(&node, 10);
     let now = base::clock::monotonic();
     assert!(!writer.write(now));
     assert_eq!(writer.wakes_at(now), Some(now + SYNC_AGE));
-    let alone = node.keyspace.global_lock.exclusive();
+    let alone = node.data().keyspace.global_lock.exclusive();
     let point = SnapshotPoint::take(&node, &alone, rdb::Dialect::Redis).expect("a cut");
     drop(alone);
-    node.saves.state().running = Some(Arc::clone(point.walk()));
+    node.persistence().saves.state().running = Some(Arc::clone(point.walk()));
     let later = now + SYNC_AGE;
     writer.sync_if_due(later);
     assert_eq!(writer.wakes_at(later), Some(later + SLEEP));

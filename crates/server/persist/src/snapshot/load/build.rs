@@ -9,7 +9,7 @@
 
 use super::LoadOptions;
 use base::lock::{Mutex, Rank};
-use engine::image::{self, BadValue, LoadedEntry};
+use engine::data::image::{self, BadValue, LoadedEntry};
 use engine::keys::KeyLocation;
 use keyspace::{Entry, SHARD_COUNT, Shard};
 use rdb::{Item, LoadError, LoadedKey, MemberExpiry, RawKeys};

@@ -3,7 +3,7 @@
 use super::*;
 use base::Millis;
 use base::random::Random;
-use engine::image;
+use engine::data::image;
 use keyspace::Keyspace;
 use rdb::{Attributes, Encoder, Options, SavedValue, StringRef, Writer};
 use std::collections::BTreeMap;

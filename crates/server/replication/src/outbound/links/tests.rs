@@ -5,7 +5,7 @@ use crate::identity::Identity;
 use base::RunId;
 use base::random::Random;
 use conf::Settings;
-use engine::client::Origin;
+use engine::connections::client::Origin;
 use oplog::{Batch, Framing};
 use std::io::Read;
 use std::os::fd::OwnedFd;
@@ -14,7 +14,7 @@ use std::thread;
 
 fn without_threads() -> Shared {
     let all = commands::all();
-    let node = Node::new(Arc::new(Settings::default()), None, &all, &[], 1, None);
+    let node = Node::new(Arc::new(Settings::default()), &all, 1);
     Shared::new(Arc::new(node), Identity::generate(None)).unwrap()
 }
 
@@ -28,11 +28,12 @@ impl Shared {
         let (local, remote) = UnixStream::pair().unwrap();
         remote.set_nonblocking(true).unwrap();
         local.set_nonblocking(true).unwrap();
-        let info = self.node.clients.add(Origin { unix_socket: true, ..Origin::default() });
+        let info =
+            self.node.connections().clients.add(Origin { unix_socket: true, ..Origin::default() });
         let client = info.id;
         let socket = OwnedFd::from(local).into();
         let mut link = ReplicaLink::new(&self.node, info, socket, Vec::new());
-        link.stream = Some(self.node.log.reader(self.node.log.end()).unwrap().into());
+        link.stream = Some(self.node.role().log.reader(self.node.role().log.end()).unwrap().into());
         link.is_promotable = is_promotable;
         self.replicas.insert(client, link);
         remote
@@ -43,13 +44,13 @@ impl Shared {
         let mut batch = Batch::new();
         batch.keyless(&[b"SET", b"k", value]);
         batch.finish(Framing::Plain);
-        self.node.log.append(&batch);
+        self.node.role().log.append(&batch);
         self.hand_over();
         batch.bytes().to_vec()
     }
 
     fn holds_replies(&self) -> bool {
-        self.node.barrier.must_hold(self.node.log.end(), Millis(0))
+        self.node.role().barrier.must_hold(self.node.role().log.end(), Millis(0))
     }
 
     fn is_send_requested(&self) -> bool {
@@ -89,7 +90,10 @@ fn a_backup_neither_holds_nor_releases_replies() {
     let shared = without_threads();
     let mut backup = shared.with_replication_client(false);
     assert_eq!(shared.write(b"1"), received(&mut backup));
-    assert!(!shared.node.barrier.must_hold(Offset(u64::MAX), Millis(0)), "no watermark is set");
+    assert!(
+        !shared.node.role().barrier.must_hold(Offset(u64::MAX), Millis(0)),
+        "no watermark is set"
+    );
 
     // The replica still has part of the log to read when the backup has been sent all of it.
     let _replica = shared.with_replica();
@@ -165,10 +169,10 @@ fn nothing_is_sent_before_a_new_history_is_announced() {
     let shared = without_threads();
     let mut replica = shared.with_replica();
     let renamed = RunId::generate(&mut Random::from_seed(7));
-    shared.node.replication.state().history.shift(shared.node.log.end(), renamed);
+    shared.node.role().replication.state().history.shift(shared.node.role().log.end(), renamed);
     let written = shared.write(b"1");
     assert!(received(&mut replica).is_empty() && shared.is_send_requested());
-    let history = shared.node.replication.state().history;
+    let history = shared.node.role().replication.state().history;
     shared.replicas.links().announced = history;
     shared.send_all();
     assert!(received(&mut replica) == written);
@@ -182,7 +186,7 @@ fn a_failed_link_wakes_the_replicas_thread() {
     assert!(shared.is_send_requested(), "the peer has gone");
     let shared = without_threads();
     let mut replica = shared.with_replica();
-    shared.node.log.reset(Offset(5000));
+    shared.node.role().log.reset(Offset(5000));
     shared.write(b"2");
     assert!(
         received(&mut replica).is_empty() && shared.is_send_requested(),
@@ -223,8 +227,8 @@ fn a_throttling_replica_is_not_dropped_while_it_reads() {
     let soft = ClassLimit { hard_bytes: 0, soft_bytes: 2 << 20, soft_seconds: 1 };
     for limit in [hard, soft] {
         let shared = without_threads();
-        shared.node.settings.client_output_buffer_limit.set(Arc::new([limit; 3]));
-        shared.node.settings.repl_throttle_writes.set(true);
+        shared.node.settings().client_output_buffer_limit.set(Arc::new([limit; 3]));
+        shared.node.settings().repl_throttle_writes.set(true);
         let mut remote = shared.with_replica();
         // A single write that exceeds the throttle's headroom.
         shared.write(&vec![b'v'; 20 << 20]);

@@ -5,7 +5,7 @@
 //! existed, or which keys are later created in a copied range.
 
 use base::Offset;
-use engine::key_location::KeyLocation;
+use engine::data::key_location::KeyLocation;
 use std::collections::HashMap;
 
 /// The progress of the copy.

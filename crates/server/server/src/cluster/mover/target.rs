@@ -3,7 +3,7 @@
 use super::Shared;
 use base::RunId;
 use client::{Address, Client, ClientError};
-use engine::slots::SerializedKey;
+use engine::data::slots::SerializedKey;
 use resp::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(super) struct Target {
 impl Target {
     /// Connects to the other node of a migration.
     pub(super) fn connect(shared: &Shared, name: RunId) -> Result<Target, String> {
-        let (settings, tls) = (&shared.node.settings, &shared.node.tls);
+        let (settings, tls) = (shared.node.settings(), &shared.node.process().tls);
         let at = shared.machine.lock().other_end(name);
         let at = at.ok_or("The address of the target node is unknown")?;
         let failed = |error: ClientError| format!("Target node {at}: {error}");

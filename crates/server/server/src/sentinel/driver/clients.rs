@@ -11,7 +11,7 @@ use crate::sentinel::facts::{ProcessInfo, collect};
 use crate::sentinel::session::{Target, Verdict, run, under_usual_name, unknown};
 use ::sentinel::ClientId;
 use base::clock;
-use engine::accounts::names_in_certificate;
+use engine::connections::accounts::names_in_certificate;
 use resp::{Arguments, Limits, Parser, Progress, Protocol, Writer};
 use rustix::event::epoll;
 use std::collections::BTreeSet;

@@ -48,7 +48,7 @@ fn commands_look_up_only_checked_keys() {
                 words[1] = "AND".to_owned();
             }
             let owned = OwnedRequest::from_words(words.iter().map(String::as_bytes));
-            let Some(found) = server.node().table.resolve(owned.request()) else { continue };
+            let Some(found) = server.node().table().resolve(owned.request()) else { continue };
             let wanted = found.acl_request(owned.request(), server.node(), 0);
             let checked_keys: Vec<(&[u8], acl::Access)> = wanted.keys().collect();
             let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();

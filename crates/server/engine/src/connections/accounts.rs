@@ -1,0 +1,188 @@
+//! The ACL users of a node: authentication, permissions and the log of denials.
+//!
+//! The `acl` crate defines the rules. [`crate::connections::acl_request`] checks a request against them, and [`crate::connections::users`] applies
+//! user changes to open connections.
+
+use crate::connections::client::ClientInfo;
+use crate::connections::client_line::describe;
+use crate::error::CommandError;
+use acl::{Commands, Context, Denial, DenialReason, Entry, Log, RuleContext, User, Users};
+use base::disk::Disk;
+use base::lock::{Mutex, Rank};
+use conf::{AclPubsubDefault, Settings, TlsClientUser};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use transport::tls::Certificate;
+
+/// The name and rules of a `user` line in the configuration.
+pub type UserLine = Vec<Vec<u8>>;
+
+/// The ACL users and the ACL log.
+#[derive(Debug)]
+pub struct Accounts {
+    settings: Arc<Settings>,
+    commands: Commands,
+    users: Mutex<Users>,
+    log: Mutex<Log>,
+    /// Denials since startup, indexed by [`DenialReason`].
+    refused: [AtomicU64; 6],
+    /// The `user` lines of the configuration. The ACL file is applied on top of them.
+    lines: Mutex<Arc<[UserLine]>>,
+}
+
+impl Accounts {
+    /// Creates only the `default` user, with the configured password. `commands` must be in command table order.
+    pub fn new(commands: Commands, settings: Arc<Settings>) -> Accounts {
+        let book = RuleContext { commands: &commands, all_channels: false };
+        let users = Users::new(&book, &settings.requirepass.get());
+        Accounts {
+            settings,
+            commands,
+            users: Mutex::new(Rank::Users, users),
+            log: Mutex::new(Rank::Leaf, Log::default()),
+            refused: [const { AtomicU64::new(0) }; 6],
+            lines: Mutex::new(Rank::Leaf, Arc::default()),
+        }
+    }
+
+    /// Returns the context for parsing ACL rules.
+    pub fn book(&self) -> RuleContext<'_> {
+        let all_channels = self.settings.acl_pubsub_default.get() == AclPubsubDefault::Allchannels;
+        RuleContext { commands: &self.commands, all_channels }
+    }
+
+    /// Returns the current users.
+    pub fn users(&self) -> Users {
+        self.users.lock().clone()
+    }
+
+    /// Returns the user with the given name.
+    pub fn user(&self, name: &[u8]) -> Option<Arc<User>> {
+        self.users.lock().get(name).cloned()
+    }
+
+    /// Replaces the ACL file at `path` with the current users. The file retains its mode and owner.
+    ///
+    /// # Errors
+    /// Returns the error of the operating system.
+    pub fn save(&self, path: &Path) -> std::io::Result<()> {
+        conf::rewrite::file::replace(path, &self.users().text())
+    }
+
+    /// Replaces all users.
+    pub(crate) fn set_users(&self, users: Users) {
+        *self.users.lock() = users;
+    }
+
+    /// Assigns the `default` user to a connection, as for a new connection.
+    pub fn admit(&self, client: &ClientInfo) {
+        // The lock ensures that a concurrent user change either precedes this or sees the connection.
+        let users = self.users.lock();
+        let user = users.default_user();
+        client.login.switch(user, user.is_open(), None);
+    }
+
+    /// Authenticates a connection and returns whether it succeeded. `object` names the command for the ACL log.
+    pub fn log_in(
+        &self,
+        client: &ClientInfo,
+        (name, password): (&[u8], &[u8]),
+        (object, is_queued): (&[u8], bool),
+    ) -> bool {
+        let user = self.user(name).filter(|user| user.accepts_password(password));
+        if let Some(user) = &user {
+            client.login.switch(user, true, Some(password));
+        } else {
+            let context = if is_queued { Context::Multi } else { Context::TopLevel };
+            self.note(client, Entry::new(DenialReason::Auth, context, object, name));
+        }
+        user.is_some()
+    }
+
+    /// Authenticates a new connection as the user named in its certificate, if that is enabled. `read` returns the
+    /// certificate. If the user does not exist, the connection keeps `default` and the name goes to the ACL log.
+    pub fn recognise(&self, client: &ClientInfo, read: impl FnOnce() -> Option<Certificate>) {
+        let names = names_in_certificate(self.settings.tls_auth_clients_user.get(), read);
+        let Some(last) = names.last() else { return };
+        // As in `admit`.
+        let users = self.users.lock();
+        if let Some(user) = users.first_on(&names) {
+            return client.login.switch(user, true, None);
+        }
+        drop(users);
+        self.note(client, Entry::new(DenialReason::Certificate, Context::TopLevel, b"", last));
+    }
+
+    /// Returns the number of denials of this kind since startup.
+    pub fn refused(&self, refusal: DenialReason) -> u64 {
+        self.refused[refusal as usize].load(Ordering::Relaxed)
+    }
+
+    /// Calls `look` with the locked ACL log.
+    pub fn with_log<T>(&self, look: impl FnOnce(&mut Log) -> T) -> T {
+        look(&mut self.log.lock())
+    }
+
+    /// Counts a denial and adds it to the ACL log.
+    pub(crate) fn note(&self, client: &ClientInfo, mut entry: Entry) {
+        self.refused[entry.refusal as usize].fetch_add(1, Ordering::Relaxed);
+        let max = self.settings.acllog_max_len.size();
+        if max > 0 {
+            let command = self.commands.name(client.last_command.load(Ordering::Relaxed));
+            describe(client, (!command.is_empty()).then_some(command), &mut entry.client);
+        }
+        self.log.lock().add(entry, max);
+    }
+
+    /// Returns the users that a restart would load: those in the configuration, then those in the ACL file, if any.
+    ///
+    /// # Errors
+    /// Returns a one-line description of the problem.
+    pub fn configured(&self, disk: &dyn Disk) -> Result<Users, String> {
+        let (book, password) = (self.book(), self.settings.requirepass.get());
+        let lines = Arc::clone(&*self.lines.lock());
+        let users =
+            Users::configured(&book, &password, &lines).map_err(|error| error.to_string())?;
+        let file = self.settings.aclfile.string();
+        if file.is_empty() {
+            return Ok(users);
+        }
+        acl::read(disk, Path::new(&file), users, &book)
+    }
+
+    /// Loads the `user` lines of the configuration and the ACL file. Call this before accepting connections.
+    ///
+    /// # Errors
+    /// Returns a one-line description of the problem.
+    pub fn load(&self, disk: &dyn Disk, lines: Vec<UserLine>) -> Result<(), String> {
+        *self.lines.lock() = lines.into();
+        self.set_users(self.configured(disk)?);
+        Ok(())
+    }
+}
+
+/// Returns the candidate user names in a client certificate, according to `tls-auth-clients-user`.
+pub fn names_in_certificate(
+    field: TlsClientUser,
+    read: impl FnOnce() -> Option<Certificate>,
+) -> Vec<Vec<u8>> {
+    match field {
+        TlsClientUser::Off => Vec::new(),
+        TlsClientUser::Cn => read().and_then(|read| read.common_name).into_iter().collect(),
+        TlsClientUser::Uri => read().map_or_else(Vec::new, |read| read.uris),
+    }
+}
+
+/// Returns the `NOPERM` error for a denial of the named command.
+pub(crate) fn refusal(denial: Denial<'_>, command: &str) -> CommandError {
+    let what = match denial {
+        Denial::Command => format!("run the '{command}' command"),
+        Denial::Key(_) => "access one of the keys used as arguments".to_owned(),
+        Denial::Channel(_) => "access one of the channels used as arguments".to_owned(),
+        Denial::Database(_) => {
+            return CommandError::text("NOPERM No permissions to access database");
+        }
+    };
+    CommandError::Text(format!("NOPERM this user has no permissions to {what}"))
+}

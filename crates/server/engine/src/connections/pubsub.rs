@@ -1,0 +1,277 @@
+//! Pub/Sub: the registry of channel and pattern subscriptions, and message delivery.
+//!
+//! A message is encoded once and put into the mailbox of each event loop that has receivers. This happens under the
+//! registry lock, so all subscribers see messages in the same order.
+
+use crate::connections::loops::Loops;
+use crate::connections::mailbox::{Message, Push, Via};
+use crate::connections::session::{Session, name_bytes};
+use crate::event::Event;
+use ahash::AHashMap;
+use base::glob;
+use base::lock::{Mutex, Rank};
+use resp::reply::{Protocol, Writer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// A subscriber's client ID and event loop index.
+type Subscriber = (u64, usize);
+
+/// The kind of a subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// An exact channel.
+    Channel,
+    /// A glob pattern over channels.
+    Pattern,
+    /// A shard channel (`SSUBSCRIBE`), which patterns never match.
+    Shard,
+}
+
+#[derive(Debug, Default)]
+struct Registry {
+    channels: AHashMap<Box<[u8]>, Vec<Subscriber>>,
+    patterns: BTreeMap<Box<[u8]>, Vec<Subscriber>>,
+    shards: AHashMap<Box<[u8]>, Vec<Subscriber>>,
+}
+
+/// All subscriptions of the node.
+#[derive(Debug)]
+pub struct PubSub {
+    registry: Mutex<Registry>,
+    subscribers: AtomicUsize,
+}
+
+impl Default for PubSub {
+    fn default() -> PubSub {
+        PubSub {
+            registry: Mutex::new(Rank::PubSub, Registry::default()),
+            subscribers: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl Registry {
+    fn add(&mut self, kind: Kind, name: &[u8], subscriber: Subscriber) {
+        match kind {
+            Kind::Channel => self.channels.entry(name.into()).or_default().push(subscriber),
+            Kind::Pattern => self.patterns.entry(name.into()).or_default().push(subscriber),
+            Kind::Shard => self.shards.entry(name.into()).or_default().push(subscriber),
+        }
+    }
+
+    fn remove(&mut self, kind: Kind, name: &[u8], client: u64) {
+        let left = |list: &mut Vec<Subscriber>| {
+            list.retain(|&(id, _)| id != client);
+            list.is_empty()
+        };
+        let emptied = match kind {
+            Kind::Channel => self.channels.get_mut(name).map(left),
+            Kind::Pattern => self.patterns.get_mut(name).map(left),
+            Kind::Shard => self.shards.get_mut(name).map(left),
+        };
+        match (emptied, kind) {
+            (Some(true), Kind::Channel) => drop(self.channels.remove(name)),
+            (Some(true), Kind::Pattern) => drop(self.patterns.remove(name)),
+            (Some(true), Kind::Shard) => drop(self.shards.remove(name)),
+            _ => {}
+        }
+    }
+}
+
+impl PubSub {
+    /// Subscribes the session. Returns false if it was already subscribed. O(1) for a channel.
+    pub fn subscribe(&self, session: &mut Session, kind: Kind, name: &[u8]) -> bool {
+        if !session.subscriptions.of_mut(kind).insert(name.into()) {
+            return false;
+        }
+        session.subscriptions.len_bytes += name_bytes(name.len());
+        let subscriber = (session.info.id, session.info.loop_index);
+        self.registry.lock().add(kind, name, subscriber);
+        self.subscribers.fetch_add(1, Ordering::AcqRel);
+        note(session);
+        true
+    }
+
+    /// Removes a subscription. Returns false if it did not exist.
+    pub fn unsubscribe(&self, session: &mut Session, kind: Kind, name: &[u8]) -> bool {
+        if !session.subscriptions.of_mut(kind).remove(name) {
+            return false;
+        }
+        session.subscriptions.len_bytes -= name_bytes(name.len());
+        self.registry.lock().remove(kind, name, session.info.id);
+        self.subscribers.fetch_sub(1, Ordering::AcqRel);
+        note(session);
+        true
+    }
+
+    /// Removes all subscriptions of a session without notifying it.
+    pub fn forget(&self, session: &mut Session) {
+        for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
+            for name in session.subscriptions.of(kind).clone() {
+                self.unsubscribe(session, kind, &name);
+            }
+        }
+    }
+
+    /// Sends `message` to the shard channel `channel` and returns the number of receivers.
+    pub fn publish_to_shard(&self, loops: &Loops, channel: &[u8], message: &[u8]) -> usize {
+        if self.subscribers.load(Ordering::Acquire) == 0 {
+            return 0;
+        }
+        let registry = self.registry.lock();
+        let Some(list) = registry.shards.get(channel) else { return 0 };
+        deliver(loops, list, Kind::Shard, &[b"smessage", channel, message]);
+        list.len()
+    }
+
+    /// Sends `message` to `channel` and returns the number of receivers. O(receivers + patterns).
+    pub fn publish(&self, loops: &Loops, channel: &[u8], message: &[u8]) -> usize {
+        if self.subscribers.load(Ordering::Acquire) == 0 {
+            return 0;
+        }
+        let registry = self.registry.lock();
+        let mut receivers = 0;
+        if let Some(list) = registry.channels.get(channel) {
+            receivers += list.len();
+            deliver(loops, list, Kind::Channel, &[b"message", channel, message]);
+        }
+        for (pattern, list) in &registry.patterns {
+            if glob::matches(pattern, channel, false) {
+                receivers += list.len();
+                deliver(loops, list, Kind::Pattern, &[b"pmessage", pattern, channel, message]);
+            }
+        }
+        receivers
+    }
+
+    /// Publishes a keyspace event if its class is enabled in `classes`.
+    pub(crate) fn notify_keyspace(
+        &self,
+        loops: &Loops,
+        classes: &[u8],
+        (db, event, key): (u32, Event, &[u8]),
+    ) {
+        let (name, class) = event.name();
+        let has = |letter: u8| classes.contains(&letter);
+        if !(has(class) || (has(b'A') && !matches!(class, b'm' | b'n'))) {
+            return;
+        }
+        if has(b'K') {
+            let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
+            self.publish(loops, &channel, name.as_bytes());
+        }
+        if has(b'E') {
+            let channel = format!("__keyevent@{db}__:{name}");
+            self.publish(loops, channel.as_bytes(), key);
+        }
+    }
+
+    /// Returns the names of `kind` that have subscribers and match `pattern`, if one is given.
+    pub fn channels(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Box<[u8]>> {
+        let registry = self.registry.lock();
+        let is_match =
+            |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, false));
+        match kind {
+            Kind::Channel => registry.channels.keys().filter(|n| is_match(n)).cloned().collect(),
+            Kind::Pattern => registry.patterns.keys().filter(|n| is_match(n)).cloned().collect(),
+            Kind::Shard => registry.shards.keys().filter(|n| is_match(n)).cloned().collect(),
+        }
+    }
+
+    /// Returns the number of subscribers of `name`.
+    pub fn subscriber_count(&self, kind: Kind, name: &[u8]) -> usize {
+        let registry = self.registry.lock();
+        let list = match kind {
+            Kind::Channel => registry.channels.get(name),
+            Kind::Pattern => registry.patterns.get(name),
+            Kind::Shard => registry.shards.get(name),
+        };
+        list.map_or(0, Vec::len)
+    }
+
+    /// Returns the IDs of clients with a subscription that satisfies `is_match`, whose last argument is true for a
+    /// pattern.
+    pub(crate) fn listeners(&self, is_match: impl Fn(u64, &[u8], bool) -> bool) -> BTreeSet<u64> {
+        let registry = self.registry.lock();
+        let channels = registry.channels.iter().chain(&registry.shards).map(|one| (one, false));
+        let patterns = registry.patterns.iter().map(|one| (one, true));
+        let mut found = BTreeSet::new();
+        for ((name, list), is_pattern) in channels.chain(patterns) {
+            let ids = list.iter().map(|(id, _)| *id);
+            found.extend(ids.filter(|id| is_match(*id, name, is_pattern)));
+        }
+        found
+    }
+
+    /// Returns all shard channel subscriptions as channel, client ID and event loop index.
+    pub(crate) fn listeners_to_shards(&self) -> Vec<(Arc<[u8]>, u64, usize)> {
+        let registry = self.registry.lock();
+        let each = registry.shards.iter().flat_map(|(name, list)| {
+            let name: Arc<[u8]> = (&**name).into();
+            list.iter().map(move |(client, index)| (Arc::clone(&name), *client, *index))
+        });
+        each.collect()
+    }
+
+    /// Returns the number of names of `kind` that have subscribers.
+    pub fn count(&self, kind: Kind) -> usize {
+        let registry = self.registry.lock();
+        match kind {
+            Kind::Channel => registry.channels.len(),
+            Kind::Pattern => registry.patterns.len(),
+            Kind::Shard => registry.shards.len(),
+        }
+    }
+}
+
+/// Writes the confirmation of a subscribe or unsubscribe operation, named by `verb`.
+pub fn confirm(
+    session: &Session,
+    kind: Kind,
+    verb: &str,
+    name: Option<&[u8]>,
+    reply: &mut Writer<'_>,
+) {
+    let count = session.subscriptions.counted_with(kind);
+    reply.push(3);
+    reply.bulk(verb);
+    match name {
+        Some(name) => reply.bulk(name),
+        None => reply.null(),
+    }
+    reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
+}
+
+fn note(session: &Session) {
+    let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+    let subscriptions = &session.subscriptions;
+    session.info.channels.store(count(subscriptions.channels.len()), Ordering::Relaxed);
+    session.info.patterns.store(count(subscriptions.patterns.len()), Ordering::Relaxed);
+    session.info.shard_channels.store(count(subscriptions.shard_channels.len()), Ordering::Relaxed);
+}
+
+/// Sends `words` to the subscribers in `list`. The second element is the subscribed name.
+fn deliver(loops: &Loops, list: &[Subscriber], kind: Kind, words: &[&[u8]]) {
+    let encode = |protocol| -> Arc<[u8]> {
+        let mut out = Vec::new();
+        let mut writer = Writer::new(&mut out, protocol);
+        writer.push(words.len());
+        for word in words {
+            writer.bulk(word);
+        }
+        out.into()
+    };
+    let (resp2, resp3) = (encode(Protocol::Resp2), encode(Protocol::Resp3));
+    let name: Arc<[u8]> = words.get(1).copied().unwrap_or_default().into();
+    for (index, mailbox) in loops.mailboxes().iter().enumerate() {
+        let clients: Vec<u64> =
+            list.iter().filter(|(_, home)| *home == index).map(|(id, _)| *id).collect();
+        if !clients.is_empty() {
+            let via = Via::Subscription(kind, Arc::clone(&name));
+            let (resp2, resp3) = (Arc::clone(&resp2), Arc::clone(&resp3));
+            mailbox.send(Message::Push(Push { clients, via, resp2, resp3 }));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `MULTI`, `EXEC` and `WATCH`: queues a transaction and determines its lock set.
+//!
+//! `EXEC` locks the shards of all queued and watched keys together, or takes the exclusive keyspace lock if a queued
+//! command needs it. It then tests the watch flag, runs the commands, and logs their effects as one batch wrapped in
+//! `MULTI` and `EXEC`.
+
+use crate::args::{OwnedRequest, Request};
+use crate::command::{CommandEntry, Scope};
+use crate::connections::session::{Queue, Session, WatchedKeys};
+use crate::error::CommandError;
+use crate::keys::KeyLocation;
+use crate::node::Node;
+use smallvec::SmallVec;
+use spec::Flag;
+use std::sync::atomic::Ordering;
+
+/// The maximum size of a transaction's queue, in bytes.
+pub const QUEUE_BYTES_MAX: usize = 1 << 30;
+
+/// Queues `request`.
+pub(crate) fn enqueue(
+    session: &mut Session,
+    command: &CommandEntry,
+    request: Request<'_>,
+) -> Result<(), CommandError> {
+    let Some(queue) = &mut session.queue else { return Ok(()) };
+    let owned = OwnedRequest::copy_of(request);
+    if queue.len_bytes + owned.len_bytes() > QUEUE_BYTES_MAX {
+        queue.broken = true;
+        return Err(CommandError::text("ERR transaction queue limit reached"));
+    }
+    queue.len_bytes += owned.len_bytes();
+    queue.runs_script |= command.flags.has(Flag::RunsScript);
+    queue.writes |= command.flags.has(Flag::Write) || command.flags.has(Flag::MayReplicate);
+    queue.selected_db = command.database_use.selects(request).or(queue.selected_db);
+    queue.requests.push(owned);
+    let len = u32::try_from(queue.requests.len()).unwrap_or(u32::MAX - 1);
+    session.info.queued.store(len, Ordering::Relaxed);
+    session.info.queued_bytes.store(queue.len_bytes, Ordering::Relaxed);
+    Ok(())
+}
+
+/// Starts a transaction.
+pub fn begin(session: &mut Session) {
+    session.queue = Some(Box::default());
+    if session.is_asking() {
+        session.asks_until = u64::MAX;
+    }
+    session.info.queued.store(0, Ordering::Relaxed);
+}
+
+/// Ends the transaction and returns its queue. Watched keys remain watched.
+pub fn take_queue(session: &mut Session) -> Option<Box<Queue>> {
+    session.info.queued.store(u32::MAX, Ordering::Relaxed);
+    session.info.queued_bytes.store(0, Ordering::Relaxed);
+    session.asks_until = 0;
+    session.queue.take()
+}
+
+/// Unwatches all keys, waiting for each key's shard in turn.
+pub fn unwatch(node: &Node, session: &mut Session) {
+    let Some(watched) = session.watched.take() else { return };
+    for (db, key) in &watched.keys {
+        let shard = KeyLocation::of(key).shard();
+        node.data().keyspace.lock(shard).unwatch(*db, key, &watched.flag);
+    }
+    session.info.watching.store(0, Ordering::Relaxed);
+}
+
+/// Returns whether `EXEC` needs exclusive access, and otherwise the shards to lock. A command that locks shards itself
+/// (`SCAN`, `DBSIZE`, `INFO`) cannot do so while `EXEC` holds some, so it requires exclusive access.
+pub(crate) fn shards(
+    node: &Node,
+    queue: &Queue,
+    watched: Option<&WatchedKeys>,
+) -> (bool, SmallVec<[u16; 8]>) {
+    let mut shards = SmallVec::new();
+    let mut all = false;
+    for owned in &queue.requests {
+        let request = owned.request();
+        let Some(command) = node.table().resolve(request) else { continue };
+        all |= command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards);
+        shards.extend(command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()));
+    }
+    for (_, key) in watched.iter().flat_map(|watched| &watched.keys) {
+        shards.push(KeyLocation::of(key).shard());
+    }
+    (all, shards)
+}

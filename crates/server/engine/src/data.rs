@@ -1,0 +1,86 @@
+//! The dataset of a node: its keys, the data other than keys, and the state of loading and failure.
+
+pub mod access;
+pub(crate) mod aux_data;
+pub mod expiry;
+pub(crate) mod fail;
+pub mod failure;
+pub mod image;
+pub mod key_location;
+pub mod loading;
+pub mod migration;
+pub(crate) mod own_keys;
+pub mod recovery;
+pub mod reservations;
+pub mod slots;
+
+use crate::extension_state::{Extensions, Modules};
+use base::lock::{Mutex, Rank};
+use failure::Failure;
+use keyspace::Keyspace;
+use loading::Loading;
+use own_keys::OwnKeys;
+use rdb::ModuleData;
+use reservations::Reservations;
+use slots::Slots;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The dataset.
+#[derive(Debug)]
+pub struct Data {
+    /// Keys.
+    pub keyspace: Keyspace,
+    /// The slots that this node serves, in cluster mode.
+    pub slots: Slots,
+    /// The extensions and their states.
+    pub extensions: Extensions,
+    /// Shards and keys that are temporarily reserved.
+    pub reservations: Reservations,
+    /// The load at startup.
+    pub loading: Loading,
+    /// Whether and why the dataset may be inconsistent.
+    pub failure: Failure,
+    pub(crate) own_keys: OwnKeys,
+    /// Auxiliary data of unavailable modules, as loaded with the dataset.
+    unknown_modules: Mutex<Arc<Vec<ModuleData>>>,
+    changes: AtomicU64,
+}
+
+impl Data {
+    /// Creates an empty dataset that `threads` threads can access, and starts the extensions.
+    pub(crate) fn new(threads: usize, modules: Modules) -> Data {
+        let keyspace = Keyspace::new(threads);
+        Data {
+            extensions: Extensions::start(modules, &keyspace),
+            keyspace,
+            slots: Slots::default(),
+            reservations: Reservations::default(),
+            loading: Loading::default(),
+            failure: Failure::none(),
+            own_keys: OwnKeys::default(),
+            unknown_modules: Mutex::new(Rank::Leaf, Arc::default()),
+            changes: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the number of changes since startup. It is exact under the exclusive keyspace lock.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+
+    /// Counts changes towards the save rules.
+    #[inline]
+    pub fn add_changes(&self, count: u64) {
+        self.changes.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Returns the number of keys in all databases. Locks each shard in turn.
+    pub fn key_count(&self) -> usize {
+        let mut count = 0;
+        self.keyspace.each_shard(|_, shard| {
+            count += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
+        });
+        count
+    }
+}

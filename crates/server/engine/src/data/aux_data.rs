@@ -1,0 +1,108 @@
+//! The part of a dataset that is not keys: function libraries, and the auxiliary data of extensions and of unknown
+//! modules. Saves, loads and full syncs handle all of it through [`AuxData`].
+
+use crate::node::Node;
+use crate::scripts::functions::Libraries;
+use rdb::{Item, ModuleData, Writer};
+use scripting::LibraryError;
+use std::io;
+use std::sync::Arc;
+use values::ExtensionRef;
+
+/// The data other than keys, at one instant.
+#[derive(Clone, Debug, Default)]
+pub struct AuxData {
+    libraries: Arc<Libraries>,
+    extensions: Vec<ExtensionRef>,
+    unknown: Arc<Vec<ModuleData>>,
+}
+
+impl AuxData {
+    /// Adds an item of a snapshot. Ignores items that are not auxiliary data.
+    ///
+    /// # Errors
+    /// Returns [`LibraryError`] if a function library has no name or the name of another one.
+    pub fn add(&mut self, item: Item) -> Result<(), LibraryError> {
+        match item {
+            Item::Function(code) => Arc::make_mut(&mut self.libraries).add(code, false)?,
+            Item::ExtensionAux(data) => self.extensions.push(data),
+            Item::ModuleData(data) => Arc::make_mut(&mut self.unknown).push(data),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether some of the data can be stored only in a snapshot, not as commands.
+    pub fn needs_snapshot(&self) -> bool {
+        !self.extensions.is_empty() || !self.unknown.is_empty()
+    }
+
+    /// Writes the records that precede the keys.
+    ///
+    /// # Errors
+    /// Returns any error from the output.
+    pub fn write_before_keys<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
+        self.extensions.iter().try_for_each(|data| writer.extension_aux(data))?;
+        let mut unknown = self.unknown.iter().filter(|data| data.is_before_keys);
+        unknown.try_for_each(|data| writer.records(&data.bytes))?;
+        self.write_functions(writer)
+    }
+
+    /// Writes only the function libraries.
+    ///
+    /// # Errors
+    /// Returns any error from the output.
+    pub fn write_functions<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
+        self.libraries.codes().try_for_each(|code| writer.function(code))
+    }
+
+    /// Writes the records that follow the keys.
+    ///
+    /// # Errors
+    /// Returns any error from the output.
+    pub fn write_after_keys<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
+        let mut unknown = self.unknown.iter().filter(|data| !data.is_before_keys);
+        unknown.try_for_each(|data| writer.records(&data.bytes))
+    }
+}
+
+impl Node {
+    /// Returns the data other than keys that a snapshot must contain. The caller has exclusive access.
+    pub fn aux_data(&self) -> AuxData {
+        AuxData {
+            libraries: self.scripts().functions.libraries(),
+            extensions: self
+                .data()
+                .extensions
+                .iter()
+                .filter_map(|(_, state)| state.aux_data())
+                .collect(),
+            unknown: self.retained_module_data(),
+        }
+    }
+
+    /// Replaces the data other than keys. The caller has exclusive access and holds no shard lock.
+    pub fn set_aux_data(&self, data: AuxData) {
+        self.scripts().functions.replace(Arc::unwrap_or_clone(data.libraries));
+        *self.data().unknown_modules.lock() = data.unknown;
+        for (extension, state) in self.data().extensions.iter() {
+            let id = extension.aux_type.map(|aux_type| aux_type.id);
+            let own = data.extensions.iter().rfind(|one| Some(one.module_type()) == id);
+            state.set_aux_data(&self.data().keyspace, own);
+        }
+    }
+
+    /// Returns the auxiliary data of unknown modules that snapshots contain: none with `rdb-keep-unknown-modules no`.
+    pub fn retained_module_data(&self) -> Arc<Vec<ModuleData>> {
+        if self.settings().rdb_keep_unknown_modules.get() {
+            Arc::clone(&self.data().unknown_modules.lock())
+        } else {
+            Arc::default()
+        }
+    }
+
+    /// Returns what loads and RESTORE do with module data.
+    pub fn module_policy(&self) -> rdb::ModulePolicy {
+        self.data().extensions.module_policy(self.settings().rdb_keep_unknown_modules.get())
+    }
+}

@@ -1,0 +1,65 @@
+//! The failed state, which a node enters when a panic may have left the dataset inconsistent.
+//!
+//! ```text
+//!                  replica --------------------------------------+
+//!                /                                               v
+//!     healthy --> failed                                        requests a full sync --> healthy
+//!                \                                               ^
+//!                  primary --> switches over to a replica -------+
+//!                     |                                          |
+//!                     +--> resigns: no replica could take over --+ Sentinel promotes another node
+//!                     |
+//!                     +--> no other copy exists, or a user accepts this one: new history --> healthy
+//! ```
+//!
+//! A failed node continues to serve reads. Invariants:
+//! - [`crate::Node::fail`] is the only way to enter the state. It ends when the dataset is replaced (`Node::end_failure`) or
+//!   accepted ([`crate::data::recovery::accept`]).
+//! - A failed primary starts no writes, neither for clients nor on its own (key expiration).
+//! - Its dataset is not part of the replication history. It creates no snapshots for replicas or the append-only file,
+//!   and a saved snapshot has no replication ID. A node that loads it, or replicates from this node, needs a full sync.
+
+use base::lock::{Mutex, Rank};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The failure state of a node.
+#[derive(Debug)]
+pub struct Failure {
+    /// The first reason for the failure.
+    pub(super) reason: Mutex<Option<String>>,
+    /// The node has failed.
+    pub(super) has_failed: AtomicBool,
+    /// A switchover to a replica has been attempted.
+    pub(crate) has_tried: AtomicBool,
+    /// Panics caught in commands, including read-only commands.
+    pub panics: AtomicU64,
+    /// The key set by `DEBUG PANIC-ON-CHANGE`.
+    pub(super) panics_on: Mutex<Option<Vec<u8>>>,
+}
+
+impl Failure {
+    pub(crate) fn none() -> Failure {
+        Failure {
+            reason: Mutex::new(Rank::Leaf, None),
+            has_failed: AtomicBool::new(false),
+            has_tried: AtomicBool::new(false),
+            panics: AtomicU64::new(0),
+            panics_on: Mutex::new(Rank::Leaf, None),
+        }
+    }
+
+    /// Returns whether the node has failed. Costs one load.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
+    }
+
+    /// Returns the one-line reason for the failure.
+    pub fn reason(&self) -> Option<String> {
+        self.reason.lock().clone()
+    }
+
+    /// Returns whether a switchover was attempted. If the node is still the primary, no replica could take over.
+    pub(crate) fn has_resigned(&self) -> bool {
+        self.has_tried.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,92 @@
+//! Applies a new routing table to blocked, subscribed, watching and tracking clients.
+//!
+//! A client that is blocked on a key that has moved is redirected. A subscriber of a shard channel that has moved is
+//! unsubscribed and notified. A watched or tracked key that has moved counts as changed, because this node no longer
+//! sees its changes.
+
+use super::asker_of;
+use crate::connections::mailbox::{Answer, Message};
+use crate::node::Node;
+use base::Offset;
+use cluster::{ClientFlags, CommandAccess, Kind, Owner, Routes};
+use keyspace::{Exclusive, Slot};
+use spec::Flag;
+use std::sync::Arc;
+
+impl Node {
+    /// Replaces the routing table, before the node becomes a replica or after it has become a primary. The caller must
+    /// be outside a request batch and must not hold the exclusive keyspace lock.
+    ///
+    /// This does not wait for a long-running script: until all threads have seen the new table, commands recheck it
+    /// under their locks.
+    pub fn set_routes(&self, routes: Routes) {
+        let (before, routes) = (self.data().slots.routes(), Arc::new(routes));
+        if before == routes {
+            return;
+        }
+        self.data().reservations.note_open_slots(true);
+        self.data().slots.set(&routes);
+        if let Some(_exclusive) = self.data().keyspace.global_lock.try_exclusive() {
+            self.data().reservations.note_open_slots(!routes.open.is_empty());
+        }
+        self.notify_route_change(&before, &routes);
+    }
+
+    /// Like [`Node::set_routes`], for a caller that holds the exclusive keyspace lock.
+    pub fn change_routes(&self, _exclusive: &Exclusive<'_>, routes: Routes) {
+        let (before, routes) = (self.data().slots.routes(), Arc::new(routes));
+        if before != routes {
+            self.data().slots.set(&routes);
+            self.data().reservations.note_open_slots(!routes.open.is_empty());
+            self.notify_route_change(&before, &routes);
+        }
+    }
+
+    /// Notifies the clients that the new table affects.
+    fn notify_route_change(&self, before: &Routes, routes: &Routes) {
+        self.data()
+            .slots
+            .usages
+            .reset_each(|slot| before.is_in_own_shard(slot) && !routes.is_in_own_shard(slot));
+        let is_lost =
+            |slot: u16| before.owner(slot) == Owner::Me && routes.owner(slot) != Owner::Me;
+        if (0..keyspace::SLOT_COUNT).any(is_lost) {
+            self.data()
+                .keyspace
+                .each_shard(|_, shard| shard.invalidate_watches(|slot| is_lost(slot.0)));
+            let is_lost_key = |key: &[u8]| is_lost(Slot::of(key).0);
+            self.connections().tracking.invalidate_moved(
+                &self.connections().clients,
+                &self.connections().loops,
+                is_lost_key,
+            );
+        }
+        self.redirect_waiting(routes);
+        for (name, client, index) in self.connections().pubsub.listeners_to_shards() {
+            if !routes.is_in_own_shard(Slot::of(&name).0)
+                && let Some(mailbox) = self.mailboxes().get(index)
+            {
+                mailbox.send(Message::EndShardChannel(client, name));
+            }
+        }
+        self.wake_loops();
+    }
+
+    /// Redirects clients that are blocked on keys that this node does not serve.
+    fn redirect_waiting(&self, routes: &Routes) {
+        for waiting in self.connections().waiters.all() {
+            let writes = self.table().at(waiting.command).flags.has(Flag::Write);
+            let kind = if writes { Kind::Write } else { Kind::Read };
+            // A cluster that is down may serve reads, but no write can unblock them.
+            let wanted = CommandAccess { kind, runs_when_down: false };
+            let asker = ClientFlags { is_asking: true, ..asker_of(&waiting.client) };
+            let slots = waiting.keys.iter().map(|key| Slot::of(key).0);
+            if let Err(redirect) = routes.route(slots, wanted, asker)
+                && waiting.claim()
+            {
+                self.connections().waiters.remove(&waiting);
+                self.answer(waiting, Answer::Refused(redirect.to_string()), Offset(0));
+            }
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! Eviction: deletes keys when memory usage exceeds `maxmemory`.
+//!
+//! There is no index by access time. For each evicted key, `maxmemory-samples` random entries are sampled. The best
+//! ones join a small per-thread pool of candidates, and the best candidate is evicted first. Locked shards are skipped.
+//! Entries with an expiration are sampled from a few buckets of shards that contain some; only if that finds none is a
+//! whole shard scanned, incrementally.
+//!
+//! Source: Redis documentation, "Key eviction"; Salvatore Sanfilippo, "Random notes on improving the Redis LRU
+//! algorithm" (2016).
+
+use crate::data::access::AccessClock;
+use crate::effects::{Effects, Event};
+use crate::keys::KeyLocation;
+use crate::memory::usage::balance;
+use crate::node::Node;
+use crate::pipeline::Worker;
+use base::random::Random;
+use conf::MaxmemoryPolicy;
+use keyspace::{Entry, SHARD_COUNT, Shard};
+use std::sync::atomic::Ordering;
+
+/// The maximum number of candidates in a pool.
+const POOL_MAX: usize = 16;
+/// Buckets sampled per database to find entries with an expiration.
+const BUCKETS_SAMPLED: usize = 64;
+/// Buckets scanned when sampling finds no entry.
+const BUCKETS_SEARCHED: usize = 4_096;
+/// Maximum pool refills per evicted key. Candidates may have been deleted, or their shards may be busy.
+const FILLS_MAX: usize = 8;
+/// Keys to evict between clock checks.
+const KEYS_PER_CLOCK_CHECK: usize = 16;
+
+/// The result of an attempt to free memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvictionResult {
+    /// Memory usage is within the limit.
+    Enough,
+    /// Memory usage is still too high; eviction continues later.
+    Later,
+    /// Memory usage is too high, and no key can be evicted.
+    None,
+}
+
+/// A key that may be evicted.
+#[derive(Debug)]
+struct Candidate {
+    score: u64,
+    db: u32,
+    place: KeyLocation,
+    key: Box<[u8]>,
+}
+
+/// The eviction state of one thread.
+#[derive(Debug)]
+pub(crate) struct Evictor {
+    random: Random,
+    /// Candidates sorted by score, best last.
+    pool: Vec<Candidate>,
+    policy: MaxmemoryPolicy,
+    /// The position of the full shard scan: shard, database and cursor.
+    search: (u16, u32, u64),
+}
+
+/// Returns whether only keys with an expiration may be evicted.
+fn is_volatile(policy: MaxmemoryPolicy) -> bool {
+    policy.as_str().starts_with("volatile")
+}
+
+/// Returns the eviction score of an entry. Higher scores are evicted first.
+fn score(policy: MaxmemoryPolicy, clock: AccessClock, entry: &Entry) -> u64 {
+    match policy {
+        MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => clock.idle_s(entry.access()),
+        MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu => {
+            u64::from(255 - clock.frequency(entry.access()).min(255))
+        }
+        MaxmemoryPolicy::VolatileTtl => entry.expire_at().map_or(0, |at| u64::MAX - at.0),
+        _ => 0,
+    }
+}
+
+impl Default for Evictor {
+    fn default() -> Evictor {
+        Evictor {
+            random: Random::from_system(),
+            pool: Vec::new(),
+            policy: MaxmemoryPolicy::Noeviction,
+            search: (0, 0, 0),
+        }
+    }
+}
+
+impl Evictor {
+    /// Evicts one key. Returns the bytes freed now or later, or `None` if no key was found.
+    fn evict_one(&mut self, node: &Node, effects: &mut Effects) -> Option<u64> {
+        let policy = node.settings().maxmemory_policy.get();
+        if policy != self.policy {
+            self.pool.clear();
+            self.policy = policy;
+        }
+        let clock = node.access_clock();
+        for _ in 0..FILLS_MAX {
+            if self.fill(node, clock) == 0 && self.pool.is_empty() {
+                return None;
+            }
+            while let Some(candidate) = self.pool.pop() {
+                if let Some(freed) = evict_candidate(node, effects, policy, clock, &candidate) {
+                    return Some(freed);
+                }
+            }
+        }
+        None
+    }
+
+    /// Adds candidates to the pool and returns the number of entries sampled.
+    fn fill(&mut self, node: &Node, clock: AccessClock) -> usize {
+        let ranked = !self.policy.as_str().ends_with("random");
+        let samples = node.settings().maxmemory_samples.get().unsigned_abs();
+        let samples = if ranked { usize::try_from(samples).unwrap_or(1) } else { 1 };
+        let volatile = is_volatile(self.policy);
+        let mut seen = 0;
+        let first = self.below(usize::from(SHARD_COUNT));
+        let mut holder = None;
+        for step in 0..SHARD_COUNT {
+            let index = (u16::try_from(first).unwrap_or(0) + step) % SHARD_COUNT;
+            let Some(shard) = node.data().keyspace.try_lock(index) else { continue };
+            for (number, db) in shard.dbs().filter(|(db, _)| !node.is_stage(*db)) {
+                let eligible = if volatile { db.volatile() } else { db.len() };
+                if eligible == 0 {
+                    continue;
+                }
+                holder = Some(index);
+                let start = self.random.next_u64();
+                // A random policy takes one sample, which should not always be the first in its bucket.
+                let skip = if ranked { 0 } else { self.below(eligible.min(4)) };
+                let wanted = (samples - seen).min(eligible) + skip;
+                let found = self.gather(&shard, number, start, (BUCKETS_SAMPLED, wanted), clock);
+                seen += found.0.min(samples - seen);
+                if seen >= samples {
+                    return seen;
+                }
+            }
+        }
+        match holder {
+            Some(index) if seen == 0 => self.search(node, index, clock),
+            _ => seen,
+        }
+    }
+
+    /// Scans the next part of a shard whose eligible entries were missed by sampling.
+    fn search(&mut self, node: &Node, index: u16, clock: AccessClock) -> usize {
+        let volatile = is_volatile(self.policy);
+        let Some(shard) = node.data().keyspace.try_lock(index) else { return 0 };
+        let (at, from_db, from) = self.search;
+        for (number, db) in shard.dbs().filter(|(db, _)| !node.is_stage(*db)) {
+            if (if volatile { db.volatile() } else { db.len() }) == 0 {
+                continue;
+            }
+            let cursor = if (at, from_db) == (index, number) { from } else { 0 };
+            let (found, next) = self.gather(&shard, number, cursor, (BUCKETS_SEARCHED, 1), clock);
+            self.search = (index, number, next);
+            if found > 0 || next != 0 {
+                return 1;
+            }
+        }
+        0
+    }
+
+    /// Offers eligible entries to the pool, starting at `cursor`, until `wanted` entries are found or `buckets` buckets
+    /// are scanned. Returns the number found and the next cursor.
+    fn gather(
+        &mut self,
+        shard: &Shard,
+        db: u32,
+        mut cursor: u64,
+        (buckets, wanted): (usize, usize),
+        clock: AccessClock,
+    ) -> (usize, u64) {
+        let (policy, mut found) = (self.policy, 0);
+        let volatile = is_volatile(policy);
+        for _ in 0..buckets {
+            cursor = shard.scan(db, cursor, |entry| {
+                if found < wanted && !(volatile && entry.expire_at().is_none()) {
+                    found += 1;
+                    self.offer(score(policy, clock, entry), db, entry.key());
+                }
+            });
+            if found >= wanted {
+                break;
+            }
+        }
+        (found, cursor)
+    }
+
+    /// Puts a candidate into the pool if it is among the best.
+    fn offer(&mut self, score: u64, db: u32, key: &[u8]) {
+        let at = self.pool.partition_point(|other| other.score < score);
+        let full = self.pool.len() >= POOL_MAX;
+        if (full && at == 0) || self.pool.iter().any(|other| other.db == db && *other.key == *key) {
+            return;
+        }
+        let candidate = Candidate { score, db, place: KeyLocation::of(key), key: key.into() };
+        if full {
+            self.pool.remove(0);
+            self.pool.insert(at - 1, candidate);
+        } else {
+            self.pool.insert(at, candidate);
+        }
+    }
+
+    fn below(&mut self, bound: usize) -> usize {
+        usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
+    }
+}
+
+/// Deletes a candidate, unless it no longer exists, was accessed since sampling, or its shard is busy. Returns the
+/// bytes freed, including deferred frees, which no longer count toward the limit.
+fn evict_candidate(
+    node: &Node,
+    effects: &mut Effects,
+    policy: MaxmemoryPolicy,
+    clock: AccessClock,
+    candidate: &Candidate,
+) -> Option<u64> {
+    let Candidate { db, place, key, .. } = candidate;
+    let mut shard = node.data().keyspace.try_lock(place.shard())?;
+    if node.data().reservations.holds(place.shard()) {
+        return None;
+    }
+    let entry = shard.find(*db, place.hash, key)?;
+    let spared = is_volatile(policy) && entry.expire_at().is_none();
+    if spared || score(policy, clock, entry) < candidate.score {
+        return None;
+    }
+    let (before, pending_before) = (balance(), node.memory().lazyfree.pending_bytes());
+    let recorded = node.persistence().snapshot_queues.bytes();
+    let entry = shard.remove(*db, place.hash, key)?;
+    node.memory().lazyfree.entry(entry, node.settings().lazyfree_lazy_eviction.get());
+    let freed = u64::try_from(before - balance()).unwrap_or(0);
+    let later = node.memory().lazyfree.pending_bytes().saturating_sub(pending_before);
+    // Values that a snapshot scan still needs stay allocated. Lists and streams also await lazy freeing.
+    let retained = node.persistence().snapshot_queues.bytes().saturating_sub(recorded) as u64;
+    effects.evicted(node, *db, key);
+    // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
+    effects.perform(node);
+    Some(freed + later.max(retained))
+}
+
+impl Effects {
+    /// Records the eviction of a key.
+    fn evicted(&mut self, node: &Node, db: u32, key: &[u8]) {
+        node.telemetry().stats.evicted_keys.fetch_add(1, Ordering::Relaxed);
+        node.data().add_changes(1);
+        let lazy = node.settings().lazyfree_lazy_eviction.get();
+        let verb: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
+        self.delete(node, db, &[verb, key], Event::Evicted);
+    }
+}
+
+/// Returns the microseconds that one command may spend on eviction.
+fn budget_us(tenacity: i64) -> u64 {
+    match tenacity {
+        ..=10 => 50 * tenacity.max(0).unsigned_abs(),
+        11..=99 => (11..=tenacity).fold(500_000, |nanos, _| nanos * 115 / 100) / 1_000,
+        _ => u64::MAX,
+    }
+}
+
+impl Worker<'_> {
+    /// Evicts keys until memory usage is within the limit. Called before a command, with no shard locked.
+    pub(crate) fn enforce_maxmemory(&mut self) -> EvictionResult {
+        let node = self.node();
+        let limit = node.settings().maxmemory.get();
+        if limit <= 0 || node.memory().usage.publish() <= limit {
+            return EvictionResult::Enough;
+        }
+        if !node.expires() {
+            return EvictionResult::Enough;
+        }
+        let over = excess(node, limit);
+        if over == 0 {
+            return EvictionResult::Enough;
+        }
+        if node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction {
+            return EvictionResult::None;
+        }
+        let began = base::clock::monotonic_us();
+        self.effects.begin(node);
+        let room = self.evict(over, began);
+        self.serve_removal_waiters();
+        let spent = base::clock::monotonic_us().saturating_sub(began);
+        node.telemetry().latency.note(
+            node.settings().latency_monitor_threshold.get(),
+            "eviction-cycle",
+            spent,
+        );
+        room
+    }
+
+    fn evict(&mut self, over: u64, began: u64) -> EvictionResult {
+        let node = self.node();
+        let budget = budget_us(node.settings().maxmemory_eviction_tenacity.get());
+        let (mut freed, mut count) = (0, 0);
+        while freed < over {
+            let Some(bytes) = self.evictor.evict_one(node, &mut self.effects) else {
+                node.memory().usage.evicting.store(false, Ordering::Relaxed);
+                return EvictionResult::None;
+            };
+            freed += bytes;
+            count += 1;
+            let checks_clock = count % KEYS_PER_CLOCK_CHECK == 0;
+            if checks_clock && base::clock::monotonic_us().saturating_sub(began) > budget {
+                node.memory().usage.evicting.store(true, Ordering::Relaxed);
+                return EvictionResult::Later;
+            }
+        }
+        node.memory().usage.evicting.store(false, Ordering::Relaxed);
+        EvictionResult::Enough
+    }
+
+    /// Continues an unfinished eviction, inside a request batch. Returns true if more work is ready.
+    pub fn evict_step(&mut self) -> bool {
+        self.node().memory().usage.evicting.load(Ordering::Relaxed)
+            && self.enforce_maxmemory() == EvictionResult::Later
+    }
+}
+
+/// Returns the bytes that do not count toward `maxmemory`, because otherwise evictions would cause more evictions:
+///
+/// - the replication log and replica output buffers, which contain the deletions;
+/// - push messages about the deletions, until they are sent or buffered in a connection's output;
+/// - snapshot queues, and deleted values that stay allocated until a snapshot has saved them.
+pub fn not_counted(node: &Node) -> u64 {
+    let log = node.role().log.memory() + node.role().replication.output_buffer_bytes();
+    let pushes: usize = node.mailboxes().iter().map(|mailbox| mailbox.in_transit_bytes()).sum();
+    (log + pushes + node.persistence().snapshot_queues.bytes()) as u64
+}
+
+/// Returns the bytes above the limit, excluding uncounted memory and pending lazy frees.
+fn excess(node: &Node, limit: i64) -> u64 {
+    // Read the uncounted memory first; otherwise memory freed in between would appear to count.
+    let not_counted = not_counted(node);
+    let used = node.memory().usage.recent(not_counted);
+    let not_counted = not_counted + node.memory().lazyfree.pending_bytes();
+    let over = used.saturating_sub_unsigned(not_counted).saturating_sub(limit);
+    u64::try_from(over).unwrap_or(0)
+}

@@ -1,0 +1,121 @@
+//! The `FAILOVER` command on a node: performs the actions of the `psync::failover` state machine.
+//!
+//! Actions run under the exclusive keyspace lock. No client sees an intermediate step, and a replica that has caught up
+//! is still caught up when the role changes.
+
+use crate::connections::maintenance::Notice;
+use crate::connections::pubsub::Kind;
+use crate::node::Node;
+use crate::role::replication::{ReplicaRow, State};
+use base::{HELLO_CHANNEL, Millis};
+use keyspace::Exclusive;
+use psync::Failover;
+use psync::failover::{Action, Candidate, FailoverError, FailoverRequest, PromotionStatus};
+
+/// How long writes are forwarded if no sentinel confirms the new primary, which is when clients can discover it.
+const SETTLING_MAX: Millis = Millis(2_500);
+/// How long forwarding continues after confirmation: another sentinel may just have given a client the old address.
+pub(crate) const SETTLED_AFTER: Millis = Millis(500);
+
+/// Starts a switchover (`FAILOVER`).
+///
+/// # Errors
+/// Returns the reason why it cannot start.
+pub fn begin(
+    node: &Node,
+    exclusive: &Exclusive<'_>,
+    order: FailoverRequest,
+) -> Result<(), FailoverError> {
+    let now = base::clock::monotonic();
+    let is_replica = node.role().replication.is_replica();
+    let begun = change(node, |failover, replicas| failover.begin(now, order, is_replica, replicas));
+    if begun.is_ok() {
+        node.notify_clients(Notice::FailingOver);
+        node.role().pause.begin_failover();
+        node.refresh();
+        node.role().replication.wake();
+    }
+    perform(node, exclusive);
+    begun
+}
+
+/// Aborts the switchover (`FAILOVER ABORT`).
+///
+/// # Errors
+/// Returns an error if no switchover is in progress.
+pub fn abort(node: &Node, exclusive: &Exclusive<'_>) -> Result<(), FailoverError> {
+    let aborted = change(node, |failover, _| failover.abort());
+    perform(node, exclusive);
+    aborted
+}
+
+/// Checks whether a replica has caught up. Called frequently while writes are paused. Takes the exclusive keyspace lock
+/// only if an action is due and no long-running script is active.
+pub fn poll(node: &Node) {
+    let now = base::clock::monotonic();
+    let is_due =
+        || change(node, |failover, replicas| failover.is_due(now, node.role().log.end(), replicas));
+    if node.role().pause.is_failing_over()
+        && is_due()
+        && let Some(exclusive) = node.data().keyspace.global_lock.try_exclusive()
+    {
+        let end = node.role().log.end();
+        change(node, |failover, replicas| failover.handle_replicas(now, end, replicas));
+        perform(node, &exclusive);
+    }
+}
+
+/// Handles a progress report from the link to the failover target.
+pub fn note(node: &Node, now: Millis, step: PromotionStatus) {
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    change(node, |failover, _| failover.handle_step(now, step));
+    perform(node, &exclusive);
+}
+
+fn change<T>(node: &Node, change: impl FnOnce(&mut Failover, &[Candidate<'_>]) -> T) -> T {
+    let mut state = node.role().replication.state();
+    let State { failover, replicas, .. } = &mut *state;
+    let candidates: Vec<Candidate<'_>> =
+        replicas.iter().filter_map(ReplicaRow::candidate).collect();
+    change(failover, &candidates)
+}
+
+fn perform(node: &Node, exclusive: &Exclusive<'_>) {
+    loop {
+        let action = node.role().replication.state().failover.poll_action();
+        match action {
+            None => return,
+            Some(Action::Log(text)) => tracing::info!("{text}"),
+            Some(Action::Switchover(successor)) => node.change_role(exclusive, Some(successor)),
+            Some(Action::RestorePrimaryRole) => node.change_role(exclusive, None),
+            Some(Action::Resume) => {
+                let successor = node.role().replication.state().primary.clone();
+                if successor.is_some() && is_watched(node) {
+                    node.role().pause.settle_until(base::clock::monotonic() + SETTLING_MAX);
+                }
+                node.role().pause.end_failover();
+                node.refresh();
+                node.notify_clients(Notice::FailedOver);
+                if let Some(successor) = successor {
+                    node.role().fence.report_successor(node.process().run_id, &successor);
+                    node.notify_clients(Notice::Moving(&successor));
+                }
+                node.wake_loops();
+            }
+        }
+    }
+}
+
+/// Returns whether sentinels monitor this node. Every sentinel subscribes to the hello channel of every server.
+fn is_watched(node: &Node) -> bool {
+    node.connections().pubsub.subscriber_count(Kind::Channel, HELLO_CHANNEL.as_bytes()) > 0
+}
+
+/// Handles a request to replicate from the current primary. After `FAILOVER`, this shows that a sentinel has seen the
+/// switchover.
+pub fn confirm(node: &Node) {
+    let now = base::clock::monotonic();
+    if node.role().pause.is_settling(now) {
+        node.role().pause.settle_until(now + SETTLED_AFTER);
+    }
+}

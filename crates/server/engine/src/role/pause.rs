@@ -1,0 +1,215 @@
+//! Pauses, which delay either all commands or only writes.
+//!
+//! There are three independent pauses: `CLIENT PAUSE`, which lasts until its timeout or `CLIENT UNPAUSE`; the shutdown
+//! pause; and the `FAILOVER` pause, which only the switchover can end. While any of them is in effect,
+//! [`gates::PAUSED`] or [`gates::PAUSED_WRITES`] is active. An affected session is parked with its request unconsumed,
+//! and resumes in order afterwards.
+//!
+//! After `FAILOVER`, clients may not have discovered the new primary yet. Until the sentinels have, writes are
+//! forwarded instead of being rejected as on any other replica ([`Pause::is_settling`], `forward`).
+//!
+//! A command that was admitted before a pause started may still be running. To stop the log from growing, start the
+//! pause under the exclusive keyspace lock, or acquire that lock briefly afterwards.
+//!
+//! [`gates::PAUSED`]: crate::gates::PAUSED
+//! [`gates::PAUSED_WRITES`]: crate::gates::PAUSED_WRITES
+
+use base::Millis;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The commands that a pause delays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extent {
+    /// Write commands.
+    Writes,
+    /// Every command.
+    All,
+}
+
+/// The pauses in effect.
+#[derive(Debug, Default)]
+pub struct Pause {
+    /// The client pause, packed by [`ClientPause`] into one word so that concurrent updates are not lost.
+    clients: AtomicU64,
+    /// The shutdown pause, which affects only writes.
+    stop: AtomicBool,
+    /// The monotonic time at which a shutdown stops waiting for replicas, or 0 if none is waiting.
+    stop_deadline: AtomicU64,
+    /// The `FAILOVER` pause, which affects only writes.
+    failover: AtomicBool,
+    /// The end of write forwarding after a switchover, in monotonic milliseconds.
+    settles_until: AtomicU64,
+}
+
+impl Pause {
+    /// Starts or extends the client pause until the monotonic time `until`. An existing pause is never shortened, or
+    /// reduced from all commands to writes.
+    pub fn begin(&self, until: Millis, extent: Extent) {
+        let now = base::clock::monotonic();
+        let joined = |word| {
+            let begun = ClientPause { until, extent };
+            let running = Some(ClientPause::unpack(word)).filter(|running| running.until > now);
+            Some(running.map_or(begun, |running| running.joined(begun)).pack())
+        };
+        // The closure always returns `Some`, so this cannot fail.
+        let _ = self.clients.fetch_update(Ordering::AcqRel, Ordering::Acquire, joined);
+    }
+
+    /// Ends the client pause.
+    pub fn end(&self) {
+        self.clients.store(0, Ordering::Release);
+    }
+
+    /// Starts the shutdown pause. Writes resume only if the shutdown is aborted.
+    pub fn begin_stop(&self) {
+        self.stop.store(true, Ordering::Release);
+    }
+
+    /// Ends the shutdown pause, if any.
+    pub fn end_stop(&self) {
+        self.stop.store(false, Ordering::Release);
+    }
+
+    /// Returns whether the shutdown pause is in effect.
+    pub fn is_stopping(&self) -> bool {
+        self.stop.load(Ordering::Acquire)
+    }
+
+    /// Sets the monotonic time until which a shutdown waits for replicas; `None` ends the wait.
+    pub fn set_stop_deadline(&self, deadline: Option<Millis>) {
+        self.stop_deadline.store(deadline.map_or(0, |deadline| deadline.0), Ordering::Release);
+    }
+
+    /// Returns the monotonic time until which a shutdown waits for replicas, if one is waiting.
+    pub fn stop_deadline(&self) -> Option<Millis> {
+        Some(Millis(self.stop_deadline.load(Ordering::Acquire))).filter(|deadline| deadline.0 > 0)
+    }
+
+    /// Starts the `FAILOVER` pause, which lasts until the switchover completes or is aborted.
+    pub fn begin_failover(&self) {
+        self.failover.store(true, Ordering::Release);
+    }
+
+    /// Ends the `FAILOVER` pause.
+    pub fn end_failover(&self) {
+        self.failover.store(false, Ordering::Release);
+    }
+
+    /// Returns whether the `FAILOVER` pause is in effect.
+    pub fn is_failing_over(&self) -> bool {
+        self.failover.load(Ordering::Acquire)
+    }
+
+    /// Forwards writes until the monotonic time `until`, by which clients can discover the new primary.
+    pub fn settle_until(&self, until: Millis) {
+        self.settles_until.store(until.0, Ordering::Release);
+    }
+
+    /// Returns whether writes are forwarded at `now` because of a recent switchover.
+    pub fn is_settling(&self, now: Millis) -> bool {
+        now.0 < self.settles_until.load(Ordering::Acquire)
+    }
+
+    /// Returns the commands that are paused at `now`, if any.
+    pub fn current(&self, now: Millis) -> Option<Extent> {
+        let by_clients = ClientPause::unpack(self.clients.load(Ordering::Acquire));
+        let by_clients = (by_clients.until > now).then_some(by_clients.extent);
+        let by_node = (self.is_stopping() || self.is_failing_over()).then_some(Extent::Writes);
+        by_clients.max(by_node)
+    }
+
+    /// Returns whether a pause or post-switchover forwarding is in effect at `now`.
+    pub fn is_running(&self, now: Millis) -> bool {
+        self.current(now).is_some() || self.is_settling(now)
+    }
+}
+
+/// The client pause, which packs into one word: the lowest bit is set if all commands are paused, and the other bits
+/// hold the end time. 0 means no pause.
+#[derive(Clone, Copy, Debug)]
+struct ClientPause {
+    until: Millis,
+    extent: Extent,
+}
+
+impl ClientPause {
+    /// The latest representable end time, 292 million years away.
+    const UNTIL_MAX: u64 = u64::MAX >> 1;
+
+    fn pack(self) -> u64 {
+        self.until.0.min(ClientPause::UNTIL_MAX) << 1 | u64::from(self.extent == Extent::All)
+    }
+
+    fn unpack(word: u64) -> ClientPause {
+        let extent = if word & 1 == 1 { Extent::All } else { Extent::Writes };
+        ClientPause { until: Millis(word >> 1), extent }
+    }
+
+    fn joined(self, other: ClientPause) -> ClientPause {
+        ClientPause { until: self.until.max(other.until), extent: self.extent.max(other.extent) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::thread;
+
+    const LATE: Millis = Millis(u64::MAX);
+
+    /// Returns the commands that are paused now.
+    fn current(pause: &Pause) -> Option<Extent> {
+        pause.current(base::clock::monotonic())
+    }
+
+    #[test]
+    fn pause_is_never_weakened_or_shortened() {
+        let pause = Pause::default();
+        let soon = base::clock::monotonic() + Millis(100_000);
+        pause.begin(soon, Extent::Writes);
+        assert_eq!(current(&pause), Some(Extent::Writes));
+        pause.begin(LATE, Extent::All);
+        pause.begin(soon, Extent::Writes);
+        assert_eq!(pause.current(soon), Some(Extent::All));
+        pause.end();
+        assert_eq!(current(&pause), None);
+        // An expired pause has no effect.
+        pause.begin(base::clock::monotonic(), Extent::All);
+        pause.begin(soon, Extent::Writes);
+        assert_eq!(current(&pause), Some(Extent::Writes));
+        assert_eq!(pause.current(soon), None);
+    }
+
+    #[test]
+    fn shutdown_failover_and_client_pauses_are_independent() {
+        let pause = Pause::default();
+        pause.begin_failover();
+        pause.begin_stop();
+        pause.end_stop();
+        assert_eq!(current(&pause), Some(Extent::Writes));
+        pause.end_failover();
+        assert_eq!(current(&pause), None);
+        pause.begin_stop();
+        pause.begin(LATE, Extent::All);
+        assert_eq!(current(&pause), Some(Extent::All));
+        pause.end();
+        assert_eq!(current(&pause), Some(Extent::Writes));
+        pause.begin(LATE, Extent::All);
+        pause.end_stop();
+        assert_eq!(current(&pause), Some(Extent::All));
+        pause.end();
+        assert!(!pause.is_running(base::clock::monotonic()));
+    }
+
+    #[test]
+    fn concurrent_pauses_are_merged() {
+        for _ in 0..2_000 {
+            let pause = Pause::default();
+            thread::scope(|scope| {
+                scope.spawn(|| pause.begin(LATE, Extent::All));
+                pause.begin(LATE, Extent::Writes);
+            });
+            assert_eq!(current(&pause), Some(Extent::All));
+        }
+    }
+}

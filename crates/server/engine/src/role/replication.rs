@@ -1,0 +1,323 @@
+//! The node's replication state, as seen by commands and admission checks.
+//!
+//! The PSYNC state machines run in the server's replication driver, which publishes their state here after every step.
+//! Role changes happen under the exclusive keyspace lock, so a command that was admitted on a primary never runs on a
+//! replica.
+
+use crate::waker::Waker;
+use base::lock::{Mutex, MutexGuard, Rank};
+use base::{HostPort, Millis, Offset, RunId};
+use psync::Failover;
+use psync::failover::{Candidate, is_promotable};
+use psync::history::History;
+use psync::primary::Channel;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+
+/// The state of the link to the primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LinkState {
+    /// Disconnected; a connection attempt is pending.
+    #[default]
+    Connect,
+    /// The connection is being established.
+    Connecting,
+    /// The replication handshake is in progress.
+    Handshake,
+    /// A snapshot is being received.
+    Sync,
+    /// The replication stream is being applied.
+    Connected,
+}
+
+/// The status of a replica's link to its primary.
+#[derive(Clone, Debug, Default)]
+pub struct Link {
+    /// The state.
+    pub state: LinkState,
+    /// The monotonic time at which data was last received.
+    pub last_io: Option<Millis>,
+    /// The monotonic time at which the link went down.
+    pub down_since: Option<Millis>,
+    /// The offset received so far.
+    pub read_offset: Offset,
+    /// The announced snapshot size (0 if unknown) and the bytes read.
+    pub sync_bytes: (u64, u64),
+    /// Monotonic time of the last snapshot byte.
+    pub sync_last_io: Option<Millis>,
+    /// A full sync has completed at least once, or the data was loaded from disk.
+    pub ever_synced: bool,
+    /// The current and peak bytes of the stream that are buffered during a snapshot transfer.
+    pub kept_bytes: (usize, usize),
+    /// A snapshot is being loaded while the old dataset is still served.
+    pub is_loading: bool,
+    /// The one-line reason why the last attempt failed, or `None` while replicating.
+    pub fault: Option<String>,
+    /// The monotonic time of the next attempt, while waiting to retry.
+    pub retry_at: Option<Millis>,
+    /// Full syncs that were started since the link last stayed up for a minute.
+    pub recent_full_syncs: u32,
+    /// Commands from a primary that could not be applied since the process started, if there were any.
+    pub apply_errors: Option<ApplyErrors>,
+}
+
+/// Commands of the replication stream that could not be applied. Each one caused a full sync.
+#[derive(Clone, Debug)]
+pub struct ApplyErrors {
+    /// The number of such commands.
+    pub count: u64,
+    /// The name and the error of the last command, on one line.
+    pub last: String,
+    /// Monotonic time of the last error.
+    pub last_at: Millis,
+}
+
+/// One replica of this node.
+#[derive(Clone, Debug)]
+pub struct ReplicaRow {
+    /// The replica's announced address.
+    pub host: String,
+    /// The replica's listening port.
+    pub port: u16,
+    /// `wait_bgsave`, `send_bulk`, `bg_transfer` or `online`.
+    pub state: &'static str,
+    /// The replication channel of this connection.
+    pub channel: Channel,
+    /// The acknowledged offset.
+    pub offset: Offset,
+    /// The time since the last acknowledgment.
+    pub lag_ms: u64,
+    /// The bytes not yet acknowledged.
+    pub lag_bytes: u64,
+}
+
+impl ReplicaRow {
+    /// Returns the replica as a failover target, or `None` if it cannot be promoted.
+    pub(crate) fn candidate(&self) -> Option<Candidate<'_>> {
+        let (host, port, is_online) = (self.host.as_str(), self.port, self.state == "online");
+        is_promotable(host, port).then_some(Candidate { host, port, is_online, acked: self.offset })
+    }
+}
+
+/// The replication state that the mutex protects.
+#[derive(Debug)]
+pub struct State {
+    /// The primary that this node replicates from, or `None` on a primary.
+    pub primary: Option<HostPort>,
+    /// An operator chose this primary deliberately. A sentinel, by contrast, may have missed a failover while it was
+    /// paused.
+    pub is_meant: bool,
+    /// The last demotion returns `UNBLOCKED` to blocked clients before it closes their connections.
+    pub reports_demotion: bool,
+    /// Replication IDs.
+    pub history: History,
+    /// The link to the primary.
+    pub link: Link,
+    /// The switchover in progress. Only `engine::role::failover` changes it, under the exclusive keyspace lock.
+    pub failover: Failover,
+    /// Replicas of this node.
+    pub replicas: Vec<ReplicaRow>,
+    /// Acknowledged offsets of online replicas, highest first.
+    pub acked: Vec<Offset>,
+    /// Durable AOF offsets of the online replicas that report one, highest first.
+    pub durable: Vec<Offset>,
+    /// Promotable replicas within `min-replicas-max-lag`.
+    pub good_replicas: usize,
+    /// Snapshots that are being created or sent for replicas.
+    pub snapshots: usize,
+    /// Dual-channel replicas that are receiving a snapshot and have not requested the stream yet.
+    pub awaited_replicas: usize,
+    /// Epoch of the primary this history belongs to (see the handshake between Redoubt nodes).
+    pub epoch: u64,
+    /// The replica group this node belongs to; zeros while it has none.
+    pub group: RunId,
+}
+
+impl State {
+    /// Returns whether a promotable replica is online.
+    pub fn is_followed(&self) -> bool {
+        self.replicas.iter().filter_map(ReplicaRow::candidate).any(|replica| replica.is_online)
+    }
+}
+
+/// The node's replication state.
+#[derive(Debug)]
+pub struct Replication {
+    state: Mutex<State>,
+    is_replica: AtomicBool,
+    link_up: AtomicBool,
+    waiting: AtomicUsize,
+    acks_wanted: AtomicBool,
+    stream_db: AtomicU32,
+    output_buffer_bytes: AtomicUsize,
+    disk_backlog_bytes: AtomicU64,
+    redirects_clients: AtomicBool,
+    waker: Waker,
+    /// For tests: stops the process whenever a snapshot was sent to a replica, or a replica has received its snapshot's
+    /// offset.
+    pub stops_at_syncs: AtomicBool,
+    /// For tests: the seconds that a replica with a snapshot may take to request the stream, or 0 for the default.
+    pub main_wait_s: AtomicU64,
+}
+
+impl Replication {
+    /// Creates the state of a primary with a new replication history.
+    pub fn new(replid: RunId) -> Replication {
+        let state = State {
+            primary: None,
+            is_meant: false,
+            reports_demotion: false,
+            history: History::new(replid),
+            link: Link::default(),
+            failover: Failover::default(),
+            replicas: Vec::new(),
+            acked: Vec::new(),
+            durable: Vec::new(),
+            good_replicas: 0,
+            snapshots: 0,
+            awaited_replicas: 0,
+            epoch: 0,
+            group: RunId::zero(),
+        };
+        Replication {
+            state: Mutex::new(Rank::Replication, state),
+            is_replica: AtomicBool::new(false),
+            link_up: AtomicBool::new(false),
+            waiting: AtomicUsize::new(0),
+            acks_wanted: AtomicBool::new(false),
+            stream_db: AtomicU32::new(0),
+            output_buffer_bytes: AtomicUsize::new(0),
+            disk_backlog_bytes: AtomicU64::new(0),
+            redirects_clients: AtomicBool::new(false),
+            waker: Waker::default(),
+            stops_at_syncs: AtomicBool::new(false),
+            main_wait_s: AtomicU64::new(0),
+        }
+    }
+
+    /// Locks and returns the state. Must not be called while a shard is locked.
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Returns whether this node is a replica. Costs one load.
+    #[inline]
+    pub fn is_replica(&self) -> bool {
+        self.is_replica.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the link to the primary is up.
+    pub fn is_link_up(&self) -> bool {
+        self.link_up.load(Ordering::Acquire)
+    }
+
+    /// Sets the role. Requires the exclusive keyspace lock.
+    pub fn set_primary(&self, primary: Option<HostPort>) {
+        self.is_replica.store(primary.is_some(), Ordering::Release);
+        self.link_up.store(false, Ordering::Release);
+        self.state.lock().primary = primary;
+    }
+
+    /// Publishes the link's state.
+    pub fn publish_link(&self, link: Link) {
+        self.link_up.store(link.state == LinkState::Connected, Ordering::Release);
+        self.state.lock().link = link;
+    }
+
+    /// Publishes the replicas.
+    pub fn publish_replicas(
+        &self,
+        rows: Vec<ReplicaRow>,
+        acked: Vec<Offset>,
+        durable: Vec<Offset>,
+        good: usize,
+    ) {
+        let mut state = self.state.lock();
+        state.replicas = rows;
+        state.acked = acked;
+        state.durable = durable;
+        state.good_replicas = good;
+    }
+
+    /// Returns the number of replicas that have acknowledged `offset`.
+    pub fn acknowledged(&self, offset: Offset) -> usize {
+        self.state.lock().acked.iter().take_while(|&&acked| acked >= offset).count()
+    }
+
+    /// Returns the number of replicas on which the log is durable up to `offset`.
+    pub fn durable(&self, offset: Offset) -> usize {
+        self.state.lock().durable.iter().take_while(|&&durable| durable >= offset).count()
+    }
+
+    /// Returns the database selected in the replication stream at the end of the log. The stream contains `SELECT` only
+    /// on a change, so a reader that resumes there needs this value.
+    pub fn stream_db(&self) -> u32 {
+        self.stream_db.load(Ordering::Acquire)
+    }
+
+    /// Sets the database selected in the replication stream.
+    pub fn set_stream_db(&self, db: u32) {
+        self.stream_db.store(db, Ordering::Release);
+    }
+
+    /// Sets the callback that wakes the replication driver, for example to request acknowledgments when a session
+    /// starts waiting. Called once, at startup. `waker` must be fast and must not take locks.
+    pub fn set_waker(&self, waker: Box<dyn Fn() + Send + Sync>) {
+        self.waker.set(waker);
+    }
+
+    /// Wakes the replication driver.
+    pub(crate) fn wake(&self) {
+        self.waker.wake();
+    }
+
+    /// Returns the memory of all replica output buffers, in bytes.
+    pub fn output_buffer_bytes(&self) -> usize {
+        self.output_buffer_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets the memory of all replica output buffers, before it is allocated.
+    pub fn set_output_buffer_bytes(&self, bytes: usize) {
+        self.output_buffer_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns whether any client has requested redirection to the primary since startup.
+    pub fn redirects_clients(&self) -> bool {
+        self.redirects_clients.load(Ordering::Acquire)
+    }
+
+    /// Records that a client has requested redirection to the primary if this node is a replica.
+    pub fn enable_redirects(&self) {
+        self.redirects_clients.store(true, Ordering::Release);
+    }
+
+    /// Returns the size of the on-disk replication backlog, in bytes.
+    pub fn disk_backlog_bytes(&self) -> u64 {
+        self.disk_backlog_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets the size of the on-disk replication backlog.
+    pub fn set_disk_backlog_bytes(&self, bytes: u64) {
+        self.disk_backlog_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Records that a session starts or stops waiting for acknowledgments.
+    pub fn note_waiting(&self, begins: bool) {
+        if begins {
+            self.waiting.fetch_add(1, Ordering::AcqRel);
+            self.acks_wanted.store(true, Ordering::Release);
+            self.waker.wake();
+        } else {
+            self.waiting.fetch_sub(1, Ordering::AcqRel);
+        }
+    }
+
+    /// Returns whether any session waits for acknowledgments.
+    pub fn anyone_waits(&self) -> bool {
+        self.waiting.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns whether immediate acknowledgments should be requested from replicas, and clears the request.
+    pub fn take_acks_wanted(&self) -> bool {
+        self.acks_wanted.swap(false, Ordering::AcqRel)
+    }
+}

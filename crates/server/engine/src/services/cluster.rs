@@ -1,0 +1,51 @@
+//! The interface of the cluster driver.
+
+use crate::connections::blocking::Waiter;
+use crate::error::CommandError;
+use base::RunId;
+use cluster::wire::Publication;
+use cluster::{Client, CommandOutput, SlotSet};
+use keyspace::Exclusive;
+use resp::Value;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The cluster driver.
+pub trait ClusterService: Send + Sync {
+    /// Executes a `CLUSTER` subcommand that does not involve keys. A subcommand that changes state holds the exclusive
+    /// keyspace lock, and its reply is sent once the change is saved and applied: see
+    /// [`ClusterService::reply_when_saved`] and [`ClusterService::save`].
+    fn execute(
+        &self,
+        arguments: &[&[u8]],
+        client: &Client,
+        exclusive: Option<&Exclusive<'_>>,
+    ) -> CommandOutput;
+
+    /// Sends `reply` to the client once its change is saved and applied. Does not block.
+    fn reply_when_saved(&self, waiting: Arc<Waiter>, reply: Value);
+
+    /// Saves and applies pending changes immediately.
+    ///
+    /// # Errors
+    /// Returns the error reply if the save fails.
+    fn save(&self, exclusive: &Exclusive<'_>) -> Result<(), CommandError>;
+
+    /// Handles a grant of slots to this node's primary, which is about to claim them with an epoch above `above`.
+    fn granted_to_primary(&self, slots: SlotSet, above: u64);
+
+    /// Handles the end of the connection over which another node was sending slots.
+    fn import_ended(&self, name: RunId);
+
+    /// Propagates a locally published message to the other nodes. Does not block.
+    fn publish(&self, publication: Publication);
+
+    /// Returns the number of bus connections and their memory usage in bytes.
+    fn links(&self) -> (usize, usize);
+
+    /// Sleeps, and pauses the bus for the same time (`DEBUG SLEEP`).
+    fn sleep(&self, duration: Duration);
+
+    /// Reloads the settings. With the exclusive keyspace lock, also applies them to redirections immediately.
+    fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>);
+}

@@ -1,0 +1,30 @@
+//! Measurements of a node, which INFO, LATENCY, COMMANDLOG and HOTKEYS report.
+
+pub mod commandlog;
+pub mod histogram;
+pub mod hotkeys;
+pub mod latency;
+pub mod observer_flags;
+pub mod rate;
+pub mod stats;
+
+use commandlog::CommandLogs;
+use hotkeys::HotKeys;
+use latency::Latency;
+use observer_flags::ObserverFlags;
+use stats::Stats;
+
+/// The measurements.
+#[derive(Debug, Default)]
+pub struct Telemetry {
+    /// Counters.
+    pub stats: Stats,
+    /// The latency monitor.
+    pub latency: Latency,
+    /// Commands that were slow or large.
+    pub commandlogs: CommandLogs,
+    /// Hot key tracking.
+    pub hotkeys: HotKeys,
+    /// The flags that select which key accesses are recorded.
+    pub observers: ObserverFlags,
+}

@@ -1,0 +1,309 @@
+//! Statistics. Each event loop writes its own counters, and `INFO` adds them up.
+
+use crate::telemetry::histogram::{Distribution, Histogram};
+use crate::telemetry::rate::Rate;
+use base::Millis;
+use base::lock::{Mutex, Rank};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+/// The statistics of one command in one event loop.
+#[derive(Debug, Default)]
+pub struct CommandStat {
+    /// The number of executions.
+    pub calls: AtomicU64,
+    /// Total execution time in microseconds.
+    pub usec: AtomicU64,
+    /// The number of rejections by admission checks.
+    pub rejected: AtomicU64,
+    /// The number of failed executions.
+    pub failed: AtomicU64,
+    /// The latency histogram, recorded while `latency-tracking` is on.
+    pub latency: Histogram,
+}
+
+/// The thread CPU time above which an event loop iteration counts as long, in microseconds.
+pub const LONG_TURN_US: u64 = 2_000;
+
+/// The statistics of one event loop.
+#[derive(Debug, Default)]
+pub struct LoopStats {
+    /// Per-command statistics, by command table index.
+    pub commands: Box<[CommandStat]>,
+    /// Commands that ran.
+    pub processed: AtomicU64,
+    /// Keys looked up and found.
+    pub hits: AtomicU64,
+    /// Keys looked up and not found.
+    pub misses: AtomicU64,
+    /// Bytes read from clients.
+    pub bytes_in: AtomicU64,
+    /// Bytes written to clients.
+    pub bytes_out: AtomicU64,
+    /// Error replies.
+    pub errors: AtomicU64,
+    /// Read calls.
+    pub reads: AtomicU64,
+    /// Write calls.
+    pub writes: AtomicU64,
+    /// Event loop iterations.
+    pub cycles: AtomicU64,
+    /// Total duration of the iterations in microseconds, excluding sleep.
+    pub cycle_us: AtomicU64,
+    /// Duration of the longest iteration, in microseconds.
+    pub cycle_us_max: AtomicU64,
+    /// The highest thread CPU time of one iteration in microseconds, while it is measured.
+    pub cycle_cpu_us_max: AtomicU64,
+    /// Iterations that used more than [`LONG_TURN_US`] of CPU time, while it is measured.
+    pub cycles_cpu_long: AtomicU64,
+    /// Microseconds spent in commands.
+    pub command_us: AtomicU64,
+    /// Microseconds spent in cron tasks.
+    pub cron_us: AtomicU64,
+    /// The most commands executed in one iteration.
+    pub commands_per_cycle_max: AtomicU64,
+    /// Lua memory for scripts, in bytes.
+    pub scripts_bytes: AtomicU64,
+    /// Lua memory for functions, in bytes.
+    pub functions_bytes: AtomicU64,
+}
+
+/// Adds to a counter that only this thread writes: a load and a store, no bus lock.
+#[inline]
+pub fn add(counter: &AtomicU64, by: u64) {
+    counter.store(counter.load(Ordering::Relaxed).wrapping_add(by), Ordering::Relaxed);
+}
+
+impl LoopStats {
+    fn new(commands: usize) -> LoopStats {
+        LoopStats {
+            commands: (0..commands).map(|_| CommandStat::default()).collect(),
+            ..LoopStats::default()
+        }
+    }
+
+    fn clear(&self) {
+        for stat in &self.commands {
+            for counter in [&stat.calls, &stat.usec, &stat.rejected, &stat.failed] {
+                counter.store(0, Ordering::Relaxed);
+            }
+            stat.latency.clear();
+        }
+        for counter in [
+            &self.processed,
+            &self.hits,
+            &self.misses,
+            &self.bytes_in,
+            &self.bytes_out,
+            &self.errors,
+            &self.reads,
+            &self.writes,
+            &self.cycles,
+            &self.cycle_us,
+            &self.cycle_us_max,
+            &self.cycle_cpu_us_max,
+            &self.cycles_cpu_long,
+            &self.command_us,
+            &self.cron_us,
+            &self.commands_per_cycle_max,
+        ] {
+            counter.store(0, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The statistics of a node.
+#[derive(Debug)]
+#[allow(missing_docs, reason = "the names are those of INFO")]
+pub struct Stats {
+    loops: Mutex<Vec<Arc<LoopStats>>>,
+    rates: Mutex<Rates>,
+    error_codes: Mutex<std::collections::BTreeMap<String, u64>>,
+    /// `DEBUG TURN-CPU`: event loops measure their thread CPU time per iteration, which costs a system call.
+    pub measures_turn_cpu: AtomicBool,
+    pub expired_keys: AtomicU64,
+    pub expired_subkeys: AtomicU64,
+    pub evicted_keys: AtomicU64,
+    pub expire_cycle_us: AtomicU64,
+    pub sync_full: AtomicU64,
+    pub sync_partial_ok: AtomicU64,
+    pub sync_partial_err: AtomicU64,
+    /// Replicas whose stream differed from this node's under the same replication ID.
+    pub sync_diverged: AtomicU64,
+    /// Operations that a cluster would reject, in hundredths. Each adds the configured sample percentage.
+    pub cluster_incompatible_percent: AtomicU64,
+    pub repl_bytes_in: AtomicU64,
+    pub repl_bytes_out: AtomicU64,
+    pub query_buffer_limit_disconnections: AtomicU64,
+    pub output_buffer_limit_disconnections: AtomicU64,
+    /// The number of cached connections to `MIGRATE` targets.
+    pub migrate_sockets: AtomicUsize,
+    pub peak_memory: AtomicU64,
+    pub startup_memory: AtomicU64,
+}
+
+/// The counters that are reported as rates.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(missing_docs, reason = "the names are those of the counters")]
+pub struct Rates {
+    pub processed: Rate,
+    pub bytes_in: Rate,
+    pub bytes_out: Rate,
+    pub cycles: Rate,
+    pub cycle_us: Rate,
+    pub repl_bytes_in: Rate,
+    pub repl_bytes_out: Rate,
+}
+
+/// Selects one of the rates.
+type RateSelector = fn(&mut Rates) -> &mut Rate;
+
+impl Default for Stats {
+    fn default() -> Stats {
+        Stats {
+            loops: Mutex::new(Rank::Leaf, Vec::new()),
+            rates: Mutex::new(Rank::Leaf, Rates::default()),
+            error_codes: Mutex::new(Rank::Leaf, std::collections::BTreeMap::new()),
+            measures_turn_cpu: AtomicBool::new(false),
+            expired_keys: AtomicU64::new(0),
+            expired_subkeys: AtomicU64::new(0),
+            evicted_keys: AtomicU64::new(0),
+            expire_cycle_us: AtomicU64::new(0),
+            sync_full: AtomicU64::new(0),
+            sync_partial_ok: AtomicU64::new(0),
+            sync_partial_err: AtomicU64::new(0),
+            sync_diverged: AtomicU64::new(0),
+            cluster_incompatible_percent: AtomicU64::new(0),
+            repl_bytes_in: AtomicU64::new(0),
+            repl_bytes_out: AtomicU64::new(0),
+            query_buffer_limit_disconnections: AtomicU64::new(0),
+            output_buffer_limit_disconnections: AtomicU64::new(0),
+            migrate_sockets: AtomicUsize::new(0),
+            peak_memory: AtomicU64::new(0),
+            startup_memory: AtomicU64::new(crate::memory::usage::used_memory()),
+        }
+    }
+}
+
+impl Stats {
+    /// Registers the statistics of a new event loop.
+    pub fn add_loop(&self, commands: usize) -> Arc<LoopStats> {
+        let stats = Arc::new(LoopStats::new(commands));
+        self.loops.lock().push(Arc::clone(&stats));
+        stats
+    }
+
+    /// Returns the sum of one counter over all event loops.
+    pub fn sum(&self, counter: impl Fn(&LoopStats) -> &AtomicU64) -> u64 {
+        self.loops.lock().iter().map(|stats| counter(stats).load(Ordering::Relaxed)).sum()
+    }
+
+    /// Returns a command's totals over all event loops: calls, microseconds, rejected and failed.
+    pub fn command(&self, index: usize) -> [u64; 4] {
+        let mut sums = [0; 4];
+        for stats in self.loops.lock().iter() {
+            if let Some(stat) = stats.commands.get(index) {
+                let counters = [&stat.calls, &stat.usec, &stat.rejected, &stat.failed];
+                for (sum, counter) in sums.iter_mut().zip(counters) {
+                    *sum += counter.load(Ordering::Relaxed);
+                }
+            }
+        }
+        sums
+    }
+
+    /// Returns a command's latency distribution over all event loops.
+    pub fn latency(&self, index: usize) -> Distribution {
+        let mut sum = Distribution::default();
+        for stats in self.loops.lock().iter() {
+            if let Some(stat) = stats.commands.get(index) {
+                sum.add(&stat.latency);
+            }
+        }
+        sum
+    }
+
+    /// Counts an error reply by its code, the first word of its text.
+    pub fn count_error(&self, text: &str) {
+        self.count_error_up_to(usize::MAX, text);
+    }
+
+    /// Counts an error that a script generated, which can have any code.
+    pub fn count_script_error(&self, text: &str) {
+        /// Beyond this many codes, new codes from scripts share one counter.
+        const CODES_MAX: usize = 128;
+        self.count_error_up_to(CODES_MAX, text);
+    }
+
+    fn count_error_up_to(&self, codes_max: usize, text: &str) {
+        /// The code of the shared counter.
+        const OVERFLOW_CODE: &str = "ERRORSTATS_OVERFLOW";
+        let code = text.split(' ').next().unwrap_or_default();
+        let mut codes = self.error_codes.lock();
+        let has_capacity = codes.len() < codes_max || codes.contains_key(code);
+        let code = if has_capacity { code } else { OVERFLOW_CODE };
+        *codes.entry(code.to_owned()).or_default() += 1;
+    }
+
+    /// Returns the error reply counts by code.
+    pub fn errors(&self) -> Vec<(String, u64)> {
+        self.error_codes.lock().iter().map(|(code, count)| (code.clone(), *count)).collect()
+    }
+
+    /// Returns the highest iteration count of any event loop.
+    pub fn cycles(&self) -> u64 {
+        self.max(|stats| &stats.cycles)
+    }
+
+    /// Returns the maximum of one counter over all event loops.
+    pub fn max(&self, counter: impl Fn(&LoopStats) -> &AtomicU64) -> u64 {
+        let loops = self.loops.lock();
+        loops.iter().map(|stats| counter(stats).load(Ordering::Relaxed)).max().unwrap_or(0)
+    }
+
+    /// Samples all rates. Called 10 times per second.
+    pub fn sample(&self, now: Millis) {
+        // Compute the sums first, because they take a lock of the same rank.
+        let totals: [(RateSelector, u64); 7] = [
+            (|rates| &mut rates.processed, self.sum(|s| &s.processed)),
+            (|rates| &mut rates.bytes_in, self.sum(|s| &s.bytes_in)),
+            (|rates| &mut rates.bytes_out, self.sum(|s| &s.bytes_out)),
+            (|rates| &mut rates.cycles, self.cycles()),
+            (|rates| &mut rates.cycle_us, self.sum(|s| &s.cycle_us)),
+            (|rates| &mut rates.repl_bytes_in, self.repl_bytes_in.load(Ordering::Relaxed)),
+            (|rates| &mut rates.repl_bytes_out, self.repl_bytes_out.load(Ordering::Relaxed)),
+        ];
+        let mut rates = self.rates.lock();
+        for (rate, total) in totals {
+            rate(&mut rates).sample(now, total);
+        }
+    }
+
+    /// Returns the recent increase of a counter per second.
+    pub fn rate(&self, counter: fn(&Rates) -> &Rate) -> u64 {
+        counter(&self.rates.lock()).per_second()
+    }
+
+    /// Resets the statistics for `CONFIG RESETSTAT`.
+    pub fn reset(&self) {
+        self.loops.lock().iter().for_each(|stats| stats.clear());
+        self.error_codes.lock().clear();
+        for counter in [
+            &self.expired_keys,
+            &self.expired_subkeys,
+            &self.evicted_keys,
+            &self.expire_cycle_us,
+            &self.sync_full,
+            &self.sync_partial_ok,
+            &self.sync_partial_err,
+            &self.sync_diverged,
+            &self.cluster_incompatible_percent,
+            &self.repl_bytes_in,
+            &self.repl_bytes_out,
+            &self.query_buffer_limit_disconnections,
+            &self.output_buffer_limit_disconnections,
+        ] {
+            counter.store(0, Ordering::Relaxed);
+        }
+    }
+}
