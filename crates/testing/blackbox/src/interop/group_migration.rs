@@ -162,9 +162,11 @@ impl Group {
             server.query(&["CONFIG", "SET", "replica-priority", "0"])?;
         }
         for sentinel in sentinels() {
-            let others = (2 * SENTINELS - 1).to_string();
             wait::until("sentinels to discover each other", STEP_MS, || {
-                (group_field(sentinel, "num-other-sentinels") == others).then_some(())
+                (other_sentinels(sentinel) == Some(2 * SENTINELS - 1)).then_some(())
+            })
+            .during(|| {
+                format!("port {} knows {:?} others", sentinel.port, other_sentinels(sentinel))
             })?;
         }
         wait::until("a sentinel to discover the new replicas", STEP_MS, || {
@@ -194,11 +196,37 @@ impl Group {
         client.progress()?;
         drop(self);
         for sentinel in &new.sentinels {
-            sentinel.query(&["SENTINEL", "RESET", "mymaster"])?;
+            forget_stopped_sentinels(sentinel)?;
         }
         client.progress()?;
         Ok(new)
     }
+}
+
+/// Resets `sentinel` until it has discovered only the running sentinels. A last hello message of a stopped one can
+/// arrive after a reset.
+fn forget_stopped_sentinels(sentinel: &Node) -> Outcome {
+    let running = SENTINELS - 1;
+    let mut result = Ok(());
+    wait::until("a sentinel to forget the stopped sentinels", STEP_MS, || {
+        let known = other_sentinels(sentinel)?;
+        if known > running {
+            result = sentinel.query(&["SENTINEL", "RESET", "mymaster"]).map(drop);
+        }
+        (known == running && answering_sentinels(sentinel) == Some(running)).then_some(())
+    })?;
+    result
+}
+
+fn other_sentinels(sentinel: &Node) -> Option<u16> {
+    group_field(sentinel, "num-other-sentinels").parse().ok()
+}
+
+/// Returns the number of other sentinels that `sentinel` is connected to.
+fn answering_sentinels(sentinel: &Node) -> Option<u16> {
+    let others = sentinel.wire().ok()?.ok(&["SENTINEL", "SENTINELS", "mymaster"]).ok()?;
+    let connected = others.items().iter().filter(|other| other.field("flags") == "sentinel");
+    u16::try_from(connected.count()).ok()
 }
 
 /// Returns the `user` lines of a server's ACL users, which replication does not copy.
