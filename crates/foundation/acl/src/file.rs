@@ -8,31 +8,48 @@ use crate::rule::{RuleError, SetError, has_blanks, merged};
 use crate::user::User;
 use crate::users::{RuleContext, Users};
 use base::disk::Disk;
+use base::text::BrokenEncoding;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Appended to the list of errors.
 const NOTHING_CHANGED: &str =
     "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
 
+/// The reason why users cannot be loaded. Each message is a single line.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    /// A `user` line of the configuration is invalid.
+    #[error(transparent)]
+    Configuration(#[from] SetError),
+    /// The file cannot be read.
+    #[error("Error loading ACLs, opening file '{}': {}", .0.display(), base::reason(.1))]
+    Unreadable(PathBuf, io::Error),
+    /// The file is not text.
+    #[error("{}: {}", .0.display(), .1)]
+    Encoding(PathBuf, BrokenEncoding),
+    /// Lines are invalid. Each message starts with its position.
+    #[error("{}{NOTHING_CHANGED}", .0.concat())]
+    Lines(Vec<String>),
+}
+
 /// Adds the users in the file at `path` to `users`, replacing users with the same names.
 ///
 /// # Errors
-/// Returns all errors in the file as a single line.
+/// Returns all errors in the file.
 pub fn read(
     disk: &dyn Disk,
     path: &Path,
     mut users: Users,
     context: &RuleContext<'_>,
-) -> Result<Users, String> {
+) -> Result<Users, FileError> {
     let shown = path.display();
-    let opened = |error: io::Error| {
-        format!("Error loading ACLs, opening file '{shown}': {}", base::reason(&error))
-    };
+    let opened = |error| FileError::Unreadable(path.to_owned(), error);
     let mut bytes = Vec::new();
     disk.read(path).and_then(|mut file| file.read_to_end(&mut bytes)).map_err(opened)?;
-    let text = base::text::plain(&bytes).map_err(|error| format!("{shown}: {error}"))?;
+    let text =
+        base::text::plain(&bytes).map_err(|error| FileError::Encoding(path.to_owned(), error))?;
     let (mut errors, mut names) = (Vec::new(), Vec::<&[u8]>::new());
     for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
         let words: Vec<&[u8]> =
@@ -54,7 +71,7 @@ pub fn read(
                 names.push(name);
                 match user(name, rules, context, &at) {
                     Ok(user) => users.put(Arc::new(user)),
-                    Err(error) => errors.push(error),
+                    Err(of_line) => errors.extend(of_line),
                 }
             }
             _ => {
@@ -63,14 +80,21 @@ pub fn read(
             }
         }
     }
-    if errors.is_empty() { Ok(users) } else { Err(errors.concat() + NOTHING_CHANGED) }
+    if errors.is_empty() { Ok(users) } else { Err(FileError::Lines(errors)) }
 }
 
 /// Parses the user defined on one line, or returns the errors on that line.
-fn user(name: &[u8], rules: &[&[u8]], context: &RuleContext<'_>, at: &str) -> Result<User, String> {
+fn user(
+    name: &[u8],
+    rules: &[&[u8]],
+    context: &RuleContext<'_>,
+    at: &str,
+) -> Result<User, Vec<String>> {
     let rules = merged(rules).map_err(|error| match error {
-        SetError::Parenthesis(_) => format!("{at}: Unmatched parenthesis in selector definition. "),
-        error => format!("{at}: {error}. "),
+        SetError::Parenthesis(_) => {
+            vec![format!("{at}: Unmatched parenthesis in selector definition. ")]
+        }
+        error => vec![format!("{at}: {error}. ")],
     })?;
     let (mut user, mut errors, mut is_reported) = (User::new(name, context), Vec::new(), false);
     for rule in rules {
@@ -81,7 +105,7 @@ fn user(name: &[u8], rules: &[&[u8]], context: &RuleContext<'_>, at: &str) -> Re
             errors.push(format!("{at}: Error in applying operation '{rule}': {error}. "));
         }
     }
-    if errors.is_empty() { Ok(user) } else { Err(errors.concat()) }
+    if errors.is_empty() { Ok(user) } else { Err(errors) }
 }
 
 /// Formats a rule for an error message, without any password or hash in it.

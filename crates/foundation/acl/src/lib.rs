@@ -26,7 +26,7 @@ mod users;
 
 pub use commands::Commands;
 pub use databases::Database;
-pub use file::read;
+pub use file::{FileError, read};
 pub use log::{Context, DenialReason, Entry, Log};
 pub use permissions::{Access, AccessCheck, Denial};
 pub use rule::{RuleError, SetError};

@@ -92,25 +92,34 @@ pub fn entries<'a>(
     }
 }
 
+/// An invalid argument of ACL GENPASS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BitsError {
+    /// The argument is not an integer.
+    #[error("value is not an integer or out of range")]
+    NotAnInteger,
+    /// The number is out of range.
+    #[error(
+        "ACL GENPASS argument must be the number of bits for the output password, a positive number up to \
+         {BITS_MAX}"
+    )]
+    OutOfRange,
+}
+
 /// Generates a hexadecimal password of `bits` bits (default: 256) for ACL GENPASS.
 ///
 /// # Errors
-/// Returns the error message if `bits` is not an integer or is out of range.
-pub fn password(bits: Option<&[u8]>) -> Result<String, String> {
+/// Returns an error if `bits` is not an integer or is out of range.
+pub fn password(bits: Option<&[u8]>) -> Result<String, BitsError> {
     let requested = match bits {
         None => Some(BITS_DEFAULT),
         Some(word) => {
             let number = std::str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
-            let number = number.ok_or("value is not an integer or out of range")?;
+            let number = number.ok_or(BitsError::NotAnInteger)?;
             u64::try_from(number).ok().filter(|bits| (1..=BITS_MAX).contains(bits))
         }
     };
-    let bits = requested.ok_or_else(|| {
-        format!(
-            "ACL GENPASS argument must be the number of bits for the output password, a positive number \
-             up to {BITS_MAX}"
-        )
-    })?;
+    let bits = requested.ok_or(BitsError::OutOfRange)?;
     let digits = usize::try_from(bits.div_ceil(4)).unwrap_or(usize::MAX);
     let mut password = String::with_capacity(digits + 16);
     while password.len() < digits {

@@ -301,9 +301,10 @@ fn file(disk: &MemoryDisk, text: &[u8]) -> Result<String, String> {
     let commands = commands();
     let context = RuleContext { commands: &commands, all_channels: false };
     disk.create(Path::new("users.acl")).unwrap().write_all(text).unwrap();
-    let users = read(disk, Path::new("users.acl"), Users::new(&context, b"pw"), &context)?;
+    let users = read(disk, Path::new("users.acl"), Users::new(&context, b"pw"), &context)
+        .map_err(|error| error.to_string())?;
     disk.create(Path::new("again.acl")).unwrap().write_all(&users.text()).unwrap();
-    let again = read(disk, Path::new("again.acl"), Users::new(&context, b""), &context)?;
+    let again = read(disk, Path::new("again.acl"), Users::new(&context, b""), &context).unwrap();
     assert_eq!(again.text(), users.text());
     Ok(String::from_utf8_lossy(&users.text()).into_owned())
 }

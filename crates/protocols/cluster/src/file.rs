@@ -33,12 +33,35 @@ pub const BUS_PORT_DISTANCE: u16 = 10_000;
 
 /// An error in the cluster config file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("line {line}: {what}")]
+#[error("line {line}: {cause}")]
 pub struct FileError {
     /// The line number, starting at 1.
     pub line: usize,
-    /// A description of the error.
-    pub what: String,
+    /// What is wrong with the line.
+    pub cause: LineError,
+}
+
+/// An error in one line of the cluster config file.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum LineError {
+    /// The named field has this invalid value.
+    #[error("invalid {0} '{1}'")]
+    Invalid(&'static str, String),
+    /// The named field is missing.
+    #[error("missing {0}")]
+    Missing(&'static str),
+    /// A node has this unknown flag.
+    #[error("unknown node flag '{0}'")]
+    UnknownFlag(String),
+    /// This variable is the last word of its line.
+    #[error("'{0}' has no value")]
+    NoValue(String),
+    /// The file does not describe this node.
+    #[error("no node has the \"myself\" flag")]
+    NoSelf,
+    /// The file describes this node twice.
+    #[error("more than one node has the \"myself\" flag")]
+    SecondSelf,
 }
 
 /// The persisted state of a migration whose slots have been granted.
@@ -101,12 +124,9 @@ impl SavedConfig {
         }
         let mut parser = FileParser::default();
         for (line, text) in (1..).zip(text.lines()) {
-            parser.line(text, now).map_err(|what| FileError { line, what })?;
+            parser.line(text, now).map_err(|cause| FileError { line, cause })?;
         }
-        let missing = || FileError {
-            line: text.lines().count(),
-            what: "no node has the \"myself\" flag".to_owned(),
-        };
+        let missing = || FileError { line: text.lines().count(), cause: LineError::NoSelf };
         let myself = parser.myself.ok_or_else(missing)?;
         let epochs = std::iter::once(&myself).chain(parser.peers.values()).map(|node| node.epoch);
         Ok(Some(SavedConfig {
@@ -137,15 +157,15 @@ struct FileParser {
 }
 
 impl FileParser {
-    fn line(&mut self, line: &str, now: Millis) -> Result<(), String> {
+    fn line(&mut self, line: &str, now: Millis) -> Result<(), LineError> {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { return Ok(()) };
         if first == "vars" {
             return self.variables(words);
         }
-        let id =
-            NodeId::parse(first.as_bytes()).ok_or_else(|| format!("invalid node ID '{first}'"))?;
-        let mut next = |what: &str| words.next().ok_or_else(|| format!("missing {what}"));
+        let id = NodeId::parse(first.as_bytes())
+            .ok_or_else(|| LineError::Invalid("node ID", first.to_owned()))?;
+        let mut next = |field| words.next().ok_or(LineError::Missing(field));
         let mut node = Node::new(id, Address::default());
         self.parse_address(&mut node, next("address")?)?;
         let flags = next("flags")?;
@@ -166,7 +186,7 @@ impl FileParser {
                 "noaddr" => node.address = Address::default(),
                 "nofailover" => node.no_failover = true,
                 "handshake" => return Ok(()),
-                other => return Err(format!("unknown node flag '{other}'")),
+                other => return Err(LineError::UnknownFlag(other.to_owned())),
             }
         }
         for word in words {
@@ -175,7 +195,7 @@ impl FileParser {
         if is_myself {
             (node.health, node.no_failover) = (Health::Fine, false);
             if self.myself.replace(node).is_some() {
-                return Err("more than one node has the \"myself\" flag".to_owned());
+                return Err(LineError::SecondSelf);
             }
         } else {
             self.peers.insert(id, node);
@@ -184,8 +204,8 @@ impl FileParser {
     }
 
     /// Parses `7`, `0-5460`, `[7->-<id>]` or `[7-<-<id>]`.
-    fn slots(&mut self, node: &mut Node, word: &str) -> Result<(), String> {
-        let invalid = || format!("invalid slot migration entry '{word}'");
+    fn slots(&mut self, node: &mut Node, word: &str) -> Result<(), LineError> {
+        let invalid = || LineError::Invalid("slot migration entry", word.to_owned());
         if let Some(open) = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {
             let there = open.split_once("->-").map(|(slot, id)| (slot, id, true));
             let here = || open.split_once("-<-").map(|(slot, id)| (slot, id, false));
@@ -202,9 +222,9 @@ impl FileParser {
         Ok(())
     }
 
-    fn variables(&mut self, mut words: SplitWhitespace<'_>) -> Result<(), String> {
+    fn variables(&mut self, mut words: SplitWhitespace<'_>) -> Result<(), LineError> {
         while let Some(name) = words.next() {
-            let value = words.next().ok_or_else(|| format!("'{name}' has no value"))?;
+            let value = words.next().ok_or_else(|| LineError::NoValue(name.to_owned()))?;
             match name {
                 "currentEpoch" => self.current_epoch = number(value)?,
                 "lastVoteEpoch" => self.voted_epoch = number(value)?,
@@ -218,11 +238,11 @@ impl FileParser {
     }
 
     /// Parses `<ip>:<port>@<bus port>,<host name>,<name>=<value>...`.
-    fn parse_address(&mut self, node: &mut Node, word: &str) -> Result<(), String> {
+    fn parse_address(&mut self, node: &mut Node, word: &str) -> Result<(), LineError> {
         let mut fields = word.split(',');
         // The error omits the other fields, which may contain a secret.
         let address = fields.next().unwrap_or_default();
-        let invalid = || format!("invalid node address '{address}'");
+        let invalid = || LineError::Invalid("node address", address.to_owned());
         let (ip, ports) = address.rsplit_once(':').ok_or_else(invalid)?;
         let (port, bus_port) = if let Some((port, bus)) = ports.split_once('@') {
             (port.parse().ok(), bus.parse().ok())
@@ -257,13 +277,13 @@ impl FileParser {
     }
 }
 
-fn number(word: &str) -> Result<u64, String> {
-    word.parse().map_err(|_| format!("invalid number '{word}'"))
+fn number(word: &str) -> Result<u64, LineError> {
+    word.parse().map_err(|_| LineError::Invalid("number", word.to_owned()))
 }
 
 /// Parses `<name>:<target>:<epoch>:<slots>`.
-fn grant(word: &str) -> Result<Grant, String> {
-    let invalid = || format!("invalid slot grant '{word}'");
+fn grant(word: &str) -> Result<Grant, LineError> {
+    let invalid = || LineError::Invalid("slot grant", word.to_owned());
     let [name, target, above, slots] = word.split(':').collect::<Vec<_>>()[..] else {
         return Err(invalid());
     };
@@ -273,20 +293,20 @@ fn grant(word: &str) -> Result<Grant, String> {
 }
 
 /// Parses a list such as `0-99,7000`.
-fn slot_list(word: &str) -> Result<SlotSet, String> {
+fn slot_list(word: &str) -> Result<SlotSet, LineError> {
     let add = |all: SlotSet, range| Ok(all.or(&slot_range(range)?.collect()));
     word.split(',').try_fold(SlotSet::default(), add)
 }
 
 /// Parses `7` or `0-5460`.
-fn slot_range(word: &str) -> Result<RangeInclusive<u16>, String> {
+fn slot_range(word: &str) -> Result<RangeInclusive<u16>, LineError> {
     let (first, last) = word.split_once('-').unwrap_or((word, word));
     Ok(slot_number(first)?..=slot_number(last)?)
 }
 
-fn slot_number(word: &str) -> Result<u16, String> {
+fn slot_number(word: &str) -> Result<u16, LineError> {
     let slot = word.parse().ok().filter(|&slot| slot < SLOTS);
-    slot.ok_or_else(|| format!("invalid slot '{word}'"))
+    slot.ok_or_else(|| LineError::Invalid("slot", word.to_owned()))
 }
 
 impl Cluster {

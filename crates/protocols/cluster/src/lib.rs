@@ -43,7 +43,7 @@ pub mod wire;
 pub use action::{Action, Level, LinkId};
 pub use command::{Client, CommandOutput};
 pub use desired_role::DesiredRole;
-pub use file::{BUS_PORT_DISTANCE, FileError, SavedConfig};
+pub use file::{BUS_PORT_DISTANCE, FileError, LineError, SavedConfig};
 pub use machine::Cluster;
 pub use moves::Move;
 pub use routes::{
@@ -52,4 +52,4 @@ pub use routes::{
 };
 pub use settings::{Announced, EndpointKind, Facts, KeyCounts, Settings};
 pub use slots::{SLOTS, SlotSet};
-pub use transfers::{MigrationTask, Phase, StagedKeyWork};
+pub use transfers::{MigrationStop, MigrationTask, Phase, StagedKeyWork};

@@ -178,6 +178,23 @@ impl Transfers {
     }
 }
 
+/// The reason why the source must stop a migration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MigrationStop {
+    /// The migration was cancelled.
+    #[error("Cancelled")]
+    Cancelled,
+    /// The source has become a replica.
+    #[error("This node is no longer a primary")]
+    NotPrimary,
+    /// The source has lost slots.
+    #[error("Slots are no longer owned by source node")]
+    SlotsLost,
+    /// The target has failed or was forgotten.
+    #[error("The target node has failed")]
+    TargetFailed,
+}
+
 impl Cluster {
     /// Registers a migration that has not started yet.
     pub(crate) fn add_transfer(
@@ -242,22 +259,22 @@ impl Cluster {
     /// # Errors
     /// Returns the reason why the migration must stop: it was cancelled, or the role, slots or health of a node
     /// changed.
-    pub fn advance_migration(&mut self, name: RunId, phase: Phase) -> Result<(), String> {
-        let over = || Err("Cancelled".to_owned());
+    pub fn advance_migration(&mut self, name: RunId, phase: Phase) -> Result<(), MigrationStop> {
+        let over = || Err(MigrationStop::Cancelled);
         let Some(one) = self.transfers.get(name) else { return over() };
         if one.phase.is_last() {
             return if one.phase == Phase::Done { Ok(()) } else { over() };
         }
         if !self.myself.is_primary() {
-            return Err("This node is no longer a primary".to_owned());
+            return Err(MigrationStop::NotPrimary);
         }
         // The target may already have migrated some of the granted slots elsewhere.
         if one.phase != Phase::Granted && !one.slots.without(&self.myself.slots).is_empty() {
-            return Err("Slots are no longer owned by source node".to_owned());
+            return Err(MigrationStop::SlotsLost);
         }
         let is_fit = |id: &NodeId| self.peers.get(id).is_some_and(|peer| !peer.has_failed());
         if one.phase != Phase::Granted && !is_fit(&one.target) {
-            return Err("The target node has failed".to_owned());
+            return Err(MigrationStop::TargetFailed);
         }
         if one.phase != phase {
             self.enter_phase(name, phase, "");
@@ -273,7 +290,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the same errors as [`Cluster::advance_migration`].
-    pub fn grant(&mut self, name: RunId) -> Result<u64, String> {
+    pub fn grant(&mut self, name: RunId) -> Result<u64, MigrationStop> {
         self.advance_migration(name, Phase::Granted)?;
         self.current_epoch = self.current_epoch.saturating_add(1);
         if let Some(one) = self.transfers.get_mut(name) {

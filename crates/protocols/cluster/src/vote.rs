@@ -9,6 +9,25 @@ use crate::node::Node;
 use crate::wire::{Body, Header, MessageFlags};
 use base::{Millis, NodeId};
 
+/// The reason why a candidate gets no vote. The texts are those of Redis.
+#[derive(Debug, thiserror::Error)]
+enum VoteRefusal {
+    #[error("reqEpoch ({requested}) < curEpoch({current})")]
+    OldEpoch { requested: u64, current: u64 },
+    #[error("already voted for epoch {0}")]
+    AlreadyVoted(u64),
+    #[error("it is a master node")]
+    NotReplica,
+    #[error("I don't know its master")]
+    UnknownPrimary,
+    #[error("its master is up")]
+    PrimaryIsUp,
+    #[error("can't vote about this master before {0} milliseconds")]
+    TooSoon(Millis),
+    #[error("slots of {owner} have epoch {epoch} > reqConfigEpoch ({claimed})")]
+    NewerClaim { owner: NodeId, epoch: u64, claimed: u64 },
+}
+
 impl Cluster {
     /// Handles a replica's vote request.
     pub(crate) fn handle_vote_request(&mut self, now: Millis, id: NodeId, header: &Header) {
@@ -52,33 +71,33 @@ impl Cluster {
         }
     }
 
-    fn may_vote(&self, now: Millis, id: NodeId, header: &Header) -> Result<(), String> {
+    fn may_vote(&self, now: Millis, id: NodeId, header: &Header) -> Result<(), VoteRefusal> {
         let epoch = self.current_epoch;
         if header.current_epoch < epoch {
-            return Err(format!("reqEpoch ({}) < curEpoch({epoch})", header.current_epoch));
+            return Err(VoteRefusal::OldEpoch { requested: header.current_epoch, current: epoch });
         }
         if self.voted_epoch == epoch {
-            return Err(format!("already voted for epoch {epoch}"));
+            return Err(VoteRefusal::AlreadyVoted(epoch));
         }
         let Some(candidate) = self.peers.get(&id).filter(|peer| !peer.is_primary()) else {
-            return Err("it is a master node".to_owned());
+            return Err(VoteRefusal::NotReplica);
         };
         let Some(primary) = candidate.primary().and_then(|id| self.node(id)) else {
-            return Err("I don't know its master".to_owned());
+            return Err(VoteRefusal::UnknownPrimary);
         };
         if !primary.has_failed() && !header.marks.has(MessageFlags::FORCED) {
-            return Err("its master is up".to_owned());
+            return Err(VoteRefusal::PrimaryIsUp);
         }
         if let Some(voted) = primary.voted
             && now.since(voted) < self.twice_the_timeout()
         {
             let left = self.twice_the_timeout().since(now.since(voted));
-            return Err(format!("can't vote about this master before {left} milliseconds"));
+            return Err(VoteRefusal::TooSoon(left));
         }
         let is_newer = |node: &&Node| node.epoch > header.epoch && node.slots.meets(&header.slots);
         if let Some(owner) = self.nodes().find(is_newer) {
-            let (id, epoch, claimed) = (owner.id, owner.epoch, header.epoch);
-            return Err(format!("slots of {id} have epoch {epoch} > reqConfigEpoch ({claimed})"));
+            let (owner, epoch, claimed) = (owner.id, owner.epoch, header.epoch);
+            return Err(VoteRefusal::NewerClaim { owner, epoch, claimed });
         }
         Ok(())
     }

@@ -30,11 +30,13 @@
 mod channels;
 mod content;
 mod full_sync;
+mod option_error;
 mod requests;
 mod status;
 
 pub use channels::{Channel, MAIN_WAIT_MAX};
 pub use content::Content;
+pub use option_error::OptionError;
 pub use requests::{PsyncOutcome, ReplconfReply};
 pub use status::{ReplicaRow, ReplicaState, SyncCounts};
 

@@ -55,6 +55,7 @@ use handshake::Handshake;
 pub(crate) use handshake::printable;
 use pending_stream::PendingStream;
 use std::collections::VecDeque;
+use std::error::Error;
 
 /// The interval between ACKs, and between keepalive newlines while a snapshot is being loaded.
 pub const ACK_PERIOD: Millis = Millis(1000);
@@ -365,10 +366,10 @@ impl Replica {
     }
 
     /// Handles the result of loading the snapshot. On success, the new dataset is live.
-    pub fn handle_loaded(&mut self, now: Millis, loaded: Result<(), String>) {
+    pub fn handle_loaded(&mut self, now: Millis, loaded: Result<(), Box<dyn Error>>) {
         if let Err(error) = loaded {
             if matches!(self.state, State::Transfer { .. } | State::Loading { .. }) {
-                self.fail(now, &Fault::Load(error));
+                self.fail(now, &Fault::Load(error.to_string()));
             }
             return;
         }

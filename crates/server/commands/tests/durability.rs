@@ -90,7 +90,7 @@ fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<
         loaded.dataset.adopt(&node);
         loaded.tail
     });
-    append_only::start(&node, tail)?;
+    append_only::start(&node, tail).map_err(|error| error.to_string())?;
     let end = node.role().log.end();
     node.role().replication.state().history.shift(end, RunId::generate(&mut Random::from_system()));
     Ok(node)

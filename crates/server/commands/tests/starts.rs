@@ -100,7 +100,7 @@ fn a_log_that_has_advanced_since_the_file_was_loaded_is_refused() {
     let (node, tail) = loaded(&disk);
     Client::new(&node).run("set k 2");
     let error = append_only::start(&node, tail).expect_err("a gap");
-    assert!(error.contains("ends at offset"), "{error}");
+    assert!(matches!(error, append_only::StartError::Gap(..)), "{error}");
 }
 
 #[test]

@@ -21,6 +21,7 @@
 
 mod commands;
 mod directory;
+mod error;
 mod handle;
 mod increment;
 pub mod load;
@@ -28,7 +29,8 @@ mod rewrite;
 mod writer;
 
 pub use directory::directory;
-pub use writer::{AofTail, start};
+pub use error::{StartError, WriterError};
+pub use writer::{AofTail, SteppedWriter, start};
 
 use crate::snapshot::{self, SnapshotPoint};
 use base::Millis;
@@ -172,24 +174,24 @@ pub(crate) fn unblock_reads(node: &Node, now: Millis) {
 /// Waits until the current contents of the log are durable in the AOF, if there is one.
 ///
 /// # Errors
-/// Returns the error message.
-pub fn flush(node: &Node) -> Result<(), String> {
+/// Returns an error if a write or sync fails.
+pub fn flush(node: &Node) -> Result<(), WriterError> {
     Handle::of(node).map_or(Ok(()), |writer| writer.call(Request::Flush))
 }
 
 /// Waits until the current rewrite has ended.
 ///
 /// # Errors
-/// Returns the error message if the rewrite failed.
-fn await_rewrite(node: &Node) -> Result<(), String> {
+/// Returns an error if the rewrite failed.
+fn await_rewrite(node: &Node) -> Result<(), WriterError> {
     Handle::of(node).map_or(Ok(()), |writer| writer.call(Request::Await))
 }
 
 /// Like [`flush`], but also stops the writer.
 ///
 /// # Errors
-/// Returns the error message. The AOF is closed regardless.
-pub fn stop(node: &Node) -> Result<(), String> {
+/// Returns an error if a write or sync fails. The AOF is closed regardless.
+pub fn stop(node: &Node) -> Result<(), WriterError> {
     Handle::of(node).map_or(Ok(()), |writer| writer.call(Request::Stop))
 }
 

@@ -15,7 +15,9 @@ mod spool;
 pub(crate) use delay::Delay;
 pub use load::{Dataset, LoadOptions, Rest, load_file, read_dataset};
 pub use records::{QUEUE_BYTES_MAX, SPILL_BYTES};
-pub use save::{SaveRefusal, dialect, options, save_at_exit, save_in_background, save_now};
+pub use save::{
+    SaveFailure, SaveRefusal, dialect, options, save_at_exit, save_in_background, save_now,
+};
 
 use base::{Millis, Offset, RunId};
 use engine::memory::usage::used_memory;

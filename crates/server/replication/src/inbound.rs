@@ -16,7 +16,7 @@ use engine::Node;
 use engine::pipeline::Worker;
 use engine::process::placement::place;
 use engine::role::replication::{ApplyErrors, Link, LinkState};
-use loading::Load;
+use loading::{Load, LoadFailure};
 use net::wake::{self, Ready};
 use persist::snapshot::Dataset;
 use psync::Replica;
@@ -44,7 +44,7 @@ pub(super) enum Message {
     /// Reload the settings.
     Settings,
     /// The result of loading the snapshot with this number.
-    Loaded(u64, Result<Box<Dataset>, String>),
+    Loaded(u64, Result<Box<Dataset>, LoadFailure>),
 }
 
 struct Inbound<'n> {
@@ -344,10 +344,10 @@ impl Inbound<'_> {
     }
 
     fn fail_load(&mut self, now: Millis) {
-        self.machine.handle_loaded(now, Err("cannot start the loader".to_owned()));
+        self.machine.handle_loaded(now, Err(LoadFailure::NoThread.into()));
     }
 
-    fn take_loaded(&mut self, now: Millis, number: u64, loaded: Result<Box<Dataset>, String>) {
+    fn take_loaded(&mut self, now: Millis, number: u64, loaded: Result<Box<Dataset>, LoadFailure>) {
         if self.load.as_ref().is_none_or(|load| load.number != number) {
             // The load was aborted in the meantime.
             return;
@@ -358,10 +358,10 @@ impl Inbound<'_> {
             Ok(dataset) if is_ended => self.install(now, *dataset),
             // The snapshot ended before the transfer did, so the remaining bytes are invalid.
             Ok(_) => {
-                let error = "the snapshot is shorter than announced".to_owned();
-                self.machine.handle_loaded(now, Err(error));
+                let error = LoadFailure::TooShort;
+                self.machine.handle_loaded(now, Err(error.into()));
             }
-            Err(error) => self.machine.handle_loaded(now, Err(error)),
+            Err(error) => self.machine.handle_loaded(now, Err(error.into())),
         }
     }
 

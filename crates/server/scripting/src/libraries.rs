@@ -53,6 +53,9 @@ pub enum LibraryError {
          character long"
     )]
     BadName,
+    /// The library registers two functions with the same name.
+    #[error("Function already exists in the library")]
+    RegisteredTwice,
     /// The library is in another language.
     #[error("Engine '{0}' not found")]
     Engine(String),
@@ -265,7 +268,7 @@ impl Libraries {
     fn compile(&mut self, code: &[u8], host: &mut dyn Host) -> Result<Library, LibraryError> {
         let split = shebang::part(code).ok_or(LibraryError::BadMetadata)?;
         let chunk = compile(&self.runtime.lua, split.code, "@user_function", Some(&self.globals));
-        let chunk = chunk.map_err(LibraryError::Syntax)?;
+        let chunk = chunk.map_err(|error| LibraryError::Syntax(error.0))?;
         let failed = |error: mlua::Error| LibraryError::Failed(error.to_string());
         self.show(&self.loading).map_err(failed)?;
         let mut loading = LibraryLoader { host, functions: Vec::new() };

@@ -351,16 +351,21 @@ pub fn compile(
     code: &[u8],
     name: &str,
     globals: Option<&Table>,
-) -> Result<Function, String> {
+) -> Result<Function, SyntaxError> {
     let mut chunk = lua.load(code).set_name(name).set_mode(ChunkMode::Text);
     if let Some(globals) = globals {
         chunk = chunk.set_environment(globals.clone());
     }
     chunk.into_function().map_err(|error| match error {
-        mlua::Error::SyntaxError { message, .. } => message,
-        other => message(&other),
+        mlua::Error::SyntaxError { message, .. } => SyntaxError(message),
+        other => SyntaxError(message(&other)),
     })
 }
+
+/// Lua's message for code that does not compile.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct SyntaxError(pub String);
 
 /// Returns the message for an error that scripts cannot catch.
 fn ended_by(error: &mlua::Error, stopped: &str) -> String {

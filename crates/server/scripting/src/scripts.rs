@@ -91,8 +91,8 @@ impl Scripts {
         let sha = Sha::of(text);
         if !self.loaded.contains_key(&sha) {
             let (flags, code) = flags(text)?;
-            let function =
-                compile(&self.runtime.lua, code, SCRIPT, None).map_err(ScriptError::Syntax)?;
+            let function = compile(&self.runtime.lua, code, SCRIPT, None)
+                .map_err(|error| ScriptError::Syntax(error.0))?;
             self.loaded.insert(sha, Script { function, flags });
         }
         Ok(sha)

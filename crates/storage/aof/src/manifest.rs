@@ -71,16 +71,39 @@ pub struct ManifestError {
     pub line: usize,
     /// The text of the line.
     pub text: String,
-    /// The error message, as in Redis.
-    pub reason: &'static str,
+    /// What is wrong with the line.
+    pub reason: ManifestFault,
+}
+
+/// The cause of a [`ManifestError`]. The texts are those of Redis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ManifestFault {
+    /// The manifest lists no file.
+    #[error("Found an empty AOF manifest")]
+    Empty,
+    /// The line exceeds the maximum length.
+    #[error("The AOF manifest file contains too long line")]
+    LongLine,
+    /// The line is malformed.
+    #[error("Invalid AOF manifest file format")]
+    Format,
+    /// There is a second base file.
+    #[error("Found duplicate base file information")]
+    SecondBase,
+    /// The incremental files are out of order.
+    #[error("Found a non-monotonic sequence number")]
+    Sequence,
+    /// The file type is unknown.
+    #[error("Unknown AOF file type")]
+    FileType,
+    /// The file name contains a directory.
+    #[error("File can't be a path, just a filename")]
+    Path,
 }
 
 fn shown(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!(" >>> '{text}'") }
 }
-
-/// The error message for a malformed line.
-const FORMAT: &str = "Invalid AOF manifest file format";
 
 impl Manifest {
     /// Parses a manifest.
@@ -97,28 +120,28 @@ impl Manifest {
                 ManifestError { line: number + 1, text, reason }
             };
             if bytes.is_empty() {
-                return Err(refused("Found an empty AOF manifest"));
+                return Err(refused(ManifestFault::Empty));
             }
             if line.first() == Some(&b'#') {
                 continue;
             }
             if line.len() > LINE_BYTES_MAX {
-                return Err(refused("The AOF manifest file contains too long line"));
+                return Err(refused(ManifestFault::LongLine));
             }
             manifest.add(piece(line).map_err(refused)?).map_err(refused)?;
         }
         if manifest.base.is_none() && manifest.increments.is_empty() && manifest.history.is_empty()
         {
-            let reason = "Found an empty AOF manifest";
+            let reason = ManifestFault::Empty;
             return Err(ManifestError { line: 1, text: String::new(), reason });
         }
         Ok(manifest)
     }
 
-    fn add(&mut self, piece: ManifestEntry) -> Result<(), &'static str> {
+    fn add(&mut self, piece: ManifestEntry) -> Result<(), ManifestFault> {
         match piece.part {
             FileKind::Base if self.base.is_some() => {
-                return Err("Found duplicate base file information");
+                return Err(ManifestFault::SecondBase);
             }
             FileKind::Base => {
                 self.base_seq = piece.seq;
@@ -126,7 +149,7 @@ impl Manifest {
             }
             FileKind::History => self.history.push(piece),
             FileKind::Incremental if piece.seq <= self.increment_seq => {
-                return Err("Found a non-monotonic sequence number");
+                return Err(ManifestFault::Sequence);
             }
             FileKind::Incremental => {
                 self.increment_seq = piece.seq;
@@ -211,16 +234,18 @@ fn quoted(name: &str) -> String {
 }
 
 /// Parses one line of a manifest.
-fn piece(line: &[u8]) -> Result<ManifestEntry, &'static str> {
-    let tokens = tokens(line).ok_or(FORMAT)?;
+fn piece(line: &[u8]) -> Result<ManifestEntry, ManifestFault> {
+    let tokens = tokens(line).ok_or(ManifestFault::Format)?;
     if tokens.len() < 6 || tokens.len() % 2 != 0 {
-        return Err(FORMAT);
+        return Err(ManifestFault::Format);
     }
     let (mut name, mut seq, mut part) = (None, None, None);
     for pair in tokens.chunks_exact(2) {
-        let [key, value] = pair else { return Err(FORMAT) };
+        let [key, value] = pair else { return Err(ManifestFault::Format) };
         match &key.to_ascii_lowercase()[..] {
-            b"file" => name = Some(String::from_utf8(value.clone()).map_err(|_| FORMAT)?),
+            b"file" => {
+                name = Some(String::from_utf8(value.clone()).map_err(|_| ManifestFault::Format)?);
+            }
             b"seq" => seq = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()),
             b"type" => {
                 // As in Redis, only the first character matters.
@@ -228,7 +253,7 @@ fn piece(line: &[u8]) -> Result<ManifestEntry, &'static str> {
                     Some(b'b') => FileKind::Base,
                     Some(b'h') => FileKind::History,
                     Some(b'i') => FileKind::Incremental,
-                    _ => return Err("Unknown AOF file type"),
+                    _ => return Err(ManifestFault::FileType),
                 });
             }
             // Ignore keys added by later versions.
@@ -236,10 +261,10 @@ fn piece(line: &[u8]) -> Result<ManifestEntry, &'static str> {
         }
     }
     let (Some(name), Some(seq), Some(part)) = (name, seq.filter(|&seq| seq > 0), part) else {
-        return Err(FORMAT);
+        return Err(ManifestFault::Format);
     };
     if name.is_empty() || name.contains('/') || name == "." || name == ".." {
-        return Err("File can't be a path, just a filename");
+        return Err(ManifestFault::Path);
     }
     Ok(ManifestEntry { name, seq, part })
 }

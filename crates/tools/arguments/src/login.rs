@@ -88,7 +88,11 @@ impl LoginArgs {
         let values = matches.get_many::<OsString>(id).into_iter().flatten();
         let values = values.zip(matches.indices_of(id).into_iter().flatten());
         for (text, index) in values.filter(|(text, _)| is_address(text)) {
-            addresses.push(login.take_address(&text.to_string_lossy()).map_err(AddressError)?);
+            addresses.push(
+                login
+                    .take_address(&text.to_string_lossy())
+                    .map_err(|error| AddressError(error.to_string()))?,
+            );
             for (option, value) in [("user", &self.user), ("password", &self.password)] {
                 if let Some(value) = value
                     && matches.index_of(option) > Some(index)

@@ -61,8 +61,8 @@ pub(crate) fn is_cluster_backup(
                 return Ok(info::field(&text, "cluster_enabled") == Some("1"));
             }
             // A user that may only replicate backs up a single group.
-            Err(reason) if reason.contains("NOPERM") => return Ok(false),
-            Err(reason) => reason,
+            Err(error) if error.is_forbidden() => return Ok(false),
+            Err(error) => error.to_string(),
         };
         check_timeout(options, started, &reason)?;
         if reason != last_warning {

@@ -137,8 +137,8 @@ pub(crate) fn find_group(way: &ConnectionConfig, from: &HostPort) -> Result<Grou
         Ok::<_, String>(reply.as_text().unwrap_or_default().into_owned())
     };
     match Group::find(way, from, None) {
-        Err(error) if error.contains("NOPERM") => {}
-        result => return result,
+        Err(error) if error.is_forbidden() => {}
+        result => return Ok(result?),
     }
     let address =
         |host: Option<&str>, port: Option<&str>| Some(HostPort::new(host?, port?.parse().ok()?));

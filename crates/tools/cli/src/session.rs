@@ -165,8 +165,8 @@ impl Session {
     /// Returns the TLS connector if TLS is enabled. Its files are read only once.
     fn connector(&mut self, console: &mut Console) -> Result<Option<Connector>, CliError> {
         if self.connector.is_none() {
-            self.connector = self.options.secure.connector().map_err(|text| {
-                console.print_error(text);
+            self.connector = self.options.secure.connector().map_err(|error| {
+                console.print_error(error.to_string());
                 CliError::Connection
             })?;
         }

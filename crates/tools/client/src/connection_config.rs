@@ -1,6 +1,6 @@
 //! Connects to the servers of a group with shared credentials and TLS settings.
 
-use crate::{Address, Client, ClientError, TlsOptions, uri};
+use crate::{Address, Client, ClientError, OptionError, QueryError, TlsOptions, uri};
 use base::HostPort;
 use resp::Value;
 use std::fs;
@@ -41,10 +41,10 @@ impl Login {
     /// Parses `HOST:PORT` or `redis://...`, and stores any credentials and TLS scheme of a URI.
     ///
     /// # Errors
-    /// Returns a one-line message if the address has neither form.
-    pub fn take_address(&mut self, word: &str) -> Result<HostPort, String> {
+    /// Returns an error if the address has neither form.
+    pub fn take_address(&mut self, word: &str) -> Result<HostPort, OptionError> {
         if word.contains("://") {
-            let uri = uri::parse(word).map_err(|error| format!("{word}: {error}"))?;
+            let uri = uri::parse(word).map_err(|error| OptionError::Uri(word.to_owned(), error))?;
             self.secure.is_on |= uri.is_encrypted;
             self.user = uri.user.or(self.user.take());
             self.password = uri.password.or(self.password.take());
@@ -55,7 +55,7 @@ impl Login {
             let host = host.trim_start_matches('[').trim_end_matches(']');
             (!host.is_empty()).then_some(HostPort::new(host, port.parse().ok()?))
         });
-        address.ok_or_else(|| format!("invalid address '{word}': expected HOST:PORT"))
+        address.ok_or_else(|| OptionError::Address(word.to_owned()))
     }
 }
 
@@ -76,8 +76,8 @@ impl ConnectionConfig {
     /// Creates the connection settings from `login` and the environment.
     ///
     /// # Errors
-    /// Returns a message that describes the invalid option.
-    pub fn new(login: &Login) -> Result<ConnectionConfig, String> {
+    /// Returns an error if an option is invalid.
+    pub fn new(login: &Login) -> Result<ConnectionConfig, OptionError> {
         let Login { user, password, password_file, mut secure } = login.clone();
         // Only the equivalents of Redis's own tools leave the `--sni` name unverified.
         secure.verify_name();
@@ -127,15 +127,15 @@ impl ConnectionConfig {
     /// Sends one command on a new connection and returns the reply.
     ///
     /// # Errors
-    /// Returns a one-line message if the connection fails or the server replies with an error.
-    pub fn ask(&self, of: &HostPort, arguments: &[&str]) -> Result<Value, String> {
+    /// Returns an error if the connection fails or the server replies with an error.
+    pub fn ask(&self, of: &HostPort, arguments: &[&str]) -> Result<Value, QueryError> {
         let reply = self.connect(of, QUERY_TIMEOUT).and_then(|mut client| client.call(arguments));
         let reply = reply.map_err(|error| match error {
-            ClientError::Connect { .. } => error.to_string(),
-            _ => format!("{of}: {error}"),
+            ClientError::Connect { .. } => QueryError::Connect(error),
+            _ => QueryError::Connection(of.clone(), error),
         })?;
         match reply.as_error() {
-            Some(error) => Err(format!("{of}: {error}")),
+            Some(error) => Err(QueryError::ErrorReply(of.clone(), error.into_owned())),
             None => Ok(reply),
         }
     }
@@ -178,12 +178,12 @@ mod tests {
             ("rediss://u:p@db", at("db", 6379)),
         ] {
             let mut login = Login::default();
-            assert_eq!(login.take_address(word), Ok(expected), "{word}");
+            assert_eq!(login.take_address(word).unwrap(), expected, "{word}");
             assert_eq!(login.secure.is_on, word.starts_with("rediss"));
             assert_eq!(login.password.as_deref(), word.contains("u:p").then_some("p"));
         }
         for word in ["db", "db:x", ":7", "http://db"] {
-            let message = Login::default().take_address(word).unwrap_err();
+            let message = Login::default().take_address(word).unwrap_err().to_string();
             assert!(message.contains(word) && !message.contains('\n'), "{message}");
         }
     }

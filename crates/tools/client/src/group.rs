@@ -1,6 +1,7 @@
 //! Discovers the primary and replicas of a replication group, and checks whether it can tolerate a failure.
 
 use crate::ConnectionConfig;
+use crate::QueryError;
 use base::HostPort;
 use resp::Value;
 
@@ -17,12 +18,12 @@ impl Group {
     /// Discovers the group of the server or sentinel at `from`. For a sentinel, `name` selects one of its groups.
     ///
     /// # Errors
-    /// Returns a one-line message if a node cannot be queried, or if `name` is required but missing.
+    /// Returns an error if a node cannot be queried, or if `name` is required but missing.
     pub fn find(
         config: &ConnectionConfig,
         from: &HostPort,
         name: Option<&str>,
-    ) -> Result<Group, String> {
+    ) -> Result<Group, QueryError> {
         let role = config.ask(from, &["ROLE"])?;
         let primary = match kind(&role).as_deref() {
             Some("master") => {
@@ -37,10 +38,8 @@ impl Group {
                     (Some(name), _) => name,
                     (None, [name]) => name,
                     (None, _) => {
-                        let known = known.join(", ");
-                        return Err(format!(
-                            "{from} monitors [{known}]; select a group with --name"
-                        ));
+                        let known = known.iter().map(ToString::to_string).collect();
+                        return Err(QueryError::AmbiguousGroup(from.clone(), known));
                     }
                 };
                 let reply = config.ask(from, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
@@ -48,10 +47,10 @@ impl Group {
             }
             _ => None,
         };
-        let primary = primary.ok_or_else(|| format!("{from} did not report a primary"))?;
+        let primary = primary.ok_or_else(|| QueryError::NoPrimary(from.clone()))?;
         let role = config.ask(&primary, &["ROLE"])?;
         if kind(&role).as_deref() != Some("master") {
-            return Err(format!("{primary} is reported as the primary but has another role"));
+            return Err(QueryError::NotPrimary(primary));
         }
         Ok(Group { primary, replicas: replica_addresses(&role) })
     }
@@ -64,16 +63,16 @@ impl Group {
     /// Checks that the group can tolerate the loss of a node.
     ///
     /// # Errors
-    /// Returns a one-line message if the group has no replica, or if a replica is not in sync.
-    pub fn check(&self, config: &ConnectionConfig) -> Result<(), String> {
+    /// Returns an error if the group has no replica, or if a replica is not in sync.
+    pub fn check(&self, config: &ConnectionConfig) -> Result<(), QueryError> {
         if self.replicas.is_empty() {
-            return Err(format!("{} has no replica: a fault would be an outage", self.primary));
+            return Err(QueryError::NoReplica(self.primary.clone()));
         }
         for replica in &self.replicas {
             let role = config.ask(replica, &["ROLE"])?;
             let state = role.as_array().and_then(|role| role.get(3)?.as_text());
             if state.as_deref() != Some("connected") {
-                return Err(format!("the group is degraded: replica {replica} is not in sync"));
+                return Err(QueryError::ReplicaOutOfSync(replica.clone()));
             }
         }
         Ok(())

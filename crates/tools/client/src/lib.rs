@@ -16,6 +16,7 @@
 
 mod amount;
 mod connection_config;
+mod errors;
 pub mod group;
 pub mod info;
 pub mod json;
@@ -27,6 +28,7 @@ pub mod uri;
 
 pub use amount::bytes;
 pub use connection_config::{ConnectionConfig, Login, shell_word};
+pub use errors::{OptionError, QueryError};
 pub use group::Group;
 use resp::value::FRAME_BYTES_MAX_DEFAULT;
 use resp::{DecodeError, Decoder, Protocol, Value};

@@ -1,5 +1,6 @@
 //! Discovers the shards of a cluster by querying one of its nodes.
 
+use crate::QueryError;
 use crate::member::{self, Member};
 use crate::slots::Slots;
 use crate::{ConnectionConfig, Group, info};
@@ -22,14 +23,14 @@ impl Shard {
     pub fn discover(
         config: &ConnectionConfig,
         node: &HostPort,
-    ) -> Result<Option<Vec<Shard>>, String> {
+    ) -> Result<Option<Vec<Shard>>, QueryError> {
         let reply = config.ask(node, &["INFO", "cluster"])?;
         if info::field(&reply.as_text().unwrap_or_default(), "cluster_enabled") != Some("1") {
             return Ok(None);
         }
         let shards = shards(&members(config, node)?, node);
         if shards.is_empty() {
-            return Err(format!("the cluster of {node} has no slots assigned; create it first"));
+            return Err(QueryError::NoSlots(node.clone()));
         }
         Ok(Some(shards))
     }
@@ -39,10 +40,10 @@ impl Shard {
 ///
 /// # Errors
 /// Returns an error if the node cannot be queried or its reply is invalid.
-pub fn members(config: &ConnectionConfig, node: &HostPort) -> Result<Vec<Member>, String> {
+pub fn members(config: &ConnectionConfig, node: &HostPort) -> Result<Vec<Member>, QueryError> {
     let reply = config.ask(node, &["CLUSTER", "NODES"])?;
     let members = member::read(&reply.as_text().unwrap_or_default());
-    members.ok_or_else(|| format!("{node} returned an invalid reply to CLUSTER NODES"))
+    members.ok_or_else(|| QueryError::InvalidNodes(node.clone()))
 }
 
 fn shards(members: &[Member], queried: &HostPort) -> Vec<Shard> {

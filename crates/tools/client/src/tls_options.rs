@@ -1,5 +1,6 @@
 //! The TLS options of client tools: `--tls` and related options, as in redis-cli and redis-benchmark.
 
+use crate::OptionError;
 use crate::connection_config::shell_word;
 use std::path::PathBuf;
 use transport::tls::{Authorities, ClientTlsOptions, Connector, Pair, ProtocolConfig};
@@ -88,15 +89,13 @@ impl TlsOptions {
     /// Returns the TLS connector, or `None` if TLS is disabled.
     ///
     /// # Errors
-    /// Returns a message that describes the invalid option.
-    pub fn connector(&self) -> Result<Option<Connector>, String> {
+    /// Returns an error if an option is invalid.
+    pub fn connector(&self) -> Result<Option<Connector>, OptionError> {
         if !self.is_on {
             return Ok(None);
         }
         if self.verifies_name && (self.name.is_none() || self.is_insecure) {
-            return Err(
-                "--verify-sni requires --sni NAME and cannot be used with --insecure".to_owned()
-            );
+            return Err(OptionError::UnverifiableName);
         }
         let has_pair = !self.certificate.is_empty() || !self.key.is_empty();
         let (certificate, key) = (self.certificate.clone().into(), self.key.clone().into());
@@ -105,7 +104,7 @@ impl TlsOptions {
             authorities: (!self.is_insecure).then(|| self.authorities.clone()),
             protocol_config: self.protocol_config.clone(),
         };
-        let connector = Connector::new(&rules).map_err(|error| error.to_string())?;
+        let connector = Connector::new(&rules)?;
         Ok(Some(if self.verifies_name { connector } else { connector.without_name_check() }))
     }
 }

@@ -45,23 +45,22 @@ impl Cluster {
     }
 
     fn unowned(&self, wanted: &[u16]) -> Result<SlotSet, ErrorText> {
-        self.distinct(wanted, |owned| if owned { Err("already busy") } else { Ok(()) })
+        self.distinct(wanted, false)
     }
 
     fn owned(&self, wanted: &[u16]) -> Result<SlotSet, ErrorText> {
-        self.distinct(wanted, |owned| if owned { Ok(()) } else { Err("already unassigned") })
+        self.distinct(wanted, true)
     }
 
-    /// Collects the slots into a set. Fails if a slot is repeated or if `check` rejects its ownership.
-    fn distinct(
-        &self,
-        wanted: &[u16],
-        check: impl Fn(bool) -> Result<(), &'static str>,
-    ) -> Result<SlotSet, ErrorText> {
+    /// Collects the slots into a set. Fails if a slot is repeated or if its ownership differs from `must_be_owned`.
+    fn distinct(&self, wanted: &[u16], must_be_owned: bool) -> Result<SlotSet, ErrorText> {
         let owned = self.nodes().fold(SlotSet::default(), |all, node| all.or(&node.slots));
         let mut slots = SlotSet::default();
         for &slot in wanted {
-            check(owned.contains(slot)).map_err(|what| format!("Slot {slot} is {what}"))?;
+            if owned.contains(slot) != must_be_owned {
+                let state = if must_be_owned { "unassigned" } else { "busy" };
+                return Err(format!("Slot {slot} is already {state}"));
+            }
             if slots.contains(slot) {
                 return Err(format!("Slot {slot} specified multiple times"));
             }

@@ -414,7 +414,7 @@ fn migration_stops_on_cancel_or_topology_change() {
     net.ok(0, "cancelslotmigrations");
     assert_eq!(
         net.machine(0).advance_migration(task.name, Phase::Copying),
-        Err("Cancelled".into())
+        Err(crate::MigrationStop::Cancelled)
     );
     net.machine(1).handle_import_ended(task.name);
     assert_eq!(net.machine(1).take_staged_work().drop, task.slots);

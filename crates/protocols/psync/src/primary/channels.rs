@@ -19,6 +19,7 @@
 //!
 //! Source: transcripts of Valkey 9.1.0.
 
+use super::OptionError;
 use super::{Action, Link, Primary, ReplicaId, State};
 use crate::Request;
 use crate::encode::integer;
@@ -89,12 +90,12 @@ impl Primary {
         id: ReplicaId,
         ip: &str,
         value: &[u8],
-    ) -> Result<(), String> {
-        let number = integer(value).ok_or("ERR value is not an integer or out of range")?;
+    ) -> Result<(), OptionError> {
+        let number = integer(value).ok_or(OptionError::NotAnInteger)?;
         let named = u64::try_from(number).ok().map(ReplicaId);
         let known = named.and_then(|named| self.links.get(&named));
         if known.and_then(Link::awaited_from).is_none() {
-            return Err(format!("ERR Unrecognized RDB client id {number}"));
+            return Err(OptionError::SnapshotChannel(number));
         }
         self.info_of(id, ip).snapshot = named;
         Ok(())

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::Level;
 use base::{Millis, Offset, RunId};
+use std::error::Error;
 
 impl Link {
     /// Returns whether the replica is waiting for a snapshot of this kind.
@@ -27,13 +28,13 @@ impl Primary {
         &mut self,
         now: Millis,
         id: SnapshotScanId,
-        made: Result<Offset, String>,
+        made: Result<Offset, Box<dyn Error>>,
         mark: RunId,
     ) {
         let Some(scan) = self.scans.get_mut(&id) else { return };
         let offset = match made {
             Ok(offset) => offset,
-            Err(error) => return self.retry_scan(now, id, &error),
+            Err(error) => return self.retry_scan(now, id, &error.to_string()),
         };
         scan.offset = Some(offset);
         let format = scan.format;

@@ -3,6 +3,7 @@
 //! These arrive as ordinary commands on ordinary connections. The session sends the reply to REPLCONF. An accepted
 //! PSYNC transfers the connection to the state machine, which replies through actions.
 
+use super::OptionError;
 use super::{
     Action, Content, Dialect, LINKS_MAX, Link, NEWLINE_PERIOD, Primary, ReplicaId, ReplicaInfo,
     SnapshotKind, State,
@@ -45,7 +46,6 @@ pub enum PsyncOutcome {
 }
 
 const SYNTAX: &str = "ERR syntax error";
-const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
 impl Primary {
     /// Handles `REPLCONF option value ...`. `args` excludes the command name, and `ip` is the peer's address. `end` is
@@ -76,7 +76,7 @@ impl Primary {
                 "getack" => return ReplconfReply::GetAck,
                 "set-rdb-client-id" => {
                     if let Err(error) = self.name_snapshot_link(id, ip, value) {
-                        return ReplconfReply::Error(error);
+                        return ReplconfReply::Error(error.to_string());
                     }
                 }
                 _ if self.links.len() >= LINKS_MAX && !self.links.contains_key(&id) => {
@@ -85,7 +85,7 @@ impl Primary {
                 option => {
                     requested_identity |= PeerIdentity::is_identity_option(option);
                     if let Err(error) = self.info_of(id, ip).set(option, value) {
-                        return ReplconfReply::Error(error);
+                        return ReplconfReply::Error(error.to_string());
                     }
                 }
             }
@@ -118,7 +118,7 @@ impl Primary {
         let Some(request) = Request::parse(replid, offset) else {
             let text = format!("Replica {name} asks for synchronization but with a wrong offset");
             self.actions.push_back(Action::Log(Level::Warning, text));
-            return PsyncOutcome::Error(NOT_AN_INTEGER.to_owned());
+            return PsyncOutcome::Error(OptionError::NotAnInteger.to_string());
         };
         if self.join_channels(now, id, request) {
             return PsyncOutcome::Accepted;
@@ -348,18 +348,15 @@ impl ReplicaInfo {
     }
 
     /// Applies one REPLCONF option.
-    fn set(&mut self, option: &str, value: &[u8]) -> Result<(), String> {
+    fn set(&mut self, option: &str, value: &[u8]) -> Result<(), OptionError> {
         match option {
             "listening-port" => {
                 let port = integer(value).and_then(|port| u16::try_from(port).ok());
-                self.port = port.ok_or_else(|| NOT_AN_INTEGER.to_owned())?;
+                self.port = port.ok_or(OptionError::NotAnInteger)?;
             }
             "ip-address" => {
                 if value.len() > ANNOUNCED_IP_BYTES_MAX {
-                    return Err(format!(
-                        "ERR REPLCONF ip-address provided by replica instance is too long: {} bytes",
-                        value.len()
-                    ));
+                    return Err(OptionError::AddressTooLong(value.len()));
                 }
                 let ip = crate::replica::printable(value);
                 self.announced_ip = Some(ip).filter(|ip| !ip.is_empty());
@@ -379,7 +376,7 @@ impl ReplicaInfo {
                 let first = first.and_then(|first| u64::try_from(first).ok());
                 self.version = Some(first.ok_or_else(|| {
                     let shown = crate::replica::printable(value);
-                    format!("ERR Unrecognized version format: {shown}")
+                    OptionError::Version(shown)
                 })?);
             }
             "rdb-filter-only" => self.content = Content::parse(value)?,
@@ -390,7 +387,7 @@ impl ReplicaInfo {
             }
             option => {
                 let shown = crate::replica::printable(option.as_bytes());
-                return Err(format!("ERR Unrecognized REPLCONF option: {shown}"));
+                return Err(OptionError::Unknown(shown));
             }
         }
         Ok(())

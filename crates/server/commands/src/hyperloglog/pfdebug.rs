@@ -87,7 +87,7 @@ fn make_dense(cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
 }
 
 fn pfselftest(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
-    self_test(&mut Random::from_system()).map_err(CommandError::text)?;
+    self_test(&mut Random::from_system()).map_err(|error| CommandError::text(error.to_string()))?;
     cx.reply.ok();
     Ok(())
 }

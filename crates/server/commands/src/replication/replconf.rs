@@ -78,7 +78,9 @@ fn check(name: &[u8], value: &[u8]) -> CommandResult {
         b"rdb-only" | b"rdb-channel" if !(0..=1).contains(&integer()?) => {
             Err(CommandError::text("ERR value is out of range, value must between 0 and 1"))
         }
-        b"rdb-filter-only" => Content::parse(value).map(drop).map_err(CommandError::Text),
+        b"rdb-filter-only" => {
+            Content::parse(value).map(drop).map_err(|error| CommandError::Text(error.to_string()))
+        }
         b"ip-address" | b"capa" | b"version" | b"rdb-only" | b"rdb-channel" => Ok(()),
         // Only a replica in a dual-channel sync has an RDB client ID, and it has already left its event loop.
         b"set-rdb-client-id" => {

@@ -138,12 +138,11 @@ impl Accounts {
     /// Returns the users that a restart would load: those in the configuration, then those in the ACL file, if any.
     ///
     /// # Errors
-    /// Returns a one-line description of the problem.
-    pub fn configured(&self, disk: &dyn Disk) -> Result<Users, String> {
+    /// Returns an error if a line or the file is invalid.
+    pub fn configured(&self, disk: &dyn Disk) -> Result<Users, acl::FileError> {
         let (book, password) = (self.book(), self.settings.requirepass.get());
         let lines = Arc::clone(&*self.lines.lock());
-        let users =
-            Users::configured(&book, &password, &lines).map_err(|error| error.to_string())?;
+        let users = Users::configured(&book, &password, &lines)?;
         let file = self.settings.aclfile.string();
         if file.is_empty() {
             return Ok(users);
@@ -154,8 +153,8 @@ impl Accounts {
     /// Loads the `user` lines of the configuration and the ACL file. Call this before accepting connections.
     ///
     /// # Errors
-    /// Returns a one-line description of the problem.
-    pub fn load(&self, disk: &dyn Disk, lines: Vec<UserLine>) -> Result<(), String> {
+    /// Returns an error if a line or the file is invalid.
+    pub fn load(&self, disk: &dyn Disk, lines: Vec<UserLine>) -> Result<(), acl::FileError> {
         *self.lines.lock() = lines.into();
         self.set_users(self.configured(disk)?);
         Ok(())

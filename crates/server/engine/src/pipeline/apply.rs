@@ -16,7 +16,9 @@ use crate::args::{OwnedRequest, Request};
 use crate::command::Scope;
 use crate::connections::session::Session;
 use crate::connections::transaction;
+use crate::error::CommandError;
 use crate::keys::KeyLocation;
+use crate::scripts::functions::ChangeError;
 use keyspace::LockSet;
 use smallvec::SmallVec;
 use spec::Flag;
@@ -38,6 +40,31 @@ pub enum ApplyResult {
     Overtaken,
     /// The command could not be applied, so the dataset has diverged from the primary's.
     Failed(String),
+}
+
+/// The reason why a command of the stream cannot be applied.
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    #[error("the command panicked")]
+    Panicked,
+    #[error("nested MULTI")]
+    NestedMulti,
+    #[error("EXEC without MULTI")]
+    ExecWithoutMulti,
+    #[error("the transaction exceeds the queue size limit")]
+    TransactionTooLarge,
+    #[error("no such database; {0} are configured")]
+    Database(u32),
+    #[error("unknown command '{0}'")]
+    UnknownCommand(String),
+    #[error("command not allowed in the replication stream")]
+    NotReplicated,
+    #[error(transparent)]
+    Function(#[from] ChangeError),
+    #[error("{}", .0.wire())]
+    Refused(#[from] CommandError),
+    #[error("{0}")]
+    ErrorReply(String),
 }
 
 /// A stream command that accesses no keys.
@@ -76,7 +103,7 @@ impl Worker<'_> {
         let ran = catch_unwind(AssertUnwindSafe(|| self.step(session, request, raw, current)));
         let result = ran.unwrap_or_else(|_| {
             self.recover(session);
-            Err("the command panicked".to_owned())
+            Err(ApplyError::Panicked)
         });
         if !self.deferred.is_empty() {
             self.serve_deferred();
@@ -99,7 +126,7 @@ impl Worker<'_> {
         (request, prepared): (Request<'_>, PreparedRequest),
         raw: &[u8],
         current: &dyn Fn() -> bool,
-    ) -> Result<ApplyResult, String> {
+    ) -> Result<ApplyResult, ApplyError> {
         if !current() {
             return Ok(ApplyResult::Overtaken);
         }
@@ -112,13 +139,13 @@ impl Worker<'_> {
         }
         if is(request, b"multi") {
             if session.queue.is_some() {
-                return Err("nested MULTI".to_owned());
+                return Err(ApplyError::NestedMulti);
             }
             transaction::begin(session);
             return Ok(ApplyResult::Queued);
         }
         if is(request, b"exec") {
-            let queue = transaction::take_queue(session).ok_or("EXEC without MULTI")?;
+            let queue = transaction::take_queue(session).ok_or(ApplyError::ExecWithoutMulti)?;
             let requests = queue.requests.iter().map(OwnedRequest::request);
             let requests: Vec<_> =
                 requests.map(|request| (request, self.prepare(request))).collect();
@@ -128,7 +155,7 @@ impl Worker<'_> {
             let owned = OwnedRequest::copy_of(request);
             queue.len_bytes += owned.len_bytes();
             if queue.len_bytes > transaction::QUEUE_BYTES_MAX {
-                return Err("the transaction exceeds the queue size limit".to_owned());
+                return Err(ApplyError::TransactionTooLarge);
             }
             queue.requests.push(owned);
             return Ok(ApplyResult::Queued);
@@ -151,7 +178,7 @@ impl Worker<'_> {
         requests: &[(Request<'_>, PreparedRequest)],
         raw: &[u8],
         current: &dyn Fn() -> bool,
-    ) -> Result<ApplyResult, String> {
+    ) -> Result<ApplyResult, ApplyError> {
         let mut reply = std::mem::take(&mut self.unsent_reply);
         let applied = self.lock_and_apply(session, requests, raw, &mut reply, current);
         reply.clear();
@@ -167,7 +194,7 @@ impl Worker<'_> {
         raw: &[u8],
         reply: &mut Vec<u8>,
         current: &dyn Fn() -> bool,
-    ) -> Result<ApplyResult, String> {
+    ) -> Result<ApplyResult, ApplyError> {
         let keyspace = &self.node.data().keyspace;
         let (all, mut shards) = shards_of(requests);
         if requests.iter().any(|(_, prepared)| runs_script(prepared)) {
@@ -225,7 +252,7 @@ impl Worker<'_> {
     }
 
     /// Handles `request` if it is not in the command table, or has a different meaning in the stream.
-    fn native(&self, request: Request<'_>) -> Result<Option<Native>, String> {
+    fn native(&self, request: Request<'_>) -> Result<Option<Native>, ApplyError> {
         if is(request, b"ping") || is(request, b"replconf") {
             return Ok(Some(Native::Done));
         }
@@ -234,7 +261,7 @@ impl Worker<'_> {
             return Ok(Some(Native::Done));
         }
         if is(request, b"function") {
-            self.node.scripts().functions.apply(request).map_err(|error| error.to_string())?;
+            self.node.scripts().functions.apply(request)?;
             return Ok(Some(Native::Done));
         }
         if !is(request, b"select") {
@@ -244,7 +271,7 @@ impl Worker<'_> {
         let databases = self.node.databases();
         match db.filter(|&db| db < databases || self.node.is_stage(db)) {
             Some(db) => Ok(Some(Native::Select(db))),
-            None => Err(format!("no such database; {databases} are configured")),
+            None => Err(ApplyError::Database(databases)),
         }
     }
 }
@@ -254,7 +281,7 @@ impl Call<'_, '_> {
         &mut self,
         requests: &[(Request<'_>, PreparedRequest)],
         raw: &[u8],
-    ) -> Result<ApplyResult, String> {
+    ) -> Result<ApplyResult, ApplyError> {
         for (request, prepared) in requests {
             // Release the shards that the previous command locked, so that the next one can lock them.
             self.locks.release();
@@ -270,7 +297,7 @@ impl Call<'_, '_> {
         &mut self,
         request: Request<'_>,
         prepared: &PreparedRequest,
-    ) -> Result<(), String> {
+    ) -> Result<(), ApplyError> {
         let native = if writes_one_key(prepared) { None } else { self.worker.native(request)? };
         match native {
             Some(Native::Select(db)) => {
@@ -282,22 +309,26 @@ impl Call<'_, '_> {
         }
         if prepared.command.is_none() {
             // The error for clients quotes the arguments, which must not reach the log.
-            return Err(format!("unknown command '{}'", String::from_utf8_lossy(request.word(0))));
+            return Err(ApplyError::UnknownCommand(
+                String::from_utf8_lossy(request.word(0)).into_owned(),
+            ));
         }
-        let command = admissible(prepared, request).map_err(|error| error.wire())?;
+        let command = admissible(prepared, request)?;
         if !command.flags.has(Flag::Write) && !command.flags.has(Flag::MayReplicate) {
-            return Err("command not allowed in the replication stream".to_owned());
+            return Err(ApplyError::NotReplicated);
         }
         let runs_script = command.flags.has(Flag::RunsScript);
         if runs_script {
-            self.worker.find_script(command, request).map_err(|error| error.wire())?;
+            self.worker.find_script(command, request)?;
         }
         self.reply.clear();
         self.run_any(command, request, prepared.first(request));
         match self.reply.first() {
             // The script failed in the same way on the primary, and its earlier writes persist.
             Some(b'-') if runs_script => Ok(()),
-            Some(b'-') => Err(String::from_utf8_lossy(self.reply).trim_end().to_owned()),
+            Some(b'-') => Err(ApplyError::ErrorReply(
+                String::from_utf8_lossy(self.reply).trim_end().to_owned(),
+            )),
             _ => Ok(()),
         }
     }

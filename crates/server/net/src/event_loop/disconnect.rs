@@ -156,7 +156,7 @@ impl LoopState<'_> {
         let session = &mut connection.session;
         match session.blocked.take() {
             Some(Blocked::Keys(waiting)) if waiting.abandon() => {
-                self.node.connections().waiters.remove(&waiting)
+                self.node.connections().waiters.remove(&waiting);
             }
             Some(Blocked::Replicas { .. }) => self.node.role().replication.note_waiting(false),
             Some(Blocked::Keys(_) | Blocked::Shutdown) | None => {}

@@ -13,6 +13,7 @@ use engine::keys::{Text, kind_of, view};
 use keyspace::Entry;
 use rdb::file::IncrementalSync;
 use rdb::{Encoder, Item, LoadedKey, Loader, MemberExpiry, payload};
+use std::error::Error;
 use std::io::BufReader;
 use std::path::Path;
 use values::{Hash, Kind, List, Set, SortedSet};
@@ -27,7 +28,7 @@ const PIECE_BYTES: usize = 1 << 20;
 /// database `stream_db` at position `place`.
 ///
 /// # Errors
-/// Returns the error message.
+/// Returns an error if either file cannot be accessed, or a value has no commands.
 pub(super) fn transcribe(
     disk: &dyn Disk,
     from: &Path,
@@ -35,23 +36,22 @@ pub(super) fn transcribe(
     timestamp_s: Option<u64>,
     incremental_sync: bool,
     (stream_db, place): (u32, (RunId, Offset)),
-) -> Result<(), String> {
-    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", to.display());
-    let input = BufReader::with_capacity(PIECE_BYTES, disk.read(from).map_err(|e| failed(&e))?);
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let input = BufReader::with_capacity(PIECE_BYTES, disk.read(from)?);
     let mut loader = Loader::new(input).keep_modules(true);
-    let mut out = Appender::create(disk, to).map_err(|error| failed(&error))?;
+    let mut out = Appender::create(disk, to)?;
     let (mut piece, mut sync) = (Vec::new(), IncrementalSync::new(incremental_sync));
     if let Some(timestamp_s) = timestamp_s {
         Annotation::Time(timestamp_s).write(&mut piece);
     }
     let (mut name, mut expiry) = (Vec::new(), MemberExpiry::default());
-    while let Some(item) = loader.next_item().map_err(|error| failed(&error))? {
+    while let Some(item) = loader.next_item()? {
         match item {
             Item::SelectDb(db) => oplog::encode_select(db, &mut piece),
             Item::Function(code) => command(&[b"FUNCTION", b"LOAD", &code], &mut piece),
             Item::Key(key) => {
                 (name, expiry) = (key.key.clone(), MemberExpiry::default());
-                requests(key, &mut piece).map_err(|error| failed(&error))?;
+                requests(key, &mut piece)?;
             }
             Item::Aux { key, value } => {
                 if let Some((member, Millis(at))) = expiry.take(&key, value) {
@@ -63,18 +63,18 @@ pub(super) fn transcribe(
             _ => {}
         }
         if piece.len() >= PIECE_BYTES {
-            out.write(&piece).map_err(|error| failed(&error))?;
+            out.write(&piece)?;
             if sync.is_due(piece.len()) {
-                out.sync().map_err(|error| failed(&error))?;
+                out.sync()?;
             }
             piece.clear();
         }
     }
     // A replica's stream contains a SELECT only when the database changes, so select the current one.
     oplog::encode_select(stream_db, &mut piece);
-    out.write(&piece).map_err(|error| failed(&error))?;
-    out.seal(place).map_err(|error| failed(&error))?;
-    out.sync().map_err(|error| failed(&error))
+    out.write(&piece)?;
+    out.seal(place)?;
+    Ok(out.sync()?)
 }
 
 /// Appends one request.

@@ -1,5 +1,6 @@
 //! The handle to the AOF writer thread: its request queue, and the state that other threads need immediately.
 
+use super::WriterError;
 use crate::snapshot::SnapshotPoint;
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
@@ -31,13 +32,13 @@ pub(super) enum Request {
         is_snapshot: bool,
     },
     /// The result of the rewrite with this number: the path of its durable base file, or an error.
-    Rewritten(u64, Result<PathBuf, String>),
+    Rewritten(u64, Result<PathBuf, WriterError>),
     /// Replies with the result of the current rewrite when it ends.
-    Await(Sender<Result<(), String>>),
+    Await(Sender<Result<(), WriterError>>),
     /// Makes the contents of the log durable, then replies.
-    Flush(Sender<Result<(), String>>),
+    Flush(Sender<Result<(), WriterError>>),
     /// Like `Flush`, then stops the thread.
-    Stop(Sender<Result<(), String>>),
+    Stop(Sender<Result<(), WriterError>>),
 }
 
 /// The marker for an absent offset or time.
@@ -95,11 +96,11 @@ impl Handle {
     /// Sends a request and waits for the reply.
     pub(super) fn call(
         &self,
-        request: impl FnOnce(Sender<Result<(), String>>) -> Request,
-    ) -> Result<(), String> {
+        request: impl FnOnce(Sender<Result<(), WriterError>>) -> Request,
+    ) -> Result<(), WriterError> {
         let (sender, reply) = channel();
         self.send(request(sender));
-        reply.recv().unwrap_or_else(|_| Err("the AOF writer thread has exited".to_owned()))
+        reply.recv().unwrap_or(Err(WriterError::Exited))
     }
 
     /// Removes and returns all queued requests.

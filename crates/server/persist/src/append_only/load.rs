@@ -350,7 +350,7 @@ impl<'n> AofLoader<'n> {
             match records.next_record() {
                 Ok(Some(Record::Request(arguments))) => {
                     has_requests = true;
-                    if let Err(reason) = self.apply(&arguments) {
+                    if let Some(reason) = self.apply(&arguments) {
                         let (file, offset) = (piece.name.clone(), records.offset());
                         break Err(AofError::Refused { file, offset, reason });
                     }
@@ -378,19 +378,16 @@ impl<'n> AofLoader<'n> {
         result
     }
 
-    fn apply(&mut self, arguments: &[Vec<u8>]) -> Result<(), String> {
+    /// Applies one request. Returns the reason if it is refused.
+    fn apply(&mut self, arguments: &[Vec<u8>]) -> Option<String> {
         let request = OwnedRequest::from_words(arguments.iter().map(Vec::as_slice));
-        match self.worker.apply(&mut self.session, request.request(), &[], &|| true) {
-            ApplyResult::Done | ApplyResult::Queued => Ok(()),
-            ApplyResult::Overtaken => Err("Request was superseded".to_owned()),
-            ApplyResult::Failed(reason) => {
-                let name = arguments.first().map_or(&[][..], Vec::as_slice);
-                if self.scratch.table().find(name).is_none() {
-                    return Err(format!("Unknown command '{}'", String::from_utf8_lossy(name)));
-                }
-                Err(reason)
-            }
+        let result = self.worker.apply(&mut self.session, request.request(), &[], &|| true);
+        let ApplyResult::Failed(reason) = result else { return None };
+        let name = arguments.first().map_or(&[][..], Vec::as_slice);
+        if self.scratch.table().find(name).is_none() {
+            return Some(format!("Unknown command '{}'", String::from_utf8_lossy(name)));
         }
+        Some(reason)
     }
 
     fn finish(mut self) -> Dataset {

@@ -1,5 +1,6 @@
 //! The AOF rewrite thread, which writes the data at a snapshot point to a new base file.
 
+use super::WriterError;
 use super::commands;
 use super::handle::{Handle, Request};
 use crate::snapshot::{self, SnapshotPoint};
@@ -9,30 +10,42 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{io, thread};
 
-/// Starts writing the base file for `point` in `directory`, and notifies the writer thread when it is durable. `number`
-/// identifies this rewrite, because an aborted one may still be running.
-pub(super) fn begin(
-    node: &Arc<Node>,
-    handle: &Arc<Handle>,
-    directory: &Directory,
-    point: SnapshotPoint,
-    number: u64,
-    is_snapshot: bool,
-) {
-    let (saved, writer, target) = (Arc::clone(node), Arc::clone(handle), directory.clone());
-    let walk = Arc::clone(point.walk());
-    let walked = Arc::clone(&walk);
-    let body = move || {
-        saved.place_saver(&saved.settings().aof_rewrite_cpulist);
+/// A rewrite that has not started writing its base file.
+pub(super) struct BaseFileJob {
+    pub(super) node: Arc<Node>,
+    pub(super) handle: Arc<Handle>,
+    pub(super) directory: Directory,
+    pub(super) point: SnapshotPoint,
+    /// Identifies the rewrite, because an aborted one may still be running.
+    pub(super) number: u64,
+    /// Whether the base file uses the RDB format instead of commands.
+    pub(super) is_snapshot: bool,
+}
+
+impl BaseFileJob {
+    /// Writes the base file, and notifies the writer when it is durable.
+    pub(super) fn run(self) {
+        let BaseFileJob { node, handle, directory, point, number, is_snapshot } = self;
+        let walk = Arc::clone(point.walk());
         let written =
-            snapshot::catch(&walked, || write(&saved, &target, point, number, is_snapshot))
-                .unwrap_or_else(|| Err("the rewrite panicked".to_owned()));
-        writer.send(Request::Rewritten(number, written));
-    };
-    if let Err(error) = thread::Builder::new().name("aof-rewrite".into()).spawn(body) {
-        walk.abort();
-        node.data().keyspace.run_scan(&walk, |_| false);
-        handle.send(Request::Rewritten(number, Err(error.to_string())));
+            snapshot::catch(&walk, || write(&node, &directory, point, number, is_snapshot));
+        let written = written.unwrap_or(Err(WriterError::Aborted("the rewrite panicked")));
+        handle.send(Request::Rewritten(number, written));
+    }
+
+    /// Runs the job on a new thread.
+    pub(super) fn spawn(self) {
+        let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
+        let (walk, number) = (Arc::clone(self.point.walk()), self.number);
+        let body = move || {
+            self.node.place_saver(&self.node.settings().aof_rewrite_cpulist);
+            self.run();
+        };
+        if let Err(error) = thread::Builder::new().name("aof-rewrite".into()).spawn(body) {
+            walk.abort();
+            node.data().keyspace.run_scan(&walk, |_| false);
+            handle.send(Request::Rewritten(number, Err(error.into())));
+        }
     }
 }
 
@@ -42,10 +55,10 @@ fn write(
     point: SnapshotPoint,
     number: u64,
     is_snapshot: bool,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, WriterError> {
     if let Err(error) = directory.make() {
         point.discard(node);
-        return Err(error.to_string());
+        return Err(error.into());
     }
     let snapshot = directory.file(&format!("temp-rewriteaof-bg-{number}.aof"));
     let end = (point.stream_db(), (point.replid, point.offset));
@@ -61,28 +74,32 @@ fn write(
         // The file could not be created.
         point.discard(node);
     }
-    let written = written.map(drop).map_err(|error| error.to_string()).and_then(|()| {
-        if is_snapshot {
-            return Ok(snapshot.clone());
-        }
-        let has_timestamps = node.settings().aof_timestamp_enabled.get();
-        let timestamp_s = has_timestamps.then(|| base::clock::unix().0 / 1000);
-        let requests = directory.file(&format!("temp-rewriteaof-{number}.aof"));
-        let result = commands::transcribe(
-            directory.disk(),
-            &snapshot,
-            &requests,
-            timestamp_s,
-            incremental_sync,
-            end,
-        );
-        // The snapshot is no longer needed, whether or not the conversion succeeded.
-        let _ = directory.disk().remove(&snapshot);
-        if result.is_err() {
-            let _ = directory.disk().remove(&requests);
-        }
-        result.map(|()| requests)
-    });
+    let written =
+        written.map(drop).map_err(|error| WriterError::Base(Arc::new(error))).and_then(|()| {
+            if is_snapshot {
+                return Ok(snapshot.clone());
+            }
+            let has_timestamps = node.settings().aof_timestamp_enabled.get();
+            let timestamp_s = has_timestamps.then(|| base::clock::unix().0 / 1000);
+            let requests = directory.file(&format!("temp-rewriteaof-{number}.aof"));
+            let result = commands::transcribe(
+                directory.disk(),
+                &snapshot,
+                &requests,
+                timestamp_s,
+                incremental_sync,
+                end,
+            );
+            // The snapshot is no longer needed, whether or not the conversion succeeded.
+            let _ = directory.disk().remove(&snapshot);
+            if result.is_err() {
+                let _ = directory.disk().remove(&requests);
+            }
+            match result {
+                Ok(()) => Ok(requests),
+                Err(error) => Err(WriterError::Conversion(requests, error.into())),
+            }
+        });
     if written.is_err() {
         // The file may not exist, and a removal error would add nothing to the original error.
         let _ = directory.disk().remove(&snapshot);

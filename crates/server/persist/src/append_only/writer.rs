@@ -5,10 +5,14 @@
 
 mod progress;
 mod rewriting;
+mod stepped;
+
+pub use stepped::SteppedWriter;
 
 use super::handle::{Handle, Request};
 use super::increment::{FillError, IncrementStart, OpenIncrement};
-use super::{await_rewrite, directory, rewrite, set_error};
+use super::rewrite::BaseFileJob;
+use super::{StartError, WriterError, await_rewrite, directory, rewrite, set_error};
 use crate::inventory;
 use aof::{AppendError, Appender, Directory, DirectoryError, Manifest};
 use base::lock::MutexGuard;
@@ -57,7 +61,7 @@ struct Rewrite {
     rolled: bool,
     /// The new base file, once it is durable.
     base: Option<PathBuf>,
-    awaited_by: Vec<Sender<Result<(), String>>>,
+    awaited_by: Vec<Sender<Result<(), WriterError>>>,
 }
 
 struct Writer {
@@ -70,8 +74,10 @@ struct Writer {
     rewrite: Option<Rewrite>,
     /// The number of the last rewrite that the writer accepted. A rewrite with a higher number is still queued.
     last_number: u64,
-    last_rewrite: Result<(), String>,
+    last_rewrite: Result<(), WriterError>,
     retry_at: Option<Millis>,
+    /// The rewrites that a [`SteppedWriter`] has yet to run. `None` if they run on threads.
+    deferred_jobs: Option<Vec<BaseFileJob>>,
 }
 
 /// The state needed to continue a loaded AOF at startup.
@@ -90,30 +96,11 @@ pub struct AofTail {
 /// new AOF starts with a base file. The thread uses short time slices because replies wait for it.
 ///
 /// # Errors
-/// Returns the error message.
-pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
-    let handle = Arc::new(Handle::default());
-    let waker = Arc::downgrade(&handle);
-    let sleeper = node.role().log.subscribe(Arc::new(move || {
-        if let Some(handle) = waker.upgrade() {
-            handle.wake();
-        }
-    }));
-    let mut writer = Writer::new(node, Arc::clone(&handle), sleeper);
-    let resumes = tail.is_some();
-    if let Some(tail) = tail {
-        let end = node.role().log.end();
-        if end != tail.end {
-            // The AOF would silently miss the writes in between.
-            return Err(format!(
-                "The append-only file ends at offset {}, but the replication offset is {end}",
-                tail.end
-            ));
-        }
-        let reader = node.role().log.pinned_reader(end).map_err(|error| error.to_string())?;
-        let failed = |error| format!("Can't open the append-only file: {error}");
-        writer.resume(tail, reader).map_err(failed)?;
-    }
+/// Returns an error if the AOF can be neither continued nor created.
+pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), StartError> {
+    let needs_base = tail.is_none() && node.settings().appendonly.get();
+    let writer = Writer::open(node, tail)?;
+    let handle = Arc::clone(&writer.handle);
     let (thread_node, thread_handle) = (Arc::clone(node), Arc::clone(&handle));
     let body = move || {
         let node = thread_node;
@@ -127,23 +114,42 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
         thread_handle.close();
     };
     let spawned = thread::Builder::new().name("aof".into()).spawn(body);
-    let thread = spawned.map_err(|error| format!("Cannot start the AOF writer thread: {error}"))?;
-    handle.set_thread(thread.thread().clone());
+    handle.set_thread(spawned.map_err(StartError::Thread)?.thread().clone());
     node.persistence().append_only.set_writer(handle);
-    if node.settings().appendonly.get() && !resumes {
-        let alone = node.data().keyspace.global_lock.exclusive();
-        let begun = rewrite(node, &alone);
-        drop(alone);
-        begun.map_err(|_| {
-            "Cannot create the append-only file: the initial rewrite did not start".to_owned()
-        })?;
+    if needs_base {
+        begin_first_rewrite(node)?;
         // Acknowledge no write until the AOF exists.
         await_rewrite(node)?;
     }
     Ok(())
 }
 
+fn begin_first_rewrite(node: &Node) -> Result<(), StartError> {
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    rewrite(node, &exclusive).map_err(|_| StartError::NoRewrite)
+}
+
 impl Writer {
+    /// Creates a writer that continues `tail`, or has no open file.
+    fn open(node: &Arc<Node>, tail: Option<AofTail>) -> Result<Writer, StartError> {
+        let (handle, log) = (Arc::new(Handle::default()), &node.role().log);
+        let waker = Arc::downgrade(&handle);
+        let sleeper = log.subscribe(Arc::new(move || {
+            if let Some(handle) = waker.upgrade() {
+                handle.wake();
+            }
+        }));
+        let mut writer = Writer::new(node, handle, sleeper);
+        if let Some(tail) = tail {
+            let end = log.end();
+            if end != tail.end {
+                return Err(StartError::Gap(tail.end, end));
+            }
+            writer.resume(tail, log.pinned_reader(end)?)?;
+        }
+        Ok(writer)
+    }
+
     /// Creates a writer without an open file. `sleeper` wakes its thread.
     fn new(node: &Arc<Node>, handle: Arc<Handle>, sleeper: Sleeper) -> Writer {
         Writer {
@@ -157,6 +163,7 @@ impl Writer {
             last_number: 0,
             last_rewrite: Ok(()),
             retry_at: None,
+            deferred_jobs: None,
         }
     }
 
@@ -214,25 +221,31 @@ impl Writer {
     }
 
     fn run(mut self) {
-        loop {
-            let mut ends = false;
-            for request in self.handle.take_requests() {
-                ends |= matches!(request, Request::Stop(_));
-                self.take(request);
-            }
-            if ends {
-                return;
-            }
+        while self.take_requests() {
             // Let threads that are about to write join this batch.
             thread::yield_now();
-            let now = base::clock::monotonic();
-            self.write(now);
-            self.sync_if_due(base::clock::monotonic());
-            self.finish_rewrite();
+            self.write_batch();
             if self.handle.is_idle() {
                 self.sleep();
             }
         }
+    }
+
+    /// Handles the queued requests. Returns false if the writer must stop.
+    fn take_requests(&mut self) -> bool {
+        let mut continues = true;
+        for request in self.handle.take_requests() {
+            continues &= !matches!(request, Request::Stop(_));
+            self.take(request);
+        }
+        continues
+    }
+
+    /// Writes the new part of the log, and syncs it or completes a rewrite if that is due.
+    fn write_batch(&mut self) {
+        self.write(base::clock::monotonic());
+        self.sync_if_due(base::clock::monotonic());
+        self.finish_rewrite();
     }
 
     fn take(&mut self, request: Request) {
@@ -250,7 +263,7 @@ impl Writer {
             Request::Rewritten(number, result) => {
                 match (self.rewrite.as_mut().filter(|rewrite| rewrite.number == number), result) {
                     (Some(rewrite), Ok(base)) => rewrite.base = Some(base),
-                    (Some(_), Err(error)) => self.rewrite_failed(&error),
+                    (Some(_), Err(error)) => self.rewrite_failed(error),
                     // The rewrite was aborted in the meantime.
                     (None, Ok(base)) => drop(self.directory.disk().remove(&base)),
                     (None, Err(_)) => {}
@@ -263,7 +276,7 @@ impl Writer {
             },
             Request::Flush(sender) => drop(sender.send(self.flush())),
             Request::Stop(sender) => {
-                self.end_rewrite(Err("the server is shutting down"));
+                self.end_rewrite(Err(WriterError::Aborted("the server is shutting down")));
                 let flushed = self.flush();
                 if let Some(mut open) = self.open.take() {
                     open.end();
@@ -276,7 +289,7 @@ impl Writer {
 
     /// Handles `appendonly no`: makes the contents of the log durable and closes the AOF.
     fn close(&mut self) {
-        self.end_rewrite(Err("the append-only file was turned off"));
+        self.end_rewrite(Err(WriterError::Aborted("the append-only file was turned off")));
         self.write_all();
         if let Err(error) = self.sync() {
             tracing::warn!("Fail to fsync the AOF file: {error}");
@@ -309,11 +322,11 @@ impl Writer {
         }
     }
 
-    fn flush(&mut self) -> Result<(), String> {
+    fn flush(&mut self) -> Result<(), WriterError> {
         self.retry_at = None;
         self.write_all();
-        let result = self.facts().error.clone().map_or(Ok(()), Err);
-        result.and_then(|()| self.sync().map_err(|error| error.to_string()))
+        let refusal = self.facts().error.clone().map(WriterError::Refusing);
+        refusal.map_or_else(|| Ok(self.sync()?), Err)
     }
 
     /// Writes the current contents of the log, stopping at a disk error.
@@ -408,7 +421,7 @@ impl Writer {
     }
 
     /// Abandons an AOF that cannot be continued, and schedules a new one with a base file from memory.
-    fn abandon(&mut self, why: &str, error: Option<&std::io::Error>) {
+    fn abandon(&mut self, why: &'static str, error: Option<&std::io::Error>) {
         if let Some(error) = error {
             tracing::error!("Abandoning the AOF and rewriting it from memory: {why}: {error}");
             let text = format!("{why}: {}", base::reason(error));
@@ -418,7 +431,7 @@ impl Writer {
             // The unsynced data either belongs to the replaced history or goes into the new base file.
             self.publish_overdue(None);
         }
-        self.end_rewrite(Err(why));
+        self.end_rewrite(Err(WriterError::Aborted(why)));
         let was_listed = self.open.take().is_some_and(|open| open.is_listed());
         self.retry_at = None;
         let at = if error.is_some() { base::clock::monotonic() + RESTART } else { Millis(0) };

@@ -23,6 +23,17 @@ pub enum SaveRefusal {
     TooManyWalks,
 }
 
+/// The reason why a synchronous save failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SaveFailure {
+    /// The save cannot start.
+    #[error("Background save already in progress")]
+    Refused(SaveRefusal),
+    /// The file cannot be written.
+    #[error(transparent)]
+    File(#[from] rdb::SaveError),
+}
+
 /// Returns the directory and file name of the snapshot.
 fn target(settings: &Settings) -> (PathBuf, String) {
     (settings.dir.string().into(), settings.dbfilename.string())
@@ -176,8 +187,8 @@ pub fn save_in_background(
 /// Saves synchronously. The caller has exclusive access to the keyspace throughout.
 ///
 /// # Errors
-/// Returns the error message.
-pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), String> {
+/// Returns an error if the save cannot start or the file cannot be written.
+pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), SaveFailure> {
     finish(node, begin(node, alone))
 }
 
@@ -185,8 +196,8 @@ pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), Stri
 /// starts first.
 ///
 /// # Errors
-/// Returns the error message.
-pub fn save_at_exit(node: &Node) -> Result<(), String> {
+/// Returns an error if the save cannot start or the file cannot be written.
+pub fn save_at_exit(node: &Node) -> Result<(), SaveFailure> {
     loop {
         let alone = node.data().keyspace.global_lock.exclusive();
         let point = begin(node, &alone);
@@ -201,12 +212,10 @@ pub fn save_at_exit(node: &Node) -> Result<(), String> {
     }
 }
 
-fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), String> {
-    let point = point.map_err(|_| "Background save already in progress".to_owned())?;
-    run_save(node, point, SaveMode::Foreground).map_err(|error| {
-        tracing::error!("Error saving DB to disk: {error}");
-        error.to_string()
-    })?;
+fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), SaveFailure> {
+    let point = point.map_err(SaveFailure::Refused)?;
+    run_save(node, point, SaveMode::Foreground)
+        .inspect_err(|error| tracing::error!("Error saving DB to disk: {error}"))?;
     tracing::info!("DB saved on disk");
     Ok(())
 }

@@ -16,6 +16,21 @@ use std::thread;
 /// Maximum bytes queued for the loader. Above this, the socket is not read.
 const PIPE_BYTES_MAX: usize = 4 << 20;
 
+/// The reason why a primary's snapshot was not loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadFailure {
+    #[error("cannot start the loader")]
+    NoThread,
+    #[error("the snapshot is shorter than announced")]
+    TooShort,
+    #[error("{0} keys have damaged values (see the log); delete or rewrite them on the primary")]
+    DamagedKeys(u64),
+    #[error(transparent)]
+    Snapshot(#[from] rdb::LoadError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// A load in progress. Dropping it aborts the load.
 pub(super) struct Load {
     pub(super) number: u64,
@@ -119,16 +134,13 @@ fn load(pipe: Pipe, number: u64) {
     let loaded = read_dataset(pipe, options, |_| {});
     let result = match loaded {
         // A replica without these keys would report its link as up and could be promoted.
-        Ok((dataset, ..)) if dataset.lost > 0 => Err(format!(
-            "{} keys have damaged values (see the log); delete or rewrite them on the primary",
-            dataset.lost
-        )),
+        Ok((dataset, ..)) if dataset.lost > 0 => Err(LoadFailure::DamagedKeys(dataset.lost)),
         Ok((dataset, mut rest, _)) => {
             // The link determines where the snapshot ends, so read any bytes that the loader left.
             let drained = io::copy(&mut rest, &mut io::sink());
-            drained.map(|_| Box::new(dataset)).map_err(|error| error.to_string())
+            drained.map(|_| Box::new(dataset)).map_err(LoadFailure::from)
         }
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.into()),
     };
     shared.inbound.send(Message::Loaded(number, result));
 }

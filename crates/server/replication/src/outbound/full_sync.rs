@@ -63,7 +63,7 @@ impl Outbound<'_> {
         };
         // Other replicas depend on this thread, so it does not wait for a script.
         let Some(exclusive) = self.node.data().keyspace.global_lock.try_exclusive() else {
-            let text = "a long-running script is in progress".to_owned();
+            let text = "a long-running script is in progress".into();
             return self.machine.handle_snapshot_started(now, id, Err(text), RunId::zero());
         };
         engine::data::recovery::accept_unless_replicated(self.node, &exclusive);
@@ -79,12 +79,7 @@ impl Outbound<'_> {
                 (true, true) => "the dataset may be inconsistent",
                 (true, false) => "too many concurrent snapshots",
             };
-            return self.machine.handle_snapshot_started(
-                now,
-                id,
-                Err(text.to_owned()),
-                RunId::zero(),
-            );
+            return self.machine.handle_snapshot_started(now, id, Err(text.into()), RunId::zero());
         };
         let offset = cut.offset;
         for replica in replicas {

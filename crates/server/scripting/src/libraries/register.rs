@@ -43,7 +43,7 @@ impl RequestHandler for LibraryLoader<'_> {
                     registered.dialect = dialect;
                 }
                 self.add(registered.map_err(|raise| api::as_refusal(lua, raise))?)
-                    .map_err(|text| api::refusal(lua, &text))?;
+                    .map_err(|error| api::refusal(lua, &error.to_string()))?;
                 Ok(Value::Nil)
             }
             Request::Log => api::log(self.host, lua, args),
@@ -58,13 +58,13 @@ impl RequestHandler for LibraryLoader<'_> {
 }
 
 impl LibraryLoader<'_> {
-    fn add(&mut self, registered: RegisteredFunction) -> Result<(), String> {
+    fn add(&mut self, registered: RegisteredFunction) -> Result<(), LibraryError> {
         if !is_name(&registered.function.name) {
-            return Err(LibraryError::BadName.to_string());
+            return Err(LibraryError::BadName);
         }
         let name = &registered.function.name;
         if self.functions.iter().any(|other| other.function.name.eq_ignore_ascii_case(name)) {
-            return Err("Function already exists in the library".to_owned());
+            return Err(LibraryError::RegisteredTwice);
         }
         self.functions.push(registered);
         Ok(())

@@ -115,7 +115,11 @@ fn begin(shared: &Shared, task: &MigrationTask, target: &mut Target) -> Result<(
     let mut words = vec!["CLUSTER".to_owned(), "RECEIVESLOTS".to_owned(), name, source];
     words.extend(ranges(task));
     loop {
-        shared.machine.lock().advance_migration(task.name, Phase::Connecting)?;
+        shared
+            .machine
+            .lock()
+            .advance_migration(task.name, Phase::Connecting)
+            .map_err(|stop| stop.to_string())?;
         match target.call(&words)? {
             Reply::Done => return Ok(()),
             Reply::Refused(text) if text.starts_with("TRYAGAIN") && clock::monotonic() < until => {
@@ -149,7 +153,7 @@ fn await_decision(
         if machine.is_taken_over(name) {
             return Ok(());
         }
-        machine.advance_migration(name, Phase::Granted)?;
+        machine.advance_migration(name, Phase::Granted).map_err(|stop| stop.to_string())?;
         drop(machine);
         if shared.stopping.load(Ordering::Acquire) {
             return Err("The server is shutting down".to_owned());
@@ -253,7 +257,8 @@ impl Mover<'_> {
     /// Grants the slots to the target. From this point, the target decides the outcome.
     fn grant(mut self) -> Result<(), String> {
         self.carry_on(Phase::Holding)?;
-        let above = self.shared.machine.lock().grant(self.task.name)?;
+        let above =
+            self.shared.machine.lock().grant(self.task.name).map_err(|stop| stop.to_string())?;
         self.shared.save().map_err(|why| format!("Cannot save the cluster state: {why}"))?;
         let mut answer = self.target.call(&of_grant("GRANTSLOTS", &self.task, above));
         if matches!(answer, Ok(Reply::Done)) {
@@ -281,7 +286,11 @@ impl Mover<'_> {
                 "Write pause exceeded cluster-slot-migration-write-pause-timeout".to_owned()
             );
         }
-        self.shared.machine.lock().advance_migration(self.task.name, phase)
+        self.shared
+            .machine
+            .lock()
+            .advance_migration(self.task.name, phase)
+            .map_err(|stop| stop.to_string())
     }
 
     /// Forwards the writes up to the current end of the replication log.

@@ -5,7 +5,7 @@ use base::Millis;
 use engine::Node;
 use engine::connections::mailbox::Message;
 use engine::services::ShutdownRequest;
-use persist::append_only;
+use persist::append_only::{self, WriterError};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
@@ -151,7 +151,7 @@ pub(crate) fn prepare(
         tracing::info!("Calling fsync() on the AOF file.");
     }
     let flushed = match lost_to {
-        Some(text) => Err(text),
+        Some(text) => Err(WriterError::Refusing(text)),
         None if is_open && !begins => append_only::flush(node),
         None => Ok(()),
     };

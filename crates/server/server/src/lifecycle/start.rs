@@ -226,7 +226,7 @@ fn load_and_activate(
         node.role().replication.state().link.ever_synced = true;
     }
     // Start the append-only file first, so that it misses nothing in the log.
-    append_only::start(node, tail)?;
+    append_only::start(node, tail).map_err(|error| error.to_string())?;
     let handle = replication::start(Arc::clone(node), identity);
     let handle = handle.map_err(|error| format!("Cannot start replication: {error}"))?;
     running.replication = Some(handle);

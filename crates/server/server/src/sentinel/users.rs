@@ -101,7 +101,8 @@ impl Accounts {
         let mut users = Users::configured(&book, &config.password, &config.lines)
             .map_err(|error| error.to_string())?;
         if !config.file.is_empty() {
-            users = acl::read(&SystemDisk, Path::new(&config.file), users, &book)?;
+            users = acl::read(&SystemDisk, Path::new(&config.file), users, &book)
+                .map_err(|error| error.to_string())?;
         }
         Ok(users)
     }

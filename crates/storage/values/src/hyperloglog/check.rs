@@ -1,6 +1,7 @@
 //! The self-test of PFSELFTEST. Checks that registers retain their values, that both encodings agree, and that
 //! estimates are within the theoretical error.
 
+use super::HyperLogLogError;
 use super::{Observation, REGISTERS, add, become_dense, dense, empty, estimate};
 use base::random::Random;
 
@@ -15,16 +16,33 @@ const SPARSE_BYTES_MAX: usize = 64 << 10;
 /// The standard error of an estimate is this factor divided by the square root of the number of registers.
 const ERROR_FACTOR: f64 = 1.04;
 
+/// A failed check. The texts are those of Redis.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum SelfTestError {
+    /// A register, its expected value and its actual value.
+    #[error("TESTFAILED Register {0} should be {1} but is {2}")]
+    Register(usize, u8, u8),
+    /// A valid value was rejected.
+    #[error("TESTFAILED {0}")]
+    Rejected(#[from] HyperLogLogError),
+    /// The two encodings give different estimates.
+    #[error("TESTFAILED dense/sparse disagree")]
+    Encodings,
+    /// The cardinality, and the error of its estimate.
+    #[error("TESTFAILED Too big error. card:{0} abserr:{1}")]
+    Estimate(u64, f64),
+}
+
 /// Tests the implementation with random elements.
 ///
 /// # Errors
-/// Returns a description of the first failed check.
-pub fn self_test(random: &mut Random) -> Result<(), String> {
+/// Returns the first failed check.
+pub fn self_test(random: &mut Random) -> Result<(), SelfTestError> {
     check_registers(random)?;
     check_estimates(random)
 }
 
-fn check_registers(random: &mut Random) -> Result<(), String> {
+fn check_registers(random: &mut Random) -> Result<(), SelfTestError> {
     for _ in 0..ROUNDS {
         let mut registers = vec![0; dense::BYTES];
         let wanted: Vec<u8> = (0..REGISTERS).map(|_| random.below(64).to_le_bytes()[0]).collect();
@@ -34,9 +52,7 @@ fn check_registers(random: &mut Random) -> Result<(), String> {
         for (register, &run) in wanted.iter().enumerate() {
             let held = dense::get(&registers, register);
             if held != run {
-                return Err(format!(
-                    "TESTFAILED Register {register} should be {run} but is {held}"
-                ));
+                return Err(SelfTestError::Register(register, run, held));
             }
         }
     }
@@ -44,28 +60,27 @@ fn check_registers(random: &mut Random) -> Result<(), String> {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "numbers far below 2^52")]
-fn check_estimates(random: &mut Random) -> Result<(), String> {
-    let broken = |error| format!("TESTFAILED {error}");
+fn check_estimates(random: &mut Random) -> Result<(), SelfTestError> {
     let (seed, standard_error) = (random.next_u64(), ERROR_FACTOR / (REGISTERS as f64).sqrt());
     let (mut sparse, mut large, mut checkpoint) = (empty(), empty(), 1);
-    become_dense(&mut large).map_err(broken)?;
+    become_dense(&mut large)?;
     for number in 1..=ELEMENTS_MAX {
         let seen = Observation::of(&(number ^ seed).to_le_bytes());
-        add(&mut large, seen, 0).map_err(broken)?;
+        add(&mut large, seen, 0)?;
         if number <= SPARSE_ELEMENTS_MAX {
-            add(&mut sparse, seen, SPARSE_BYTES_MAX).map_err(broken)?;
+            add(&mut sparse, seen, SPARSE_BYTES_MAX)?;
         }
         if number != checkpoint {
             continue;
         }
-        let estimated = estimate(&large).map_err(broken)?;
-        if number <= SPARSE_ELEMENTS_MAX && estimate(&sparse).map_err(broken)? != estimated {
-            return Err("TESTFAILED dense/sparse disagree".to_owned());
+        let estimated = estimate(&large)?;
+        if number <= SPARSE_ELEMENTS_MAX && estimate(&sparse)? != estimated {
+            return Err(SelfTestError::Encodings);
         }
         let error = (estimated as f64 - number as f64).abs();
         // Allow 6 standard errors, but at least 1 element.
         if error > (standard_error * 6.0 * number as f64).ceil().max(1.0) {
-            return Err(format!("TESTFAILED Too big error. card:{number} abserr:{error}"));
+            return Err(SelfTestError::Estimate(number, error));
         }
         checkpoint *= 10;
     }

@@ -206,7 +206,7 @@ impl World {
             return self.end(migration, Ok(()));
         }
         if let Err(why) = machine.advance_migration(name, phase) {
-            return self.end(migration, Err(why));
+            return self.end(migration, Err(why.to_string()));
         }
         let needs_link = !matches!(migration.next, MigrationStep::Begin | MigrationStep::AskAgain);
         if needs_link && !self.is_linked(migration) {
@@ -275,7 +275,7 @@ impl World {
         let Some(machine) = self.as_redoubt(migration.source) else { return false };
         match machine.grant(migration.task.name) {
             Ok(above) => migration.above = above,
-            Err(why) => return self.end(migration, Err(why)),
+            Err(why) => return self.end(migration, Err(why.to_string())),
         }
         self.perform(migration.source);
         if self.hosts[migration.source].disk_fails {

@@ -43,7 +43,8 @@ pub(crate) fn check(way: &ConnectionConfig, primary: &HostPort) -> Result<(), St
             HostPort::new(&member.host, member.port)
         };
         let unhealthy = |cause: &str| format!("the cluster is not healthy: {cause}");
-        let state = way.ask(&node, &["CLUSTER", "INFO"]).map_err(|error| unhealthy(&error))?;
+        let state =
+            way.ask(&node, &["CLUSTER", "INFO"]).map_err(|error| unhealthy(&error.to_string()))?;
         if info::field(&state.as_text().unwrap_or_default(), "cluster_state") != Some("ok") {
             return Err(unhealthy(&format!("{node} reports cluster_state:fail")));
         }

@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Sends FAILOVER. Like the other faults, returns the number of stale reads, which is always 0 here.
 pub(crate) fn switch_over(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
-    way.ask(&group.primary, &["FAILOVER"]).map(|_| 0)
+    way.ask(&group.primary, &["FAILOVER"])?;
+    Ok(0)
 }
 
 /// Sends CLUSTER FAILOVER to a replica and waits for its promotion. There can be no stale reads.

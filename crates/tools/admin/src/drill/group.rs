@@ -44,7 +44,7 @@ pub(crate) fn wait_for_recovery(
     loop {
         let mut problem = String::new();
         for node in nodes {
-            let found = Group::find(way, node, None).and_then(|group| {
+            let found = Group::find(way, node, None).map_err(String::from).and_then(|group| {
                 if group.replicas.len() < replicas {
                     let count = group.replicas.len();
                     return Err(format!("{} has {count} of {replicas} replicas", group.primary));

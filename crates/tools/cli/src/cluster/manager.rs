@@ -35,8 +35,8 @@ impl<'a> Manager<'a> {
         console: &'a mut Console,
         options: &'a Options,
     ) -> Result<Manager<'a>, CliError> {
-        let connector = options.secure.connector().map_err(|text| {
-            console.print_error(text);
+        let connector = options.secure.connector().map_err(|error| {
+            console.print_error(error.to_string());
             CliError::Failed
         })?;
         let is_xterm = console.environment.get("TERM").is_some_and(|term| term.contains("xterm"));

@@ -102,7 +102,7 @@ fn connector(tls: &Tls, data: &Data, directory: &Path) -> Result<Connector, Fail
         write(&path, directory, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
         secure.set_value(option, &path.to_string_lossy());
     }
-    let connector = secure.connector().map_err(&failed)?;
+    let connector = secure.connector().map_err(|error| failed(error.to_string()))?;
     connector.ok_or_else(|| failed("TLS is not enabled".to_owned()))
 }
 

@@ -96,7 +96,7 @@ impl Connector {
         let mut login = self.login.clone();
         // Set the password even if it is empty, so that the environment cannot supply one.
         login.set_value("--password", password);
-        ConnectionConfig::new(&login)
+        Ok(ConnectionConfig::new(&login)?)
     }
 
     fn connect(

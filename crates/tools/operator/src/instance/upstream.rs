@@ -116,7 +116,10 @@ fn target(agent: &Agent, mounted: &MountedFiles, upstream: &Upstream) -> Result<
     let mut why = String::new();
     for address in &upstream.addresses {
         let found = Login::default().take_address(address);
-        match found.and_then(|at| Group::find(&way, &at, upstream.name.as_deref())) {
+        match found
+            .map_err(String::from)
+            .and_then(|at| Ok(Group::find(&way, &at, upstream.name.as_deref())?))
+        {
             Ok(group) => return Ok(Target { primary: group.primary, password }),
             Err(error) => why = error,
         }

@@ -140,7 +140,7 @@ pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
     cx.keys.release();
     let node = cx.node;
     let directory = append_only::directory(node.settings(), &node.persistence().disk);
-    let loaded = append_only::flush(node).and_then(|()| {
+    let loaded = append_only::flush(node).map_err(|error| error.to_string()).and_then(|()| {
         let found = load::find(&directory, None).map_err(|error| error.to_string())?;
         let found = found.ok_or("there is no append-only file")?;
         let options = load_options(cx, None);

@@ -3,7 +3,8 @@
 
 use super::{RESTART, Rewrite, Writer};
 use crate::append_only::increment::{IncrementStart, OpenIncrement};
-use crate::append_only::{rewrite, set_error};
+use crate::append_only::rewrite::BaseFileJob;
+use crate::append_only::{WriterError, set_error};
 use crate::snapshot::SnapshotPoint;
 use aof::{Appender, DirectoryError, Manifest};
 use base::Millis;
@@ -44,7 +45,7 @@ impl Writer {
     ) {
         if !self.facts().is_rewrite(number) {
             // The rewrite was aborted in the meantime, and a close request follows.
-            self.last_rewrite = Err("the append-only file was turned off".to_owned());
+            self.last_rewrite = Err(WriterError::Aborted("the append-only file was turned off"));
             return point.discard(&self.node);
         }
         if self.rewrite.is_some() || self.open.as_ref().is_some_and(|open| !open.is_listed()) {
@@ -55,7 +56,7 @@ impl Writer {
             Ok(held) => held,
             Err(error) => {
                 point.discard(&self.node);
-                return self.rewrite_failed(&error.to_string());
+                return self.rewrite_failed(error.into());
             }
         };
         let mut rewrite = Rewrite {
@@ -77,13 +78,19 @@ impl Writer {
                 Ok(()) => rewrite.rolled = true,
                 Err(error) => {
                     point.discard(&self.node);
-                    return self.rewrite_failed(&error.to_string());
+                    return self.rewrite_failed(error.into());
                 }
             }
         }
         tracing::info!("Background append only file rewriting started");
         self.rewrite = Some(rewrite);
-        rewrite::begin(&self.node, &self.handle, &self.directory, point, number, is_snapshot);
+        let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
+        let directory = self.directory.clone();
+        let job = BaseFileJob { node, handle, directory, point, number, is_snapshot };
+        match &mut self.deferred_jobs {
+            Some(jobs) => jobs.push(job),
+            None => job.spawn(),
+        }
     }
 
     /// Rejects a concurrent rewrite, which would split the log twice and pair an incremental file with the wrong base
@@ -98,7 +105,7 @@ impl Writer {
         facts.last_rewrite_ok = false;
         drop(facts);
         if self.rewrite.as_ref().is_none_or(|rewrite| !rewrite.rolled) {
-            self.rewrite_failed("another rewrite was started");
+            self.rewrite_failed(WriterError::Aborted("another rewrite was started"));
         }
     }
 
@@ -124,7 +131,9 @@ impl Writer {
         self.handle.cancel_roll();
         let start = rewrite.start;
         if self.open.as_ref().is_none_or(|open| !open.is_listed()) {
-            return self.rewrite_failed("there is no incremental file to continue from");
+            return self.rewrite_failed(WriterError::Aborted(
+                "there is no incremental file to continue from",
+            ));
         }
         if let Err(error) = self.sync() {
             return self.abandon("fsync failed", Some(&error));
@@ -143,7 +152,7 @@ impl Writer {
             }
             Err(error) => {
                 // The old incremental file continues, so the new base file would have no successor.
-                self.rewrite_failed(&error.to_string());
+                self.rewrite_failed(error.into());
             }
         }
     }
@@ -157,7 +166,7 @@ impl Writer {
             return self.abandon("fsync failed", Some(&error));
         }
         if let Err(error) = self.install(&base) {
-            return self.rewrite_failed(&error.to_string());
+            return self.rewrite_failed(error.into());
         }
         self.update_inventory();
         if self.retry_at.is_none() {
@@ -214,14 +223,15 @@ impl Writer {
     }
 
     /// Ends or aborts the current rewrite, and sends the result to its waiters.
-    pub(super) fn end_rewrite(&mut self, result: Result<(), &str>) {
-        self.last_rewrite = result.map_err(str::to_owned);
-        if result.is_err() {
+    pub(super) fn end_rewrite(&mut self, result: Result<(), WriterError>) {
+        let has_failed = result.is_err();
+        self.last_rewrite = result;
+        if has_failed {
             // Do this before the next rewrite can start.
             self.handle.cancel_roll();
         }
         let Some(rewrite) = self.rewrite.take() else { return };
-        if result.is_err() {
+        if has_failed {
             rewrite.walk.abort();
             if let Some(base) = rewrite.base {
                 // The base file is useless without its incremental file.
@@ -234,7 +244,7 @@ impl Writer {
         }
     }
 
-    pub(super) fn rewrite_failed(&mut self, error: &str) {
+    pub(super) fn rewrite_failed(&mut self, error: WriterError) {
         tracing::error!("Background AOF rewrite failed: {error}");
         self.end_rewrite(Err(error));
         let begins = self.open.as_ref().is_none_or(|open| !open.is_listed());
