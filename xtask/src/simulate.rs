@@ -20,7 +20,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let clusters = arguments.number("--clusters", 2 * CLUSTERS_PER_PROCESS)?;
     let first_seed: u64 = arguments.number("--seed", 1)?;
     arguments.finish()?;
-    run::loudly("cargo", &build::SIMULATOR)?;
+    run::loudly("cargo", &build::RELEASE)?;
     let mut runs = Vec::new();
     for (option, count, size) in [
         ("--clusters", clusters, CLUSTERS_PER_PROCESS),
@@ -33,7 +33,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
         let seeds = (0..count.div_ceil(size)).map(|part| first_seed + part * size);
         runs.extend(seeds.map(|seed| format!("{option} {size} --runs-from {seed}")));
     }
-    let simulator = workspace::target().join("sim/sim");
+    let simulator = workspace::target().join("release/sim");
     let simulate = |options: String| {
         let outcome = run::output(Command::new(&simulator).args(options.split(' ')));
         (format!("sim {options}"), outcome.map(drop))

@@ -15,6 +15,7 @@ pub mod lock;
 pub mod output;
 pub mod random;
 pub mod reason;
+pub mod simulation;
 pub mod text;
 pub mod units;
 

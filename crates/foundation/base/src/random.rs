@@ -38,5 +38,6 @@ impl Random {
 
 /// Returns 64 random bits from the operating system. Falls back to the clock if no source is available.
 pub fn system_u64() -> u64 {
-    getrandom::u64().unwrap_or_else(|_| crate::clock::unix_us())
+    let seed = crate::simulation::next_seed().or_else(|| getrandom::u64().ok());
+    seed.unwrap_or_else(crate::clock::unix_us)
 }

@@ -250,7 +250,7 @@ impl Cluster {
         if !counts {
             return;
         }
-        debug_assert!(!self.myself.is_primary(), "an election outlived the replica role");
+        base::invariant!(!self.myself.is_primary(), "an election outlived the replica role");
         election.votes.insert(from);
         if election.votes.len() >= quorum {
             self.log(Level::Notice, "Failover election won: I'm the new master.".to_owned());

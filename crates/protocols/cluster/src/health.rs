@@ -4,10 +4,9 @@
 //! primaries with slots are reachable. A primary that has just started, or was in a minority partition, waits briefly
 //! first, because it may have been replaced and not been notified yet.
 //!
-//! A primary must stop accepting writes before it is replaced. A node that replies to a ping will not mark the sender
-//! as failing until one node timeout after the ping was *sent*, so the reply is a *lease* for that time. A primary
-//! without leases from a majority stops accepting writes. Incoming pings do not renew a lease, because old pings may be
-//! waiting in the socket after a pause.
+//! A primary must stop accepting writes before it is replaced, so the cluster is also down for a primary whose
+//! [lease](lineage::lease) has ended. Incoming pings do not renew a lease, because old pings may be waiting in the socket
+//! after a pause.
 
 use crate::action::{Level, LinkId};
 use crate::machine::{Cluster, TICK};
@@ -92,17 +91,24 @@ impl Cluster {
     /// Returns whether this node holds leases from a majority, so that it cannot have been replaced. Always true for a
     /// node without slots.
     pub fn has_lease(&self, now: Millis) -> bool {
+        self.lease_end().is_none_or(|end| now < end)
+    }
+
+    /// Returns the time at which the leases stop being a majority, or `None` if this node needs none.
+    pub fn lease_end(&self) -> Option<Millis> {
+        if !self.myself.is_voter() {
+            return None;
+        }
+        // A promotion that cannot be saved has not been announced, so the former primary may return.
+        if self.health_state.is_promotion_unsaved && self.dropped_replies {
+            return Some(Millis(0));
+        }
         let timeout = self.settings.node_timeout;
         // Allow for clock drift, and for the lease being checked only once per tick.
         let margin = (TICK.0 + timeout.0 / 16).min(timeout.0 / 4);
-        let lasts = timeout.since(Millis(margin));
-        let vouches = |peer: &&Node| {
-            peer.is_voter() && peer.lease_start.is_some_and(|at| now.since(at) < lasts)
-        };
-        // A promotion that cannot be saved has not been announced, so the former primary may return.
-        let is_known = !(self.health_state.is_promotion_unsaved && self.dropped_replies);
-        let vouching = 1 + self.peers.values().filter(vouches).count();
-        !self.myself.is_voter() || is_known && vouching >= self.quorum()
+        let starts =
+            self.peers.values().filter(|peer| peer.is_voter()).map(|peer| peer.lease_start);
+        lineage::lease::end(starts, self.quorum() - 1, timeout.since(Millis(margin)))
     }
 
     /// Returns whether this node may have been replaced without knowing it, or may be replaced while a disk failure

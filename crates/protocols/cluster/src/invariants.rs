@@ -1,4 +1,4 @@
-//! Asserts the invariants of epochs and votes after each input, in builds with debug assertions.
+//! Asserts the invariants of epochs and votes after each input, in debug builds and simulations.
 //!
 //! - The current epoch, this node's config epoch and the epoch of its last vote never decrease, except in a hard reset.
 //! - The current epoch is the highest of the three.
@@ -13,7 +13,7 @@ use crate::node::OwnEpochs;
 impl Cluster {
     /// Asserts that the epochs are consistent, and follow from those after the previous input. O(1).
     pub(crate) fn assert_invariants(&mut self) {
-        if !cfg!(debug_assertions) {
+        if !base::simulation::checks_invariants() {
             return;
         }
         let new = OwnEpochs {
@@ -22,13 +22,16 @@ impl Cluster {
             config: self.myself.epoch,
             voted: self.voted_epoch,
         };
-        debug_assert!(new.config.max(new.voted) <= new.current, "an epoch is too high: {new:?}");
+        base::invariant!(new.config.max(new.voted) <= new.current, "an epoch is too high: {new:?}");
         let Some(old) = self.checked_epochs.replace(new).filter(|old| *old != new) else { return };
-        debug_assert!(self.has_unsaved_critical_state(), "an epoch is not saved: {old:?} {new:?}");
+        base::invariant!(
+            self.has_unsaved_critical_state(),
+            "an epoch is not saved: {old:?} {new:?}"
+        );
         let is_monotonic =
             new.current >= old.current && new.config >= old.config && new.voted >= old.voted;
         // A hard reset creates a new node.
-        debug_assert!(is_monotonic || new.id != old.id, "an epoch decreased: {old:?} {new:?}");
+        base::invariant!(is_monotonic || new.id != old.id, "an epoch decreased: {old:?} {new:?}");
     }
 }
 

@@ -50,7 +50,7 @@ impl Cluster {
         if let Some(primary) = primary.and_then(|id| self.node_mut(id)) {
             primary.voted = Some(now);
         }
-        debug_assert!(self.voted_epoch < self.current_epoch, "two votes in one epoch");
+        base::invariant!(self.voted_epoch < self.current_epoch, "two votes in one epoch");
         self.voted_epoch = self.current_epoch;
         self.changed(UnsavedChanges::Critical);
         let epoch = self.current_epoch;

@@ -1,4 +1,4 @@
-//! The rule that decides which of two nodes has newer data.
+//! The rule that decides which of two nodes has newer data. [`lease`] decides how long a primary may accept writes.
 //!
 //! A [`Position`] is what a node reports about its data, and [`compare`] relates two positions. A replication ID names a
 //! history, which is a stream of writes. Each promotion and each restart branches off a new history, and offsets continue
@@ -20,6 +20,7 @@
 //! - `compare(a, b)` is the reverse of `compare(b, a)`, and never panics.
 //! - A position that is ahead of or supersedes another has the higher offset, so neither relation has cycles.
 
+pub mod lease;
 #[cfg(test)]
 mod tests;
 

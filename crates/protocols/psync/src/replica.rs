@@ -596,7 +596,7 @@ impl Replica {
         }
         self.actions.push_back(Action::Send(ack));
         if let State::Online { next_ack, eager_acks, last_ack } = &mut self.state {
-            debug_assert!(last_ack.offset <= applied, "the acknowledged offset decreased");
+            base::invariant!(last_ack.offset <= applied, "the acknowledged offset decreased");
             *last_ack = LastAck { offset: applied, at: now };
             *next_ack = now + if *eager_acks > 0 { EAGER_ACK_PERIOD } else { ACK_PERIOD };
             *eager_acks = eager_acks.saturating_sub(1);

@@ -41,7 +41,8 @@ impl Role {
 /// The request that a reply on a command link belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    Ping,
+    /// PING, with the time at which it was sent.
+    Ping(Millis),
     Info,
     Publish,
     AskDown,
@@ -160,6 +161,8 @@ pub(crate) struct Instance {
     pub(crate) last_available: Millis,
     /// The time of the last reply of any kind to PING.
     pub(crate) last_pong: Millis,
+    /// The time at which the last answered PING was sent.
+    pub(crate) lease_start: Millis,
     pub(crate) last_publish: Option<Millis>,
     pub(crate) last_hello: Millis,
     pub(crate) down_since: Option<Millis>,
@@ -204,6 +207,7 @@ impl Instance {
             last_ping: now,
             last_available: now,
             last_pong: now,
+            lease_start: now,
             last_publish: None,
             last_hello: now,
             down_since: None,

@@ -1,4 +1,4 @@
-//! Asserts the invariants of epochs and votes, in builds with debug assertions.
+//! Asserts the invariants of epochs and votes, in debug builds and simulations.
 //!
 //! - The current epoch, and each group's configuration epoch and vote epoch, never decrease.
 //! - A vote changes only together with its epoch.
@@ -12,14 +12,14 @@ use crate::machine::Sentinel;
 impl Sentinel {
     /// Records the epochs and votes of a `Persist`, and asserts that they follow from those of the previous one.
     pub(crate) fn assert_epochs_advance(&mut self) {
-        debug_assert!(self.current_epoch >= self.persisted_epoch, "the current epoch decreased");
+        base::invariant!(self.current_epoch >= self.persisted_epoch, "the current epoch decreased");
         self.persisted_epoch = self.current_epoch;
         for group in self.groups.values_mut() {
             let new = group.epochs();
             let old = std::mem::replace(&mut group.persisted, new);
-            debug_assert!(new.config_epoch >= old.config_epoch, "the config epoch decreased");
-            debug_assert!(new.leader_epoch >= old.leader_epoch, "the vote epoch decreased");
-            debug_assert!(
+            base::invariant!(new.config_epoch >= old.config_epoch, "the config epoch decreased");
+            base::invariant!(new.leader_epoch >= old.leader_epoch, "the vote epoch decreased");
+            base::invariant!(
                 new.leader_epoch > old.leader_epoch || new.leader == old.leader,
                 "two votes in one epoch"
             );
@@ -28,14 +28,14 @@ impl Sentinel {
 
     /// Asserts the invariants that hold between two inputs. O(groups).
     pub(crate) fn assert_invariants(&self) {
-        if !cfg!(debug_assertions) {
+        if !base::simulation::checks_invariants() {
             return;
         }
-        debug_assert_eq!(self.current_epoch, self.persisted_epoch, "the epoch is not persisted");
+        base::invariant!(self.current_epoch == self.persisted_epoch, "the epoch is not persisted");
         for group in self.groups.values() {
-            debug_assert_eq!(group.epochs(), group.persisted, "a vote or epoch is not persisted");
+            base::invariant!(group.epochs() == group.persisted, "a vote or epoch is not persisted");
             let epochs = group.config_epoch..=self.current_epoch;
-            debug_assert!(
+            base::invariant!(
                 group.failover.is_none_or(|failover| epochs.contains(&failover.epoch)),
                 "the epoch of a failover is outside {epochs:?}"
             );

@@ -19,6 +19,7 @@ mod hello;
 mod info;
 mod instance;
 mod invariants;
+mod lease;
 mod links;
 mod machine;
 mod names;

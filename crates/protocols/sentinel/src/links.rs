@@ -193,7 +193,8 @@ impl Sentinel {
         }
         instance.command.last_activity = now;
         match instance.command.pending.pop_front() {
-            Some(Purpose::Ping) => {
+            Some(Purpose::Ping(sent)) => {
+                instance.lease_start = sent;
                 if matches!(reply, Reply::Error(text) if text.starts_with("NOAUTH")) {
                     self.authenticate_on_request(id);
                 }
@@ -259,7 +260,8 @@ impl Sentinel {
         let down_after = self.down_after(id);
         let ping_period = self.periods.ping.min(down_after);
         let ping_due = now.since(instance.last_pong) > ping_period
-            && now.since(instance.last_ping) > Millis(ping_period.0 / 2);
+            && now.since(instance.last_ping) > Millis(ping_period.0 / 2)
+            || self.needs_lease_renewal(id, now);
         let hello_due = instance.last_publish.is_none_or(|at| now.since(at) > self.periods.publish);
         if info_due {
             self.request_info(id, now);
@@ -306,7 +308,7 @@ impl Sentinel {
 
     fn send_ping(&mut self, id: InstanceId, now: Millis) {
         let ping = self.command_name(id, "PING");
-        if self.send(id, Purpose::Ping, vec![ping]) {
+        if self.send(id, Purpose::Ping(now), vec![ping]) {
             let instance = self.at_mut(id);
             instance.last_ping = now;
             instance.unanswered_ping.get_or_insert(now);

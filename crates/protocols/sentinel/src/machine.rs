@@ -40,6 +40,8 @@ pub struct Options {
     pub own_password: Vec<u8>,
     /// Checks whether the script at a path is executable. If `None`, all scripts are accepted.
     pub can_run: Option<fn(&[u8]) -> bool>,
+    /// Whether to ping the other sentinels often enough for [`Sentinel::lease_end`].
+    pub keeps_lease: bool,
 }
 
 /// A sentinel without I/O.
@@ -51,6 +53,7 @@ pub struct Sentinel {
     pub(crate) port: u16,
     pub(crate) own_password: Vec<u8>,
     pub(crate) can_run: Option<fn(&[u8]) -> bool>,
+    pub(crate) keeps_lease: bool,
     pub(crate) current_epoch: u64,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) instances: BTreeMap<InstanceId, Instance>,
@@ -89,6 +92,7 @@ impl Sentinel {
             port: options.port,
             own_password: options.own_password,
             can_run: options.can_run,
+            keeps_lease: options.keeps_lease,
             current_epoch: config.current_epoch,
             groups: BTreeMap::new(),
             instances: BTreeMap::new(),

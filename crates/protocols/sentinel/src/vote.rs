@@ -100,7 +100,7 @@ impl Sentinel {
         let needed = self.votes_needed(name);
         let mut winners = votes.iter().filter(|&(_, &count)| count >= needed);
         let winner = winners.next();
-        debug_assert!(winners.next().is_none(), "two leaders in epoch {epoch}");
+        base::invariant!(winners.next().is_none(), "two leaders in epoch {epoch}");
         match winner {
             Some((&winner, _)) => Tally::Elected(winner),
             None if awaited => Tally::Open,

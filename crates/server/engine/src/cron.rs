@@ -16,7 +16,9 @@ pub fn tick(node: &Arc<Node>) {
     if was_paused && !paused {
         node.wake_loops();
     }
-    node.telemetry().stats.sample(base::clock::monotonic());
+    let now = base::clock::monotonic();
+    node.role().fence.report(now, !node.role().replication.is_replica());
+    node.telemetry().stats.sample(now);
     let used = node.memory().usage.confirm();
     node.telemetry().stats.peak_memory.fetch_max(used.unsigned_abs(), Ordering::Relaxed);
     defrag::pass::tick(node);

@@ -63,8 +63,8 @@ pub const RESIGNED: u32 = 1 << 13;
 /// A script has run for too long, and all clients receive `BUSY`.
 pub const BUSY: u32 = 1 << 14;
 
-/// This primary's process was paused, and it may have been replaced. Key accesses and replicated commands wait.
-pub const UNCONFIRMED: u32 = 1 << 15;
+/// This primary may have been replaced. Replicated commands wait, and after a process pause all key accesses do.
+pub const FENCED: u32 = 1 << 15;
 
 /// Commands emit no effects, on a replica or a staging node. Does not affect replies.
 pub const MUTE: u32 = 1 << 16;
@@ -147,7 +147,7 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
     }
     let replicates = flags.has(Flag::MayReplicate) || flags.has(Flag::RunsQueued);
     if replicates || KEY_ACCESS_FLAGS.iter().any(|flag| flags.has(*flag)) {
-        gates |= UNCONFIRMED;
+        gates |= FENCED;
     }
     if !spec.keys.is_empty() || flags.has(Flag::RunsQueued) {
         gates |= SLOTS | REDIRECT;
@@ -265,8 +265,7 @@ fn check_each(case: Admission<'_>, mut shut: u32, own: u32) -> Verdict {
     if shut & SLOTS != 0 && !session.executing && !queued && is_held(&case) {
         return Verdict::Wait;
     }
-    if shut & UNCONFIRMED != 0 && !session.executing && !queued && requires_confirmed_primary(&case)
-    {
+    if shut & FENCED != 0 && !session.executing && !queued && is_fenced(&case) {
         return Verdict::Wait;
     }
     if shut & FULL != 0 && !session.executing && !queued {
@@ -285,13 +284,16 @@ fn accesses_keys(command: &CommandEntry) -> bool {
     KEY_ACCESS_FLAGS.iter().any(|flag| command.flags.has(*flag))
 }
 
-/// Returns whether the command, or one that `EXEC` would run, accesses keys or is replicated. Sentinel hello messages
-/// are exempt, because sentinels need them to communicate.
-fn requires_confirmed_primary(case: &Admission<'_>) -> bool {
+/// Returns whether the fence blocks the command, or one that `EXEC` would run. Sentinel hello messages are exempt,
+/// because sentinels need them to communicate.
+fn is_fenced(case: &Admission<'_>) -> bool {
+    let Some(extent) = case.node.role().fence.extent(base::clock::monotonic()) else {
+        return false;
+    };
     let needs = |command: &CommandEntry, request: Request<'_>| {
-        let replicates =
-            command.flags.has(Flag::MayReplicate) && request.word(1) != HELLO_CHANNEL.as_bytes();
-        replicates || accesses_keys(command)
+        let is_hello = !accesses_keys(command) && request.word(1) == HELLO_CHANNEL.as_bytes();
+        may_write(case.node, command, request) && !is_hello
+            || extent == Extent::All && accesses_keys(command)
     };
     let queued = case.session.queue.iter().flat_map(|queue| &queue.requests);
     let mut queued = queued.map(OwnedRequest::request);
@@ -316,10 +318,7 @@ fn is_held_back(case: &Admission<'_>) -> bool {
     if matches!(session.info.class(), Class::Replica | Class::Primary) {
         return false;
     }
-    let writes = |command: &CommandEntry, request: Request<'_>| {
-        (command.flags.has(Flag::Write) || command.flags.has(Flag::MayReplicate))
-            && !runs_read_only_script(node, command, request)
-    };
+    let writes = |command: &CommandEntry, request: Request<'_>| may_write(node, command, request);
     let queued = session.queue.iter().filter(|_| command.flags.has(Flag::RunsQueued));
     let mut queued = queued.flat_map(|queue| &queue.requests).map(OwnedRequest::request);
     extent == Extent::All
@@ -327,6 +326,12 @@ fn is_held_back(case: &Admission<'_>) -> bool {
         || queued.any(|request| {
             node.table().resolve(request).is_some_and(|command| writes(command, request))
         })
+}
+
+/// Returns whether the request may add to the replication log.
+fn may_write(node: &Node, command: &CommandEntry, request: Request<'_>) -> bool {
+    (command.flags.has(Flag::Write) || command.flags.has(Flag::MayReplicate))
+        && !runs_read_only_script(node, command, request)
 }
 
 /// Returns whether the request runs a script or function that declares `no-writes`.

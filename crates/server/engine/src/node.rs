@@ -386,7 +386,7 @@ impl Node {
         set(gates::REDIRECT, replica && is_decided && redirects);
         let stale = replica && !self.role.replication.is_link_up();
         set(gates::STALE, stale && !settings.replica_serve_stale_data.get());
-        set(gates::UNCONFIRMED, !replica && self.role.fence.holds(now));
+        set(gates::FENCED, !replica && self.role.fence.extent(now).is_some());
         set(gates::BUSY, self.scripts.long_scripts.is_late() && settings.busy_reply_to_all.get());
         set(gates::LOADING, self.is_loading());
         let paused = self.role.pause.current(now);

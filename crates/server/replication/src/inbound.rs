@@ -7,9 +7,9 @@
 
 mod connection;
 mod loading;
-mod stream;
 
-use super::{Shared, checksums, log_line, settings};
+use super::{Shared, checksums, history, log_line, settings, status};
+use crate::stream::{FeedResult, Stream};
 use base::{HostPort, Millis, Offset, RunId};
 use connection::{Connection, EventResult};
 use engine::Node;
@@ -20,12 +20,10 @@ use loading::{Load, LoadFailure};
 use net::wake::{self, Ready};
 use persist::snapshot::Dataset;
 use psync::Replica;
-use psync::history::History;
-use psync::replica::{Action, Resume};
+use psync::replica::Action;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stream::{FeedResult, Stream};
 
 /// Maximum sleep time, in milliseconds.
 const SLEEP_MS_MAX: Millis = Millis(1000);
@@ -167,38 +165,8 @@ impl Inbound<'_> {
         // Data from the old primary is recognized as stale only under the old role generation.
         self.perform();
         self.role_generation = role_generation;
-        let (history, ever_synced, is_meant) = {
-            let state = self.node.role().replication.state();
-            (state.history, state.link.ever_synced, state.is_meant)
-        };
         self.persist_identity();
-        self.machine.set_settings(settings::of_replica(self.node));
-        let Some(primary) = primary else {
-            self.machine.unfollow();
-            return;
-        };
-        let end = self.node.role().log.end();
-        if self.node.role().replication.state().failover.is_in_progress() {
-            // The failover target has the replication history under this node's replication ID.
-            let resume = Resume { replid: history.replid, applied: end };
-            self.machine.start_switchover(now, primary, resume);
-            return;
-        }
-        let holds = !self.node.data().failure.has_failed() && (end > Offset(0) || ever_synced);
-        let resume = holds.then(|| Resume { replid: history.resumable(end), applied: end });
-        self.machine.set_holds_data(self.holds_keys());
-        self.machine.follow(now, primary, resume);
-        if is_meant {
-            self.machine.mark_user_request();
-        }
-    }
-
-    fn holds_keys(&self) -> bool {
-        let mut keys = 0;
-        self.node.data().keyspace.each_shard(|_, shard| {
-            keys += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
-        });
-        keys > 0
+        history::follow(self.node, &mut self.machine, now, primary);
     }
 
     fn is_current(&self) -> bool {
@@ -313,7 +281,7 @@ impl Inbound<'_> {
         let (shared, role_generation) = (self.shared, self.role_generation);
         let current = || shared.role_generation.load(Ordering::Acquire) == role_generation;
         match self.stream.feed(now, bytes, &mut self.machine, &current) {
-            FeedResult::ApplyResult => {}
+            FeedResult::Applied => {}
             // The role change message comes next. Until then, the bytes are discarded.
             FeedResult::Overtaken => self.stream.end(),
             FeedResult::Failed(error) => {
@@ -334,11 +302,7 @@ impl Inbound<'_> {
         if !self.is_current() {
             return;
         }
-        let mut state = self.node.role().replication.state();
-        state.history.continue_as(self.node.role().log.end(), replid);
-        state.link.ever_synced = true;
-        self.node.role().log.retain(settings::backlog_bytes(self.node));
-        drop(state);
+        history::resume(self.node, &exclusive, replid);
         drop(exclusive);
         self.shared.outbound.wake.wake();
     }
@@ -367,33 +331,16 @@ impl Inbound<'_> {
 
     /// Replaces the data set with the loaded one.
     fn install(&mut self, now: Millis, dataset: Dataset) {
-        let Some((replid, offset)) = self.announced.take() else { return };
+        let Some(position) = self.announced.take() else { return };
         dataset.log_loaded();
-        let (keys, stream_db) = (dataset.keys, dataset.stream_db);
-        let joined = self.node.role().identity().joined(self.machine.syncing_with());
+        let stream_db = dataset.stream_db;
         self.node.persistence().saves.abort();
         self.node.scripts().long_scripts.kill_harmless();
         let exclusive = self.node.data().keyspace.global_lock.exclusive();
         if !self.is_current() {
             return;
         }
-        let old = dataset.install(self.node, &exclusive);
-        self.node.end_failure(&exclusive);
-        self.node
-            .connections()
-            .tracking
-            .flush(&self.node.connections().clients, &self.node.connections().loops);
-        {
-            let mut state = self.node.role().replication.state();
-            state.history = History::new(replid);
-            state.link.ever_synced = true;
-            self.node.role().log.reset(offset);
-            self.node.persistence().append_only.history_replaced(&self.node.role().barrier);
-            self.node.role().replication.set_stream_db(stream_db);
-            self.node.role().log.retain(settings::backlog_bytes(self.node));
-            (state.group, state.epoch) = (joined.group, joined.epoch);
-        }
-        self.node.data().add_changes(keys.max(1));
+        let old = history::replace(self.node, &exclusive, &self.machine, dataset, position);
         drop(exclusive);
         // Freeing the old data would stall the link, so it is done on this thread only if no other can be started.
         let shared = Arc::clone(self.shared);
@@ -423,34 +370,14 @@ impl Inbound<'_> {
             return;
         }
         let now = base::clock::monotonic();
-        let facts = self.machine.facts(now);
-        let state = match facts.state {
-            psync::replica::LinkState::None | psync::replica::LinkState::Connect => {
-                LinkState::Connect
-            }
-            psync::replica::LinkState::Connecting => LinkState::Connecting,
-            psync::replica::LinkState::Handshake => LinkState::Handshake,
-            psync::replica::LinkState::Sync => LinkState::Sync,
-            psync::replica::LinkState::Connected => LinkState::Connected,
-        };
-        let ever_synced = self.node.role().replication.state().link.ever_synced;
-        let bytes = |number: i64| u64::try_from(number).unwrap_or(0);
-        self.node.role().replication.publish_link(Link {
-            state,
-            last_io: Some(self.machine.last_io()),
-            down_since: self.machine.down_since(),
-            read_offset: facts.read_offset,
-            sync_bytes: (bytes(facts.sync_total_bytes), bytes(facts.sync_read_bytes)),
+        let link = Link {
             sync_last_io: self.sync_last_io,
-            ever_synced,
-            kept_bytes: facts.buffer_bytes,
             is_loading: self.load.is_some(),
-            fault: facts.last_fault,
-            retry_at: facts.retry_at,
-            recent_full_syncs: self.machine.recent_full_syncs(now),
             apply_errors: self.apply_errors.clone(),
-        });
-        let up = state == LinkState::Connected;
+            ..status::link(self.node, &self.machine, now)
+        };
+        let up = link.state == LinkState::Connected;
+        self.node.role().replication.publish_link(link);
         if up != self.was_up {
             self.was_up = up;
             self.node.refresh();

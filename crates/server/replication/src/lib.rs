@@ -6,6 +6,8 @@
 //! already sent it ([`Handle::hand_over`]). Snapshot loads and snapshot scans run on separate threads, which report
 //! their results. All other threads reach the two through mailboxes ([`Shared`]), which never block the caller.
 //!
+//! The steps that need no socket are in [`history`], [`stream`], [`status`] and [`settings`], which the simulator shares.
+//!
 //! Invariants:
 //! - The link thread changes data only within a request batch or under the exclusive keyspace lock, and only after
 //!   checking there that its *role generation* is current. [`Handle::follow`] is called under the exclusive keyspace
@@ -18,11 +20,14 @@
 
 mod checksums;
 mod disk_backlog;
+pub mod history;
 mod identity;
 mod inbound;
 mod outbound;
-mod settings;
+pub mod settings;
 mod spill;
+pub mod status;
+pub mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -145,7 +150,7 @@ impl fmt::Debug for Handle {
 /// # Errors
 /// Returns an error if a thread cannot be started.
 pub fn start(node: Arc<Node>, identity: Identity) -> io::Result<Arc<Handle>> {
-    prepare_history(&node, &identity);
+    history::restart(&node, identity.group, identity.epoch);
     let shared = Arc::new(Shared::new(node, identity)?);
     let by_wait = Arc::clone(&shared);
     shared.node.role().replication.set_waker(Box::new(move || by_wait.outbound.wake.wake()));
@@ -157,18 +162,6 @@ pub fn start(node: Arc<Node>, identity: Identity) -> io::Result<Arc<Handle>> {
     let handle = Arc::new(Handle { shared, threads });
     handle.shared.node.services().set_replication(handle.clone());
     Ok(handle)
-}
-
-/// Ends the replication history of the data loaded at startup, and starts a new one at its offset.
-fn prepare_history(node: &Node, identity: &Identity) {
-    let mut state = node.role().replication.state();
-    state.epoch = state.epoch.max(identity.epoch);
-    state.group = identity.group;
-    if state.link.ever_synced {
-        let mut random = base::random::Random::from_system();
-        state.history.reload(node.role().log.end(), base::RunId::generate(&mut random));
-        node.role().log.retain(settings::backlog_bytes(node));
-    }
 }
 
 fn spawn(

@@ -20,7 +20,7 @@ mod status;
 mod takeover;
 mod throttle;
 
-use super::{Shared, log_line, settings};
+use super::{Shared, history, log_line, settings};
 use base::disk::Scratch;
 use base::lock::MutexGuard;
 use base::{Millis, Offset, RunId};
@@ -252,19 +252,10 @@ impl<'n> Outbound<'n> {
 
     /// Adopts the node's replication history. Replicas are disconnected so that they receive a new replication ID.
     fn follow_history(&mut self) {
-        let now = base::clock::monotonic();
-        let history = self.node.role().replication.state().history;
-        let (is_replica, is_up) =
-            (self.node.role().replication.is_replica(), self.node.role().replication.is_link_up());
-        self.machine.set_chained(now, is_replica, is_up);
-        if history != *self.machine.history() {
-            let renamed = history.replid != self.machine.history().replid;
-            self.machine.set_history(history);
-            self.machine.set_settings(settings::of_primary(self.node));
-            if renamed {
-                self.machine.disconnect_all(now, "the replication id has changed");
-                self.perform();
-            }
+        if let Some(history) =
+            history::announce(self.node, &mut self.machine, base::clock::monotonic())
+        {
+            self.perform();
             self.links().announced = history;
         }
     }

@@ -35,7 +35,7 @@ pub(super) fn spill_bytes(node: &Node) -> u64 {
 }
 
 /// Returns the settings of the replica state machine.
-pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
+pub fn of_replica(node: &Node) -> ReplicaSettings {
     let settings: &Settings = node.settings();
     let announced = settings.replica_announce_port.get();
     let announced = u16::try_from(announced).ok().filter(|&port| port > 0);
@@ -61,7 +61,7 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
 }
 
 /// Returns the settings of the primary state machine.
-pub(super) fn of_primary(node: &Node) -> PrimarySettings {
+pub fn of_primary(node: &Node) -> PrimarySettings {
     let settings: &Settings = node.settings();
     let main_wait = node.role().replication.main_wait_s.load(Ordering::Relaxed);
     PrimarySettings {

@@ -17,9 +17,10 @@ const INPUT_BYTES_RETAINED: usize = 1 << 20;
 const LIMITS: Limits = Limits { authenticated: true, bulk_bytes_max: usize::MAX };
 
 /// The result of feeding bytes to the stream.
-pub(super) enum FeedResult {
+#[derive(Debug)]
+pub enum FeedResult {
     /// All complete commands were applied.
-    ApplyResult,
+    Applied,
     /// This node no longer replicates from that primary.
     Overtaken,
     /// The bytes cannot be applied.
@@ -27,7 +28,8 @@ pub(super) enum FeedResult {
 }
 
 /// The stream of one connection. There is no session between connections.
-pub(super) struct Stream<'n> {
+#[derive(Debug)]
+pub struct Stream<'n> {
     worker: Worker<'n>,
     session: Option<Session>,
     parser: Parser,
@@ -40,7 +42,8 @@ pub(super) struct Stream<'n> {
 }
 
 impl<'n> Stream<'n> {
-    pub(super) fn new(worker: Worker<'n>) -> Stream<'n> {
+    /// Creates a stream without a connection.
+    pub fn new(worker: Worker<'n>) -> Stream<'n> {
         Stream {
             worker,
             session: None,
@@ -53,7 +56,7 @@ impl<'n> Stream<'n> {
     }
 
     /// Starts a connection. A partial resync continues in the database that the last connection had selected.
-    pub(super) fn begin(&mut self, info: &Arc<ClientInfo>) {
+    pub fn begin(&mut self, info: &Arc<ClientInfo>) {
         self.end();
         let mut session = Session::new(Arc::clone(info));
         session.db = self.worker.node().role().replication.stream_db();
@@ -61,7 +64,7 @@ impl<'n> Stream<'n> {
     }
 
     /// Ends the connection, and discards unapplied input.
-    pub(super) fn end(&mut self) {
+    pub fn end(&mut self) {
         self.session = None;
         self.parser.reset();
         self.input = Vec::new();
@@ -69,14 +72,14 @@ impl<'n> Stream<'n> {
     }
 
     /// Selects the stream's database after a full sync.
-    pub(super) fn select_database(&mut self, db: u32) {
+    pub fn select_database(&mut self, db: u32) {
         if let Some(session) = &mut self.session {
             session.db = db;
         }
     }
 
     /// Appends `bytes` to the input, and applies all complete commands.
-    pub(super) fn feed(
+    pub fn feed(
         &mut self,
         now: Millis,
         bytes: &[u8],
@@ -104,7 +107,7 @@ impl<'n> Stream<'n> {
             }
             match stop {
                 Stop::Full => {}
-                Stop::Incomplete => break FeedResult::ApplyResult,
+                Stop::Incomplete => break FeedResult::Applied,
                 Stop::Unreadable(error) => break FeedResult::Failed(error),
             }
         };
@@ -113,7 +116,7 @@ impl<'n> Stream<'n> {
         if self.input.is_empty() && self.input.capacity() > INPUT_BYTES_RETAINED {
             self.input = Vec::new();
         }
-        if matches!(result, FeedResult::ApplyResult) {
+        if matches!(result, FeedResult::Applied) {
             machine.applied(node.role().log.end());
             if self.input.len() > INPUT_BYTES_MAX {
                 return FeedResult::Failed(

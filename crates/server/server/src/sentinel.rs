@@ -105,6 +105,8 @@ pub(crate) struct Options {
     /// The embedding server's stale-primary guard, which each iteration notifies if the sentinel has confirmed the
     /// primary.
     pub(crate) fence: Option<Arc<Fence>>,
+    /// Whether the fence requires a lease.
+    pub(crate) keeps_lease: bool,
     /// Called by the thread when it exits.
     pub(crate) on_exit: Option<Box<dyn FnOnce(Exit) + Send>>,
 }
@@ -147,6 +149,7 @@ impl Options {
             supervised_by: "no",
             renamed: Vec::new(),
             fence: None,
+            keeps_lease: false,
             on_exit: None,
         }
     }

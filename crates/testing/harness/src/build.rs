@@ -13,10 +13,8 @@ use std::path::{Path, PathBuf};
 /// Builds the binaries that tests start. There are no examples: the option turns on the features of dev-dependencies.
 const BINARIES: [&str; 7] =
     ["build", "--workspace", "--examples", "--bin", "redoubt", "--bin", "redoubt-operator"];
-/// Builds the server with optimizations.
-pub const RELEASE: [&str; 4] = ["build", "--release", "--package", "redoubt"];
-/// Builds the simulator with optimizations and debug assertions.
-pub const SIMULATOR: [&str; 5] = ["build", "--profile", "sim", "--package", "sim"];
+/// Builds the server and the simulator with optimizations.
+pub const RELEASE: [&str; 6] = ["build", "--release", "--package", "redoubt", "--package", "sim"];
 /// Lints all targets.
 pub const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 

@@ -76,6 +76,7 @@ impl Campaign {
         total.lost += outcome.lost;
         total.lost_old += outcome.lost_old;
         total.full_syncs += outcome.full_syncs;
+        total.rewrites += outcome.rewrites;
         total.replaced += outcome.replaced;
     }
 
@@ -112,6 +113,7 @@ impl fmt::Display for Campaign {
         writeln!(f, "no candidate         {} rounds", total.without_candidate)?;
         writeln!(f, "replaced nodes       {}", total.replaced)?;
         writeln!(f, "full syncs           {}", total.full_syncs)?;
+        writeln!(f, "AOF rewrites         {}", total.rewrites)?;
         writeln!(
             f,
             "writes               {} tried, {} acknowledged, {} lost ({} of them were on all nodes)",

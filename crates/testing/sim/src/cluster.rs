@@ -66,6 +66,8 @@ pub fn simulate(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome 
 }
 
 fn run_rounds(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
+    // Enables the assertions of the state machines.
+    let _simulation = base::simulation::Simulation::start(seed);
     let mut world = World::new(seed, mutation, trace);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     world.form();

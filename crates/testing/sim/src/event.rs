@@ -22,6 +22,12 @@ pub(crate) enum Event {
     StartTurn { node: usize, life: u64 },
     /// A node saves its data set.
     Save { node: usize, life: u64 },
+    /// A server passes its log on to its replicas and its AOF.
+    Flush { node: usize, life: u64 },
+    /// An AOF rewrite finishes writing its base file.
+    Rewritten { node: usize, life: u64 },
+    /// Another thread wakes a server's event loop.
+    Wake { node: usize, life: u64 },
     /// A client's timer fires. It is stale if `turn` is not the current generation.
     ClientTurn { client: usize, turn: u64 },
     /// A fault starts.

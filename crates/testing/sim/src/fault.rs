@@ -17,7 +17,7 @@ const CLOCK_JUMP_MAX_MS: u64 = 60_000;
 /// The data that a killed node has on disk when it restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskContents {
-    /// The data set as it was last saved. The sentinel's state always survives.
+    /// Its files, without some unsynced data if the host has lost power. The sentinel's state always survives.
     LastSave,
     /// No data set.
     Nothing,

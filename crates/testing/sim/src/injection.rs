@@ -48,11 +48,16 @@ impl World {
                 for (index, paused) in parts.into_iter().enumerate() {
                     self.nodes[node].pauses[index] += u32::from(paused);
                 }
+                if parts[0] {
+                    let now = self.time_at(node);
+                    self.nodes[node].paused_at.get_or_insert(now);
+                }
             }
             Kind::Isolate { .. } | Kind::OneWayBlock { .. } => {
                 for (from, to) in paths(&fault) {
                     self.block(from, to);
                 }
+                self.note_isolation();
             }
         }
         self.queue.plan(end, Event::Heal(fault));
@@ -62,7 +67,10 @@ impl World {
     fn jump(&mut self, node: usize, by: u64) {
         self.clocks[node].jump(self.now, by);
         let here = &mut self.nodes[node];
-        (here.armed, here.server.armed) = (None, None);
+        here.armed = None;
+        if let Some(server) = &mut here.server {
+            server.armed = None;
+        }
         self.arm(node, Part::Server);
         self.arm(node, Part::Watcher);
     }
@@ -70,7 +78,7 @@ impl World {
     /// Records, at the first fault of a round, the writes that are on all nodes and must survive a single crash.
     fn note_held_by_all(&mut self) {
         if self.ledger.held_by_all.is_none() {
-            let held = |key: &&Vec<u8>| self.nodes.iter().all(|n| n.server.keys.contains_key(*key));
+            let held = |key: &&Vec<u8>| self.nodes.iter().all(|n| n.has_key(key));
             let keys = self.ledger.acknowledged.iter();
             self.ledger.held_by_all = Some(keys.filter(held).cloned().collect());
         }
@@ -94,6 +102,7 @@ impl World {
                 for (from, to) in paths(fault) {
                     self.unblock(from, to);
                 }
+                self.note_isolation();
             }
             Kind::Kill { .. } | Kind::Flap { .. } | Kind::ClockJumps { .. } | Kind::KillVoter => {}
         }

@@ -44,6 +44,7 @@ pub(crate) struct Ledger {
     pub(crate) acknowledged: Vec<Vec<u8>>,
     pub(crate) tried: u64,
     pub(crate) full_syncs: u64,
+    pub(crate) rewrites: u64,
     /// When the primary was killed, if it has not been replaced yet.
     primary_died: Option<Millis>,
     /// Milliseconds from each kill of a primary until the first sentinel reported a new one.

@@ -1,6 +1,6 @@
 //! A deterministic simulator that runs replication groups in virtual time, injects faults and checks invariants.
 //!
-//! The Sentinel and replication state machines and the replication log are the production code. The network, disks,
+//! The engine, its persistence, and the Sentinel and replication state machines are the production code. The network, disks,
 //! clocks and clients are simulated, and this library performs no I/O. [`simulate`] runs one seed, and
 //! [`campaign::Campaign`] runs many. `README.md` describes what is simulated, checked and omitted.
 
@@ -9,14 +9,17 @@ pub mod campaign;
 mod client;
 mod clock;
 pub mod cluster;
+mod digest;
 mod event;
 mod fault;
+mod fence;
 mod injection;
 mod ledger;
 mod machine;
 mod mutation;
 mod network;
 mod node;
+mod persistence;
 mod queue;
 mod redis_sentinel;
 mod replication;
@@ -32,6 +35,7 @@ mod world;
 
 pub use fault::Kinds;
 pub use mutation::Mutation;
+pub use persistence::Persistence;
 pub use rounds::{Outcome, failover_bound, healing_bound, simulate};
 pub use setup::Setup;
 pub use trace::Trace;

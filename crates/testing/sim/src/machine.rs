@@ -16,8 +16,13 @@ pub(crate) enum Machine {
 }
 
 impl Machine {
-    pub(crate) fn redoubt(config: Config, random: Random, now: Millis) -> Machine {
-        let options = Options { config, port: SENTINEL_PORT, ..Options::default() };
+    pub(crate) fn redoubt(
+        config: Config,
+        keeps_lease: bool,
+        random: Random,
+        now: Millis,
+    ) -> Machine {
+        let options = Options { config, port: SENTINEL_PORT, keeps_lease, ..Options::default() };
         Machine::Redoubt(Box::new(Sentinel::new(options, random, now)))
     }
 

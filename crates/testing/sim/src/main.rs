@@ -59,12 +59,6 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if !cfg!(debug_assertions) {
-        eprintln!(
-            "sim: Cannot check invariants without debug assertions; build with --profile sim"
-        );
-        return ExitCode::from(2);
-    }
     let passed = match options.seed {
         _ if options.clusters.is_some() => run_clusters(&options),
         Some(seed) => run_one(seed, &options),

@@ -35,11 +35,15 @@ pub enum Mutation {
     PsyncAnyOffset,
     /// A replica skips some commands, as if it could not apply them.
     SkipCommands,
+    /// A server replies before the write has reached its AOF and a replica.
+    IgnoreBarrier,
+    /// A primary accepts writes after its lease has ended.
+    IgnoreLease,
 }
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Mutation; 12] = [
+    pub const ALL: [Mutation; 14] = [
         Mutation::NoEpochCheck,
         Mutation::VoteTwice,
         Mutation::VoteNotDurable,
@@ -52,6 +56,8 @@ impl Mutation {
         Mutation::PsyncAnyReplid,
         Mutation::PsyncAnyOffset,
         Mutation::SkipCommands,
+        Mutation::IgnoreBarrier,
+        Mutation::IgnoreLease,
     ];
 
     /// Returns the mutation's name on the command line.
@@ -69,6 +75,8 @@ impl Mutation {
             Mutation::PsyncAnyReplid => "psync-any-replid",
             Mutation::PsyncAnyOffset => "psync-any-offset",
             Mutation::SkipCommands => "skip-commands",
+            Mutation::IgnoreBarrier => "ignore-barrier",
+            Mutation::IgnoreLease => "ignore-lease",
         }
     }
 
@@ -91,6 +99,14 @@ pub(crate) fn without_vote(disk: &[Line], lines: Vec<Line>) -> Vec<Line> {
         _ => line,
     };
     lines.into_iter().map(old).collect()
+}
+
+/// Turns one in ten writes in a chunk of the replication stream into a command of the same length that has no effect.
+pub(crate) fn without_write(stream: &mut [u8]) {
+    let at = stream.windows(3).position(|name| name == b"SET");
+    if let Some(at) = at.filter(|_| stream.ends_with(b"7\r\n")) {
+        stream[at..at + 3].copy_from_slice(b"DEL");
+    }
 }
 
 /// Replaces a reply to `is-master-down-by-addr` with one that agrees and votes for the requester.

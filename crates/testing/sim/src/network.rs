@@ -52,6 +52,13 @@ pub(crate) struct Network {
     pub(crate) slow: [u64; HOSTS],
 }
 
+impl Network {
+    /// Returns whether packets from one host to another are blocked.
+    pub(crate) fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.blocked[from][to] > 0
+    }
+}
+
 impl World {
     /// Opens a connection. The caller is notified of the result.
     pub(crate) fn open(&mut self, caller: Party, callee: Party, purpose: Purpose) -> u64 {

@@ -5,11 +5,12 @@ use crate::fault::DiskContents;
 use crate::machine::Machine;
 use crate::mutation::Mutation;
 use crate::redis_sentinel::RedisSentinel;
-use crate::server::{Server, Snapshot};
+use crate::server::Server;
 use crate::setup::{GROUP, NODES, SERVER_PORT, host_name};
 use crate::start::StartupCheck;
 use crate::traffic::Part;
 use crate::world::World;
+use base::disk::memory::MemoryDisk;
 use base::random::Random;
 use base::{Millis, RunId};
 use psync::Identity;
@@ -26,8 +27,10 @@ pub(crate) struct Disk {
     pub(crate) follows: Option<usize>,
     /// The node's identity.
     pub(crate) identity: Identity,
-    /// The saved data set.
-    pub(crate) snapshot: Option<Snapshot>,
+    /// The server's snapshot or AOF.
+    pub(crate) files: MemoryDisk,
+    /// The keys of acknowledged writes that `files` must contain.
+    pub(crate) promised: Vec<Vec<u8>>,
     /// The number of active faults that make writes of the sentinel's state fail.
     pub(crate) fails: u32,
 }
@@ -46,7 +49,11 @@ pub(crate) struct Node {
     /// Events that arrived while their thread was paused.
     pub(crate) held: VecDeque<(Part, Event)>,
     pub(crate) disk: Disk,
-    pub(crate) server: Server,
+    pub(crate) server: Option<Server>,
+    /// When the server's thread was paused, on the node's clock.
+    pub(crate) paused_at: Option<Millis>,
+    /// Since when the node's packets have reached no other node.
+    pub(crate) isolated_since: Option<Millis>,
     pub(crate) sentinel: Option<Machine>,
     pub(crate) starting: Option<StartupCheck>,
     /// The sentinel's links, each with its connection and remote host.
@@ -81,10 +88,13 @@ impl Node {
                 sentinel: Vec::new(),
                 follows: (index != 0).then_some(0),
                 identity,
-                snapshot: None,
+                files: MemoryDisk::default(),
+                promised: Vec::new(),
                 fails: 0,
             },
-            server: Server::dead(),
+            server: None,
+            paused_at: None,
+            isolated_since: None,
             sentinel: None,
             starting: None,
             links: BTreeMap::new(),
@@ -94,6 +104,14 @@ impl Node {
             clients_sent_to: None,
             armed: None,
         }
+    }
+
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        self.server.as_ref().is_some_and(|server| server.has_key(key))
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.server.as_ref().map_or(0, |server| server.digest.keys())
     }
 
     pub(crate) fn sleeps(&self, part: Part) -> bool {
@@ -150,23 +168,17 @@ impl World {
             let redis = RedisSentinel::new(config, host_name(index), random, now);
             redis.map(|redis| Machine::Redis(Box::new(redis)))
         } else {
-            Some(Machine::redoubt(config, random, now))
+            Some(Machine::redoubt(config, self.setup.keeps_leases, random, now))
         };
-        let server = self.fresh_server(index);
         let node = &mut self.nodes[index];
         node.life += 1;
         node.alive = true;
         node.listening = false;
-        node.server = server;
         node.sentinel = sentinel;
         node.armed = None;
         node.candidacy = None;
         node.clients_sent_to = None;
-        if self.setup.save_period > 0 {
-            let life = self.nodes[index].life;
-            let at = self.now + Millis(self.setup.save_period);
-            self.queue.plan(at, Event::Save { node: index, life });
-        }
+        self.start_server(index);
         self.watcher_turn(index);
     }
 
@@ -191,8 +203,7 @@ impl World {
     fn first_lines(&self) -> Vec<Line> {
         let (down, failover) = (self.setup.down_after, self.setup.failover_timeout);
         let quorum = NODES / 2 + 1;
-        // Enabled in half of the worlds. Derived from another random value, so that saved seeds still produce the same
-        // worlds.
+        // Enabled in half of the worlds.
         let fast = if self.setup.write_period.is_multiple_of(2) { "yes" } else { "no" };
         let texts = [
             format!("sentinel monitor {GROUP} {} {SERVER_PORT} {quorum}", host_name(0)),
@@ -214,18 +225,24 @@ impl World {
         self.ledger.note_death(self.now, index, self.named_primary() == Some(index));
         self.drop_connections_of(index, host_up);
         let node = &mut self.nodes[index];
+        // First, so that the server cannot write anything while it is dropped.
+        node.disk.files = match survives {
+            DiskContents::Nothing => MemoryDisk::default(),
+            DiskContents::LastSave if host_up => node.disk.files.kill(),
+            DiskContents::LastSave => node.disk.files.cut_power(&mut self.random),
+        };
+        if survives == DiskContents::Nothing || !self.setup.persistence.survives(host_up) {
+            node.disk.promised.clear();
+        }
         node.alive = false;
         node.powered = host_up;
         node.listening = false;
         node.sentinel = None;
-        node.server = Server::dead();
+        node.server = None;
         node.starting = None;
         node.links.clear();
         node.questions.clear();
         node.held.clear();
-        if survives == DiskContents::Nothing {
-            node.disk.snapshot = None;
-        }
     }
 
     /// Saves the sentinel's state, unless the disk fails or a mutation alters it.
@@ -249,6 +266,16 @@ impl World {
     pub(crate) fn wake(&mut self, index: usize, part: Part) {
         if self.nodes[index].sleeps(part) {
             return;
+        }
+        let now = self.time_at(index);
+        let here = &mut self.nodes[index];
+        if part == Part::Server
+            && let (Some(paused_at), true) = (here.paused_at.take(), here.alive)
+        {
+            self.server(index).node().detect_process_pause(paused_at, now);
+        } else if let (Part::Watcher, Some(Machine::Redoubt(sentinel))) = (part, &mut here.sentinel)
+        {
+            sentinel.check_for_pause(now);
         }
         let held = std::mem::take(&mut self.nodes[index].held);
         for (of, event) in held {

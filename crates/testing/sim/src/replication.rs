@@ -1,30 +1,54 @@
-//! The driver of the replication state machines. It uses the simulated network where `redoubt` uses sockets and
-//! threads.
+//! The driver of the replication state machines. It uses the simulated network where the `replication` crate uses sockets
+//! and threads, and shares the rest with that crate.
 
 use crate::event::Event;
-use crate::mutation::Mutation;
-use crate::server::{IncomingSnapshot, OutgoingSnapshot, Snapshot};
-use crate::setup::between;
-use crate::traffic::{Notice, Payload, Side};
+use crate::mutation::{Mutation, without_write};
+use crate::setup::{between, host_of};
+use crate::traffic::{Notice, Party, Payload, Purpose, Side};
 use crate::world::World;
 use base::{Millis, Offset, RunId};
+use engine::connections::client::Origin;
+use engine::role::barrier::Watermark;
+use oplog::{Batch, Framing, Reader};
+use persist::snapshot::{self, LoadOptions, SnapshotPoint};
 use psync::primary::{self, Format, PsyncOutcome, ReplconfReply, ReplicaId, SnapshotScanId};
-use psync::{History, Identity, Window, replica};
+use psync::{Window, replica};
+use replication::stream::FeedResult;
+use replication::{history, settings};
 use resp::request::{Arguments, Limits, Parser, Progress};
+use std::io;
 
 /// The maximum number of replication stream bytes in one packet.
 const STREAM_PIECE_BYTES: usize = 4096;
 /// The number of chunks in which a snapshot is sent.
 const SNAPSHOT_PIECES: usize = 5;
 
+/// A snapshot that is being received.
+#[derive(Debug)]
+pub(crate) struct IncomingSnapshot {
+    position: (RunId, Offset),
+    bytes: Vec<u8>,
+    token: u64,
+}
+
+/// A snapshot that is being sent to one replica.
+#[derive(Debug)]
+pub(crate) struct OutgoingSnapshot {
+    bytes: Vec<u8>,
+    sent: usize,
+    piece: usize,
+}
+
 impl World {
     /// Performs the actions of both state machines until none are left.
     pub(crate) fn perform_replication(&mut self, node: usize) {
         let now = self.time_at(node);
         loop {
-            let server = &mut self.nodes[node].server;
-            let follows = server.follows.is_some();
-            server.primary.set_chained(now, follows, server.replica.is_link_up());
+            let server = self.server(node);
+            if server.replica.is_link_up() != server.node().role().replication.is_link_up() {
+                server.publish_status(now);
+            }
+            history::announce(server.engine.borrow_owner(), &mut server.primary, now);
             if let Some(action) = server.replica.poll_action() {
                 self.perform_replica(node, action);
             } else if let Some(action) = server.primary.poll_action() {
@@ -36,7 +60,7 @@ impl World {
     }
 
     fn perform_replica(&mut self, node: usize, action: replica::Action) {
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         match action {
             replica::Action::Log(_, text) => {
                 self.trace.note(self.now, format_args!("R{node} log {text}"));
@@ -48,14 +72,15 @@ impl World {
                 }
             }
             replica::Action::Persist { epoch } => {
-                let identity = self.nodes[node].disk.identity;
-                self.identify(node, Identity { epoch, ..identity });
+                let mut state = server.node().role().replication.state();
+                state.epoch = state.epoch.max(epoch);
+                drop(state);
+                self.save_identity(node);
             }
             replica::Action::StartSnapshot { replid, offset, .. } => {
                 server.next_token += 1;
-                let token = server.next_token;
-                server.loading =
-                    Some(IncomingSnapshot { replid, offset, bytes: Vec::new(), token });
+                let (position, token) = ((replid, offset), server.next_token);
+                server.loading = Some(IncomingSnapshot { position, bytes: Vec::new(), token });
             }
             replica::Action::SnapshotBytes(bytes) => {
                 if let Some(loading) = &mut server.loading {
@@ -63,26 +88,25 @@ impl World {
                 }
             }
             replica::Action::EndSnapshot => {
-                let Some(token) = server.loading.as_ref().map(|loading| loading.token) else {
-                    return;
-                };
+                let Some(IncomingSnapshot { token, .. }) = server.loading else { return };
                 let life = self.nodes[node].life;
                 let span = between(&mut self.random, 1, self.setup.load_max);
                 self.queue.plan(self.now + Millis(span), Event::Loaded { node, life, token });
             }
             replica::Action::AbortSnapshot => server.loading = None,
-            replica::Action::Continue { replid } => self.continue_history(node, replid),
-            replica::Action::Stream(bytes) => {
-                server.unapplied.extend(bytes);
-                self.apply_stream(node);
+            replica::Action::Continue { replid } => {
+                let engine = server.node();
+                history::resume(engine, &engine.data().keyspace.global_lock.exclusive(), replid);
+                self.note_contents(node);
             }
+            replica::Action::Stream(bytes) => self.apply_stream(node, bytes),
             // The simulation uses neither FAILOVER nor dual-channel replication.
             replica::Action::Switchover(_)
             | replica::Action::ConnectForSnapshot(_)
             | replica::Action::SendForSnapshot(_)
             | replica::Action::DisconnectForSnapshot => {}
             replica::Action::Disconnect { .. } => {
-                server.unapplied.clear();
+                server.engine.with_dependent_mut(|_, threads| threads.link.end());
                 server.inbox.clear();
                 if let Some(link) = server.link.take() {
                     self.close(link, Side::Caller);
@@ -91,46 +115,51 @@ impl World {
         }
     }
 
-    fn continue_history(&mut self, node: usize, replid: RunId) {
-        let now = self.time_at(node);
-        let server = &mut self.nodes[node].server;
-        server.unapplied.clear();
-        if server.history.replid != replid {
-            server.history.continue_as(server.log.end(), replid);
-            server.primary.set_history(server.history);
-            server.primary.disconnect_all(now, "history continues under another id");
+    fn open_primary_link(&mut self, node: usize, host: &str) {
+        let Some(primary) = host_of(host) else { return };
+        let connection =
+            self.open(Party::Server(node), Party::Server(primary), Purpose::Replication);
+        let server = self.server(node);
+        server.inbox.clear();
+        server.engine.with_dependent_mut(|engine, threads| {
+            let clients = &engine.connections().clients;
+            let client = clients.add(Origin { primary: true, ..Origin::default() });
+            threads.link.begin(&client);
+            clients.remove(client.id);
+        });
+        if let Some(old) = server.link.replace(connection) {
+            self.close(old, Side::Caller);
         }
-        self.note_contents(node);
     }
 
-    /// Replaces the data set with a snapshot that has finished loading.
+    /// Replaces the dataset with a snapshot that has finished loading.
     pub(crate) fn loaded(&mut self, node: usize, token: u64) {
         let now = self.time_at(node);
-        let server = &mut self.nodes[node].server;
-        if server.loading.as_ref().is_none_or(|loading| loading.token != token) {
-            return;
-        }
-        let Some(IncomingSnapshot { replid, offset, bytes, .. }) = server.loading.take() else {
+        let server = self.server(node);
+        let Some(loading) = server.loading.take_if(|loading| loading.token == token) else {
             return;
         };
-        let Some(snapshot) = Snapshot::parse(replid, offset, &bytes) else {
-            return self.violate(format!("node {node} received an incomplete snapshot"));
+        let engine = server.node();
+        let options = LoadOptions::of(engine, None);
+        let dataset = match snapshot::read_dataset(loading.bytes.as_slice(), options, |_| ()) {
+            Ok((dataset, ..)) => dataset,
+            Err(error) => {
+                return self.violate(format!("node {node} cannot load a snapshot: {error}"));
+            }
         };
-        if snapshot.keys.is_empty() && !server.keys.is_empty() {
+        let is_emptied = dataset.keys == 0 && server.digest.keys() > 0;
+        let exclusive = engine.data().keyspace.global_lock.exclusive();
+        history::replace(engine, &exclusive, &server.replica, dataset, loading.position);
+        drop(exclusive);
+        server.replica.set_settings(settings::of_replica(server.node()));
+        server.primary.set_settings(settings::of_primary(server.node()));
+        server.replica.handle_loaded(now, Ok(()));
+        server.flushed = None;
+        if is_emptied {
             self.ledger.note_emptied(node);
         }
-        let here = &mut self.nodes[node];
-        let joined = here.disk.identity.joined(here.server.replica.syncing_with());
-        self.identify(node, joined);
-        let server = &mut self.nodes[node].server;
-        server.keys = snapshot.keys;
-        server.digest = snapshot.digest;
-        server.log.reset(offset);
-        server.history = History::new(replid);
-        server.unapplied.clear();
-        server.primary.set_history(server.history);
-        server.primary.disconnect_all(now, "the data set was replaced");
-        server.replica.handle_loaded(now, Ok(()));
+        self.nodes[node].disk.promised.clear();
+        self.save_identity(node);
         self.note_contents(node);
         self.ledger.full_syncs += 1;
         self.server_turn(node);
@@ -138,46 +167,29 @@ impl World {
     }
 
     /// Applies the complete commands that have arrived.
-    fn apply_stream(&mut self, node: usize) {
-        let now = self.time_at(node);
-        let mut at = 0;
-        let mut parsed = Arguments::new();
-        let server = &mut self.nodes[node].server;
-        let bytes = std::mem::take(&mut server.unapplied);
-        let mut broken = false;
-        while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
-            let consumed = match Parser::new().parse(rest, &Limits::default(), &mut parsed) {
-                Ok(Progress::Complete { consumed } | Progress::Empty { consumed }) => consumed,
-                Ok(Progress::Incomplete { .. }) => break,
-                Err(_) => {
-                    broken = true;
-                    break;
-                }
-            };
-            let args: Vec<&[u8]> = parsed.iter(rest).collect();
-            let server = &mut self.nodes[node].server;
-            if args.first() == Some(&&b"REPLCONF"[..]) {
-                server.replica.handle_getack(now);
-            }
-            let is_skipped = args.get(1).is_some_and(|key| key.ends_with(b"7"));
-            if !is_skipped || self.mutation != Some(Mutation::SkipCommands) {
-                server.apply(&args);
-            }
-            let end = server.log.append_raw(&rest[..consumed]);
-            server.replica.applied(end);
-            at += consumed;
-            self.note_contents(node);
+    fn apply_stream(&mut self, node: usize, mut bytes: Vec<u8>) {
+        if self.mutation == Some(Mutation::SkipCommands) {
+            without_write(&mut bytes);
         }
-        self.nodes[node].server.unapplied = bytes[at..].to_vec();
-        if broken {
-            self.violate(format!("node {node} received a malformed replication stream"));
+        let now = self.time_at(node);
+        let server = self.server(node);
+        let result = server.engine.with_dependent_mut(|engine, threads| {
+            let is_current = || engine.role().replication.is_replica();
+            threads.link.feed(now, &bytes, &mut server.replica, &is_current)
+        });
+        match result {
+            FeedResult::Applied => self.note_contents(node),
+            FeedResult::Overtaken => {}
+            FeedResult::Failed(error) => {
+                self.violate(format!("node {node} cannot apply the replication stream: {error}"));
+            }
         }
     }
 
     /// Handles an event on the link to the primary.
     pub(crate) fn primary_link(&mut self, node: usize, connection: u64, notice: Notice) {
         let now = self.time_at(node);
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         if server.link != Some(connection) {
             return;
         }
@@ -203,7 +215,7 @@ impl World {
 
     fn drain_inbox(&mut self, node: usize) {
         let now = self.time_at(node);
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         if server.replica.wants_bytes() && !server.inbox.is_empty() {
             let bytes = std::mem::take(&mut server.inbox);
             server.replica.handle_bytes(now, &bytes);
@@ -213,45 +225,34 @@ impl World {
 
     /// Buffers input from a replica and replies to complete commands.
     pub(crate) fn replica_bytes(&mut self, node: usize, connection: u64, bytes: &[u8]) {
-        let server = &mut self.nodes[node].server;
-        let session = server.sessions.entry(connection).or_default();
-        session.is_replica = true;
-        session.buffer.extend(bytes);
+        self.server(node).replica_input.entry(connection).or_default().extend(bytes);
         let mut parsed = Arguments::new();
-        loop {
-            let Some(session) = self.nodes[node].server.sessions.get_mut(&connection) else {
-                return;
-            };
-            let buffer = std::mem::take(&mut session.buffer);
-            let progress = Parser::new().parse(&buffer, &Limits::default(), &mut parsed);
-            let (consumed, is_complete) = match progress {
-                Ok(Progress::Complete { consumed }) => (consumed, true),
-                Ok(Progress::Empty { consumed }) => (consumed, false),
-                Ok(Progress::Incomplete { .. }) => {
-                    session.buffer = buffer;
-                    return;
+        while let Some(input) = self.server(node).replica_input.get_mut(&connection) {
+            let consumed = match Parser::new().parse(input, &Limits::default(), &mut parsed) {
+                Ok(Progress::Complete { consumed }) => consumed,
+                Ok(Progress::Empty { consumed }) => {
+                    input.drain(..consumed);
+                    continue;
                 }
+                Ok(Progress::Incomplete { .. }) => return,
                 Err(error) => {
                     return self.violate(format!("a replica sent malformed input: {error}"));
                 }
             };
-            session.buffer = buffer[consumed..].to_vec();
-            if is_complete {
-                let args: Vec<&[u8]> = parsed.iter(&buffer).collect();
-                self.replica_command(node, connection, &args);
-            }
+            let request: Vec<u8> = input.drain(..consumed).collect();
+            self.replica_command(node, connection, &parsed.iter(&request).collect::<Vec<_>>());
             self.perform_replication(node);
         }
     }
 
     fn replica_command(&mut self, node: usize, connection: u64, args: &[&[u8]]) {
-        let now = self.time_at(node);
-        let server = &mut self.nodes[node].server;
+        let (now, mutation) = (self.time_at(node), self.mutation);
+        let server = self.server(node);
         let id = ReplicaId(connection);
         let answer = match args {
             [b"PING"] => "+PONG\r\n".to_owned(),
             [b"REPLCONF", rest @ ..] => {
-                let end = server.log.end();
+                let end = server.node().role().log.end();
                 match server.primary.handle_replconf(now, id, "10.0.0.0", rest, end) {
                     ReplconfReply::Status(text) => format!("+{text}\r\n"),
                     ReplconfReply::Error(text) => format!("-{text}\r\n"),
@@ -259,14 +260,14 @@ impl World {
                 }
             }
             [b"PSYNC", rest @ ..] => {
-                let reaches = self.mutation == Some(Mutation::PsyncAnyOffset);
+                let reaches = mutation == Some(Mutation::PsyncAnyOffset);
                 let first = |first| if reaches { Offset(0) } else { first };
-                let window = server.log.backlog();
+                let window = server.node().role().log.backlog();
                 let window = window.map(|held| Window { first: first(held.first), end: held.end });
                 let mut rest = rest.to_vec();
-                let current = server.history.replid;
+                let current = server.position().0;
                 if let [replid, _] = rest.as_mut_slice()
-                    && self.mutation == Some(Mutation::PsyncAnyReplid)
+                    && mutation == Some(Mutation::PsyncAnyReplid)
                     && *replid != b"?"
                 {
                     *replid = current.as_str().as_bytes();
@@ -284,7 +285,7 @@ impl World {
     }
 
     fn perform_primary(&mut self, node: usize, action: primary::Action) {
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         match action {
             primary::Action::Log(_, text) => {
                 self.trace.note(self.now, format_args!("P{node} log {text}"));
@@ -294,11 +295,11 @@ impl World {
             }
             primary::Action::StartStream { id, from } => self.start_stream(node, id, from),
             primary::Action::ForgetStream(_) => {}
-            primary::Action::StartSnapshot { scan: cut, replicas, format, .. } => {
-                self.make_cut(node, cut, &replicas, format);
+            primary::Action::StartSnapshot { scan, replicas, format, .. } => {
+                self.start_snapshot(node, scan, &replicas, format);
             }
-            primary::Action::SendSnapshot { scan: cut, replicas, mark } => {
-                let mut bytes = server.cuts.get(&cut).cloned().unwrap_or_default();
+            primary::Action::SendSnapshot { scan, replicas, mark } => {
+                let mut bytes = server.snapshots.get(&scan).cloned().unwrap_or_default();
                 if let Some(mark) = mark {
                     bytes.extend_from_slice(mark.as_str().as_bytes());
                 }
@@ -306,19 +307,15 @@ impl World {
                 for replica in replicas {
                     let piece = bytes.len() / SNAPSHOT_PIECES + 1;
                     let sending = OutgoingSnapshot { bytes: bytes.clone(), sent: 0, piece };
-                    self.nodes[node].server.sending.insert(replica.0, sending);
+                    self.server(node).sending.insert(replica.0, sending);
                     self.queue.plan(self.now, Event::Piece { node, life, replica: replica.0 });
                 }
             }
-            primary::Action::CancelSnapshot(cut) => {
-                server.cuts.remove(&cut);
+            primary::Action::CancelSnapshot(scan) => {
+                server.snapshots.remove(&scan);
             }
-            primary::Action::RetainBacklog(bytes) => {
-                if server.log.backlog().is_none() {
-                    server.log.retain(bytes);
-                }
-            }
-            primary::Action::ReleaseBacklog => server.log.release(),
+            primary::Action::RetainBacklog(bytes) => server.node().role().log.retain(bytes),
+            primary::Action::ReleaseBacklog => server.node().role().log.release(),
             primary::Action::AppendPing => self.append_keyless(node, &[b"PING"]),
             primary::Action::AppendGetAck => {
                 self.append_keyless(node, &[b"REPLCONF", b"GETACK", b"*"]);
@@ -328,44 +325,52 @@ impl World {
     }
 
     fn append_keyless(&mut self, node: usize, args: &[&[u8]]) {
-        let server = &mut self.nodes[node].server;
-        server.batch.begin();
-        server.batch.keyless(args);
-        server.batch.finish(oplog::Framing::Plain);
-        server.log.append(&server.batch);
-        self.note_contents(node);
+        let now = self.time_at(node);
+        let engine = self.server(node).node();
+        if engine.originates() && !engine.role().fence.holds(now) {
+            let mut batch = Batch::new();
+            batch.keyless(args);
+            batch.finish(Framing::Plain);
+            engine.role().log.append(&batch);
+            self.note_contents(node);
+        }
     }
 
-    fn make_cut(
+    fn start_snapshot(
         &mut self,
         node: usize,
-        cut: SnapshotScanId,
+        scan: SnapshotScanId,
         replicas: &[ReplicaId],
         format: Format,
     ) {
         let (mark, now) = (RunId::generate(&mut self.random), self.time_at(node));
-        let server = &mut self.nodes[node].server;
-        let (bytes, offset) = (server.snapshot().to_bytes(), server.log.end());
-        server.log.force_select();
+        let server = self.server(node);
+        let (offset, bytes) = match write_snapshot(server.node()) {
+            Ok(written) => written,
+            Err(error) => {
+                return self.violate(format!("node {node} cannot write a snapshot: {error}"));
+            }
+        };
         for replica in replicas {
-            if let Ok(reader) = server.log.reader(offset) {
+            if let Ok(reader) = server.node().role().log.reader(offset) {
                 server.waiting.insert(replica.0, reader);
             }
         }
         let length = bytes.len() as u64;
-        server.cuts.insert(cut, bytes);
-        server.primary.handle_snapshot_started(now, cut, Ok(offset), mark);
+        server.snapshots.insert(scan, bytes);
+        server.primary.handle_snapshot_started(now, scan, Ok(offset), mark);
         if format == Format::Length {
-            server.primary.handle_snapshot_length(now, cut, length);
+            server.primary.handle_snapshot_length(now, scan, length);
         }
     }
 
     fn start_stream(&mut self, node: usize, id: ReplicaId, from: Offset) {
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         let waiting = server.waiting.remove(&id.0).filter(|reader| reader.position() == from);
-        match waiting.map_or_else(|| server.log.reader(from), Ok) {
+        match waiting.map_or_else(|| server.node().role().log.reader(from), Ok) {
             Ok(reader) => {
                 server.readers.insert(id.0, reader);
+                self.pump_streams(node);
             }
             Err(error) => {
                 self.violate(format!("cannot start the stream at the agreed offset: {error}"));
@@ -376,7 +381,7 @@ impl World {
     /// Sends the next chunk of a snapshot.
     pub(crate) fn send_piece(&mut self, node: usize, replica: u64) {
         let now = self.time_at(node);
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         let Some(sending) = server.sending.get_mut(&replica) else { return };
         let end = (sending.sent + sending.piece).min(sending.bytes.len());
         let piece = sending.bytes[sending.sent..end].to_vec();
@@ -386,7 +391,7 @@ impl World {
             server.sending.remove(&replica);
         }
         self.send(replica, Side::Caller, Payload::Bytes(piece));
-        let server = &mut self.nodes[node].server;
+        let server = self.server(node);
         if done {
             server.primary.handle_snapshot_sent(now, ReplicaId(replica));
         } else {
@@ -398,12 +403,12 @@ impl World {
         self.server_turn(node);
     }
 
-    /// Sends new replication log data to every online replica.
+    /// Sends new replication log data to every online replica, and tells the reply barrier.
     pub(crate) fn pump_streams(&mut self, node: usize) {
-        for id in self.nodes[node].server.readers.keys().copied().collect::<Vec<_>>() {
+        for id in self.server(node).readers.keys().copied().collect::<Vec<_>>() {
             loop {
                 let mut bytes = Vec::new();
-                let Some(reader) = self.nodes[node].server.readers.get_mut(&id) else { break };
+                let Some(reader) = self.server(node).readers.get_mut(&id) else { break };
                 match reader.read(STREAM_PIECE_BYTES, &mut bytes) {
                     Ok(0) => break,
                     Ok(_) => self.send(id, Side::Caller, Payload::Bytes(bytes)),
@@ -416,5 +421,20 @@ impl World {
                 }
             }
         }
+        let server = self.server(node);
+        let sent = server.readers.values().map(Reader::position).max();
+        server.node().role().barrier.publish(Watermark::Handed, sent);
     }
+}
+
+/// Returns the offset and the bytes of a snapshot for a full sync.
+fn write_snapshot(node: &engine::Node) -> io::Result<(Offset, Vec<u8>)> {
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    let point = SnapshotPoint::for_replicas(node, &exclusive, rdb::Dialect::Redis);
+    let point = point.ok_or(io::ErrorKind::ResourceBusy)?;
+    drop(exclusive);
+    let offset = point.offset;
+    let mut writer = rdb::Writer::begin(Vec::new(), snapshot::options(node.settings(), &point))?;
+    point.write(node, &mut writer, |_| true)?;
+    Ok((offset, writer.finish()?))
 }

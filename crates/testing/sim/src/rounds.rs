@@ -10,6 +10,7 @@ use crate::event::Event;
 use crate::fault::{Fault, Kinds, random_round};
 use crate::machine::Machine;
 use crate::mutation::Mutation;
+use crate::server::Server;
 use crate::setup::{GROUP, NODES, Setup, between, host_of};
 use crate::trace::Trace;
 use crate::world::World;
@@ -62,6 +63,8 @@ pub struct Outcome {
     pub lost_old: u64,
     /// Full syncs.
     pub full_syncs: u64,
+    /// AOF rewrites.
+    pub rewrites: u64,
     /// Nodes that restarted with a new disk.
     pub replaced: u64,
 }
@@ -119,6 +122,7 @@ impl World {
         outcome.failover_times = std::mem::take(&mut ledger.failover_times);
         outcome.tried = ledger.tried;
         outcome.full_syncs = ledger.full_syncs;
+        outcome.rewrites = ledger.rewrites;
         outcome.events = self.events;
         outcome.hash = self.trace.hash();
     }
@@ -211,8 +215,7 @@ impl World {
         let Some(primary) = self.named_primary().filter(|_| self.ledger.violation.is_none()) else {
             return;
         };
-        let keys = &self.nodes[primary].server.keys;
-        let lost = |key: &&Vec<u8>| !keys.contains_key(*key);
+        let lost = |key: &&Vec<u8>| !self.nodes[primary].has_key(key);
         let acknowledged = &self.ledger.acknowledged;
         let lost_count = acknowledged.iter().filter(|key| lost(key)).count() as u64;
         let held_by_all = self.ledger.held_by_all.iter().flatten();
@@ -239,14 +242,10 @@ impl World {
         let Some(primary) = self.named_primary().filter(|_| self.ledger.violation.is_none()) else {
             return;
         };
-        let keys = self.nodes[primary].server.keys.keys();
-        let written: Vec<Vec<u8>> =
-            keys.filter(|key| key.starts_with(b"client")).cloned().collect();
-        if !written.is_empty() {
-            let words = std::iter::once(&b"DEL"[..]).chain(written.iter().map(Vec::as_slice));
-            self.originate(primary, &words.collect::<Vec<_>>());
-            self.server_turn(primary);
-        }
+        self.nodes.iter_mut().for_each(|node| node.disk.promised.clear());
+        let mut arguments = vec![b"DEL".to_vec()];
+        arguments.extend(self.server(primary).keys(b"client"));
+        self.originate(primary, &arguments);
     }
 
     /// Returns whether every sentinel has discovered the other sentinels and both replicas.
@@ -270,7 +269,8 @@ impl World {
         });
         let first = named.next()?;
         let node = &self.nodes[first.0];
-        let serves = node.alive && node.listening && node.server.follows.is_none();
+        let serves =
+            node.listening && node.server.as_ref().is_some_and(|one| one.follows.is_none());
         (serves && named.all(|other| other == first)).then_some(first.0)
     }
 
@@ -283,18 +283,16 @@ impl World {
         let Some(primary) = self.served_by() else { return false };
         let settled =
             |node: &crate::node::Node| node.sentinel.as_ref().is_some_and(|s| !s.is_failing_over());
-        let expected = &self.nodes[primary].server;
+        let contents = |server: &Server| (server.position(), server.digest.sum());
+        let expected = self.nodes[primary].server.as_ref().map(contents);
         let equal = |index: usize| {
             let node = &self.nodes[index];
-            let actual = &node.server;
-            node.alive
-                && node.listening
-                && actual.follows == Some(primary)
-                && actual.replica.is_link_up()
-                && actual.log.end() == expected.log.end()
-                && actual.history.replid == expected.history.replid
-                && actual.digest == expected.digest
-                && actual.keys == expected.keys
+            node.server.as_ref().is_some_and(|server| {
+                node.listening
+                    && server.follows == Some(primary)
+                    && server.replica.is_link_up()
+                    && Some(contents(server)) == expected
+            })
         };
         let sends_clients_here =
             |node: &crate::node::Node| node.clients_sent_to.is_none_or(|sent| sent == primary);
@@ -315,17 +313,14 @@ impl World {
         for (index, node) in self.nodes.iter().enumerate() {
             let named = node.sentinel.as_ref().and_then(Machine::primary);
             let named = named.map(|(address, epoch)| (host_of(&address.host), epoch));
-            let server = &node.server;
+            let server = node.server.as_ref();
+            let replication =
+                server.map(|one| (one.follows, one.replica.is_link_up(), one.position().1));
             let _ = write!(
                 text,
-                "[{index}: alive {} listens {} follows {:?} link {} offset {} keys {} epoch {} \
-                 names {named:?}] ",
-                node.alive,
+                "[{index}: listens {} (follows, link, offset) {replication:?} keys {} epoch {} names {named:?}] ",
                 node.listening,
-                server.follows,
-                server.replica.is_link_up(),
-                server.log.end(),
-                server.keys.len(),
+                node.key_count(),
                 node.disk.identity.epoch,
             );
         }

@@ -15,6 +15,7 @@ use std::fmt;
 impl World {
     /// Performs a sentinel's pending actions and checks the configuration that it reports.
     pub(crate) fn watcher_turn(&mut self, node: usize) {
+        self.update_fence(node);
         while let Some(action) = self.nodes[node].sentinel.as_mut().and_then(Machine::poll_action) {
             self.perform_watcher(node, action);
         }

@@ -1,30 +1,67 @@
-//! Connections to a server from sentinels, clients and starting nodes. Replicas send raw bytes, which `replication.rs`
-//! handles.
+//! The event loop of a simulated server: it runs the requests of sentinels, clients and starting nodes on the engine,
+//! and releases their replies through the reply barrier. Replicas send raw bytes, which `replication.rs` handles.
 
 use crate::mutation::Mutation;
-use crate::setup::host_of;
 use crate::traffic::{Notice, Payload, Side};
 use crate::world::World;
+use base::Offset;
+use engine::Session;
+use engine::connections::client::Origin;
+use engine::connections::mailbox::Message;
+use engine::context::Outcome;
 use psync::primary::ReplicaId;
+use resp::Value;
 use sentinel::Reply;
+use std::collections::VecDeque;
+
+/// The INFO sections that come from the engine. The others depend on the host, or lock all shards, which is too slow.
+const INFO: [&str; 3] = ["INFO", "server", "replication"];
+
+/// A client connection.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    session: Session,
+    /// Requests that have not run, because the first one is parked.
+    input: VecDeque<Vec<Vec<u8>>>,
+    /// Replies that have not passed the reply barrier.
+    output: Vec<u8>,
+    /// The keys of the writes that `output` acknowledges.
+    written: Vec<Vec<u8>>,
+    /// The offset that the barrier must reach, and the last one that it has let through.
+    tag: Offset,
+    passed: Offset,
+    /// The barrier's generation in which `output` was first held.
+    held_in: Option<u64>,
+    /// CONFIG REWRITE has been queued or has run.
+    rewrites_config: bool,
+}
 
 impl World {
     /// Handles an event on a connection to a server.
-    pub(crate) fn session(&mut self, node: usize, connection: u64, notice: Notice) {
+    pub(crate) fn session(&mut self, node: usize, id: u64, notice: Notice) {
         match notice {
             Notice::Opened | Notice::Refused => {}
             Notice::Closed => {
-                self.drop_session(node, connection);
+                self.drop_session(node, id);
                 let now = self.time_at(node);
-                self.nodes[node].server.primary.handle_closed(now, ReplicaId(connection));
+                self.server(node).primary.handle_closed(now, ReplicaId(id));
             }
             Notice::Data(Payload::Command(command)) => {
-                self.nodes[node].server.sessions.entry(connection).or_default();
-                if let Some(reply) = self.command(node, connection, command) {
-                    self.send(connection, Side::Caller, Payload::Reply(reply));
-                }
+                let server = self.server(node);
+                let connection = server.clients.entry(id).or_insert_with(|| Connection {
+                    session: Session::new(server.engine.borrow_owner().connect(Origin::default())),
+                    input: VecDeque::new(),
+                    output: Vec::new(),
+                    written: Vec::new(),
+                    tag: Offset(0),
+                    passed: Offset(0),
+                    held_in: None,
+                    rewrites_config: false,
+                });
+                connection.input.push_back(command);
+                self.run_requests(node, id);
             }
-            Notice::Data(Payload::Bytes(bytes)) => self.replica_bytes(node, connection, &bytes),
+            Notice::Data(Payload::Bytes(bytes)) => self.replica_bytes(node, id, &bytes),
             Notice::Data(Payload::Reply(_)) => {
                 self.violate(format!("a reply was sent to the server of node {node}"));
             }
@@ -32,100 +69,190 @@ impl World {
         self.server_turn(node);
     }
 
-    fn command(&mut self, node: usize, connection: u64, command: Vec<Vec<u8>>) -> Option<Reply> {
-        let session = self.nodes[node].server.sessions.get_mut(&connection)?;
-        let name = command.first().cloned().unwrap_or_default();
-        if name == b"EXEC" {
-            let queued = session.queued.take()?;
-            let replies = queued.into_iter();
-            let replies = replies.filter_map(|c| self.execute(node, connection, &c)).collect();
-            return Some(Reply::Array(replies));
+    /// Closes a connection to the server and removes its state.
+    pub(crate) fn drop_session(&mut self, node: usize, id: u64) {
+        let server = self.server(node);
+        if let Some(Connection { mut session, .. }) = server.clients.remove(&id) {
+            server.node().end_session(&mut session);
+            server.node().connections().clients.remove(session.info.id);
         }
-        if let Some(queued) = &mut session.queued {
-            queued.push(command);
-            return Some(Reply::Status("QUEUED".to_owned()));
+        server.replica_input.remove(&id);
+        server.waiting.remove(&id);
+        server.sending.remove(&id);
+        if server.readers.remove(&id).is_some() {
+            server.flushed = None;
         }
-        if name == b"MULTI" {
-            session.queued = Some(Vec::new());
-            return Some(Reply::ok());
-        }
-        self.execute(node, connection, &command)
+        self.close(id, Side::Callee);
     }
 
-    fn execute(&mut self, node: usize, connection: u64, command: &[Vec<u8>]) -> Option<Reply> {
-        let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
-        let reply = match args.as_slice() {
-            [b"PING"] => Reply::Status("PONG".to_owned()),
-            [b"INFO", ..] => Reply::bulk(self.info(node)),
-            [b"SUBSCRIBE", channel] => {
-                let session = self.nodes[node].server.sessions.get_mut(&connection)?;
-                session.subscribed = true;
-                let words = [Reply::bulk("subscribe"), Reply::bulk(channel), Reply::Integer(1)];
-                Reply::Array(words.into())
+    /// Runs the requests of a connection until one is parked.
+    fn run_requests(&mut self, node: usize, id: u64) {
+        let Some(mut connection) = self.server(node).clients.remove(&id) else { return };
+        while let Some(request) = connection.input.pop_front() {
+            if !self.run_request(node, &mut connection, &request) {
+                connection.input.push_front(request);
+                break;
             }
-            [b"PUBLISH", channel, text] => self.publish(node, channel, text),
-            [b"SLAVEOF", b"NO", b"ONE"] => {
-                self.trace.note(self.now, format_args!("node {node} is promoted"));
-                self.promote(node);
-                Reply::ok()
+        }
+        self.server(node).clients.insert(id, connection);
+    }
+
+    /// Runs one request. Returns false if it is parked.
+    fn run_request(
+        &mut self,
+        node: usize,
+        connection: &mut Connection,
+        request: &[Vec<u8>],
+    ) -> bool {
+        let (now, mutation) = (self.time_at(node), self.mutation);
+        let server = self.server(node);
+        let encode =
+            |arguments: &[&str]| arguments.iter().map(|one| one.as_bytes().to_vec()).collect();
+        let replacement: Option<Vec<Vec<u8>>> = match request[0].as_slice() {
+            b"INFO" => {
+                server.publish_status(now);
+                Some(encode(&INFO))
             }
-            [b"SLAVEOF", host, _port] => {
-                let primary = std::str::from_utf8(host).ok().and_then(host_of);
-                let is_primary = self.nodes[node].server.follows.is_none();
-                if is_primary && self.mutation == Some(Mutation::StayPrimary) {
-                    return Some(Reply::ok());
-                }
-                match primary {
-                    Some(primary) if primary != node => {
-                        self.trace.note(self.now, format_args!("node {node} follows {primary}"));
-                        self.follow(node, primary);
-                        Reply::ok()
-                    }
-                    _ => Reply::Error("ERR Invalid master".to_owned()),
-                }
+            // The configuration file is not simulated, apart from the role.
+            b"CONFIG" => {
+                connection.rewrites_config = true;
+                Some(encode(&["PING"]))
             }
-            [b"CONFIG", b"REWRITE"] => {
-                let here = &mut self.nodes[node];
-                here.disk.follows = here.server.follows;
-                Reply::ok()
+            b"SLAVEOF" if mutation == Some(Mutation::StayPrimary) && server.follows.is_none() => {
+                Some(encode(&["PING"]))
             }
-            [b"CLIENT", b"KILL", b"TYPE", kind] => self.kill_clients(node, connection, kind),
-            [b"SET", key, _] if self.nodes[node].server.follows.is_some() => {
-                self.trace.note(self.now, format_args!("READONLY {}", key.escape_ascii()));
-                Reply::Error("READONLY You can't write against a read only replica.".to_owned())
-            }
-            [b"SET", ..] => {
-                self.originate(node, &args);
-                Reply::ok()
-            }
-            _ => Reply::ok(),
+            _ => None,
         };
-        Some(reply)
+        // The server does this 10 times per second.
+        server.node().refresh();
+        let history = server.node().role().replication.state().history;
+        let end = server.node().role().log.end();
+        let arguments = replacement.as_deref().unwrap_or(request);
+        let start = connection.output.len();
+        let outcome = server.execute(&mut connection.session, arguments, &mut connection.output);
+        if request[0] == b"INFO" {
+            add_key_count(&mut connection.output, start, server.digest.keys());
+        }
+        let role = server.node().role();
+        if mutation == Some(Mutation::ReuseReplid) {
+            role.replication.state().history = history;
+        }
+        let has_written = role.log.end() != end;
+        connection.tag = if role.barrier.orders_reads() {
+            role.log.end()
+        } else {
+            connection.session.last_write
+        };
+        if server.node().data().failure.has_failed() {
+            self.violate(format!("the engine of node {node} has failed"));
+        }
+        if has_written {
+            connection.written.extend(request.get(1).filter(|_| request[0] == b"SET").cloned());
+            self.note_contents(node);
+            self.check_lease(node);
+        }
+        self.adopt_role(node);
+        if connection.session.queue.is_none() && std::mem::take(&mut connection.rewrites_config) {
+            self.nodes[node].disk.follows = self.server(node).follows;
+        }
+        match outcome {
+            Outcome::Done => {}
+            Outcome::Parked => return false,
+            other => self.violate(format!("a request to node {node} has the outcome {other:?}")),
+        }
+        true
     }
 
-    fn publish(&mut self, node: usize, channel: &[u8], text: &[u8]) -> Reply {
-        let sessions = &self.nodes[node].server.sessions;
-        let subscribed = sessions.iter().filter(|(_, session)| session.subscribed);
-        let listeners: Vec<u64> = subscribed.map(|(&connection, _)| connection).collect();
-        let message = [Reply::bulk("message"), Reply::bulk(channel), Reply::bulk(text)];
-        for &connection in &listeners {
-            let message = Reply::Array(message.to_vec());
-            self.send(connection, Side::Caller, Payload::Reply(message));
+    /// Handles the messages that the engine has sent to its event loop.
+    pub(crate) fn deliver_mail(&mut self, node: usize) {
+        while self.server(node).mailbox.has_mail() {
+            let mailbox = &self.server(node).mailbox;
+            let messages = mailbox.take();
+            mailbox.settle();
+            for message in messages {
+                self.handle_message(node, message);
+            }
         }
-        Reply::Integer(i64::try_from(listeners.len()).unwrap_or(i64::MAX))
     }
 
-    /// Runs `CLIENT KILL TYPE`, which closes all connections of that type except the caller's.
-    fn kill_clients(&mut self, node: usize, caller: u64, kind: &[u8]) -> Reply {
-        let pubsub = kind == b"pubsub";
-        let sessions = &self.nodes[node].server.sessions;
-        let doomed = sessions.iter().filter(|&(&connection, session)| {
-            connection != caller && !session.is_replica && session.subscribed == pubsub
-        });
-        let doomed: Vec<u64> = doomed.map(|(&connection, _)| connection).collect();
-        for &connection in &doomed {
-            self.drop_session(node, connection);
+    fn handle_message(&mut self, node: usize, message: Message) {
+        let clients = &mut self.server(node).clients;
+        match message {
+            Message::Push(push) => {
+                for connection in clients.values_mut() {
+                    if push.clients.contains(&connection.session.info.id) {
+                        connection.output.extend_from_slice(&push.resp2);
+                    }
+                }
+            }
+            Message::Close(client, _) => {
+                let found = clients.iter().find(|(_, one)| one.session.info.id == client);
+                if let Some((&id, _)) = found {
+                    self.drop_session(node, id);
+                }
+            }
+            Message::Recheck => {
+                let parked = clients.iter().filter(|(_, one)| !one.input.is_empty());
+                for id in parked.map(|(&id, _)| id).collect::<Vec<_>>() {
+                    self.run_requests(node, id);
+                }
+            }
+            other => self.violate(format!("the engine of node {node} sent {other:?}")),
         }
-        Reply::Integer(i64::try_from(doomed.len()).unwrap_or(i64::MAX))
+    }
+
+    /// Sends the replies that pass the reply barrier.
+    pub(crate) fn release_replies(&mut self, node: usize) {
+        let (now, obeys) = (self.time_at(node), self.mutation != Some(Mutation::IgnoreBarrier));
+        let server = self.server(node);
+        let barrier = &server.engine.borrow_owner().role().barrier;
+        let mut released = Vec::new();
+        for (&id, one) in server.clients.iter_mut().filter(|(_, one)| !one.output.is_empty()) {
+            if obeys && one.tag != one.passed && barrier.must_hold(one.tag, now) {
+                one.held_in.get_or_insert(barrier.generation());
+                continue;
+            }
+            one.passed = one.session.last_write;
+            let is_void = one.held_in.take().is_some_and(|held| held != barrier.generation());
+            let (output, written) =
+                (std::mem::take(&mut one.output), std::mem::take(&mut one.written));
+            released.push((id, is_void, output, written));
+        }
+        for (id, is_void, output, written) in released {
+            if is_void {
+                // A full sync has discarded the writes that these replies would confirm.
+                self.drop_session(node, id);
+                continue;
+            }
+            self.nodes[node].disk.promised.extend(written);
+            let mut rest = output.as_slice();
+            while let Ok(Some((value, len))) = resp::value::decode(rest) {
+                self.send(id, Side::Caller, Payload::Reply(reply_of(value)));
+                rest = &rest[len..];
+            }
+        }
+    }
+}
+
+/// Adds the keyspace section to the INFO reply that begins at `start`.
+fn add_key_count(output: &mut Vec<u8>, start: usize, keys: usize) {
+    if let Ok(Some((Value::Bulk(mut text), _))) = resp::value::decode(&output[start..])
+        && keys > 0
+    {
+        text.extend(format!("db0:keys={keys},expires=0,avg_ttl=0\r\n").into_bytes());
+        output.truncate(start);
+        resp::Writer::new(output, resp::Protocol::Resp2).bulk(text);
+    }
+}
+
+fn reply_of(value: Value) -> Reply {
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    match value {
+        Value::Simple(bytes) => Reply::Status(text(bytes)),
+        Value::Error(bytes) => Reply::Error(text(bytes)),
+        Value::Integer(number) => Reply::Integer(number),
+        Value::Bulk(bytes) => Reply::Bulk(bytes),
+        Value::Array(items) => Reply::Array(items.into_iter().map(reply_of).collect()),
+        _ => Reply::Null,
     }
 }

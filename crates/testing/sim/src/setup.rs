@@ -1,12 +1,14 @@
 //! The random parameters of a world. The seed determines the network latency, the Sentinel and replication settings,
-//! and the save interval.
+//! and the persistence.
 //!
 //! The ranges are chosen to make rare races common: slow networks split votes, small backlogs force full syncs, and
 //! short timeouts make failovers overlap.
 
 use crate::clock::NOMINAL_RATE;
+use crate::persistence::Persistence;
 use base::Millis;
 use base::random::Random;
+use conf::AppendFsync;
 
 /// The number of nodes in a group. Each has a server and a sentinel.
 pub const NODES: usize = 3;
@@ -44,9 +46,13 @@ pub struct Setup {
     /// `repl-diskless-sync`.
     pub diskless: bool,
     /// `repl-diskless-sync-delay`.
-    pub diskless_delay: Millis,
-    /// Milliseconds between two snapshots on disk; 0 for none.
-    pub save_period: u64,
+    pub diskless_delay_s: u64,
+    /// How the servers store their data.
+    pub persistence: Persistence,
+    /// The longest delay between a write and its flush to the replicas and the AOF.
+    pub flush_max: u64,
+    /// `fence-isolated-primary`.
+    pub keeps_leases: bool,
     /// Milliseconds between two writes of a client, on average.
     pub write_period: u64,
     /// The longest time a snapshot takes to load.
@@ -84,8 +90,21 @@ impl Setup {
             repl_timeout: Millis(pick(random, &[5_000, 10_000, 60_000])),
             backlog_bytes: pick(random, &[1 << 10, 16 << 10, 1 << 20]),
             diskless: random.one_in(2),
-            diskless_delay: Millis(pick(random, &[0, 100, 1_000])),
-            save_period: pick(random, &[0, 1_000, 5_000]),
+            diskless_delay_s: pick(random, &[0, 0, 1]),
+            persistence: pick(
+                random,
+                &[
+                    Persistence::None,
+                    Persistence::None,
+                    Persistence::Snapshots(Millis(1_000)),
+                    Persistence::Snapshots(Millis(5_000)),
+                    Persistence::AppendOnly(AppendFsync::Everysec),
+                    Persistence::AppendOnly(AppendFsync::Always),
+                ],
+            ),
+            flush_max: pick(random, &[0, 0, 2, 20]),
+            // On a slow network, a lease ends before it can be renewed.
+            keeps_leases: random.one_in(3) && latency_spread <= 5,
             write_period: between(random, 15, 90),
             load_max: pick(random, &[5, 100, 1_000]),
             piece_max: pick(random, &[2, 20, 200]),

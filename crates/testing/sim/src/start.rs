@@ -10,7 +10,7 @@ use crate::traffic::{Notice, Party, Payload, Purpose, Side};
 use crate::world::World;
 use base::{HostPort, Millis};
 use sentinel::Reply;
-use sentinel::start::{DatasetHeader, Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
+use sentinel::start::{Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
 use std::collections::BTreeMap;
 
 /// The state of a node's startup check.
@@ -29,14 +29,9 @@ pub(crate) struct StartupCheck {
 
 impl World {
     pub(crate) fn begin_start(&mut self, node: usize) {
+        let head = self.server(node).loaded.clone();
         let here = &self.nodes[node];
         let identity = here.disk.identity;
-        let saved = here.disk.snapshot.as_ref();
-        let head = DatasetHeader {
-            history: saved.map(|saved| (saved.replid, saved.offset)),
-            has_keys: saved.is_some_and(|saved| !saved.keys.is_empty()),
-            is_restored: false,
-        };
         let configured = here.disk.follows.map(|node| HostPort::new(host_name(node), SERVER_PORT));
         let machine = Start::new(head, (identity.group, identity.epoch), configured);
         self.nodes[node].starting = Some(StartupCheck {
@@ -160,9 +155,7 @@ impl World {
         let election = Millis(self.setup.down_after + 2 * self.setup.failover_timeout);
         let now = self.time_at(node);
         let is_early = |since: &Millis| now.since(*since) < election;
-        if self.nodes[node].server.keys.is_empty()
-            && start.holders.values().min().is_some_and(is_early)
-        {
+        if self.nodes[node].key_count() == 0 && start.holders.values().min().is_some_and(is_early) {
             self.violate(format!(
                 "node {node} starts as an empty primary although a server reported having data"
             ));
@@ -214,7 +207,7 @@ mod tests {
         world.run(60_000, |_| false);
         assert_eq!(world.ledger.violation, None, "seed {seed}");
         let primary = world.named_primary().unwrap();
-        (world.nodes[primary].server.keys.len(), world.ledger.emptied.is_some())
+        (world.nodes[primary].key_count(), world.ledger.emptied.is_some())
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::fmt::{self, Write as _};
 use std::io::Write;
 
 /// The FNV-1a offset basis.
-const HASH_START: u64 = 0xcbf2_9ce4_8422_2325;
+pub(crate) const HASH_START: u64 = 0xcbf2_9ce4_8422_2325;
 /// The FNV-1a prime.
 const HASH_PRIME: u64 = 0x0100_0000_01b3;
 
@@ -67,6 +67,3 @@ impl fmt::Debug for Trace {
             .finish_non_exhaustive()
     }
 }
-
-/// The hash of empty input, which is the initial digest of a node.
-pub(crate) const EMPTY_DIGEST: u64 = HASH_START;

@@ -18,6 +18,7 @@ use crate::trace::Trace;
 use crate::traffic::{Notice, Part, Party, Payload, Purpose, Role};
 use base::Millis;
 use base::random::Random;
+use base::simulation::Simulation;
 
 /// The start of virtual time. It is not zero, because state machines may subtract from it.
 const BEGINNING: Millis = Millis(10_000);
@@ -25,6 +26,8 @@ const BEGINNING: Millis = Millis(10_000);
 /// The state of one simulation.
 #[derive(Debug)]
 pub struct World {
+    /// The source of time and randomness for the engines.
+    pub(crate) simulation: Simulation,
     pub(crate) now: Millis,
     pub(crate) random: Random,
     pub(crate) setup: Setup,
@@ -50,6 +53,7 @@ impl World {
         let mut random = Random::from_seed(seed);
         let setup = Setup::draw(&mut random);
         let mut world = World {
+            simulation: Simulation::start(seed),
             now: BEGINNING,
             clocks: setup.clock_rates.map(|rate| Clock::new(BEGINNING, rate)),
             setup,
@@ -126,6 +130,9 @@ impl World {
             Event::Piece { node, .. }
             | Event::Loaded { node, .. }
             | Event::StartTurn { node, .. }
+            | Event::Flush { node, .. }
+            | Event::Rewritten { node, .. }
+            | Event::Wake { node, .. }
             | Event::Save { node, .. } => Some((*node, Part::Server)),
             _ => None,
         };
@@ -140,7 +147,7 @@ impl World {
             Event::Packet { connection, to, packet } => self.packet_arrives(connection, to, packet),
             Event::ConnectTimeout { connection } => self.connect_timed_out(connection),
             Event::Notify { party, life, connection, role, notice } => {
-                if self.life_of(party) == life {
+                if party.part().is_none_or(|(node, _)| self.lives(node, life)) {
                     self.notice_arrives(party, connection, role, notice);
                 }
             }
@@ -153,7 +160,19 @@ impl World {
             }
             Event::StartTurn { node, life } if self.lives(node, life) => self.start_turn(node),
             Event::Save { node, life } if self.lives(node, life) => self.save(node),
-            Event::Piece { .. }
+            Event::Flush { node, life } if self.lives(node, life) => {
+                self.flush(node);
+                self.server_turn(node);
+            }
+            Event::Rewritten { node, life } if self.lives(node, life) => {
+                self.finish_rewrite(node);
+                self.server_turn(node);
+            }
+            Event::Wake { node, life } if self.lives(node, life) => self.server_turn(node),
+            Event::Flush { .. }
+            | Event::Rewritten { .. }
+            | Event::Wake { .. }
+            | Event::Piece { .. }
             | Event::Loaded { .. }
             | Event::StartTurn { .. }
             | Event::Save { .. } => {}
@@ -202,12 +221,15 @@ impl World {
         }
         match part {
             Part::Server => {
-                let server = &mut self.nodes[node].server;
+                let server = self.server(node);
                 if server.primary.poll_timeout().is_some_and(|at| at <= now) {
                     server.primary.handle_timeout(now);
                 }
                 if server.replica.poll_timeout().is_some_and(|at| at <= now) {
                     server.replica.handle_timeout(now);
+                }
+                if server.writer_due.is_some_and(|at| at <= now) {
+                    self.step_writer(node);
                 }
                 self.server_turn(node);
             }
@@ -231,10 +253,9 @@ impl World {
 
     /// Returns the scheduled time of a state machine's timer.
     fn armed(&mut self, node: usize, part: Part) -> &mut Option<Millis> {
-        let here = &mut self.nodes[node];
         match part {
-            Part::Server => &mut here.server.armed,
-            Part::Watcher => &mut here.armed,
+            Part::Server => &mut self.server(node).armed,
+            Part::Watcher => &mut self.nodes[node].armed,
         }
     }
 
@@ -243,11 +264,14 @@ impl World {
         let here = &self.nodes[node];
         let life = here.life;
         let wanted = match part {
-            Part::Server => {
-                let machines =
-                    [here.server.primary.poll_timeout(), here.server.replica.poll_timeout()];
-                machines.into_iter().flatten().min()
-            }
+            Part::Server => here.server.as_ref().and_then(|server| {
+                let timers = [
+                    server.primary.poll_timeout(),
+                    server.replica.poll_timeout(),
+                    server.writer_due,
+                ];
+                timers.into_iter().flatten().min()
+            }),
             Part::Watcher => here.sentinel.as_ref().and_then(Machine::poll_timeout),
         };
         let Some(at) = wanted else { return };

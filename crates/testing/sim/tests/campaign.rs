@@ -83,6 +83,8 @@ fn mutations_are_detected_without_false_positives() {
         (Mutation::PsyncAnyReplid, &["has divergent data"]),
         (Mutation::PsyncAnyOffset, &["cannot start the stream at the agreed offset"]),
         (Mutation::SkipCommands, &["has divergent data"]),
+        (Mutation::IgnoreBarrier, &["acknowledged writes from its AOF"]),
+        (Mutation::IgnoreLease, &["ms of isolation"]),
     ] {
         // Two mutations rarely have an effect, so their campaigns start near a seed where they do.
         let first = match rule {

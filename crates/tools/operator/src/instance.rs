@@ -9,7 +9,6 @@
 //! ```text
 //! supervise   runs the server and chooses its initial role (`boot` decides for a pod without data)
 //! watch       polls the server and its sentinel
-//! fence       pauses writes on an isolated primary
 //! reload      applies changed settings, users and passwords to the running server
 //! label       updates the pod labels and the lease
 //! forwarding  serves clients that the Service still routes to a former primary
@@ -24,7 +23,6 @@ mod cluster;
 mod config_file;
 mod connector;
 mod dns;
-mod fence;
 mod files;
 mod forwarding;
 mod label;
@@ -96,7 +94,6 @@ fn run(options: Options) -> Result<ExitCode, String> {
         thread.map(|_| ()).map_err(|error| format!("cannot start a thread: {error}"))
     };
     duty("watch", watch::run)?;
-    duty("fence", fence::run)?;
     duty("live", reload::run)?;
     duty("label", label::run)?;
     duty("forwarding", forwarding::run)?;

@@ -39,6 +39,9 @@ macro_rules! network_settings {
             Row::number("max-new-connections-per-cycle", 10, 1, 1000);
         /// TCP port of the embedded sentinel. 0 disables the embedded sentinel.
         sentinel_port: Number = Row::number("sentinel-port", 0, 0, 65535).immutable().hidden();
+        /// Pauses writes on a primary whose embedded sentinel has not reached enough other sentinels to rule out a
+        /// failover for half of `down-after-milliseconds`. Requires `sentinel-port`.
+        fence_isolated_primary: Flag = Row::flag("fence-isolated-primary", false).immutable().hidden();
         /// Password required for every command of the embedded sentinel. If empty, discovery needs no authentication,
         /// and changes require one of the server's users.
         sentinel_requirepass: Text =

@@ -300,7 +300,7 @@ impl Primary {
             _ => {}
         }
         let after = || self.links.get(&id).and_then(|link| link.state.confirmed_offset());
-        debug_assert!(
+        base::invariant!(
             (before..=before.max(Some(end))).contains(&after()),
             "an ACK changed the offset from {before:?} to {:?}, and the log ends at {end}",
             after()

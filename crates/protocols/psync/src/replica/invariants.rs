@@ -1,4 +1,4 @@
-//! Asserts the invariants of a replica's offsets, in builds with debug assertions.
+//! Asserts the invariants of a replica's offsets, in debug builds and simulations.
 //!
 //! While the link is up, `acknowledged <= applied <= received`. The primary cannot violate this with any input, so a failed
 //! assertion is a bug in this crate.
@@ -9,11 +9,14 @@ impl Replica {
     /// Asserts the invariants that hold between two inputs. O(1).
     pub(super) fn assert_invariants(&self) {
         let (applied, received) = (self.resume.map(|resume| resume.applied), self.received);
-        debug_assert!(applied <= Some(received), "applied {applied:?}, but received {received}");
+        base::invariant!(applied <= Some(received), "applied {applied:?}, but received {received}");
         if let State::Online { last_ack, .. } = &self.state {
             let acked = last_ack.offset;
-            debug_assert!(Some(acked) <= applied, "acknowledged {acked}, but applied {applied:?}");
-            debug_assert!(self.pending_fack <= applied, "a FACK is due for unapplied bytes");
+            base::invariant!(
+                Some(acked) <= applied,
+                "acknowledged {acked}, but applied {applied:?}"
+            );
+            base::invariant!(self.pending_fack <= applied, "a FACK is due for unapplied bytes");
         }
     }
 }

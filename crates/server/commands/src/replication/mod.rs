@@ -1,5 +1,6 @@
 //! Replication commands: replicating from a primary, serving replicas and waiting for acknowledgements.
 
+mod extend_lease;
 mod failover;
 mod psync;
 mod replconf;
@@ -12,6 +13,7 @@ use engine::Command;
 
 /// The group's commands.
 pub const COMMANDS: &[&Command] = &[
+    &extend_lease::EXTENDLEASE,
     &failover::FAILOVER,
     &psync::PSYNC,
     &psync::SYNC,

@@ -39,7 +39,7 @@ impl Node {
     }
 
     /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
-    /// paused or rejected, data is loading, or the primary role is unconfirmed. Costs one load.
+    /// paused or rejected, data is loading, or the primary is fenced. Costs one load.
     #[inline]
     pub fn expires(&self) -> bool {
         const LOG_FROZEN: u32 = gates::MUTE
@@ -47,7 +47,7 @@ impl Node {
             | gates::PAUSED_WRITES
             | gates::LOADING
             | gates::FAILED
-            | gates::UNCONFIRMED;
+            | gates::FENCED;
         self.shut_gates() & LOG_FROZEN == 0
     }
 
@@ -145,7 +145,7 @@ impl Node {
         is_demoted && client.class() == Class::Normal && !is_blocked
     }
 
-    /// Connects the stale-primary guard to this node, so that clients resume when the sentinel confirms the primary.
+    /// Connects the fence to this node, so that its changes take effect immediately.
     pub fn attach_fence(self: &Arc<Node>) {
         let node = Arc::downgrade(self);
         self.role().fence.set_waker(Box::new(move || {
@@ -174,8 +174,9 @@ impl Node {
                 "Sentinel confirms that this node is still the primary"
             };
             tracing::warn!("Process was paused for {paused_ms} ms; blocking clients until {until}");
-            self.refresh();
         }
+        // The lease may have ended meanwhile.
+        self.refresh();
     }
 
     /// Unblocks all blocked clients because this node has become a replica.

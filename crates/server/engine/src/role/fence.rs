@@ -1,16 +1,17 @@
-//! The stale-primary guard: after a process pause, a primary blocks its clients until its role is confirmed.
+//! The fence, which stops a primary that may have been replaced. The thread of the embedded sentinel or of the cluster
+//! bus supplies the evidence, and the fence blocks clients in two cases.
 //!
-//! A process can be paused for seconds by a signal, a suspended host or paging. Meanwhile, Sentinel may promote another
-//! server. When the process resumes, its sockets are full of requests; writes would be lost and reads would be stale.
-//! An event loop that has not iterated for [`PAUSE_MIN`] therefore checks when the embedded sentinel last confirmed
-//! the primary. If the sentinel was paused too, commands that access keys wait for a new confirmation, for at most
-//! [`HELD_MAX`].
+//! *The lease has ended* (`lineage::lease`), so a successor can be elected. Writes wait until the lease is renewed or
+//! the node becomes a replica. An external arbiter that every successor must consult can extend the lease.
 //!
-//! In cluster mode, the cluster bus thread takes the sentinel's place. It confirms the role while a majority of
-//! primaries respond.
+//! *The process was paused* by a signal, a suspended host or paging. When it resumes, its sockets are full of requests;
+//! writes would be lost and reads would be stale. An event loop that has not iterated for [`PAUSE_MIN`] therefore checks
+//! when the role was last confirmed. If the confirming thread was paused too, commands that access keys wait for a new
+//! confirmation, for at most [`HELD_MAX`].
 //!
-//! After a switchover, the old primary also reports its successor to the embedded sentinel through this guard.
+//! After a switchover, the old primary also reports its successor to the embedded sentinel through the fence.
 
+use crate::role::pause::Extent;
 use crate::waker::Waker;
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis, RunId};
@@ -23,9 +24,18 @@ const HELD_MAX: Millis = Millis(5_000);
 /// The maximum time that clients are blocked if another primary was elected and only its address is unknown.
 const SUPERSEDED_HELD_MAX: Millis = Millis(60_000);
 
-/// The state shared with the embedded sentinel. Times are monotonic milliseconds.
+/// The end of a lease that is not required.
+const UNLIMITED: u64 = u64::MAX;
+
+/// The state shared with the embedded sentinel or the cluster bus. Times are monotonic milliseconds.
 #[derive(Debug)]
 pub struct Fence {
+    /// The end of the lease from the voters, or [`UNLIMITED`].
+    lease_end: AtomicU64,
+    /// The end of the lease from an external arbiter, or 0.
+    extension_end: AtomicU64,
+    /// The log says that the lease has ended.
+    is_reported: AtomicBool,
     /// When the sentinel last confirmed the primary, or 0 if there is no sentinel.
     confirmed_at: AtomicU64,
     /// The time until which clients are blocked, or 0.
@@ -41,6 +51,9 @@ pub struct Fence {
 impl Default for Fence {
     fn default() -> Fence {
         Fence {
+            lease_end: AtomicU64::new(UNLIMITED),
+            extension_end: AtomicU64::new(0),
+            is_reported: AtomicBool::new(false),
             confirmed_at: AtomicU64::new(0),
             held_until: AtomicU64::new(0),
             needs_recheck: AtomicBool::new(false),
@@ -60,6 +73,58 @@ impl Fence {
     /// Sets the callback that wakes the sentinel, for example after a switchover. Called once, at startup.
     pub fn set_sentinel_waker(&self, waker: Box<dyn Fn() + Send + Sync>) {
         self.sentinel_waker.set(waker);
+    }
+
+    /// Sets the end of the lease from the voters; `None` if no lease is required.
+    pub fn set_lease(&self, now: Millis, end: Option<Millis>) {
+        self.change_lease(now, || {
+            self.lease_end.store(end.map_or(UNLIMITED, |end| end.0), Ordering::Release)
+        });
+    }
+
+    /// Allows writes until `end`, regardless of the voters.
+    pub fn extend_lease(&self, now: Millis, end: Millis) {
+        self.change_lease(now, || self.extension_end.store(end.0, Ordering::Release));
+    }
+
+    fn change_lease(&self, now: Millis, change: impl FnOnce()) {
+        let had_ended = self.has_lease_ended(now);
+        change();
+        if self.has_lease_ended(now) != had_ended {
+            self.waker.wake();
+        }
+    }
+
+    /// Returns the end of the lease from the voters, if one is required.
+    pub fn lease_end(&self) -> Option<Millis> {
+        Some(Millis(self.lease_end.load(Ordering::Acquire))).filter(|end| end.0 != UNLIMITED)
+    }
+
+    fn has_lease_ended(&self, now: Millis) -> bool {
+        let ends = [&self.lease_end, &self.extension_end];
+        ends.iter().all(|end| end.load(Ordering::Acquire) <= now.0)
+    }
+
+    /// Returns the commands that a primary blocks at `now`.
+    pub fn extent(&self, now: Millis) -> Option<Extent> {
+        if self.holds(now) {
+            return Some(Extent::All);
+        }
+        self.has_lease_ended(now).then_some(Extent::Writes)
+    }
+
+    /// Logs the start and the end of the time in which a primary has no lease.
+    pub(crate) fn report(&self, now: Millis, is_primary: bool) {
+        let is_fenced = is_primary && self.has_lease_ended(now);
+        match (self.is_reported.swap(is_fenced, Ordering::Relaxed), is_fenced) {
+            (false, true) => tracing::warn!(
+                "This primary cannot reach enough sentinels or cluster nodes to rule out a failover; pausing writes"
+            ),
+            (true, false) if is_primary => {
+                tracing::info!("This primary is no longer isolated; resuming writes")
+            }
+            _ => {}
+        }
     }
 
     /// Records that the sentinel confirmed the primary at `now`.
@@ -117,7 +182,7 @@ impl Fence {
         self.switchover.lock().take()
     }
 
-    /// Returns whether clients are blocked at `now`.
+    /// Returns whether clients are blocked at `now` because of a process pause.
     pub fn holds(&self, now: Millis) -> bool {
         now.0 < self.held_until.load(Ordering::Acquire)
     }
@@ -126,6 +191,21 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn writes_are_blocked_while_neither_lease_is_valid() {
+        let fence = Fence::default();
+        assert_eq!(fence.extent(Millis(1_000)), None, "no lease is required");
+        fence.set_lease(Millis(1_000), Some(Millis(1_500)));
+        assert_eq!(fence.extent(Millis(1_499)), None);
+        assert_eq!(fence.extent(Millis(1_500)), Some(Extent::Writes));
+        fence.extend_lease(Millis(1_600), Millis(2_000));
+        fence.confirm(Millis(1_700));
+        assert_eq!(fence.extent(Millis(1_999)), None);
+        assert_eq!(fence.extent(Millis(2_000)), Some(Extent::Writes));
+        fence.set_lease(Millis(2_100), None);
+        assert_eq!(fence.extent(Millis(2_100)), None);
+    }
 
     #[test]
     fn clients_are_blocked_if_the_sentinel_was_paused_too() {

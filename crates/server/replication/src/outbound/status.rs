@@ -1,9 +1,8 @@
 //! Publishes the replicas' status to the node, for INFO, WAIT and `min-replicas-to-write`.
 
 use super::{Outbound, SLEEP_MAX};
-use crate::settings;
+use crate::{settings, status};
 use base::{Millis, Offset};
-use engine::role::replication::ReplicaRow;
 use psync::primary::ReplicaState;
 use std::sync::atomic::Ordering;
 
@@ -31,15 +30,7 @@ impl Outbound<'_> {
                 acked.push(row.offset);
                 durable.extend(row.durable);
             }
-            ReplicaRow {
-                host: row.ip,
-                port: row.port,
-                state: row.state.as_str(),
-                channel: row.channel,
-                offset: row.offset,
-                lag_ms: row.lag.0,
-                lag_bytes: end.0.saturating_sub(row.offset.0),
-            }
+            status::replica(row, end)
         });
         let rows: Vec<_> = rows.collect();
         for offsets in [&mut acked, &mut durable] {

@@ -49,14 +49,19 @@ impl Driver<'_> {
         if machine.poll_timeout() <= now {
             machine.handle_timeout(now);
         }
-        let knows = machine.has_lease(now);
+        let (lease_end, is_up) = (machine.lease_end(), machine.is_up());
         drop(machine);
-        if knows {
+        let fence = &self.shared.node.role().fence;
+        if lease_end.is_none_or(|end| now < end) {
             // After a process pause, the event loops wait until this thread has received messages from the other nodes.
-            self.shared.node.role().fence.confirm(now);
+            fence.confirm(now);
         }
         self.publish();
         self.try_apply_role();
+        // The fence covers the time until this thread notices the end of the lease. Clients then get CLUSTERDOWN.
+        if is_up || !self.has_pending_role {
+            self.shared.node.role().fence.set_lease(now, lease_end.filter(|_| is_up));
+        }
         self.perform();
         if !unanswered.is_empty() {
             self.answer(unanswered);

@@ -41,6 +41,13 @@ pub(crate) fn start_embedded(
 ) -> Result<Option<sentinel::Handle>, String> {
     let settings = &ready.settings;
     let port = u16::try_from(settings.sentinel_port.get()).unwrap_or(0);
+    let keeps_lease = settings.fence_isolated_primary.get();
+    if port == 0 && keeps_lease {
+        return Err(
+            "'fence-isolated-primary yes' requires an embedded sentinel; set sentinel-port"
+                .to_owned(),
+        );
+    }
     if port == 0 {
         return Ok(None);
     }
@@ -53,6 +60,7 @@ pub(crate) fn start_embedded(
         renamed: embedded_renames(&ready.loaded.renamed),
         tls: Arc::clone(tls.keeper()),
         fence: Some(Arc::clone(fence)),
+        keeps_lease,
         ..embedded_options(settings, accounts, options)
     };
     sentinel::start(options).map(Some).map_err(|error| error.to_string())

@@ -134,7 +134,14 @@ impl Driver {
         let own_password = options.users.password.clone();
         let accounts = Accounts::new(options.users.clone()).map_err(StartError::Users)?;
         let can_run: Option<fn(&[u8]) -> bool> = Some(super::scripts::can_run);
-        let machine_options = ::sentinel::Options { config, names, port, own_password, can_run };
+        let machine_options = ::sentinel::Options {
+            config,
+            names,
+            port,
+            own_password,
+            can_run,
+            keeps_lease: options.keeps_lease,
+        };
         let now = clock::monotonic();
         let machine = Sentinel::new(machine_options, Random::from_system(), now);
         let driver = Driver {
@@ -232,6 +239,7 @@ impl Driver {
             self.machine.handle_timeout(now);
         }
         if let Some(fence) = &self.options.fence {
+            fence.set_lease(now, self.machine.lease_end());
             if fence.take_recheck_request() {
                 self.machine.reconfirm_primaries(now);
             }

@@ -94,6 +94,7 @@ impl Writer<'_> {
             lines.add(&["replicaof", host, &port.to_string()]);
         }
         lines.add(&["sentinel-port", &SENTINEL_PORT.to_string()]);
+        lines.add(&["fence-isolated-primary", "yes"]);
         self.sentinel(&mut lines);
         lines.0
     }
@@ -108,6 +109,7 @@ impl Writer<'_> {
         self.common(&mut lines, SENTINEL_PORT);
         lines.add(&["protected-mode", "no"]);
         lines.add(&["aclfile", &self.paths.acl_file().to_string_lossy()]);
+        lines.add(&["fence-isolated-primary", "yes"]);
         self.sentinel(&mut lines);
         lines.0
     }

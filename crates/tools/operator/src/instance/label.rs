@@ -3,11 +3,15 @@
 //! The sentinels choose the primary, so this module demotes one in only one case: the lease is held by a pod that was
 //! elected in a later epoch and is the primary. This server was then isolated during that election, and becomes a
 //! replica of the new primary.
+//!
+//! A new primary first acquires the lease. Each renewal therefore extends the time for which the server's fence lets an
+//! isolated primary accept writes.
 
 use super::Agent;
 use super::connector::{Connector, call, refusal};
 use super::lease::{Kubernetes, LeaseState};
 use super::observation::Observation;
+use super::sentinels::Sentinels;
 use super::shared::ServerStart;
 use crate::facts::Role;
 use base::{HostPort, Millis};
@@ -19,7 +23,7 @@ const PERIOD: Duration = Duration::from_millis(25);
 /// The interval at which an unchanged lease and labels are rewritten.
 const RENEW: Millis = Millis(10_000);
 /// The renewal interval while the other sentinels are unreachable and only the lease lets the primary accept writes.
-const RENEW_ALONE: Millis = Millis(250);
+const RENEW_ISOLATED: Millis = Millis(250);
 /// The retry interval after a failed request.
 const RETRY: Millis = Millis(500);
 /// The timeout for a server's reply.
@@ -66,15 +70,15 @@ pub(super) fn run(agent: &Agent) {
             continue;
         };
         let is_sharded = started.mounted.facts.is_sharded;
-        let Some(role_update) = role_update(&agent.shared.seen(), is_sharded, started.number)
-        else {
-            continue;
-        };
+        let seen = agent.shared.seen();
+        let Some(role_update) = role_update(&seen, is_sharded, started.number) else { continue };
+        let is_isolated = role_update.leads
+            && seen.lease_ms.is_some_and(|left| left < lease_duration(&started).0 / 2);
         let is_new = published.as_ref() != Some(&role_update);
         let period = match () {
             () if !last_error.is_empty() => RETRY,
             () if is_new => Millis(0),
-            () if agent.shared.is_alone() => RENEW_ALONE,
+            () if is_isolated => RENEW_ISOLATED,
             () => RENEW,
         };
         if base::clock::monotonic().since(tried) < period {
@@ -144,10 +148,23 @@ fn take_lease(
         // After a concurrent update, read the lease again.
         *held = kubernetes.give(&known, facts, pod, epoch)?;
         if held.is_some() {
-            agent.shared.renew(base::clock::monotonic());
+            extend_server_lease(agent, started);
             return Ok(true);
         }
     }
+}
+
+/// Returns how long a primary may accept writes after it has reached the sentinels or renewed the lease.
+fn lease_duration(started: &ServerStart) -> Millis {
+    Millis(Sentinels::read(&started.mounted.facts).down_after().0 / 2)
+}
+
+/// Tells the server that the lease was renewed. If that fails, the server pauses writes until the next renewal.
+fn extend_server_lease(agent: &Agent, started: &ServerStart) {
+    let end = base::clock::unix() + lease_duration(started);
+    let connector = Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
+    let mut server = connector.server(&agent.options.server_host(), TIMEOUT);
+    call(&mut server, &["EXTENDLEASE", &end.0.to_string()]);
 }
 
 /// Makes this server a replica of the pod that was elected later. Returns false if that pod is not a primary: the group

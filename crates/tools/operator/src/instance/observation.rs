@@ -25,6 +25,8 @@ pub(super) struct Observation {
     pub(super) lag: u64,
     /// The epoch of the last election that the sentinel has recorded.
     pub(super) epoch: u64,
+    /// How long the other sentinels' replies still let a primary accept writes, in milliseconds.
+    pub(super) lease_ms: Option<u64>,
     /// The primary according to the sentinel.
     pub(super) named: Option<HostPort>,
     /// The version of the server.
@@ -58,6 +60,7 @@ impl Observation {
             _ => self.role = Role::Unknown,
         }
         self.was_in_sync |= self.is_in_sync;
+        self.lease_ms = number("redoubt_lease_ms");
     }
 
     /// Updates the observation from the replies to `SENTINEL MASTER` and to the preceding

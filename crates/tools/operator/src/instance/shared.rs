@@ -59,8 +59,6 @@ struct State {
     seen: Observation,
     needs_restart: Vec<String>,
     refused: Vec<String>,
-    renewed: Option<Millis>,
-    is_alone: bool,
     /// When the running server last responded.
     last_reply: Option<Millis>,
     /// When the pod was labelled as a replica, if that is its current label.
@@ -157,24 +155,6 @@ impl SharedState {
     /// Returns when the pod was labelled as a replica, if that is its current label.
     pub(super) fn labelled_replica(&self) -> Option<Millis> {
         self.0.lock().labelled_replica
-    }
-
-    /// Records that this pod has written the lease, or read it as its holder.
-    pub(super) fn renew(&self, now: Millis) {
-        self.0.lock().renewed = Some(now);
-    }
-
-    pub(super) fn renewed(&self) -> Option<Millis> {
-        self.0.lock().renewed
-    }
-
-    /// Records whether the other sentinels could have elected another primary by now.
-    pub(super) fn set_alone(&self, is_alone: bool) {
-        self.0.lock().is_alone = is_alone;
-    }
-
-    pub(super) fn is_alone(&self) -> bool {
-        self.0.lock().is_alone
     }
 
     /// Returns the state of the process and the pod's status report.

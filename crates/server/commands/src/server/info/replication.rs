@@ -87,6 +87,11 @@ pub(super) const FIELDS: &[Field] = &[
         of_replica(facts, || flag(facts.node.settings().replica_announced.get()))
     }),
     Always("connected_slaves", |facts| facts.replication().replicas.len().to_string()),
+    When("redoubt_lease_ms", |facts| {
+        let end = facts.node.role().fence.lease_end();
+        let end = end.filter(|_| facts.node.settings().fence_isolated_primary.get())?;
+        Some(end.since(facts.now).0.to_string())
+    }),
     When("min_slaves_good_slaves", |facts| {
         let settings = facts.node.settings();
         let counts =

@@ -1,0 +1,36 @@
+//! The [lease](lineage::lease) of a primary with an embedded sentinel, for `fence-isolated-primary`.
+//!
+//! The other sentinels need `down-after` to consider the primary failed. A lease lasts for half of that, which leaves a
+//! margin for clock drift and for their last contact with the server being older than that with its sentinel.
+
+use crate::group::Group;
+use crate::instance::InstanceId;
+use crate::machine::Sentinel;
+use base::Millis;
+
+/// The number of pings per `down-after` that renew a lease.
+const RENEWALS: u64 = 20;
+
+impl Sentinel {
+    /// Returns the time from which the other sentinels may be able to elect a primary without this one. Returns `None`
+    /// if this sentinel keeps no lease, or if the others are too few.
+    pub fn lease_end(&self) -> Option<Millis> {
+        let of_group = |group: &Group| {
+            let others = group.sentinels.len();
+            // Those without a valid lease must be at most half of all sentinels.
+            let needed = others - others.div_ceil(2);
+            let starts = group.sentinels.values().map(|&id| Some(self.at(id).lease_start));
+            lineage::lease::end(starts, needed, Millis(group.settings.down_after.0 / 2))
+        };
+        self.groups.values().filter(|_| self.keeps_lease).filter_map(of_group).min()
+    }
+
+    /// Returns whether a ping to `id` is due to renew the lease.
+    pub(crate) fn needs_lease_renewal(&self, id: InstanceId, now: Millis) -> bool {
+        let instance = self.at(id);
+        self.keeps_lease
+            && instance.peer().is_some()
+            && instance.unanswered_ping.is_none()
+            && now.since(instance.last_ping).0 >= self.down_after(id).0 / RENEWALS
+    }
+}

@@ -1,0 +1,98 @@
+//! The changes of a node's replication history: at startup, when it starts to replicate, and after a sync.
+
+use crate::settings;
+use base::random::Random;
+use base::{HostPort, Millis, Offset, RunId};
+use engine::Node;
+use keyspace::{Exclusive, Shard};
+use persist::snapshot::Dataset;
+use psync::replica::Resume;
+use psync::{History, Primary, Replica};
+
+/// Ends the replication history of the data loaded at startup, and starts a new one at its offset.
+pub fn restart(node: &Node, group: RunId, epoch: u64) {
+    let role = node.role();
+    let mut state = role.replication.state();
+    state.epoch = state.epoch.max(epoch);
+    state.group = group;
+    if state.link.ever_synced {
+        state.history.reload(role.log.end(), RunId::generate(&mut Random::from_system()));
+        role.log.retain(settings::backlog_bytes(node));
+    }
+}
+
+/// Makes `machine` replicate from `primary`, starting at the node's position, or stop replicating.
+pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<HostPort>) {
+    machine.set_settings(settings::of_replica(node));
+    let Some(primary) = primary else { return machine.unfollow() };
+    let end = node.role().log.end();
+    let state = node.role().replication.state();
+    let (history, ever_synced, is_meant) = (state.history, state.link.ever_synced, state.is_meant);
+    let is_switchover = state.failover.is_in_progress();
+    drop(state);
+    if is_switchover {
+        // The failover target has the replication history under this node's replication ID.
+        let resume = Resume { replid: history.replid, applied: end };
+        return machine.start_switchover(now, primary, resume);
+    }
+    let can_resume = !node.data().failure.has_failed() && (end > Offset(0) || ever_synced);
+    let resume = can_resume.then(|| Resume { replid: history.resumable(end), applied: end });
+    machine.set_holds_data(node.data().key_count() > 0);
+    machine.follow(now, primary, resume);
+    if is_meant {
+        machine.mark_user_request();
+    }
+}
+
+/// Continues the history after a partial resync, possibly under a new replication ID.
+pub fn resume(node: &Node, _exclusive: &Exclusive<'_>, replid: RunId) {
+    let role = node.role();
+    let mut state = role.replication.state();
+    state.history.continue_as(role.log.end(), replid);
+    state.link.ever_synced = true;
+    role.log.retain(settings::backlog_bytes(node));
+}
+
+/// Replaces the dataset and the history after the full sync of `machine`, whose snapshot is at `offset` of `replid`.
+/// Returns the old data for the caller to free.
+pub fn replace(
+    node: &Node,
+    exclusive: &Exclusive<'_>,
+    machine: &Replica,
+    dataset: Dataset,
+    (replid, offset): (RunId, Offset),
+) -> Vec<Shard> {
+    let (role, keys, stream_db) = (node.role(), dataset.keys, dataset.stream_db);
+    let joined = role.identity().joined(machine.syncing_with());
+    let old = dataset.install(node, exclusive);
+    node.end_failure(exclusive);
+    node.connections().invalidate_caches();
+    node.data().add_changes(keys.max(1));
+    let mut state = role.replication.state();
+    state.history = History::new(replid);
+    state.link.ever_synced = true;
+    role.log.reset(offset);
+    node.persistence().append_only.history_replaced(&role.barrier);
+    role.replication.set_stream_db(stream_db);
+    role.log.retain(settings::backlog_bytes(node));
+    (state.group, state.epoch) = (joined.group, joined.epoch);
+    old
+}
+
+/// Passes the node's role and history to `machine`, which disconnects its replicas if the replication ID has changed.
+/// Returns the history if it is new to `machine`.
+pub fn announce(node: &Node, machine: &mut Primary, now: Millis) -> Option<History> {
+    let replication = &node.role().replication;
+    let history = replication.state().history;
+    machine.set_chained(now, replication.is_replica(), replication.is_link_up());
+    if history == *machine.history() {
+        return None;
+    }
+    let is_renamed = history.replid != machine.history().replid;
+    machine.set_history(history);
+    machine.set_settings(settings::of_primary(node));
+    if is_renamed {
+        machine.disconnect_all(now, "the replication id has changed");
+    }
+    Some(history)
+}
