@@ -108,7 +108,7 @@ impl Server {
 
     /// Waits until writes are rejected because of the disk failure.
     fn wait_for_refusal(&self) {
-        while self.node.shut_gates() & engine::gates::FILE == 0 {
+        while self.node.active_gates() & engine::gates::FILE == 0 {
             std::thread::yield_now();
         }
     }

@@ -87,7 +87,7 @@ pub struct Cluster {
     pub(crate) current_epoch: u64,
     /// The epoch of this node's last vote.
     pub(crate) voted_epoch: u64,
-    /// The epochs after the previous input, in builds with debug assertions.
+    /// The epochs after the previous input, if invariants are checked.
     pub(crate) checked_epochs: Option<OwnEpochs>,
     pub(crate) health_state: ClusterHealth,
     /// This replica's current election.

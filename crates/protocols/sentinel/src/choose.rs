@@ -82,7 +82,7 @@ impl Sentinel {
     /// link is then also reported as never having been up, but the offset shows that the replica has data.
     pub(crate) fn never_synced(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
-        let Some(facts) = replica.replica() else { return false };
+        let Some(state) = replica.replica() else { return false };
         if replica.info_at.is_none() {
             return false;
         }
@@ -91,12 +91,12 @@ impl Sentinel {
             // primary.
             return self.has_unrelated_history(id);
         }
-        if facts.link_up {
+        if state.link_up {
             return false;
         }
-        let was_linked = facts.link_down_for.is_some();
+        let was_linked = state.link_down_for.is_some();
         // A replica without data reports 0 or 1. So does one whose primary has had no writes since the sync.
-        let is_at_start = facts.offset <= 1 && !(was_linked && replica.keys > 0);
+        let is_at_start = state.offset <= 1 && !(was_linked && replica.keys > 0);
         is_at_start || (!was_linked && self.has_unrelated_history(id))
     }
 
@@ -120,8 +120,8 @@ impl Sentinel {
     /// Returns the primary and the replicas that have been connected to it.
     fn members<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a Instance> {
         let is_linked = |id: &&InstanceId| {
-            let facts = self.at(**id).replica();
-            facts.is_some_and(|facts| facts.link_down_for.is_some())
+            let state = self.at(**id).replica();
+            state.is_some_and(|state| state.link_down_for.is_some())
         };
         group.replicas.values().filter(is_linked).chain([&group.primary]).map(|id| self.at(*id))
     }

@@ -44,14 +44,14 @@ impl Sentinel {
         now: Millis,
         client: ClientId,
         args: &[Vec<u8>],
-        facts: &ServerInfo,
+        state: &ServerInfo,
     ) {
         let name = args.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
         let of_state = |reply| (reply, false);
         let result = match name.as_slice() {
             b"sentinel" => subcommands::run(self, &args[1..], now),
             b"ping" => ping(args).map(of_state),
-            b"info" => Ok(of_state(self.info(&args[1..], facts, now))),
+            b"info" => Ok(of_state(self.info(&args[1..], state, now))),
             b"role" => self.role(args).map(of_state),
             b"publish" => self.publish(args, now).map(of_state),
             _ => Err(format!("ERR unknown command '{}'", printable(&name))),

@@ -31,9 +31,9 @@ impl Sentinel {
         let disputes = epoch > 0
             && epoch == hello.config_epoch
             && !self.is_same(&self.at(group.current_primary()).address, &hello.primary);
-        if let Some(facts) = self.at_mut(peer).peer_mut() {
-            let known = facts.disputes.filter(|&(of, _)| of == epoch);
-            facts.disputes = disputes.then_some(known.unwrap_or((epoch, now)));
+        if let Some(state) = self.at_mut(peer).peer_mut() {
+            let known = state.disputes.filter(|&(of, _)| of == epoch);
+            state.disputes = disputes.then_some(known.unwrap_or((epoch, now)));
         }
     }
 
@@ -47,7 +47,7 @@ impl Sentinel {
             )
         };
         let has_long_disputed = |&id: &InstanceId| {
-            let disputes = self.at(id).peer().and_then(|facts| facts.disputes);
+            let disputes = self.at(id).peer().and_then(|state| state.disputes);
             disputes.is_some_and(|(_, since)| now.since(since) > wait())
         };
         let Some(other) = group.sentinels.values().copied().find(has_long_disputed) else { return };
@@ -73,8 +73,8 @@ impl Sentinel {
         let won = won.filter(|_| self.primary_looks_sane(group, now));
         let peers: Vec<_> = group.sentinels.values().copied().collect();
         for peer in peers {
-            if let Some(facts) = self.at_mut(peer).peer_mut() {
-                facts.disputes = None;
+            if let Some(state) = self.at_mut(peer).peer_mut() {
+                state.disputes = None;
             }
         }
         let Some(group) = self.groups.get_mut(name) else { return };

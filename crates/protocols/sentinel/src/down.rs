@@ -97,12 +97,12 @@ impl Sentinel {
             .map(|g| g.sentinels.values().copied().collect())
             .unwrap_or_default();
         for peer in peers {
-            if let Some(facts) = self.at_mut(peer).peer_mut()
-                && facts.last_reply.is_some_and(|at| now.since(at) > old)
+            if let Some(state) = self.at_mut(peer).peer_mut()
+                && state.last_reply.is_some_and(|at| now.since(at) > old)
             {
-                facts.reports_down = false;
-                facts.leader = None;
-                facts.last_reply = None;
+                state.reports_down = false;
+                state.leader = None;
+                state.last_reply = None;
             }
         }
     }
@@ -110,7 +110,7 @@ impl Sentinel {
     fn check_objective(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let reports_down =
-            |&&id: &&InstanceId| self.at(id).peer().is_some_and(|facts| facts.reports_down);
+            |&&id: &&InstanceId| self.at(id).peer().is_some_and(|state| state.reports_down);
         let others = group.sentinels.values().filter(reports_down).count();
         let down = self.at(group.primary).down_since.is_some();
         let quorum = group.settings.quorum;
@@ -141,8 +141,8 @@ impl Sentinel {
         let brisk = self.periods.ask.min(Millis(ASK_PERIOD_SUSPECT_MS));
         let period = if suspect { brisk } else { self.periods.ask };
         let due = |&id: &InstanceId| {
-            let facts = self.at(id).peer();
-            facts.is_some_and(|facts| facts.last_queried.is_none_or(|at| now.since(at) >= period))
+            let state = self.at(id).peer();
+            state.is_some_and(|state| state.last_queried.is_none_or(|at| now.since(at) >= period))
         };
         let peers: Vec<InstanceId> = group.sentinels.values().copied().filter(due).collect();
         for peer in peers {
@@ -180,9 +180,9 @@ impl Sentinel {
         ];
         if self.at(peer).command.pending.len() < crate::instance::PENDING_MAX
             && self.send(peer, Purpose::AskDown, command)
-            && let Some(facts) = self.at_mut(peer).peer_mut()
+            && let Some(state) = self.at_mut(peer).peer_mut()
         {
-            facts.last_queried = Some(now);
+            state.last_queried = Some(now);
         }
     }
 
@@ -196,13 +196,13 @@ impl Sentinel {
         let epoch = u64::try_from(*epoch).unwrap_or(0);
         let voter = self.display_name(id);
         let name = self.at(id).group.clone();
-        let Some(facts) = self.at_mut(id).peer_mut() else { return };
-        facts.last_reply = Some(now);
-        facts.reports_down = *down == 1;
+        let Some(state) = self.at_mut(id).peer_mut() else { return };
+        state.last_reply = Some(now);
+        state.reports_down = *down == 1;
         if let Some(leader) = leader {
-            let news = facts.leader_epoch != epoch || facts.leader != Some(leader);
-            facts.leader = Some(leader);
-            facts.leader_epoch = epoch;
+            let news = state.leader_epoch != epoch || state.leader != Some(leader);
+            state.leader = Some(leader);
+            state.leader_epoch = epoch;
             if news {
                 self.log(Level::Warning, format!("{voter} voted for {leader} {epoch}"));
             }

@@ -196,8 +196,8 @@ impl Sentinel {
         let primary = group.primary;
         self.event(Level::Warning, event, primary);
         for id in self.replicas_of(name) {
-            if let Some(facts) = self.at_mut(id).replica_mut() {
-                facts.reconf = Reconf::None;
+            if let Some(state) = self.at_mut(id).replica_mut() {
+                state.reconf = Reconf::None;
             }
         }
     }
@@ -273,21 +273,21 @@ impl Sentinel {
         };
         let candidate = |&id: &InstanceId| {
             let replica = self.at(id);
-            let facts = replica.replica()?;
+            let state = replica.replica()?;
             // INFO from an earlier connection may describe a process that has exited.
             let responded = replica.info_at.filter(|&at| at >= replica.command.connected_at);
             Some(Candidate {
                 id,
                 down: replica.down_since.is_some(),
                 connected: replica.command.up,
-                priority: facts.priority,
+                priority: state.priority,
                 unresponsive_for: now.since(replica.last_available),
                 info_age: responded.map(|at| now.since(at)),
-                link_down_for: facts.link_down_for,
+                link_down_for: state.link_down_for,
                 offset: match replica.role {
-                    Role::Replica => self.shared_offset(id, facts.offset),
+                    Role::Replica => self.shared_offset(id, state.offset),
                     // Another leader may have promoted it.
-                    Role::Primary => facts.offset.max(replica.position.offset.0),
+                    Role::Primary => state.offset.max(replica.position.offset.0),
                 },
                 run_id: replica.run_id,
                 never_synced: self.never_synced(id),
@@ -390,8 +390,8 @@ impl Sentinel {
 
     fn skip_slow_replicas(&mut self, others: &[InstanceId], now: Millis) {
         for &id in others {
-            let Some(facts) = self.at(id).replica() else { continue };
-            if let Reconf::Sent(at) = facts.reconf
+            let Some(state) = self.at(id).replica() else { continue };
+            if let Reconf::Sent(at) = state.reconf
                 && now.since(at) > self.periods.replica_reconf_timeout
             {
                 self.set_reconf(id, Reconf::Done, "-slave-reconf-sent-timeout");
@@ -400,20 +400,20 @@ impl Sentinel {
     }
 
     fn is_moving(&self, id: InstanceId) -> bool {
-        let reconf = self.at(id).replica().map(|facts| facts.reconf);
+        let reconf = self.at(id).replica().map(|state| state.reconf);
         matches!(reconf, Some(Reconf::Sent(_) | Reconf::InProgress))
     }
 
     fn is_unmoved(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
         replica.down_since.is_none()
-            && replica.replica().is_some_and(|facts| facts.reconf == Reconf::None)
+            && replica.replica().is_some_and(|state| state.reconf == Reconf::None)
     }
 
     fn is_unfinished(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
         replica.down_since.is_none()
-            && replica.replica().is_some_and(|facts| facts.reconf != Reconf::Done)
+            && replica.replica().is_some_and(|state| state.reconf != Reconf::Done)
     }
 
     pub(crate) fn replicas_of(&self, name: &str) -> Vec<InstanceId> {

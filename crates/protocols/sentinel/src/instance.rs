@@ -264,7 +264,7 @@ impl Instance {
     /// Returns the replica-specific state, if the instance is a replica.
     pub(crate) fn replica(&self) -> Option<&ReplicaState> {
         match &self.kind {
-            Kind::Replica(facts) => Some(facts),
+            Kind::Replica(state) => Some(state),
             _ => None,
         }
     }
@@ -272,7 +272,7 @@ impl Instance {
     /// Returns the replica-specific state mutably, if the instance is a replica.
     pub(crate) fn replica_mut(&mut self) -> Option<&mut ReplicaState> {
         match &mut self.kind {
-            Kind::Replica(facts) => Some(facts),
+            Kind::Replica(state) => Some(state),
             _ => None,
         }
     }
@@ -280,7 +280,7 @@ impl Instance {
     /// Returns the sentinel-specific state, if the instance is a sentinel.
     pub(crate) fn peer(&self) -> Option<&SentinelState> {
         match &self.kind {
-            Kind::Sentinel(facts) => Some(facts),
+            Kind::Sentinel(state) => Some(state),
             _ => None,
         }
     }
@@ -288,7 +288,7 @@ impl Instance {
     /// Returns the sentinel-specific state mutably, if the instance is a sentinel.
     pub(crate) fn peer_mut(&mut self) -> Option<&mut SentinelState> {
         match &mut self.kind {
-            Kind::Sentinel(facts) => Some(facts),
+            Kind::Sentinel(state) => Some(state),
             _ => None,
         }
     }

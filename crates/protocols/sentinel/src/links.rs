@@ -281,7 +281,7 @@ impl Sentinel {
             return Millis(INFO_PERIOD_PROMOTION_MS);
         }
         let moving =
-            |facts: &ReplicaState| matches!(facts.reconf, Reconf::Sent(_) | Reconf::InProgress);
+            |state: &ReplicaState| matches!(state.reconf, Reconf::Sent(_) | Reconf::InProgress);
         if instance.replica().is_some_and(moving) {
             return Millis(INFO_PERIOD_MOVING_MS);
         }
@@ -290,7 +290,7 @@ impl Sentinel {
             || group.reboot.is_some()
             || self.at(group.primary).down_since.is_some();
         let detached =
-            instance.replica().is_some_and(|facts| facts.link_down_for != Some(Millis(0)));
+            instance.replica().is_some_and(|state| state.link_down_for != Some(Millis(0)));
         // Always poll a primary frequently: a replica cannot be promoted unless the primary has listed it, and the
         // primary may start a switchover. Redis detects both up to 10 s late.
         if instance.is_primary() || alert || detached {

@@ -62,9 +62,9 @@ impl Sentinel {
         }
         let instance = self.at_mut(id);
         instance.reloads_since = report.loading.then_some(now);
-        if let Some(facts) = instance.replica_mut() {
+        if let Some(state) = instance.replica_mut() {
             // The stored offset belongs to the previous process.
-            facts.offset = 0;
+            state.offset = 0;
         }
         self.event(Level::Notice, "+reboot", id);
         self.abort_promotion(id, now);
@@ -120,8 +120,8 @@ impl Sentinel {
         }
         instance.role = role;
         instance.role_since = now;
-        if let Some(facts) = instance.replica_mut() {
-            facts.conf_changed_at = now;
+        if let Some(state) = instance.replica_mut() {
+            state.conf_changed_at = now;
         }
         let expected = instance.is_primary() == (role == Role::Primary);
         let name = if expected { "+role-change" } else { "-role-change" };
@@ -173,18 +173,18 @@ impl Sentinel {
 
     fn correct_followed(&mut self, id: InstanceId, now: Millis) {
         let instance = self.at(id);
-        let (Some(facts), Some(group)) = (instance.replica(), self.groups.get(&instance.group))
+        let (Some(state), Some(group)) = (instance.replica(), self.groups.get(&instance.group))
         else {
             return;
         };
         let primary = &self.at(group.primary).address;
         let is_stray = |followed: &&HostPort| !self.is_same(followed, primary);
-        let Some(followed) = facts.follows.as_ref().filter(is_stray) else { return };
+        let Some(followed) = state.follows.as_ref().filter(is_stray) else { return };
         let wait = Millis(self.periods.publish.0 * STRAY_PUBLISH_PERIODS);
         let stray = group.promoted_or_none(followed, self).is_none()
             && self.primary_looks_sane(group, now)
             && self.reachable_for(id, wait, now)
-            && now.since(facts.conf_changed_at) > wait;
+            && now.since(state.conf_changed_at) > wait;
         if stray {
             let primary = primary.clone();
             if self.send_follow(id, Some(&primary)) {
@@ -197,27 +197,27 @@ impl Sentinel {
     /// its link as up.
     fn note_reconfiguration(&mut self, id: InstanceId) {
         let instance = self.at(id);
-        let (Some(facts), Some(group)) = (instance.replica(), self.groups.get(&instance.group))
+        let (Some(state), Some(group)) = (instance.replica(), self.groups.get(&instance.group))
         else {
             return;
         };
         let promoted = group.failover.and_then(|failover| failover.promoted);
         let Some(promoted) = promoted.map(|promoted| &self.at(promoted).address) else { return };
-        let follows = facts.follows.as_ref().is_some_and(|at| self.is_same(at, promoted));
-        let up = facts.link_up;
-        if matches!(facts.reconf, Reconf::Sent(_)) && follows {
+        let follows = state.follows.as_ref().is_some_and(|at| self.is_same(at, promoted));
+        let up = state.link_up;
+        if matches!(state.reconf, Reconf::Sent(_)) && follows {
             self.set_reconf(id, Reconf::InProgress, "+slave-reconf-inprog");
         }
         let in_progress =
-            self.at(id).replica().is_some_and(|facts| facts.reconf == Reconf::InProgress);
+            self.at(id).replica().is_some_and(|state| state.reconf == Reconf::InProgress);
         if in_progress && up && follows {
             self.set_reconf(id, Reconf::Done, "+slave-reconf-done");
         }
     }
 
     pub(crate) fn set_reconf(&mut self, id: InstanceId, reconf: Reconf, event: &'static str) {
-        if let Some(facts) = self.at_mut(id).replica_mut() {
-            facts.reconf = reconf;
+        if let Some(state) = self.at_mut(id).replica_mut() {
+            state.reconf = reconf;
         }
         self.event(Level::Notice, event, id);
     }
@@ -249,28 +249,28 @@ impl Group {
 }
 
 fn note_replication(instance: &mut Instance, report: &Report, now: Millis) {
-    let Some(facts) = instance.replica_mut() else { return };
+    let Some(state) = instance.replica_mut() else { return };
     if let Some(priority) = report.priority {
-        facts.priority = priority;
+        state.priority = priority;
     }
     if let Some(announced) = report.announced {
-        facts.announced = announced;
+        state.announced = announced;
     }
     if report.role != Some(Role::Replica) {
         return;
     }
-    facts.was_primary = false;
-    facts.offset = report.replica_offset.unwrap_or(facts.offset);
-    facts.link_up = report.link_up.unwrap_or(facts.link_up);
-    facts.link_down_for = match report.link_down_seconds {
+    state.was_primary = false;
+    state.offset = report.replica_offset.unwrap_or(state.offset);
+    state.link_up = report.link_up.unwrap_or(state.link_up);
+    state.link_down_for = match report.link_down_seconds {
         None => Some(Millis(0)),
         Some(seconds) => u64::try_from(seconds).ok().map(|s| Millis(s.saturating_mul(1000))),
     };
     if let (Some(host), Some(port)) = (&report.primary_host, report.primary_port) {
         let follows = HostPort::new(host.clone(), port);
-        if facts.follows.as_ref() != Some(&follows) {
-            facts.follows = Some(follows);
-            facts.conf_changed_at = now;
+        if state.follows.as_ref() != Some(&follows) {
+            state.follows = Some(follows);
+            state.conf_changed_at = now;
         }
     }
 }

@@ -38,8 +38,8 @@ impl Sentinel {
         if let Some(&peer) = known {
             let peer = self.at_mut(peer);
             peer.last_hello = now;
-            if let Some(facts) = peer.peer_mut() {
-                facts.epochs = Some((hello.config_epoch, hello.current_epoch));
+            if let Some(state) = peer.peer_mut() {
+                state.epochs = Some((hello.config_epoch, hello.current_epoch));
             }
         }
         self.note_dispute(&hello, now);
@@ -186,8 +186,8 @@ impl Sentinel {
             self.reconfigure_clients(&hello.group, Caller::Observer, &from, &to);
         }
         for id in self.replicas_of(&hello.group) {
-            if let Some(facts) = self.at_mut(id).replica_mut() {
-                facts.reconf = Reconf::None;
+            if let Some(state) = self.at_mut(id).replica_mut() {
+                state.reconf = Reconf::None;
             }
         }
     }

@@ -25,8 +25,8 @@ impl Sentinel {
         for id in self.replicas_of(name) {
             if self.needs_demotion(id, now) && self.send_follow(id, Some(&primary)) {
                 self.event(Level::Notice, "+convert-to-slave", id);
-                if let Some(facts) = self.at_mut(id).replica_mut() {
-                    facts.demoted_at = Some(now);
+                if let Some(state) = self.at_mut(id).replica_mut() {
+                    state.demoted_at = Some(now);
                 }
                 self.request_info(id, now);
             }
@@ -48,8 +48,8 @@ impl Sentinel {
         let lately = Millis(self.periods.publish.0 * SILENT_PUBLISH_PERIODS_MAX);
         let agrees = |id: &&InstanceId| {
             let peer = self.at(**id);
-            let reported = peer.peer().filter(|facts| facts.disputes.is_none());
-            let reported = reported.and_then(|facts| facts.epochs);
+            let reported = peer.peer().filter(|state| state.disputes.is_none());
+            let reported = reported.and_then(|state| state.epochs);
             now.since(peer.last_hello) <= lately && reported == Some((epoch, epoch))
         };
         let others = group.sentinels.values().filter(agrees).count();

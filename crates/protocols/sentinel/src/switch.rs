@@ -68,12 +68,12 @@ impl Sentinel {
         replicas.insert(old_address, old_primary);
         for &id in replicas.values() {
             let was_primary = id == old_primary;
-            let facts = ReplicaState { was_primary, ..ReplicaState::new(now) };
-            self.recast(id, Kind::Replica(facts), now);
+            let state = ReplicaState { was_primary, ..ReplicaState::new(now) };
+            self.recast(id, Kind::Replica(state), now);
         }
         for peer in sentinels {
-            if let Some(facts) = self.at_mut(peer).peer_mut() {
-                facts.reports_down = false;
+            if let Some(state) = self.at_mut(peer).peer_mut() {
+                state.reports_down = false;
             }
         }
         let added: Vec<InstanceId> = replicas.values().copied().collect();

@@ -105,7 +105,7 @@ impl Sentinel {
         }
         let is_unaware = |&id: &InstanceId| {
             let peer = self.at(id);
-            let epochs = peer.peer().and_then(|facts| facts.epochs);
+            let epochs = peer.peer().and_then(|state| state.epochs);
             peer.down_since.is_none() && epochs.is_none_or(|(known, _)| known < failover.epoch)
         };
         if group.sentinels.values().any(is_unaware)

@@ -525,7 +525,7 @@ fn manual_failover_selects_by_fresh_info() {
 #[test]
 fn manual_failover_is_rejected_if_its_epoch_cannot_be_saved() {
     let mut net = settled(36, 3, 2);
-    let (now, facts) = (net.now, crate::ServerInfo::default());
+    let (now, state) = (net.now, crate::ServerInfo::default());
     let machine = &mut net.nodes[0].machine;
     // The replicas' INFO is current, so one could be selected immediately.
     for replica in machine.replicas_of("g") {
@@ -534,7 +534,7 @@ fn manual_failover_is_rejected_if_its_epoch_cannot_be_saved() {
     let order = ["SENTINEL", "failover", "g"].map(|word| word.as_bytes().to_vec());
     // In the second iteration, the state is already known to be unsaved.
     for _ in 0..2 {
-        machine.handle_command(now, crate::ClientId(0), &order, &facts);
+        machine.handle_command(now, crate::ClientId(0), &order, &state);
         let mut reported = None;
         while let Some(action) = machine.poll_action() {
             match action {
@@ -721,11 +721,11 @@ fn from_its_promotion_on_the_new_primary_is_shown() {
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
     let show = [b"SENTINEL".to_vec(), b"master".to_vec(), b"g".to_vec()];
-    let (now, facts) = (net.now, crate::ServerInfo::default());
+    let (now, state) = (net.now, crate::ServerInfo::default());
     for index in 0..3 {
         let primary = net.primary_seen_by(index).to_string();
         let machine = &mut net.nodes[index].machine;
-        machine.handle_command(now, crate::ClientId(0), &show, &facts);
+        machine.handle_command(now, crate::ClientId(0), &show, &state);
         let actions: Vec<_> = std::iter::from_fn(|| machine.poll_action()).collect();
         let Some(crate::Action::Reply { reply: crate::Reply::Map(row), .. }) = actions.last()
         else {
@@ -748,16 +748,16 @@ fn a_leader_that_dies_is_succeeded_soon() {
         let mut net = settled(seed, 5, 2);
         let words = ["SENTINEL", "simulate-failure", "crash-after-election"];
         let command = words.map(|word| word.as_bytes().to_vec());
-        let facts = crate::ServerInfo::default();
+        let state = crate::ServerInfo::default();
         let now = net.now;
         for node in &mut net.nodes {
-            node.machine.handle_command(now, crate::ClientId(0), &command, &facts);
+            node.machine.handle_command(now, crate::ClientId(0), &command, &state);
         }
         net.kill(1);
         assert!(net.run_until(10_000, |net| net.count("+elected-leader") == 1));
         for node in &mut net.nodes {
             let reset = [b"SENTINEL".to_vec(), b"simulate-failure".to_vec(), b"help".to_vec()];
-            node.machine.handle_command(now, crate::ClientId(0), &reset, &facts);
+            node.machine.handle_command(now, crate::ClientId(0), &reset, &state);
         }
         let died = net.now;
         assert!(net.run_until(20_000, |net| net.moved_from(1)), "seed {seed}");

@@ -80,7 +80,7 @@ impl Sentinel {
         let mut agreeing = 1;
         for &id in group.sentinels.values() {
             let peer = self.at(id);
-            let word = peer.peer().and_then(|facts| facts.word);
+            let word = peer.peer().and_then(|state| state.word);
             match word.filter(|(_, at)| *at >= since + PROPAGATION_MAX) {
                 Some((PrimaryView::Same, _)) => agreeing += 1,
                 None if peer.command.up => return false,
@@ -149,8 +149,8 @@ impl Sentinel {
             instance.unanswered_ping = instance.unanswered_ping.map(|_| now);
             instance.reloads_since = instance.reloads_since.map(|_| now);
             instance.up_since = Some(now);
-            if let Some(facts) = instance.peer_mut() {
-                facts.reports_down = false;
+            if let Some(state) = instance.peer_mut() {
+                state.reports_down = false;
             }
         }
     }

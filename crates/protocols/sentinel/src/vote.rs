@@ -83,14 +83,14 @@ impl Sentinel {
         let mut awaited = false;
         for &id in group.sentinels.values() {
             let peer = self.at(id);
-            let Some(facts) = peer.peer() else { continue };
-            match facts.leader {
-                Some(leader) if facts.leader_epoch == epoch => {
+            let Some(state) = peer.peer() else { continue };
+            match state.leader {
+                Some(leader) if state.leader_epoch == epoch => {
                     *votes.entry(leader).or_default() += 1;
                 }
                 _ => {
                     awaited |=
-                        facts.leader_epoch <= epoch && peer.command.up && peer.down_since.is_none();
+                        state.leader_epoch <= epoch && peer.command.up && peer.down_since.is_none();
                 }
             }
         }

@@ -17,10 +17,15 @@ fn is_primary(server: &Server) -> bool {
 
 /// Starts three servers whose embedded sentinels have discovered each other. The first server is the primary.
 fn group() -> [Server; 3] {
+    group_with(&[])
+}
+
+/// Like [`group`], with additional options for every server.
+fn group_with(common: &[&str]) -> [Server; 3] {
     let sentinels = [(); 3].map(|()| ports::free(1).unwrap());
     let start = |index: usize, options: &[&str]| {
         let port = sentinels[index].to_string();
-        Server::start(&[&["--sentinel-port", &port][..], options].concat())
+        Server::start(&[&["--sentinel-port", &port][..], common, options].concat())
     };
     let primary = start(0, &["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
@@ -66,6 +71,36 @@ fn a_primary_replaced_while_paused_acknowledges_nothing_when_it_resumes() {
     let new = if is_primary(&second) { &second } else { &third };
     new.wait_for_info("connected_slaves", 2);
     assert_eq!(new.info("sync_full"), 0);
+}
+
+#[test]
+fn an_isolated_primary_holds_writes_until_it_has_a_lease_again() {
+    let [primary, second, third] = group_with(&["--fence-isolated-primary", "yes"]);
+    let (mut writer, mut other) = (primary.connect(), primary.connect());
+    assert_eq!(ask(&mut writer, "set k 1"), "OK");
+    second.freeze();
+    third.freeze();
+    primary.wait_for_info("redoubt_lease_ms", 0);
+    // This applies the end of the lease without waiting for the next periodic check.
+    other.set("min-replicas-max-lag", "11");
+    writer.send(&request(&["set", "k", "2"]));
+    primary.wait_for_parked(1);
+    assert_eq!(ask(&mut other, "get k"), "1");
+    let end = base::clock::unix().0 + 600_000;
+    assert_eq!(ask(&mut other, &format!("extendlease {end}")), "OK");
+    writer.expect(b"+OK\r\n");
+    assert_eq!(ask(&mut other, "extendlease 0"), "OK");
+    writer.send(&request(&["set", "k", "3"]));
+    primary.wait_for_parked(1);
+    second.signal("CONT");
+    writer.expect(b"+OK\r\n");
+}
+
+#[test]
+fn a_fence_without_an_embedded_sentinel_is_refused() {
+    let options = ["--fence-isolated-primary", "yes"];
+    let (_, log) = Server::start_in(tempfile::tempdir().unwrap(), &options).err().unwrap();
+    assert!(log.contains("requires an embedded sentinel; set sentinel-port"), "{log}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use conf::Settings;
 use engine::args::OwnedRequest;
 use engine::connections::accounts::UserLine;
 use engine::connections::client::Origin;
-use engine::gates::{Admission, Verdict, ask};
+use engine::gates::{Admission, Verdict, check};
 use engine::{Node, Session};
 use std::hint::black_box;
 use std::io::{Write, stdout};
@@ -33,7 +33,7 @@ fn main() {
     let lines: Vec<UserLine> = USERS.iter().map(|line| words(line)).collect();
     node.connections().accounts.load(&*node.persistence().disk, lines).expect("valid ACL lines");
     for line in ["get app:1234", "set app:1234 value", "mget app:1 app:2 app:3 app:4"] {
-        let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+        let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
         let request = owned.request();
         let command = node.table().resolve(request).expect("a command");
         for user in ["all", "app", "many"] {
@@ -45,7 +45,7 @@ fn main() {
             let pass = |_| {
                 let start = clock::thread_cpu_us();
                 for _ in 0..CALLS {
-                    assert!(matches!(ask(black_box(case), 0, None), Verdict::Pass));
+                    assert!(matches!(check(black_box(case), 0, None), Verdict::Pass));
                 }
                 (clock::thread_cpu_us() - start) * 10_000 / CALLS
             };

@@ -61,14 +61,14 @@ const fn delegated_with_reply(reply: &'static [ReplyShape], spec: CommandSpec) -
 /// Delegates the command to the cluster state machine and writes its reply.
 pub(crate) fn delegate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let reply = cluster_reply(cx, args)?;
-    if let Some(alone) = cx.exclusive.filter(|_| !matches!(reply, Value::Error(_))) {
+    if let Some(exclusive) = cx.exclusive.filter(|_| !matches!(reply, Value::Error(_))) {
         let service = cx.node.services().cluster().ok_or(CommandError::Internal)?;
         if cx.may_block() {
             // Saving can be slow, and other clients do not need to wait for it.
             service.reply_when_saved(cx.answer_later(args.request()), reply);
             return Ok(());
         }
-        service.save(alone)?;
+        service.save(exclusive)?;
     }
     cx.reply.value(&reply);
     Ok(())
@@ -85,7 +85,7 @@ fn cluster_reply(cx: &mut Context<'_>, args: &Args<'_>) -> Result<Value, Command
     }
     let service = node.services().cluster().ok_or(CommandError::Internal)?;
     let request = args.request();
-    let arguments: Vec<&[u8]> = (1..request.len()).map(|at| request.word(at)).collect();
+    let arguments: Vec<&[u8]> = (1..request.len()).map(|at| request.argument(at)).collect();
     let cluster_reply = service.execute(&arguments, &requesting_client(cx), cx.exclusive);
     if cluster_reply.drops_data {
         drop_data(cx);

@@ -81,9 +81,9 @@ impl Server {
         let mut expirer = Expirer::new(0, 1);
         loop {
             self.worker.enter();
-            let goes_on = expirer.step(&mut self.worker);
+            let continues = expirer.step(&mut self.worker);
             self.worker.leave();
-            if !goes_on {
+            if !continues {
                 break;
             }
         }
@@ -115,8 +115,8 @@ impl Server {
 
     /// Makes the node a replica.
     pub(crate) fn follow(&self, host: &str, port: u16) {
-        let alone = self.node.data().keyspace.global_lock.exclusive();
-        self.node.change_role(&alone, Some(HostPort::new(host, port)));
+        let exclusive = self.node.data().keyspace.global_lock.exclusive();
+        self.node.change_role(&exclusive, Some(HostPort::new(host, port)));
     }
 
     /// Creates a session for the link to the node's primary.
@@ -137,7 +137,7 @@ impl Server {
     pub(crate) fn apply_stream(&mut self, link: &mut Session, stream: &[Vec<Vec<u8>>]) {
         let mut raw = Vec::new();
         for words in stream {
-            let owned = OwnedRequest::from_words(words.iter().map(Vec::as_slice));
+            let owned = OwnedRequest::from_arguments(words.iter().map(Vec::as_slice));
             resp::command_into(&mut raw, words);
             self.worker.enter();
             let applied = self.worker.apply(link, owned.request(), &raw, &|| true);
@@ -155,7 +155,7 @@ impl Server {
     #[track_caller]
     pub(crate) fn run(&mut self, words: &[&[u8]]) -> (Vec<u8>, Outcome) {
         let (mut out, mut outcome) = self.begin(words);
-        let owned = OwnedRequest::from_words(words.iter().copied());
+        let owned = OwnedRequest::from_arguments(words.iter().copied());
         let command = self.node.table().resolve(owned.request());
         let uses_script_thread =
             |flags: &FlagSet| flags.has(Flag::RunsScript) || flags.has(Flag::RunsQueued);
@@ -211,7 +211,7 @@ impl Server {
     /// Like [`Server::run`], but does not wait for a command that runs on another thread.
     #[track_caller]
     pub(crate) fn begin(&mut self, words: &[&[u8]]) -> (Vec<u8>, Outcome) {
-        let owned = OwnedRequest::from_words(words.iter().copied());
+        let owned = OwnedRequest::from_arguments(words.iter().copied());
         let request = owned.request();
         let prepared = prepare(self.node.table(), request);
         let mut out = Vec::new();

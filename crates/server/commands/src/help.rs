@@ -29,13 +29,13 @@ pub(crate) fn subcommand_arity_error(args: &Args<'_>) -> CommandError {
     let request = args.request();
     CommandError::Text(format!(
         "ERR unknown subcommand or wrong number of arguments for '{}'. Try {} HELP.",
-        String::from_utf8_lossy(request.word(1)),
-        String::from_utf8_lossy(request.word(0)).to_ascii_uppercase()
+        String::from_utf8_lossy(request.argument(1)),
+        String::from_utf8_lossy(request.argument(0)).to_ascii_uppercase()
     ))
 }
 
 pub(crate) fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let name = args.request().word(0);
+    let name = args.request().argument(0);
     let rows = cx.node.table().find(name).map_or(&[][..], |found| &found.subcommands[..]);
     let mut lines = Vec::new();
     for row in rows

@@ -41,7 +41,7 @@ impl Client {
 
     /// Runs a request as an event loop does: retries it if it is parked, and waits if it runs on another thread.
     fn run(&mut self, words: &[&str]) -> Vec<u8> {
-        let owned = OwnedRequest::from_words(words.iter().map(|word| word.as_bytes()));
+        let owned = OwnedRequest::from_arguments(words.iter().map(|word| word.as_bytes()));
         let request = owned.request();
         let mut out = Vec::new();
         self.worker.enter();

@@ -266,9 +266,9 @@ fn values_retained_by_a_snapshot_count_as_freed(server: &mut Server<'_>) {
 
 fn a_replica_evicts_nothing(server: &mut Server<'_>) {
     server.run("set a v");
-    let alone = server.0.node.data().keyspace.global_lock.exclusive();
-    server.0.node.change_role(&alone, Some(HostPort::new("127.0.0.1", 1)));
-    drop(alone);
+    let exclusive = server.0.node.data().keyspace.global_lock.exclusive();
+    server.0.node.change_role(&exclusive, Some(HostPort::new("127.0.0.1", 1)));
+    drop(exclusive);
     server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
     server.0.node.settings().maxmemory.set(1);
     assert!(server.exists("a"));

@@ -137,7 +137,7 @@ impl CommandGenerator {
 
 /// Runs a line, retrying while it is parked.
 fn run(worker: &mut Worker<'_>, session: &mut Session, line: &str) {
-    let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+    let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
     let prepared = prepare(worker.node().table(), owned.request());
     let mut out = Vec::new();
     loop {
@@ -198,7 +198,7 @@ fn apply(node: &Node, log: &[u8]) {
             .iter()
             .map(|word| word.as_bytes().expect("a word"))
             .collect();
-        let owned = OwnedRequest::from_words(words.iter().copied());
+        let owned = OwnedRequest::from_arguments(words.iter().copied());
         worker.enter();
         let applied = worker.apply(&mut session, owned.request(), &log[raw_from..at], &|| true);
         worker.leave();
@@ -229,9 +229,9 @@ fn a_replica_matches_a_primary_with_two_writers() {
             }
             done.store(true, std::sync::atomic::Ordering::Release);
         });
-        let alone = replica.data().keyspace.global_lock.exclusive();
-        replica.change_role(&alone, Some(HostPort::new("primary", 1)));
-        drop(alone);
+        let exclusive = replica.data().keyspace.global_lock.exclusive();
+        replica.change_role(&exclusive, Some(HostPort::new("primary", 1)));
+        drop(exclusive);
         let log = log_of(&primary);
         apply(&replica, &log);
         assert_eq!(entries(&replica), entries(&primary), "seed {seed}");

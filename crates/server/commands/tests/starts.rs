@@ -82,14 +82,14 @@ fn begin_history(node: &Node) {
 /// Checks that the file receives the contents of the log and is not recreated.
 fn check_file_continues(node: &Node) {
     append_only::flush(node).expect("a flush");
-    let facts = node.persistence().append_only.facts();
+    let facts = node.persistence().append_only.status();
     assert!(facts.is_listed && facts.scheduled.is_none(), "{facts:?}");
     assert_eq!(facts.synced, node.role().log.end());
 }
 
 fn become_replica(node: &Node) {
-    let alone = node.data().keyspace.global_lock.exclusive();
-    node.change_role(&alone, Some(HostPort::new("127.0.0.1", 1)));
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    node.change_role(&exclusive, Some(HostPort::new("127.0.0.1", 1)));
 }
 
 const SET_K_2: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n2\r\n";
@@ -206,7 +206,7 @@ fn restored(disk: &MemoryDisk, until: u64) -> Result<String, String> {
 
 fn rewrite(node: &Node) {
     Client::new(node).run("bgrewriteaof");
-    while node.persistence().append_only.facts().is_rewriting() {
+    while node.persistence().append_only.status().is_rewriting() {
         std::thread::yield_now();
     }
 }

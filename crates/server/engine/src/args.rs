@@ -42,7 +42,7 @@ impl<'a> Request<'a> {
 
     /// Returns argument `at`, or an empty slice if it does not exist.
     #[inline]
-    pub fn word(&self, at: usize) -> &'a [u8] {
+    pub fn argument(&self, at: usize) -> &'a [u8] {
         match self.ranges.get(at) {
             Some(&(start, end)) => self.bytes.get(start as usize..end as usize).unwrap_or_default(),
             None => &[],
@@ -72,14 +72,14 @@ impl<'a> Request<'a> {
         row: &'static CommandSpec,
     ) -> impl Iterator<Item = (&'static KeySpec, &'a [u8])> + use<'a> {
         row.keys.iter().filter(|spec| !spec.is_no_key()).flat_map(move |spec| {
-            let found = spec.positions(self.len(), |at| self.word(at));
-            found.into_iter().flatten().map(move |at| (spec, self.word(at)))
+            let found = spec.positions(self.len(), |at| self.argument(at));
+            found.into_iter().flatten().map(move |at| (spec, self.argument(at)))
         })
     }
 
     /// Returns all arguments.
-    pub fn words(&self) -> SmallVec<[&'a [u8]; 8]> {
-        (0..self.len()).map(|at| self.word(at)).collect()
+    pub fn arguments(&self) -> SmallVec<[&'a [u8]; 8]> {
+        (0..self.len()).map(|at| self.argument(at)).collect()
     }
 }
 
@@ -93,11 +93,11 @@ pub struct OwnedRequest {
 impl OwnedRequest {
     /// Copies `request`.
     pub fn copy_of(request: Request<'_>) -> OwnedRequest {
-        OwnedRequest::from_words((0..request.len()).map(|at| request.word(at)))
+        OwnedRequest::from_arguments((0..request.len()).map(|at| request.argument(at)))
     }
 
     /// Creates a request from the given arguments.
-    pub fn from_words<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> OwnedRequest {
+    pub fn from_arguments<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> OwnedRequest {
         let mut owned = OwnedRequest::default();
         for word in words {
             let start = u32::try_from(owned.bytes.len()).unwrap_or(u32::MAX);
@@ -148,19 +148,19 @@ impl<'a> Args<'a> {
     pub fn next(&mut self) -> Option<&'a [u8]> {
         (self.next < self.request.len()).then(|| {
             self.next += 1;
-            self.request.word(self.next - 1)
+            self.request.argument(self.next - 1)
         })
     }
 
     /// Returns the remaining arguments without consuming them.
-    pub fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    pub fn arguments(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let request = self.request;
-        (self.next..request.len()).map(move |at| request.word(at))
+        (self.next..request.len()).map(move |at| request.argument(at))
     }
 
     /// Returns the next argument without consuming it.
     pub fn peek(&self) -> Option<&'a [u8]> {
-        (self.next < self.request.len()).then(|| self.request.word(self.next))
+        (self.next < self.request.len()).then(|| self.request.argument(self.next))
     }
 
     /// Consumes the next argument if it equals `token`, ignoring case.

@@ -90,7 +90,7 @@ impl CommandEntry {
     pub fn scope_of(&self, request: Request<'_>) -> Scope {
         let spec = &self.command.spec;
         let keys = || spec.keys.iter().filter(|keys| keys.is_unknown());
-        let reaches = |keys: &KeySpec| keys.may_reach(request.len(), |at| request.word(at));
+        let reaches = |keys: &KeySpec| keys.may_reach(request.len(), |at| request.argument(at));
         if self.scope == Scope::All && keys().next().is_some() && !keys().any(reaches) {
             return Scope::Keys;
         }
@@ -272,11 +272,11 @@ impl CommandTable {
     /// Returns the command that `request` names, or its subcommand if that exists.
     #[inline]
     pub fn resolve(&self, request: Request<'_>) -> Option<&'static CommandEntry> {
-        let found = self.find(request.word(0))?;
+        let found = self.find(request.argument(0))?;
         if found.subcommands.is_empty() || request.len() < 2 {
             return Some(found);
         }
-        let name = request.word(1);
+        let name = request.argument(1);
         let sub = found
             .subcommands
             .iter()

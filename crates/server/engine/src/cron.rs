@@ -10,9 +10,10 @@ pub fn tick(node: &Arc<Node>) {
     if node.debug().cron_paused.load(Ordering::Relaxed) {
         return;
     }
-    let was_paused = node.shut_gates() & (crate::gates::PAUSED | crate::gates::PAUSED_WRITES) != 0;
+    let was_paused =
+        node.active_gates() & (crate::gates::PAUSED | crate::gates::PAUSED_WRITES) != 0;
     node.refresh();
-    let paused = node.shut_gates() & (crate::gates::PAUSED | crate::gates::PAUSED_WRITES) != 0;
+    let paused = node.active_gates() & (crate::gates::PAUSED | crate::gates::PAUSED_WRITES) != 0;
     if was_paused && !paused {
         node.wake_loops();
     }

@@ -195,7 +195,7 @@ impl Effects {
     /// Logs the command verbatim even though no key changed (`PUBLISH`).
     pub fn log_anyway(&mut self, db: u32, request: Request<'_>) {
         self.logging = Logging::Replacement;
-        self.replaced.add(db, &request.words());
+        self.replaced.add(db, &request.arguments());
     }
 
     /// Returns the number of changes declared since [`Effects::begin`].
@@ -400,7 +400,7 @@ impl Effects {
     /// Adds the finished command's change to the batch.
     fn join(&mut self, db: u32, request: Request<'_>) {
         match self.logging {
-            Logging::Verbatim if self.dirty > 0 => self.push(db, &request.words()),
+            Logging::Verbatim if self.dirty > 0 => self.push(db, &request.arguments()),
             Logging::Replacement => {
                 self.batched += self.replaced.commands.len();
                 self.replaced.join(&mut self.batch);

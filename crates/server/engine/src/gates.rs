@@ -96,7 +96,7 @@ type CheckFn = fn(&Admission<'_>) -> Result<(), CommandError>;
 
 /// The checks in evaluation order.
 const ORDER: [(u32, CheckFn); 11] = [
-    (SLOTS, Slots::judge),
+    (SLOTS, Slots::evaluate),
     (REDIRECT, redirect_to_primary),
     (FAILED | RESIGNED, |_| Err(CommandError::Failed)),
     (MEMORY, |_| Err(CommandError::OutOfMemory)),
@@ -191,9 +191,9 @@ pub enum Verdict {
 /// Evaluates the active checks that apply to the command. `own` holds the checks that are active only for the calling
 /// thread. `only` is the single slot of all the command's keys, if known. Costs one branch if no check applies.
 #[inline]
-pub fn ask(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
-    let shut = (case.node.shut_gates() | own) & case.command.gates.0;
-    if shut == 0 && case.session.is_in_default_state() {
+pub fn check(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
+    let active = (case.node.active_gates() | own) & case.command.gates.0;
+    if active == 0 && case.session.is_in_default_state() {
         let login = &case.session.info.login;
         if login.is_free() {
             return Verdict::Pass;
@@ -203,10 +203,10 @@ pub fn ask(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
                 .map_or_else(Verdict::Refuse, |()| Verdict::Pass);
         }
     }
-    if shut == SLOTS && case.session.is_plain() && case.node.data().slots.is_plain(&case, only) {
+    if active == SLOTS && case.session.is_plain() && case.node.data().slots.is_plain(&case, only) {
         return Verdict::Pass;
     }
-    check_each(case, shut, own)
+    check_each(case, active, own)
 }
 
 /// Checks ACL permissions. The commands of a transaction or script are checked individually as they run.
@@ -225,11 +225,11 @@ fn check_permissions(case: &Admission<'_>, context: Context) -> Result<(), Comma
 }
 
 #[cold]
-fn check_each(case: Admission<'_>, mut shut: u32, own: u32) -> Verdict {
+fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     let Admission { node, session, command, .. } = case;
     if session.queue.is_some() && !command.flags.has(Flag::EndsMulti) {
         // Any queued command uses memory.
-        shut |= own & MEMORY;
+        active |= own & MEMORY;
     }
     let login = &session.info.login;
     if !login.is_authenticated() && !command.flags.has(Flag::NoAuth) {
@@ -245,30 +245,30 @@ fn check_each(case: Admission<'_>, mut shut: u32, own: u32) -> Verdict {
     if session.monitors && (accesses_keys(command) || command.flags.has(Flag::MayReplicate)) {
         return Verdict::Refuse(CommandError::text("ERR Replica can't interact with the keyspace"));
     }
-    if node.shut_gates() & READ_ONLY != 0 && node.forwards_writes(session) {
+    if node.active_gates() & READ_ONLY != 0 && node.forwards_writes(session) {
         if session.queue.is_some() && !command.flags.has(Flag::RunsQueued) {
             // EXEC is forwarded.
-            shut &= !READ_ONLY;
+            active &= !READ_ONLY;
         } else if node.is_for_primary(session, command) {
             return Verdict::Wait;
         }
     }
-    if let Err(error) = judge(&ORDER, &case, shut) {
+    if let Err(error) = evaluate(&ORDER, &case, active) {
         return Verdict::Refuse(error);
     }
     let subscribes = session.is_subscriber_only() && !session.executing;
     if subscribes && !command.flags.has(Flag::ForSubscribers) {
         return Verdict::Refuse(CommandError::Subscribed(command.full_name.clone()));
     }
-    let paused = shut & (PAUSED | PAUSED_WRITES) != 0;
+    let paused = active & (PAUSED | PAUSED_WRITES) != 0;
     let queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
-    if shut & SLOTS != 0 && !session.executing && !queued && is_held(&case) {
+    if active & SLOTS != 0 && !session.executing && !queued && is_held(&case) {
         return Verdict::Wait;
     }
-    if shut & FENCED != 0 && !session.executing && !queued && is_fenced(&case) {
+    if active & FENCED != 0 && !session.executing && !queued && is_fenced(&case) {
         return Verdict::Wait;
     }
-    if shut & FULL != 0 && !session.executing && !queued {
+    if active & FULL != 0 && !session.executing && !queued {
         return Verdict::Wait;
     }
     if paused && !session.executing && !queued && is_held_back(&case) {
@@ -291,7 +291,7 @@ fn is_fenced(case: &Admission<'_>) -> bool {
         return false;
     };
     let needs = |command: &CommandEntry, request: Request<'_>| {
-        let is_hello = !accesses_keys(command) && request.word(1) == HELLO_CHANNEL.as_bytes();
+        let is_hello = !accesses_keys(command) && request.argument(1) == HELLO_CHANNEL.as_bytes();
         may_write(case.node, command, request) && !is_hello
             || extent == Extent::All && accesses_keys(command)
     };
@@ -339,7 +339,7 @@ fn runs_read_only_script(node: &Node, command: &CommandEntry, request: Request<'
     if !command.flags.has(Flag::RunsScript) {
         return false;
     }
-    let word = request.word(1);
+    let word = request.argument(1);
     let flags = if command.flags.has(Flag::CallsFunction) {
         node.scripts().functions.flags(word)
     } else if command.flags.has(Flag::IncludesScript) {
@@ -350,14 +350,18 @@ fn runs_read_only_script(node: &Node, command: &CommandEntry, request: Request<'
     flags.is_some_and(|flags| flags.no_writes)
 }
 
-/// Evaluates the checks in `shut`, whether or not they apply to the command's specification.
-pub(crate) fn judge_shut(case: &Admission<'_>, shut: u32) -> Result<(), CommandError> {
-    judge(&ORDER, case, shut)
+/// Evaluates the checks in `active`, whether or not they apply to the command's specification.
+pub(crate) fn judge_shut(case: &Admission<'_>, active: u32) -> Result<(), CommandError> {
+    evaluate(&ORDER, case, active)
 }
 
-/// Evaluates, in order, the entries of `gates` that are set in `shut`.
-fn judge(gates: &[(u32, CheckFn)], case: &Admission<'_>, shut: u32) -> Result<(), CommandError> {
-    gates.iter().filter(|(gate, _)| shut & gate != 0).try_for_each(|(_, judge)| judge(case))
+/// Evaluates, in order, the entries of `gates` that are set in `active`.
+fn evaluate(
+    gates: &[(u32, CheckFn)],
+    case: &Admission<'_>,
+    active: u32,
+) -> Result<(), CommandError> {
+    gates.iter().filter(|(gate, _)| active & gate != 0).try_for_each(|(_, evaluate)| evaluate(case))
 }
 
 #[cfg(test)]
@@ -394,18 +398,18 @@ mod tests {
         let node = Node::new(Arc::default(), &[&READ], 1);
         let session = Session::new(node.connect(Origin::default()));
         let moved = || Err(CommandError::text("MOVED 12182"));
-        for (line, shut, expected) in [
+        for (line, active, expected) in [
             ("read {here}1 {here}2", MOVED, Ok(())),
             ("read {here}1 foo", MOVED, moved()),
             ("read {here}1 foo", MOVED | LOADING, moved()),
             ("read {here}1", MOVED | LOADING, Err(CommandError::Loading)),
             ("read foo", 0, Ok(())),
         ] {
-            let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+            let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
             let request = owned.request();
             let command = node.table().resolve(request).expect("a command");
             let case = Admission { node: &node, session: &session, command, request };
-            assert_eq!(judge(&GATES, &case, shut), expected, "{line}");
+            assert_eq!(evaluate(&GATES, &case, active), expected, "{line}");
         }
     }
 }

@@ -35,20 +35,20 @@ impl KeyUse {
     #[inline]
     pub(crate) fn sole_key<'a>(&self, request: Request<'a>) -> Option<(&'a [u8], Access)> {
         let is_there = (1..request.len()).contains(&self.sole_at);
-        is_there.then(|| (request.word(self.sole_at), self.access_of(request)))
+        is_there.then(|| (request.argument(self.sole_at), self.access_of(request)))
     }
 
     /// Returns the key positions and the required access, or `None` if the arguments do not match the specification.
     #[inline]
     pub(crate) fn find(&self, request: Request<'_>) -> Option<(Positions, Access)> {
-        let found = self.spec.positions(request.len(), |at| request.word(at))?;
+        let found = self.spec.positions(request.len(), |at| request.argument(at))?;
         Some((found, self.access_of(request)))
     }
 
     /// Returns the access that `request` requires for these keys.
     #[inline]
     fn access_of(&self, request: Request<'_>) -> Access {
-        let is_exception = self.spec.is_exception(request.len(), |at| request.word(at));
+        let is_exception = self.spec.is_exception(request.len(), |at| request.argument(at));
         if is_exception { self.otherwise } else { self.access }
     }
 }

@@ -234,11 +234,11 @@ impl<'a> Keys<'a> {
     }
 
     #[inline]
-    fn place(&self, key: &[u8]) -> KeyLocation {
+    fn location(&self, key: &[u8]) -> KeyLocation {
         #[cfg(debug_assertions)]
         lookups::note(key);
         match self.first {
-            Some((known, place)) if std::ptr::eq(known, key) => place,
+            Some((known, location)) if std::ptr::eq(known, key) => location,
             _ => KeyLocation::of(key),
         }
     }
@@ -246,8 +246,8 @@ impl<'a> Keys<'a> {
     /// Returns the shard and hash of `key`. An expired key is removed first or, if that is not allowed, yields `None`.
     #[inline]
     fn shard(&mut self, db: u32, key: &[u8]) -> Option<(&mut Shard, u64)> {
-        let place = self.place(key);
-        let (shard, hash) = (self.locks.shard(place.shard())?, place.hash);
+        let location = self.location(key);
+        let (shard, hash) = (self.locks.shard(location.shard())?, location.hash);
         let at = shard.find(db, hash, key).and_then(Entry::expire_at);
         if at.is_some_and(|at| at <= self.now) && !self.shows_expired {
             if self.expires {
@@ -271,10 +271,11 @@ impl<'a> Keys<'a> {
         if !matches!(kind, Kind::Set | Kind::SortedSet) || !self.expires || self.shows_expired {
             return;
         }
-        let (db, now, place) = (self.db, self.now, self.place(key));
-        let Some(shard) = self.locks.shard(place.shard()) else { return };
+        let (db, now, location) = (self.db, self.now, self.location(key));
+        let Some(shard) = self.locks.shard(location.shard()) else { return };
         if shard.db(db).is_some_and(|db| db.may_have_expired(now))
-            && let Some((members, emptied)) = shard.expire_members(db, place.hash, key, kind, now)
+            && let Some((members, emptied)) =
+                shard.expire_members(db, location.hash, key, kind, now)
         {
             self.changes.set(true);
             let key = key.into();
@@ -297,8 +298,8 @@ impl<'a> Keys<'a> {
     #[inline]
     fn lookup(&mut self, key: &[u8], touches: bool) -> Option<&Entry> {
         let (db, clock) = (self.db, self.node.access_clock());
-        let place = self.place(key);
-        let found = self.locks.shard(place.shard())?.find(db, place.hash, key);
+        let location = self.location(key);
+        let found = self.locks.shard(location.shard())?.find(db, location.hash, key);
         let at = found.and_then(Entry::expire_at);
         let lapsed = at.is_some_and(|at| at <= self.now) && !self.shows_expired;
         let Some(entry) = found.filter(|_| !lapsed) else {
@@ -347,13 +348,13 @@ impl<'a> Keys<'a> {
     /// Stores an entry in database `db`. Returns whether it replaced an existing value.
     pub fn put_entry(&mut self, db: u32, entry: Entry) -> bool {
         let clock = self.node.access_clock();
-        let place = KeyLocation::of(entry.key());
+        let location = KeyLocation::of(entry.key());
         if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
             self.note_put(db, entry.key());
         }
-        let Some(shard) = self.locks.shard(place.shard()) else { return false };
-        entry.set_access(access_of_new(shard, clock, db, place, entry.key()));
-        let old = shard.insert(db, place.hash, entry);
+        let Some(shard) = self.locks.shard(location.shard()) else { return false };
+        entry.set_access(access_of_new(shard, clock, db, location, entry.key()));
+        let old = shard.insert(db, location.hash, entry);
         old.is_some_and(|old| self.overwritten(db, old))
     }
 
@@ -414,15 +415,15 @@ impl<'a> Keys<'a> {
     /// Stores a string at `key` in its smallest encoding. Returns whether it replaced an existing value.
     #[inline]
     pub fn put_string(&mut self, key: &[u8], text: &[u8], at: Option<Millis>) -> bool {
-        let place = self.place(key);
+        let location = self.location(key);
         let (db, clock) = (self.db, self.node.access_clock());
         if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
-        let Some(shard) = self.locks.shard(place.shard()) else { return false };
+        let Some(shard) = self.locks.shard(location.shard()) else { return false };
         let entry = Entry::new(key, string::new_value(text), at);
-        entry.set_access(access_of_new(shard, clock, db, place, key));
-        let old = shard.insert(db, place.hash, entry);
+        entry.set_access(access_of_new(shard, clock, db, location, key));
+        let old = shard.insert(db, location.hash, entry);
         old.is_some_and(|old| self.overwritten(db, old))
     }
 
@@ -433,7 +434,7 @@ impl<'a> Keys<'a> {
     pub fn write_string(&mut self, key: &[u8]) -> Result<StringChange<'_>, CommandError> {
         let (db, clock) = (self.db, self.node.access_clock());
         let len_max = self.string_bytes_max();
-        let place = self.place(key);
+        let location = self.location(key);
         if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
@@ -441,12 +442,12 @@ impl<'a> Keys<'a> {
         if self.shard(db, key).is_none_or(|(shard, hash)| shard.find(db, hash, key).is_none()) {
             let entry = Entry::new(key, NewValue::Bytes(b""), None);
             entry.set_access(clock.fresh());
-            if let Some(shard) = self.locks.shard(place.shard()) {
-                shard.insert(db, place.hash, entry);
+            if let Some(shard) = self.locks.shard(location.shard()) {
+                shard.insert(db, location.hash, entry);
             }
         }
-        let shard = self.locks.shard(place.shard()).ok_or(CommandError::NoSuchKey)?;
-        let change = shard.change(db, place.hash, key).ok_or(CommandError::NoSuchKey)?;
+        let shard = self.locks.shard(location.shard()).ok_or(CommandError::NoSuchKey)?;
+        let change = shard.change(db, location.hash, key).ok_or(CommandError::NoSuchKey)?;
         change.entry().set_access(clock.touched(change.entry().access()));
         StringChange::new(change, len_max)
     }
@@ -489,9 +490,9 @@ fn access_of_new(
     shard: &Shard,
     clock: AccessClock,
     db: u32,
-    place: KeyLocation,
+    location: KeyLocation,
     key: &[u8],
 ) -> u32 {
-    let old = if clock.is_lfu() { shard.find(db, place.hash, key) } else { None };
+    let old = if clock.is_lfu() { shard.find(db, location.hash, key) } else { None };
     old.map_or_else(|| clock.fresh(), |old| clock.touched(old.access()))
 }

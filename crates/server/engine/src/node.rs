@@ -96,7 +96,7 @@ pub struct Node {
     /// This is a staging node, which builds a dataset and serves no clients.
     is_staging: bool,
     /// The active admission checks in the low 32 bits, and an update counter in the high 32 bits.
-    shut: AtomicU64,
+    active: AtomicU64,
     clock_s: AtomicU32,
     notifies: AtomicBool,
     this: OnceLock<Weak<Node>>,
@@ -133,7 +133,7 @@ impl Node {
             debug: DebugSwitches::default(),
             services: Services::default(),
             is_staging: false,
-            shut: AtomicU64::new(0),
+            active: AtomicU64::new(0),
             clock_s: AtomicU32::new(0),
             notifies: AtomicBool::new(false),
             this: OnceLock::new(),
@@ -289,8 +289,8 @@ impl Node {
 
     /// Returns the active admission checks. Costs one load.
     #[inline]
-    pub fn shut_gates(&self) -> u32 {
-        let word = self.shut.load(Ordering::Acquire) & u64::from(u32::MAX);
+    pub fn active_gates(&self) -> u32 {
+        let word = self.active.load(Ordering::Acquire) & u64::from(u32::MAX);
         u32::try_from(word).unwrap_or(u32::MAX)
     }
 
@@ -341,11 +341,11 @@ impl Node {
             &self.connections.clients,
             &self.connections.loops,
         );
-        let mut before = self.shut.load(Ordering::Acquire);
+        let mut before = self.active.load(Ordering::Acquire);
         loop {
             let count = (before >> 32).wrapping_add(1) << 32;
             let after = count | u64::from(self.compute_gates());
-            match self.shut.compare_exchange(before, after, Ordering::AcqRel, Ordering::Acquire) {
+            match self.active.compare_exchange(before, after, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return,
                 Err(newer) => before = newer,
             }
@@ -355,8 +355,8 @@ impl Node {
     fn compute_gates(&self) -> u32 {
         let settings = &self.settings;
         let replica = self.role.replication.is_replica();
-        let mut shut = 0;
-        let mut set = |gate, is_shut: bool| shut |= if is_shut { gate } else { 0 };
+        let mut active = 0;
+        let mut set = |gate, is_active: bool| active |= if is_active { gate } else { 0 };
         let is_mute = replica || self.is_staging;
         set(gates::MUTE, is_mute);
         set(gates::SLOTS, self.data.slots.is_on());
@@ -392,7 +392,7 @@ impl Node {
         let paused = self.role.pause.current(now);
         set(gates::PAUSED_WRITES, paused == Some(Extent::Writes));
         set(gates::PAUSED, paused == Some(Extent::All));
-        shut
+        active
     }
 
     /// Returns the limit on total client memory in bytes, if any.

@@ -40,9 +40,9 @@ pub struct PreparedRequest {
     /// The command, or `None` if the name is unknown.
     pub command: Option<&'static CommandEntry>,
     /// The argument index of the first key, or 0 if there is none.
-    pub key_word: u32,
+    pub key_index: u32,
     /// The location of the first key.
-    pub place: KeyLocation,
+    pub location: KeyLocation,
     /// The next request names the same command.
     next_is_same: bool,
 }
@@ -58,7 +58,7 @@ impl PreparedRequest {
     /// Returns the first key and its location. `request` must be the request that was prepared.
     #[inline]
     fn first<'a>(&self, request: Request<'a>) -> Option<(&'a [u8], KeyLocation)> {
-        (self.key_word > 0).then(|| (request.word(self.key_word as usize), self.place))
+        (self.key_index > 0).then(|| (request.argument(self.key_index as usize), self.location))
     }
 }
 
@@ -73,20 +73,20 @@ pub fn prepare(table: &CommandTable, request: Request<'_>) -> PreparedRequest {
 fn prepare_with(
     table: &CommandTable,
     request: Request<'_>,
-    place: impl FnOnce(&[u8]) -> KeyLocation,
+    location: impl FnOnce(&[u8]) -> KeyLocation,
 ) -> PreparedRequest {
     let command = table.resolve(request);
     let mut prepared = PreparedRequest {
         command,
-        key_word: 0,
-        place: KeyLocation::default(),
+        key_index: 0,
+        location: KeyLocation::default(),
         next_is_same: false,
     };
     if let Some(command) = command
         && (1..request.len()).contains(&command.first_key)
     {
-        prepared.place = place(request.word(command.first_key));
-        prepared.key_word = u32::try_from(command.first_key).unwrap_or(0);
+        prepared.location = location(request.argument(command.first_key));
+        prepared.key_index = u32::try_from(command.first_key).unwrap_or(0);
     }
     prepared
 }

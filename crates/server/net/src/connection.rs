@@ -218,7 +218,7 @@ impl Connection {
     /// Puts a request that was consumed but has not run back in front of the remaining input.
     pub(crate) fn unread(&mut self, request: Request<'_>) {
         let mut bytes = Vec::new();
-        resp::command_into(&mut bytes, &request.words());
+        resp::command_into(&mut bytes, &request.arguments());
         self.input.splice(..self.consumed, bytes);
         self.consumed = 0;
         self.rewind();

@@ -153,7 +153,7 @@ impl LoopState<'_> {
                 self.take_mail();
             }
             self.retry_held();
-            self.pool.set_tight(self.node.shut_gates() & LIMITED != 0);
+            self.pool.set_tight(self.node.active_gates() & LIMITED != 0);
             self.run_batches();
             self.limit_clients();
             self.write_all();

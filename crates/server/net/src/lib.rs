@@ -12,6 +12,7 @@ mod event_loop;
 mod filter;
 mod listener;
 mod output_queue;
+pub mod peer;
 mod pool;
 mod slice;
 pub mod wake;

@@ -59,24 +59,24 @@ pub fn rules_changed(node: &Node) {
 
 /// Applies a change of `appendonly`: starts the AOF as soon as possible, or closes it. The caller has exclusive access
 /// to the keyspace.
-pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
+pub fn toggled(node: &Node, exclusive: &Exclusive<'_>) {
     let (is_open, needs_closing) = {
-        let facts = node.persistence().append_only.facts();
+        let status = node.persistence().append_only.status();
         // A lost AOF is not open, but may be refusing writes or be scheduled to restart.
-        (facts.is_open, facts.is_open || facts.error.is_some() || facts.scheduled.is_some())
+        (status.is_open, status.is_open || status.error.is_some() || status.scheduled.is_some())
     };
     let wanted = node.settings().appendonly.get() && Handle::of(node).is_some();
     if wanted && !is_open {
         // Run only one snapshot scan to disk at a time.
         let waits = node.persistence().saves.state().running.is_some();
-        if waits || begin(node, alone, true).is_err() {
+        if waits || begin(node, exclusive, true).is_err() {
             node.persistence().append_only.schedule(Millis(0));
         }
     } else if !wanted && needs_closing {
-        let mut facts = node.persistence().append_only.facts();
-        let was_rewriting = facts.is_rewriting();
-        (facts.is_open, facts.rewrite_began, facts.scheduled) = (false, None, None);
-        drop(facts);
+        let mut status = node.persistence().append_only.status();
+        let was_rewriting = status.is_rewriting();
+        (status.is_open, status.rewrite_began, status.scheduled) = (false, None, None);
+        drop(status);
         if was_rewriting {
             tracing::info!("Killing AOF child: the rewrite in progress is aborted");
         }
@@ -95,18 +95,18 @@ pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
 ///
 /// # Errors
 /// Returns [`RewriteRefusal`] if the rewrite cannot start.
-pub fn rewrite(node: &Node, alone: &Exclusive<'_>) -> Result<(), RewriteRefusal> {
-    begin(node, alone, node.settings().appendonly.get())
+pub fn rewrite(node: &Node, exclusive: &Exclusive<'_>) -> Result<(), RewriteRefusal> {
+    begin(node, exclusive, node.settings().appendonly.get())
 }
 
 /// Starts a rewrite. If `opens` is set and the AOF is off, also starts the AOF.
-fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteRefusal> {
+fn begin(node: &Node, exclusive: &Exclusive<'_>, opens: bool) -> Result<(), RewriteRefusal> {
     let writer = Handle::of(node).filter(|_| !node.data().failure.has_failed());
     let writer = writer.ok_or(RewriteRefusal::NotNow)?;
-    if node.persistence().append_only.facts().is_rewriting() {
+    if node.persistence().append_only.status().is_rewriting() {
         return Err(RewriteRefusal::Running);
     }
-    let point = SnapshotPoint::take(node, alone, snapshot::dialect(node.settings()))
+    let point = SnapshotPoint::take(node, exclusive, snapshot::dialect(node.settings()))
         .ok_or(RewriteRefusal::NotNow)?;
     let Ok(reader) = node.role().log.pinned_reader(point.offset) else {
         point.discard(node);
@@ -115,13 +115,13 @@ fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteR
     if opens {
         writer.roll_at(point.offset);
     }
-    let mut facts = node.persistence().append_only.facts();
-    facts.is_open |= opens;
-    facts.scheduled = None;
-    facts.rewrite_began = Some(base::clock::monotonic());
-    facts.rewrites_begun += 1;
-    let number = facts.rewrites_begun;
-    drop(facts);
+    let mut status = node.persistence().append_only.status();
+    status.is_open |= opens;
+    status.scheduled = None;
+    status.rewrite_began = Some(base::clock::monotonic());
+    status.rewrites_begun += 1;
+    let number = status.rewrites_begun;
+    drop(status);
     // No command can express module auxiliary data.
     let is_snapshot = node.settings().aof_use_rdb_preamble.get() || point.has_module_data();
     let reader = opens.then_some(reader);
@@ -137,22 +137,22 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
     {
         return false;
     }
-    let facts = node.persistence().append_only.facts();
-    if facts.is_rewriting() {
+    let status = node.persistence().append_only.status();
+    if status.is_rewriting() {
         return false;
     }
-    if facts.scheduled.is_some_and(|at| at <= now) {
+    if status.scheduled.is_some_and(|at| at <= now) {
         return true;
     }
-    if facts.not_before.is_some_and(|at| at > now) {
+    if status.not_before.is_some_and(|at| at > now) {
         return false;
     }
     let settings = node.settings();
     let percent = settings.auto_aof_rewrite_percentage.get().unsigned_abs();
     let least = settings.auto_aof_rewrite_min_size.get().unsigned_abs();
-    let base = facts.base_size.max(1);
-    let growth = (facts.size * 100 / base).saturating_sub(100);
-    facts.is_open && percent > 0 && facts.size > least && growth >= percent
+    let base = status.base_size.max(1);
+    let growth = (status.size * 100 / base).saturating_sub(100);
+    status.is_open && percent > 0 && status.size > least && growth >= percent
 }
 
 /// Stops reads from waiting for the AOF while the disk is stalled, which can last indefinitely. Called every 100 ms.
@@ -198,7 +198,7 @@ pub fn stop(node: &Node) -> Result<(), WriterError> {
 /// Sets or clears the error for which writes are refused.
 fn set_error(node: &Node, error: Option<String>) {
     let refuses = error.is_some();
-    let before = std::mem::replace(&mut node.persistence().append_only.facts().error, error);
+    let before = std::mem::replace(&mut node.persistence().append_only.status().error, error);
     if before.is_some() != refuses {
         node.refresh();
     }

@@ -44,7 +44,7 @@ pub fn take(path: &Path) -> io::Result<Option<File>> {
         if !lock(&file) {
             return Ok(None);
         }
-        let inode = |facts: fs::Metadata| (facts.dev(), facts.ino());
+        let inode = |status: fs::Metadata| (status.dev(), status.ino());
         let is_there = fs::metadata(path).map(inode).ok() == file.metadata().map(inode).ok();
         taken = Some(file);
         if is_there {

@@ -53,14 +53,14 @@ impl Fingerprint {
         };
         let mut head = Vec::new();
         file.take(HEAD_BYTES).read_to_end(&mut head)?;
-        let facts = disk.metadata(path)?;
-        let bytes = (facts.bytes, CRC.checksum(&head));
-        Ok(Some(Fingerprint { state: state(facts), bytes }))
+        let status = disk.metadata(path)?;
+        let bytes = (status.bytes, CRC.checksum(&head));
+        Ok(Some(Fingerprint { state: state(status), bytes }))
     }
 }
 
-fn state(facts: disk::FileMetadata) -> State {
-    (facts.id, facts.written)
+fn state(status: disk::FileMetadata) -> State {
+    (status.id, status.written)
 }
 
 /// The contents of an inventory.

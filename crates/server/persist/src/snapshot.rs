@@ -31,17 +31,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{io, thread};
 
-/// Runs `write`, which writes the snapshot of `walk`, and returns `None` if it panics. Only the snapshot is lost in
+/// Runs `write`, which writes the snapshot of `scan`, and returns `None` if it panics. Only the snapshot is lost in
 /// that case, because a scan does not modify data.
-pub fn catch<T>(walk: &SnapshotScan, write: impl FnOnce() -> T) -> Option<T> {
+pub fn catch<T>(scan: &SnapshotScan, write: impl FnOnce() -> T) -> Option<T> {
     let written = catch_unwind(AssertUnwindSafe(write));
-    written.inspect_err(|_| walk.abort()).ok()
+    written.inspect_err(|_| scan.abort()).ok()
 }
 
 /// A snapshot point: the state of a node at one instant.
 #[derive(Debug)]
 pub struct SnapshotPoint {
-    walk: Arc<SnapshotScan>,
+    scan: Arc<SnapshotScan>,
     records: Arc<Records>,
     /// The end offset of the log.
     pub offset: Offset,
@@ -67,43 +67,45 @@ pub struct SnapshotPoint {
 impl SnapshotPoint {
     /// Takes a snapshot point for a snapshot in the format `dialect`. Returns `None` if too many scans are running.
     /// O(shards).
-    pub fn take(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<SnapshotPoint> {
+    pub fn take(node: &Node, exclusive: &Exclusive<'_>, dialect: Dialect) -> Option<SnapshotPoint> {
         let compression = node.settings().rdbcompression.get();
         let ceiling = engine::memory::usage::buffer_bytes_max(node.settings().maxmemory.get());
         let spill_bytes =
             usize::try_from(ceiling).map_or(SPILL_BYTES, |bytes| bytes.min(SPILL_BYTES));
         let limits = Limits { spill_bytes, ..LIMITS };
-        SnapshotPoint::with_limits(node, alone, Encoding { compression, dialect }, limits)
+        SnapshotPoint::with_limits(node, exclusive, Encoding { compression, dialect }, limits)
     }
 
     /// Takes a snapshot point for a full sync. Also returns `None` if the node has failed. If the replicas cannot load
     /// every key, writing the keys fails, so that no replica starts with partial data.
     pub fn for_replicas(
         node: &Node,
-        alone: &Exclusive<'_>,
+        exclusive: &Exclusive<'_>,
         dialect: Dialect,
     ) -> Option<SnapshotPoint> {
         if node.data().failure.has_failed() {
             return None;
         }
-        let cut = SnapshotPoint::take(node, alone, dialect)?;
+        let cut = SnapshotPoint::take(node, exclusive, dialect)?;
         Some(SnapshotPoint { refusal: unloadable_keys(&node.data().keyspace, dialect), ..cut })
     }
 
     fn with_limits(
         node: &Node,
-        alone: &Exclusive<'_>,
+        exclusive: &Exclusive<'_>,
         form: Encoding,
         limits: Limits,
     ) -> Option<SnapshotPoint> {
         let queues = Arc::clone(&node.persistence().snapshot_queues);
         let records = Arc::new(Records::new(form, node.snapshot_clock(), limits, queues));
         let replid = node.role().replication.state().history.replid;
-        let walk =
-            node.data().keyspace.start_scan(alone, Box::new(RecordSink(Arc::clone(&records))))?;
+        let scan = node
+            .data()
+            .keyspace
+            .start_scan(exclusive, Box::new(RecordSink(Arc::clone(&records))))?;
         node.role().log.force_select();
         Some(SnapshotPoint {
-            walk,
+            scan,
             records,
             offset: node.role().log.end(),
             replid,
@@ -120,8 +122,8 @@ impl SnapshotPoint {
     }
 
     /// Returns the snapshot scan, so that the caller can abort it.
-    pub fn walk(&self) -> &Arc<SnapshotScan> {
-        &self.walk
+    pub fn scan(&self) -> &Arc<SnapshotScan> {
+        &self.scan
     }
 
     /// Returns the RDB dialect of the snapshot.
@@ -146,8 +148,8 @@ impl SnapshotPoint {
 
     /// Aborts the scan and unregisters it from the shards.
     pub fn discard(self, node: &Node) {
-        self.walk.abort();
-        node.data().keyspace.run_scan(&self.walk, |_| false);
+        self.scan.abort();
+        node.data().keyspace.run_scan(&self.scan, |_| false);
     }
 
     /// Writes the snapshot as an AOF base file and returns the number of keys.
@@ -218,13 +220,13 @@ impl SnapshotPoint {
             Sink { cut: self, writer, compressor: self.records.form.compressor(), db: None };
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
         let mut delay = Delay::new(&node.settings().rdb_key_save_delay);
-        let complete = node.data().keyspace.run_scan(&self.walk, |step| {
+        let complete = node.data().keyspace.run_scan(&self.scan, |step| {
             if failure.is_some() {
                 return false;
             }
             failure = sink.step(step).err();
             let before = std::mem::replace(&mut keys, self.records.keys());
-            delay.wait(keys.saturating_sub(before), || !self.walk.is_aborted());
+            delay.wait(keys.saturating_sub(before), || !self.scan.is_aborted());
             failure.is_none() && progress(self.records.keys())
         });
         if let Some(error) = failure {
@@ -296,7 +298,7 @@ impl<W: io::Write> Sink<'_, W> {
     /// Writes the rest of a record. A record with missing members invalidates the snapshot.
     fn end_record(&mut self, record: &dyn Record) -> io::Result<()> {
         self.write(record.db(), &record.take())?;
-        let is_void = self.cut.records.spool.has_overflowed() || self.cut.walk.is_aborted();
+        let is_void = self.cut.records.spool.has_overflowed() || self.cut.scan.is_aborted();
         if is_void || record.is_complete() {
             return Ok(());
         }

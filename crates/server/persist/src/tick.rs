@@ -14,8 +14,8 @@ pub fn tick(node: &Arc<Node>) {
     }
     // While a long script is running, both remain due.
     if append_only::is_due(node, base::clock::monotonic())
-        && let Some(alone) = node.data().keyspace.global_lock.try_exclusive()
-        && append_only::rewrite(node, &alone).is_err()
+        && let Some(exclusive) = node.data().keyspace.global_lock.try_exclusive()
+        && append_only::rewrite(node, &exclusive).is_err()
     {
         tracing::warn!(
             "Cannot start the automatic AOF rewrite: too many snapshots are in progress"
@@ -24,8 +24,8 @@ pub fn tick(node: &Arc<Node>) {
     let rules = node.settings().save.get();
     let changes = node.data().changes();
     if node.persistence().saves.is_due(&rules, changes, base::clock::unix().0 / 1000)
-        && let Some(alone) = node.data().keyspace.global_lock.try_exclusive()
-        && snapshot::save_in_background(node, &alone).is_err()
+        && let Some(exclusive) = node.data().keyspace.global_lock.try_exclusive()
+        && snapshot::save_in_background(node, &exclusive).is_err()
     {
         tracing::warn!("Cannot start the automatic save: too many snapshots are in progress");
     }

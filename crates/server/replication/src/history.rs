@@ -27,7 +27,8 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     let Some(primary) = primary else { return machine.unfollow() };
     let end = node.role().log.end();
     let state = node.role().replication.state();
-    let (history, ever_synced, is_meant) = (state.history, state.link.ever_synced, state.is_meant);
+    let (history, ever_synced, is_user_request) =
+        (state.history, state.link.ever_synced, state.is_user_request);
     let is_switchover = state.failover.is_in_progress();
     drop(state);
     if is_switchover {
@@ -39,7 +40,7 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     let resume = can_resume.then(|| Resume { replid: history.resumable(end), applied: end });
     machine.set_holds_data(node.data().key_count() > 0);
     machine.follow(now, primary, resume);
-    if is_meant {
+    if is_user_request {
         machine.mark_user_request();
     }
 }

@@ -72,7 +72,7 @@ pub(super) enum Message {
     /// Sending a snapshot to a replica failed.
     SendFailed(u64, String),
     /// Creating a snapshot failed.
-    CutFailed(SnapshotScanId, String),
+    SnapshotFailed(SnapshotScanId, String),
 }
 
 struct Outbound<'n> {
@@ -81,8 +81,8 @@ struct Outbound<'n> {
     machine: Primary,
     takeover: PendingTakeovers,
     throttle: Throttle,
-    seat: ReaderSlot<'n>,
-    cuts: BTreeMap<SnapshotScanId, FullSync>,
+    reader_slot: ReaderSlot<'n>,
+    full_syncs: BTreeMap<SnapshotScanId, FullSync>,
     counted: SyncCounts,
     /// The published status is out of date.
     changed: bool,
@@ -95,7 +95,7 @@ struct Outbound<'n> {
 /// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>) {
     let node = &*shared.node;
-    let Some(seat) = node.data().keyspace.global_lock.reader_slot() else {
+    let Some(reader_slot) = node.data().keyspace.global_lock.reader_slot() else {
         tracing::error!(
             "Cannot serve replicas: all worker slots are in use. This is a bug; please report it."
         );
@@ -110,8 +110,8 @@ pub(super) fn run(shared: &Arc<Shared>) {
         machine: Primary::new(settings::of_primary(node), history),
         takeover: PendingTakeovers::default(),
         throttle: Throttle::default(),
-        seat,
-        cuts: BTreeMap::new(),
+        reader_slot,
+        full_syncs: BTreeMap::new(),
         counted: SyncCounts::default(),
         changed: true,
         published: Millis(0),
@@ -130,7 +130,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         outbound.run_once();
         outbound.wait(Millis(10));
     }
-    outbound.cuts.values().for_each(FullSync::cancel);
+    outbound.full_syncs.values().for_each(FullSync::cancel);
 }
 
 /// Closes the connections when the thread exits, even after a panic.
@@ -207,7 +207,7 @@ impl<'n> Outbound<'n> {
                 }
                 Message::Settings => self.read_settings(),
                 Message::Written(cut, file, length) => {
-                    if let Some(running) = self.cuts.get_mut(&cut) {
+                    if let Some(running) = self.full_syncs.get_mut(&cut) {
                         running.file = Some(file);
                         self.machine.handle_snapshot_length(now, cut, length);
                     }
@@ -230,9 +230,9 @@ impl<'n> Outbound<'n> {
                         self.close(client);
                     }
                 }
-                Message::CutFailed(cut, error) => {
+                Message::SnapshotFailed(cut, error) => {
                     // The failure of a cancelled snapshot is ignored.
-                    if self.cuts.remove(&cut).is_some() {
+                    if self.full_syncs.remove(&cut).is_some() {
                         self.machine.handle_snapshot_failed(now, cut, &error);
                     }
                 }
@@ -284,7 +284,7 @@ impl<'n> Outbound<'n> {
                     self.send_snapshot(now, cut, &replicas, mark);
                 }
                 Action::CancelSnapshot(cut) => {
-                    if let Some(running) = self.cuts.remove(&cut) {
+                    if let Some(running) = self.full_syncs.remove(&cut) {
                         running.cancel();
                         running.discard(self.node);
                     }
@@ -315,7 +315,7 @@ impl<'n> Outbound<'n> {
         let mut batch = Batch::new();
         batch.keyless(arguments);
         batch.finish(Framing::Plain);
-        self.seat.enter();
+        self.reader_slot.enter();
         // A shutdown starts by waiting until every reader slot of the keyspace lock is empty.
         let is_asking = self.node.role().pause.stop_deadline().is_some();
         let is_paused = self.node.role().pause.is_failing_over()
@@ -325,7 +325,7 @@ impl<'n> Outbound<'n> {
         if self.node.originates() && !is_paused {
             self.node.role().log.append(&batch);
         }
-        self.seat.leave();
+        self.reader_slot.leave();
         self.node.hand_over();
     }
 

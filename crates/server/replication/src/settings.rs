@@ -3,12 +3,13 @@
 use base::Millis;
 use conf::{ClassLimit, Settings};
 use engine::Node;
+use net::peer::Login;
 use psync::primary::{MAIN_WAIT_MAX, PrimarySettings};
 use psync::replica::ReplicaSettings;
 use std::sync::atomic::Ordering;
 
 /// Maximum concurrent snapshot scans for full syncs. Saves and other scans need the remaining capacity.
-const CUTS_MAX: usize = 2;
+const SCANS_MAX: usize = 2;
 
 fn seconds(value: i64) -> Millis {
     Millis(value.unsigned_abs().saturating_mul(1000))
@@ -39,7 +40,8 @@ pub fn of_replica(node: &Node) -> ReplicaSettings {
     let settings: &Settings = node.settings();
     let announced = settings.replica_announce_port.get();
     let announced = u16::try_from(announced).ok().filter(|&port| port > 0);
-    let text = |text: &conf::Text| Some(text.get().to_vec()).filter(|text| !text.is_empty());
+    let (user, password) =
+        Login::of(node).map_or((None, None), |login| (login.user, Some(login.password)));
     let limits = [
         settings.replica_full_sync_buffer_limit.get().unsigned_abs(),
         settings.client_output_buffer_limit.get()[1].hard_bytes,
@@ -48,8 +50,8 @@ pub fn of_replica(node: &Node) -> ReplicaSettings {
     ReplicaSettings {
         listening_port: announced.unwrap_or_else(|| settings.group_port()),
         announce_ip: Some(settings.replica_announce_ip.string()).filter(|ip| !ip.is_empty()),
-        user: text(&settings.masteruser),
-        password: text(&settings.masterauth),
+        user,
+        password,
         timeout: seconds(settings.repl_timeout.get()),
         dual_channel: settings.dual_channel_replication_enabled.get(),
         buffer_bytes_max: capacity
@@ -73,7 +75,7 @@ pub fn of_primary(node: &Node) -> PrimarySettings {
             .unwrap_or(0),
         backlog_bytes: backlog_bytes(node),
         backlog_ttl: seconds(settings.repl_backlog_ttl.get()),
-        scans_max: CUTS_MAX,
+        scans_max: SCANS_MAX,
         dual_channel: settings.dual_channel_replication_enabled.get(),
         main_wait: if main_wait == 0 { MAIN_WAIT_MAX } else { Millis(main_wait * 1000) },
         identity: Some(node.role().identity()),

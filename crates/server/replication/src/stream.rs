@@ -178,6 +178,6 @@ impl<'n> Stream<'n> {
 }
 
 fn is_getack(request: Request<'_>) -> bool {
-    request.word(0).eq_ignore_ascii_case(b"replconf")
-        && request.word(1).eq_ignore_ascii_case(b"getack")
+    request.argument(0).eq_ignore_ascii_case(b"replconf")
+        && request.argument(1).eq_ignore_ascii_case(b"getack")
 }

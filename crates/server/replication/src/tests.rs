@@ -165,7 +165,7 @@ impl Client<'_> {
     }
 
     fn request<'w>(&mut self, words: impl Iterator<Item = &'w [u8]>) -> String {
-        let owned = OwnedRequest::from_words(words);
+        let owned = OwnedRequest::from_arguments(words);
         let request = owned.request();
         let prepared = prepare(self.node.table(), request);
         loop {

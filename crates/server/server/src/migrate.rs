@@ -14,6 +14,7 @@ use client::{Address, Client, ClientError};
 use engine::Node;
 use engine::data::migration::{Delivery, Migration, SerializedKey};
 use engine::pipeline::Worker;
+use net::peer::Peer;
 use rdb::payload;
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -115,7 +116,7 @@ fn serve(worker: &mut Worker<'_>, jobs: &Receiver<Box<Migration>>, queued: &Atom
 }
 
 /// The host, port and credentials of a connection.
-type Peer = (String, u16, Option<(Option<Vec<u8>>, Vec<u8>)>);
+type Endpoint = (String, u16, Option<(Option<Vec<u8>>, Vec<u8>)>);
 
 #[derive(Debug)]
 struct CachedConnection {
@@ -129,7 +130,7 @@ struct CachedConnection {
 /// The connections of a lane.
 #[derive(Debug, Default)]
 struct Connections {
-    open: HashMap<Peer, CachedConnection>,
+    open: HashMap<Endpoint, CachedConnection>,
     /// The number of connections last reported to the node.
     published: usize,
 }
@@ -179,9 +180,6 @@ impl Connections {
     /// Sends the keys, and returns which of them the target accepted.
     fn deliver(&mut self, node: &Node, migration: &Migration) -> Delivery {
         let mut delivery = Delivery::default();
-        let encryption =
-            node.settings().tls_cluster.get().then(|| node.process().tls.connector()).transpose();
-        let Ok(encryption) = encryption else { return Delivery::failed(CONNECTING) };
         let target = &migration.target;
         let named = HostPort::new(target.host.clone(), target.port);
         let port =
@@ -191,13 +189,11 @@ impl Connections {
         let verb: &[u8] = if node.data().slots.is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
         let known = self.open.remove(&peer);
         let was_cached = known.is_some();
-        let mut result =
-            self.attempt(encryption.as_ref(), &peer, known, (migration, verb), &mut delivery);
+        let mut result = self.attempt(node, &peer, known, (migration, verb), &mut delivery);
         // The target may have closed a cached connection. Retry if nothing was delivered.
         if was_cached && matches!(result, Err(Failure::Lost(_))) && delivery == Delivery::default()
         {
-            result =
-                self.attempt(encryption.as_ref(), &peer, None, (migration, verb), &mut delivery);
+            result = self.attempt(node, &peer, None, (migration, verb), &mut delivery);
         }
         if let Err(failure) = result {
             delivery.error = Some(match failure {
@@ -210,20 +206,20 @@ impl Connections {
 
     fn attempt(
         &mut self,
-        encryption: Option<&Connector>,
-        peer: &Peer,
+        node: &Node,
+        peer: &Endpoint,
         cached: Option<CachedConnection>,
         (migration, verb): (&Migration, &[u8]),
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
         let target = &migration.target;
-        let timeout = Some(Duration::from_millis(target.timeout.0));
+        let timeout = Duration::from_millis(target.timeout.0);
         let mut cached = match cached {
             Some(cached) => cached,
-            None => connect(peer, timeout, encryption)?,
+            None => connect(node, peer, timeout)?,
         };
         let client = &mut cached.client;
-        client.set_timeout(timeout).map_err(|error| writing(&error))?;
+        client.set_timeout(Some(timeout)).map_err(|error| writing(&error))?;
         // Authenticate every time, because the password may no longer be valid.
         match &target.login {
             Some((Some(user), password)) => call_checked(client, &[b"AUTH", user, password])?,
@@ -234,28 +230,28 @@ impl Connections {
             call_checked(client, &[b"SELECT", target.db.to_string().as_bytes()])?;
             cached.db = target.db;
         }
-        let differs = |parcel: &SerializedKey| payload::differs_for_valkey(&parcel.payload);
+        let differs = |serialized: &SerializedKey| payload::differs_for_valkey(&serialized.payload);
         if cached.is_valkey.is_none() && migration.serialized_keys.iter().any(differs) {
             cached.is_valkey = Some(is_valkey(client)?);
         }
-        for parcel in &migration.serialized_keys {
-            let ttl = parcel.ttl_ms.to_string();
-            let is_theirs = cached.is_valkey == Some(true) && differs(parcel);
-            let converted = is_theirs.then(|| payload::for_valkey(&parcel.payload)).flatten();
-            let payload = converted.as_ref().unwrap_or(&parcel.payload);
-            let mut arguments = vec![verb, &*parcel.key, ttl.as_bytes(), payload];
+        for serialized in &migration.serialized_keys {
+            let ttl = serialized.ttl_ms.to_string();
+            let is_theirs = cached.is_valkey == Some(true) && differs(serialized);
+            let converted = is_theirs.then(|| payload::for_valkey(&serialized.payload)).flatten();
+            let payload = converted.as_ref().unwrap_or(&serialized.payload);
+            let mut arguments = vec![verb, &*serialized.key, ttl.as_bytes(), payload];
             arguments.extend(target.replace.then_some(&b"REPLACE"[..]));
             client.send(&arguments).map_err(|error| writing(&error))?;
         }
         client.flush().map_err(|error| writing(&error))?;
-        for parcel in &migration.serialized_keys {
+        for serialized in &migration.serialized_keys {
             let reply = client.receive().map_err(|error| reading(&error))?;
             match reply.as_error() {
                 Some(text) if delivery.error.is_none() => {
                     delivery.error = Some(target_error(&text));
                 }
                 Some(_) => {}
-                None => delivery.taken.push(parcel.key.clone()),
+                None => delivery.taken.push(serialized.key.clone()),
             }
         }
         cached.used_at = base::clock::monotonic();
@@ -265,22 +261,17 @@ impl Connections {
 }
 
 fn connect(
-    (host, port, _): &Peer,
-    timeout: Option<Duration>,
-    encryption: Option<&Connector>,
+    node: &Node,
+    (host, port, _): &Endpoint,
+    timeout: Duration,
 ) -> Result<CachedConnection, Failure> {
-    let address = Address::tcp(&**host, *port);
-    let encryption = encryption.map(|connector| (connector, None));
-    let client = Client::connect_over(&address, timeout, encryption).map_err(|error| {
-        // An error without an OS error code means that the name could not be resolved.
-        let reached_for = match &error {
-            ClientError::Connect { source, .. } => {
-                source.raw_os_error().is_some() || source.kind() == std::io::ErrorKind::TimedOut
-            }
-            _ => true,
-        };
-        Failure::Final(if reached_for { WRITING } else { CONNECTING }.to_owned())
-    })?;
+    let socket = Peer::Cluster.connect(node, &Address::tcp(&**host, *port), timeout);
+    let client = Client::over(socket.map_err(|error| {
+        // An error without an OS error code means that the name could not be resolved, or TLS is not configured.
+        let was_attempted =
+            error.raw_os_error().is_some() || error.kind() == std::io::ErrorKind::TimedOut;
+        Failure::Final(if was_attempted { WRITING } else { CONNECTING }.to_owned())
+    })?);
     Ok(CachedConnection { client, db: 0, is_valkey: None, used_at: base::clock::monotonic() })
 }
 

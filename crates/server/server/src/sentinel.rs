@@ -102,7 +102,7 @@ pub(crate) struct Options {
     pub(crate) supervised_by: &'static str,
     /// Original and new command names. An empty new name disables the command.
     pub(crate) renamed: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The embedding server's stale-primary guard, which each iteration notifies if the sentinel has confirmed the
+    /// The embedding server's fence, which each iteration notifies if the sentinel has confirmed the
     /// primary.
     pub(crate) fence: Option<Arc<Fence>>,
     /// Whether the fence requires a lease.

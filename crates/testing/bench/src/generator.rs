@@ -1,12 +1,13 @@
 //! A single-threaded load generator. Each connection sends a batch, reads the replies, and sends the next batch
 //! immediately or on a schedule.
 //!
-//! Replies are only counted, and an error reply aborts the run. The latency of a batch is measured from just before its
+//! Replies are only counted, and an error or a null aborts the run. The latency of a batch is measured from just before its
 //! write, or from its scheduled time, to its last reply.
 
 use super::report::Sample;
 use super::workload::{Data, Requests, Template, Workload};
 use base::clock;
+use benchmark::connections::Connections;
 use harness::failure::{Failure, Outcome, ensure};
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
@@ -15,28 +16,16 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 use transport::tls::Connector;
 use transport::{Address, Read, Socket};
 
-/// The size of the read buffer.
-const READ_BYTES: usize = 64 << 10;
-/// The maximum number of events per `epoll_wait`.
-const EVENTS: usize = 64;
 /// Latencies are clamped to this value.
 const LATENCY_MAX_US: usize = 1_000_000;
 /// The maximum sleep between two polls.
 const SLEEP_MAX_US: u64 = 100_000;
 /// The number of commands per batch when populating a server.
 const FILL_BATCH: u64 = 500;
-/// The maximum nesting depth of array replies.
-const DEPTH_MAX: usize = 4;
-
-struct Connection {
-    socket: Socket,
-    unread: Vec<u8>,
-    awaited: usize,
-    sent_us: u64,
-}
 
 /// The parameters of a generated load.
 #[derive(Clone, Copy, Debug)]
@@ -55,11 +44,9 @@ pub struct Load {
 
 /// The load generator and its connections.
 pub struct Generator {
-    connections: Vec<Connection>,
-    epoll: rustix::fd::OwnedFd,
+    connections: Connections,
     requests: Requests,
     pipeline: usize,
-    buffer: Vec<u8>,
     batch: Vec<u8>,
     replies: u64,
     latencies: Vec<u32>,
@@ -71,24 +58,14 @@ impl Generator {
     /// # Errors
     /// Returns an error if a connection fails.
     pub fn connect(port: u16, tls: Option<&Connector>, load: &Load) -> Outcome<Generator> {
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        let mut connections = Vec::with_capacity(load.connections);
+        let mut connections = Connections::new()?;
         for number in 0..load.connections {
-            let mut socket = Socket::connect(&Address::tcp("127.0.0.1", port), None)?;
-            if let Some(connector) = tls {
-                socket = connector.connect(socket, None)?;
-            }
-            ioctl_fionbio(&socket, true)?;
-            let data = epoll::EventData::new_u64(u64::try_from(number)?);
-            epoll::add(&epoll, &socket, data, epoll::EventFlags::IN)?;
-            connections.push(Connection { socket, unread: Vec::new(), awaited: 0, sent_us: 0 });
+            connections.open(number, connect(port, tls)?, (Vec::new(), 0), false)?;
         }
         Ok(Generator {
             connections,
-            epoll,
             requests: Requests::new(&load.workload, load.keys, load.seed),
             pipeline: load.pipeline,
-            buffer: Vec::with_capacity(READ_BYTES),
             batch: Vec::new(),
             replies: 0,
             latencies: vec![0; LATENCY_MAX_US + 1],
@@ -111,7 +88,7 @@ impl Generator {
     /// # Errors
     /// See [`Generator::run`].
     pub fn run_batches(&mut self, batches: u64) -> Outcome {
-        let mut left = batches.saturating_sub(u64::try_from(self.connections.len())?);
+        let mut left = batches.saturating_sub(u64::try_from(self.connections.count())?);
         self.run_while(|| {
             let more = left > 0;
             left = left.saturating_sub(1);
@@ -120,23 +97,15 @@ impl Generator {
     }
 
     fn run_while(&mut self, mut sends_more: impl FnMut() -> bool) -> Outcome {
-        for at in 0..self.connections.len() {
+        for at in 0..self.connections.count() {
             self.send(at, clock::monotonic_us())?;
         }
-        let mut busy = self.connections.len();
-        let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS);
+        let mut busy = self.connections.count();
         while busy > 0 {
-            events.clear();
-            retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut events), None))?;
-            for event in &events {
-                let at = usize::try_from(event.data.u64())?;
-                if self.receive(at)? {
-                    if sends_more() {
-                        self.send(at, clock::monotonic_us())?;
-                    } else {
-                        busy -= 1;
-                    }
-                }
+            match self.receive(SLEEP_MAX_US)? {
+                Some(at) if sends_more() => self.send(at, clock::monotonic_us())?,
+                Some(_) => busy -= 1,
+                None => {}
             }
         }
         Ok(())
@@ -183,27 +152,19 @@ impl Generator {
     ) -> Outcome<u64> {
         let start = clock::monotonic_us();
         let due = |number: u64| start + number * 1_000_000 / rate.max(1);
-        let mut free: Vec<usize> = (0..self.connections.len()).collect();
+        let mut free: Vec<usize> = (0..self.connections.count()).collect();
         let (mut sent, mut answered) = (0, 0);
-        let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS);
         while answered < sent || sends_more(sent) {
             while sends_more(sent) && due(sent) <= clock::monotonic_us() {
                 let Some(at) = free.pop() else { break };
                 self.send(at, due(sent))?;
                 sent += 1;
             }
-            events.clear();
             let next_us = if sends_more(sent) && !free.is_empty() { due(sent) } else { u64::MAX };
             let rest_us = next_us.saturating_sub(clock::monotonic_us()).min(SLEEP_MAX_US);
-            let rest_ns = if sleeps { i64::try_from(rest_us * 1000)? } else { 0 };
-            let rest = Timespec { tv_sec: 0, tv_nsec: rest_ns };
-            retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut events), Some(&rest)))?;
-            for event in &events {
-                let at = usize::try_from(event.data.u64())?;
-                if self.receive(at)? {
-                    free.push(at);
-                    answered += 1;
-                }
+            if let Some(at) = self.receive(if sleeps { rest_us } else { 0 })? {
+                free.push(at);
+                answered += 1;
             }
         }
         Ok(clock::monotonic_us() - start)
@@ -241,85 +202,20 @@ impl Generator {
     fn send(&mut self, at: usize, due_us: u64) -> Outcome {
         self.batch.clear();
         self.requests.append(&mut self.batch, self.pipeline);
-        let connection = &mut self.connections[at];
-        connection.awaited = self.pipeline;
-        connection.sent_us = due_us;
-        // A batch is much smaller than the socket buffer, and no other data is in flight.
-        let count = connection.socket.write(&self.batch)?;
-        let is_sent = count == self.batch.len() && connection.socket.pending_tls_bytes() == 0;
-        ensure(is_sent, || "a batch does not fit in the socket buffer".to_owned())
+        Ok(self.connections.send(at, &self.batch, u64::try_from(self.pipeline)?, due_us)?)
     }
 
-    /// Reads the available replies. Returns whether the batch is complete.
-    fn receive(&mut self, at: usize) -> Outcome<bool> {
-        let connection = &mut self.connections[at];
-        self.buffer.clear();
-        match connection.socket.read(&mut self.buffer)? {
-            Read::End => return Err(Failure::new("the server closed a connection")),
-            Read::Nothing => return Ok(false),
-            Read::Some(_) => {}
-        }
-        let fresh = &self.buffer[..];
-        let answered = if connection.unread.is_empty() {
-            let (answered, used) = count_replies(fresh)?;
-            connection.unread.extend_from_slice(&fresh[used..]);
-            answered
-        } else {
-            connection.unread.extend_from_slice(fresh);
-            let (answered, used) = count_replies(&connection.unread)?;
-            connection.unread.drain(..used);
-            answered
+    /// Waits for replies for at most `timeout_us`. Returns the connection whose batch they complete, if any.
+    fn receive(&mut self, timeout_us: u64) -> Outcome<Option<usize>> {
+        let Some(replies) = self.connections.poll(Duration::from_micros(timeout_us))? else {
+            return Ok(None);
         };
-        ensure(answered <= connection.awaited, || "more replies than requests".to_owned())?;
-        connection.awaited -= answered;
-        self.replies += u64::try_from(answered)?;
-        if connection.awaited > 0 {
-            return Ok(false);
+        ensure(!replies.has_null, || "a key that should exist is missing".to_owned())?;
+        self.replies += replies.count;
+        if replies.is_complete {
+            self.latencies[usize::try_from(replies.latency_us)?.min(LATENCY_MAX_US)] += 1;
         }
-        let took = clock::monotonic_us().saturating_sub(connection.sent_us);
-        let took = usize::try_from(took)?.min(LATENCY_MAX_US);
-        self.latencies[took] += 1;
-        Ok(true)
-    }
-}
-
-/// Returns the number and the total length of the complete replies at the start of `bytes`.
-fn count_replies(bytes: &[u8]) -> Outcome<(usize, usize)> {
-    let (mut count, mut used) = (0, 0);
-    while let Some(length) = reply_length(&bytes[used..], DEPTH_MAX)? {
-        count += 1;
-        used += length;
-    }
-    Ok((count, used))
-}
-
-/// Returns the length of the reply at the start of `bytes`, or `None` if it is incomplete.
-fn reply_length(bytes: &[u8], depth: usize) -> Outcome<Option<usize>> {
-    let Some(line) = bytes.iter().position(|&byte| byte == b'\n') else { return Ok(None) };
-    let number = || {
-        let digits = bytes[1..line].iter().filter(|byte| byte.is_ascii_digit());
-        digits.fold(0, |sum, digit| sum * 10 + usize::from(digit - b'0'))
-    };
-    match bytes[0] {
-        b'+' | b':' => Ok(Some(line + 1)),
-        b'$' if bytes[1] != b'-' => {
-            let total = line + 1 + number() + 2;
-            Ok((bytes.len() >= total).then_some(total))
-        }
-        b'*' if bytes[1] != b'-' && depth > 0 => {
-            let mut used = line + 1;
-            for _ in 0..number() {
-                let Some(length) = reply_length(&bytes[used..], depth - 1)? else {
-                    return Ok(None);
-                };
-                used += length;
-            }
-            Ok(Some(used))
-        }
-        _ => Err(Failure::new(format!(
-            "unexpected reply `{}`",
-            String::from_utf8_lossy(&bytes[..line]).trim_end()
-        ))),
+        Ok(replies.is_complete.then_some(replies.at))
     }
 }
 
@@ -337,48 +233,27 @@ pub fn fill(port: u16, data: Data, keys: u64) -> Outcome {
 /// # Errors
 /// Returns an error if the server rejects a request.
 pub fn fill_with(port: u16, template: &Template, count: u64) -> Outcome {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    let (mut batch, mut unread) = (Vec::new(), Vec::new());
-    let mut buffer = vec![0; READ_BYTES];
-    let mut next = 0;
+    let mut connections = Connections::new()?;
+    connections.open(0, connect(port, None)?, (Vec::new(), 0), false)?;
+    let (mut batch, mut next) = (Vec::new(), 0);
     while next < count {
         batch.clear();
-        let upto = count.min(next + FILL_BATCH);
-        (next..upto).for_each(|number| template.append(&mut batch, || number));
-        stream.write_all(&batch)?;
-        let mut awaited = usize::try_from(upto - next)?;
-        while awaited > 0 {
-            let length = stream.read(&mut buffer)?;
-            ensure(length > 0, || "the server closed the connection".to_owned())?;
-            unread.extend_from_slice(&buffer[..length]);
-            let (answered, used) = count_replies(&unread)?;
-            unread.drain(..used);
-            awaited = awaited.saturating_sub(answered);
-        }
-        next = upto;
+        let end = count.min(next + FILL_BATCH);
+        (next..end).for_each(|number| template.append(&mut batch, || number));
+        connections.send(0, &batch, end - next, 0)?;
+        let timeout = Duration::from_micros(SLEEP_MAX_US);
+        while !connections.poll(timeout)?.is_some_and(|replies| replies.is_complete) {}
+        next = end;
     }
     Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn complete_replies_are_counted() {
-        let rows: [(&[u8], (usize, usize)); 7] = [
-            (b"", (0, 0)),
-            (b"+OK\r\n:12\r\n", (2, 10)),
-            (b"$3\r\nabc\r\n$3\r\nab", (1, 9)),
-            (b"$0\r\n\r\n+O", (1, 6)),
-            (b"$6", (0, 0)),
-            (b"*2\r\n$1\r\na\r\n:1\r\n*0\r\n+", (2, 19)),
-            (b"*2\r\n$1\r\na\r\n:1", (0, 0)),
-        ];
-        for (bytes, expected) in rows {
-            assert_eq!(count_replies(bytes).ok(), Some(expected));
-        }
-        assert!(count_replies(b"-ERR no\r\n").is_err());
-        assert!(count_replies(b"$-1\r\n").is_err(), "a key that should exist is missing");
+/// Returns a non-blocking connection to the server at `port`.
+fn connect(port: u16, tls: Option<&Connector>) -> Outcome<Socket> {
+    let mut socket = Socket::connect(&Address::tcp("127.0.0.1", port), None)?;
+    if let Some(connector) = tls {
+        socket = connector.connect(socket, None)?;
     }
+    ioctl_fionbio(&socket, true)?;
+    Ok(socket)
 }

@@ -55,7 +55,7 @@ impl World {
             State::Idle if self.clients_write => {
                 let sentinel = self.random.below(NODES as u64);
                 let sentinel = usize::try_from(sentinel).unwrap_or(0);
-                let callee = Party::Watcher(sentinel);
+                let callee = Party::Sentinel(sentinel);
                 let connection = self.open(Party::Client(client), callee, Purpose::Client);
                 self.clients[client].connection = Some(connection);
                 self.clients[client].state = State::Asking;

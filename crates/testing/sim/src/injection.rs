@@ -72,7 +72,7 @@ impl World {
             server.armed = None;
         }
         self.arm(node, Part::Server);
-        self.arm(node, Part::Watcher);
+        self.arm(node, Part::Sentinel);
     }
 
     /// Records, at the first fault of a round, the writes that are on all nodes and must survive a single crash.
@@ -96,7 +96,7 @@ impl World {
                     self.nodes[node].pauses[index] -= u32::from(paused);
                 }
                 self.wake(node, Part::Server);
-                self.wake(node, Part::Watcher);
+                self.wake(node, Part::Sentinel);
             }
             Kind::Isolate { .. } | Kind::OneWayBlock { .. } => {
                 for (from, to) in paths(fault) {

@@ -332,6 +332,23 @@ mod tests {
     }
 
     #[test]
+    fn the_known_weaknesses_of_redis_sentinel_are_no_violations() {
+        let mut ledger = Ledger::default();
+        ledger.note_vote(0, 1, id(b'a')).unwrap();
+        ledger.note_vote(1, 2, id(b'a')).unwrap();
+        assert!(ledger.note_order(1..=1, 0, id(b'a'), 2).is_err());
+        ledger.note_order(1..=2, 0, id(b'a'), 2).expect("it counts votes of later epochs");
+        ledger.note_death(Millis(0), 2, false);
+        assert!(
+            ledger.was_misled(Some(0)) && !ledger.was_misled(Some(1)),
+            "it promotes restarted replicas"
+        );
+        ledger.record_report(Millis(0), 0, 1, 2).unwrap();
+        ledger.excuse(0);
+        ledger.record_report(Millis(0), 0, 0, 0).expect("it may not have saved the epoch");
+    }
+
+    #[test]
     fn one_history_has_one_content() {
         let mut ledger = Ledger::default();
         assert!(ledger.note_contents(0, id(b'a'), Offset(5), 1).is_ok());

@@ -24,6 +24,8 @@ mod queue;
 mod redis_sentinel;
 mod replication;
 mod rounds;
+#[cfg(test)]
+mod scenarios;
 mod sentinel_driver;
 mod server;
 mod session;

@@ -186,12 +186,14 @@ fn run_many(options: &Options) -> bool {
 fn is_detected(rule: Mutation, options: &Options) -> bool {
     let campaign = Campaign::run(options.first, options.failovers, Some(rule), |_| {});
     let (name, total) = (rule.name(), &campaign.total);
-    match &total.violation {
-        Some(what) => {
-            let (failovers, seed) = (total.failovers, total.seed);
-            println!("{name}: caught after {failovers} failovers, seed {seed}: {what}");
-        }
-        None => println!("{name}: NOT caught in {} failovers", total.failovers),
-    }
-    total.violation.is_some()
+    let Some(what) = &total.violation else {
+        println!("{name}: NOT caught in {} failovers", total.failovers);
+        return false;
+    };
+    let (failovers, seed) = (total.failovers, total.seed);
+    let is_caused = rule.symptoms().iter().any(|symptom| what.contains(symptom))
+        && simulate(seed, None, Trace::none()).violation.is_none();
+    let verdict = if is_caused { "caught" } else { "UNRELATED violation" };
+    println!("{name}: {verdict} after {failovers} failovers, seed {seed}: {what}");
+    is_caused
 }

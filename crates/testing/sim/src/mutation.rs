@@ -80,6 +80,27 @@ impl Mutation {
         }
     }
 
+    /// Returns texts of which the violation must contain one, so that a mutation is not detected by accident.
+    pub fn symptoms(self) -> &'static [&'static str] {
+        match self {
+            Mutation::NoEpochCheck => &["was not promoted", "two primaries"],
+            Mutation::VoteTwice | Mutation::VoteNotDurable => &["voted twice", "two promotions"],
+            Mutation::PromoteWithoutQuorum => &["promotes node"],
+            Mutation::TrustFirstSentinel => {
+                &["although a sentinel reported", "although a server reported"]
+            }
+            Mutation::IgnorePeerData => &["starts as an empty primary"],
+            Mutation::IgnoreNewerConfig => &["not converged", "no primary", "was not promoted"],
+            Mutation::StayPrimary => &["not converged", "no primary"],
+            Mutation::ReuseReplid | Mutation::PsyncAnyReplid | Mutation::SkipCommands => {
+                &["has divergent data"]
+            }
+            Mutation::PsyncAnyOffset => &["cannot start the stream at the agreed offset"],
+            Mutation::IgnoreBarrier => &["acknowledged writes from its AOF"],
+            Mutation::IgnoreLease => &["ms of isolation"],
+        }
+    }
+
     /// Returns the mutation with the given name.
     pub fn parse(name: &str) -> Option<Mutation> {
         Mutation::ALL.into_iter().find(|mutation| mutation.name() == name)

@@ -115,7 +115,7 @@ impl Node {
     }
 
     pub(crate) fn sleeps(&self, part: Part) -> bool {
-        self.pauses[usize::from(part == Part::Watcher)] > 0
+        self.pauses[usize::from(part == Part::Sentinel)] > 0
     }
 }
 
@@ -179,7 +179,7 @@ impl World {
         node.candidacy = None;
         node.clients_sent_to = None;
         self.start_server(index);
-        self.watcher_turn(index);
+        self.sentinel_turn(index);
     }
 
     fn sentinel_config(&mut self, index: usize) -> Config {
@@ -273,7 +273,8 @@ impl World {
             && let (Some(paused_at), true) = (here.paused_at.take(), here.alive)
         {
             self.server(index).node().detect_process_pause(paused_at, now);
-        } else if let (Part::Watcher, Some(Machine::Redoubt(sentinel))) = (part, &mut here.sentinel)
+        } else if let (Part::Sentinel, Some(Machine::Redoubt(sentinel))) =
+            (part, &mut here.sentinel)
         {
             sentinel.check_for_pause(now);
         }

@@ -128,7 +128,7 @@ impl World {
     }
 
     /// Runs until `done` is true at a periodic check, for at most `span`. Returns whether `done` became true.
-    fn run_until(&mut self, span: u64, done: impl Fn(&World) -> bool) -> bool {
+    pub(crate) fn run_until(&mut self, span: u64, done: impl Fn(&World) -> bool) -> bool {
         let until = self.now + Millis(span);
         while self.now < until && self.ledger.violation.is_none() {
             if done(self) {
@@ -188,7 +188,7 @@ impl World {
     }
 
     /// Restarts all nodes and checks that the group converges.
-    fn heal(&mut self, outcome: &mut Outcome) {
+    pub(crate) fn heal(&mut self, outcome: &mut Outcome) {
         if self.ledger.violation.is_some() {
             return;
         }
@@ -274,7 +274,7 @@ impl World {
         (serves && named.all(|other| other == first)).then_some(first.0)
     }
 
-    fn is_served(&self) -> bool {
+    pub(crate) fn is_served(&self) -> bool {
         self.served_by().is_some()
     }
 

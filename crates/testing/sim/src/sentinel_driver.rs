@@ -14,18 +14,18 @@ use std::fmt;
 
 impl World {
     /// Performs a sentinel's pending actions and checks the configuration that it reports.
-    pub(crate) fn watcher_turn(&mut self, node: usize) {
+    pub(crate) fn sentinel_turn(&mut self, node: usize) {
         self.update_fence(node);
         while let Some(action) = self.nodes[node].sentinel.as_mut().and_then(Machine::poll_action) {
-            self.perform_watcher(node, action);
+            self.perform_sentinel(node, action);
         }
         if self.nodes[node].alive {
             self.note_configuration(node);
-            self.arm(node, Part::Watcher);
+            self.arm(node, Part::Sentinel);
         }
     }
 
-    fn perform_watcher(&mut self, node: usize, action: Action) {
+    fn perform_sentinel(&mut self, node: usize, action: Action) {
         match action {
             Action::Persist(state) => self.persist_sentinel(node, state.lines),
             Action::Connect { link, address } => self.open_link(node, link, &address),
@@ -76,8 +76,8 @@ impl World {
             return self.violate(format!("sentinel {node} connects to {address}"));
         };
         let watcher = address.port == SENTINEL_PORT;
-        let callee = if watcher { Party::Watcher(host) } else { Party::Server(host) };
-        let connection = self.open(Party::Watcher(node), callee, Purpose::Link(link));
+        let callee = if watcher { Party::Sentinel(host) } else { Party::Server(host) };
+        let connection = self.open(Party::Sentinel(node), callee, Purpose::Link(link));
         self.nodes[node].links.insert(link, (connection, host));
     }
 
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// Handles an event on a connection that a sentinel opened.
-    pub(crate) fn watcher_link(&mut self, node: usize, id: u64, link: LinkId, notice: Notice) {
+    pub(crate) fn sentinel_link(&mut self, node: usize, id: u64, link: LinkId, notice: Notice) {
         if self.nodes[node].links.get(&link).is_none_or(|(open, _)| *open != id) {
             return;
         }
@@ -210,7 +210,7 @@ impl World {
             None if opened => sentinel.handle_connected(now, link, &host_name(node)),
             None => sentinel.handle_closed(now, link, refused),
         }
-        self.watcher_turn(node);
+        self.sentinel_turn(node);
     }
 
     fn altered_reply(&self, node: usize, reply: Reply) -> Reply {
@@ -229,7 +229,7 @@ impl World {
     }
 
     /// Handles an event on a connection to a sentinel from another sentinel, a client or a starting node.
-    pub(crate) fn watcher_client(&mut self, node: usize, connection: u64, notice: Notice) {
+    pub(crate) fn sentinel_client(&mut self, node: usize, connection: u64, notice: Notice) {
         let Notice::Data(Payload::Command(command)) = notice else { return };
         let now = self.time_at(node);
         let here = &mut self.nodes[node];
@@ -250,7 +250,7 @@ impl World {
             here.questions.remove(&question);
             self.send(connection, Side::Caller, Payload::Reply(Reply::ok()));
         }
-        self.watcher_turn(node);
+        self.sentinel_turn(node);
     }
 }
 

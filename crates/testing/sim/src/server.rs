@@ -164,7 +164,7 @@ impl Server {
         arguments: &[Vec<u8>],
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let owned = OwnedRequest::from_words(arguments.iter().map(Vec::as_slice));
+        let owned = OwnedRequest::from_arguments(arguments.iter().map(Vec::as_slice));
         self.engine.with_dependent_mut(|node, Threads { event_loop, .. }| {
             let prepared = prepare(node.table(), owned.request());
             event_loop.enter();
@@ -233,7 +233,7 @@ impl World {
         } else {
             engine.role().fence.request_recheck(now);
             self.nodes[node].disk.follows = None;
-            self.watcher_turn(node);
+            self.sentinel_turn(node);
         }
         self.server_turn(node);
     }

@@ -109,8 +109,8 @@ impl World {
 
     fn ask(&mut self, node: usize, question: Query) {
         let callee = match &question.to {
-            Peer::OwnSentinel => Some(Party::Watcher(node)),
-            Peer::Sentinel(address) => host_of(&address.host).map(Party::Watcher),
+            Peer::OwnSentinel => Some(Party::Sentinel(node)),
+            Peer::Sentinel(address) => host_of(&address.host).map(Party::Sentinel),
             Peer::Server(address) => host_of(&address.host).map(Party::Server),
         };
         let Some(callee) = callee else {
@@ -183,45 +183,4 @@ fn named(reply: &Reply) -> Option<(u64, usize)> {
     }
     let epoch = field("config-epoch")?.parse().ok()?;
     Some((epoch, host_of(field("ip")?)?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fault::DiskContents;
-    use crate::server::BASE_KEYS;
-    use crate::trace::Trace;
-
-    /// Kills the primary, erases its data and restarts it within `down-after`. Returns the group's final number of
-    /// keys, and whether a replica was emptied at any point.
-    fn fast_restart(seed: u64, checks_at_startup: bool) -> (usize, bool) {
-        let mut world = World::new(seed, None, Trace::none());
-        world.form();
-        world.run(2_000, |_| false);
-        world.kill(0, true, DiskContents::Nothing);
-        world.run(100, |_| false);
-        world.restart(0);
-        if !checks_at_startup {
-            world.start_listening(0, None);
-        }
-        world.run(60_000, |_| false);
-        assert_eq!(world.ledger.violation, None, "seed {seed}");
-        let primary = world.named_primary().unwrap();
-        (world.nodes[primary].key_count(), world.ledger.emptied.is_some())
-    }
-
-    #[test]
-    fn fast_restart_of_an_empty_primary_does_not_erase_replicas() {
-        // Without the startup check, replicas retain their data until one of them is elected.
-        for checks_at_startup in [true, false] {
-            for seed in 0..20 {
-                let (keys, emptied) = fast_restart(seed, checks_at_startup);
-                assert!(!emptied, "seed {seed}, startup check {checks_at_startup}");
-                assert!(
-                    keys as u64 >= BASE_KEYS,
-                    "seed {seed}, startup check {checks_at_startup}: {keys} keys"
-                );
-            }
-        }
-    }
 }

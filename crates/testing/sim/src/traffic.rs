@@ -7,21 +7,21 @@ use sentinel::{LinkId, Reply};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
     Server,
-    Watcher,
+    Sentinel,
 }
 
 /// The owner of one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Party {
     Server(usize),
-    Watcher(usize),
+    Sentinel(usize),
     Client(usize),
 }
 
 impl Party {
     pub(crate) fn host(self) -> usize {
         match self {
-            Party::Server(node) | Party::Watcher(node) => node,
+            Party::Server(node) | Party::Sentinel(node) => node,
             Party::Client(client) => NODES + client,
         }
     }
@@ -30,7 +30,7 @@ impl Party {
     pub(crate) fn part(self) -> Option<(usize, Part)> {
         match self {
             Party::Server(node) => Some((node, Part::Server)),
-            Party::Watcher(node) => Some((node, Part::Watcher)),
+            Party::Sentinel(node) => Some((node, Part::Sentinel)),
             Party::Client(_) => None,
         }
     }

@@ -52,6 +52,17 @@ impl World {
     pub fn new(seed: u64, mutation: Option<Mutation>, trace: Trace) -> World {
         let mut random = Random::from_seed(seed);
         let setup = Setup::draw(&mut random);
+        World::with_setup(seed, setup, random, mutation, trace)
+    }
+
+    /// Creates a world with the given parameters.
+    pub(crate) fn with_setup(
+        seed: u64,
+        setup: Setup,
+        random: Random,
+        mutation: Option<Mutation>,
+        trace: Trace,
+    ) -> World {
         let mut world = World {
             simulation: Simulation::start(seed),
             now: BEGINNING,
@@ -195,10 +206,10 @@ impl World {
         };
         self.trace.note(self.now, format_args!("{party:?} {connection} {role:?} {what}"));
         match (party, role) {
-            (Party::Watcher(node), Role::Caller(Purpose::Link(link))) => {
-                self.watcher_link(node, connection, link, notice);
+            (Party::Sentinel(node), Role::Caller(Purpose::Link(link))) => {
+                self.sentinel_link(node, connection, link, notice);
             }
-            (Party::Watcher(node), _) => self.watcher_client(node, connection, notice),
+            (Party::Sentinel(node), _) => self.sentinel_client(node, connection, notice),
             (Party::Server(node), Role::Caller(Purpose::Replication)) => {
                 self.primary_link(node, connection, notice);
             }
@@ -233,7 +244,7 @@ impl World {
                 }
                 self.server_turn(node);
             }
-            Part::Watcher => {
+            Part::Sentinel => {
                 let due = |world: &World| {
                     let sentinel = world.nodes[node].sentinel.as_ref();
                     sentinel.and_then(Machine::poll_timeout).is_some_and(|at| at <= now)
@@ -243,7 +254,7 @@ impl World {
                 {
                     sentinel.handle_timeout(now);
                 }
-                self.watcher_turn(node);
+                self.sentinel_turn(node);
                 if due(self) {
                     self.violate(format!("the sentinel of node {node} spins: a timer stays due"));
                 }
@@ -255,7 +266,7 @@ impl World {
     fn armed(&mut self, node: usize, part: Part) -> &mut Option<Millis> {
         match part {
             Part::Server => &mut self.server(node).armed,
-            Part::Watcher => &mut self.nodes[node].armed,
+            Part::Sentinel => &mut self.nodes[node].armed,
         }
     }
 
@@ -272,7 +283,7 @@ impl World {
                 ];
                 timers.into_iter().flatten().min()
             }),
-            Part::Watcher => here.sentinel.as_ref().and_then(Machine::poll_timeout),
+            Part::Sentinel => here.sentinel.as_ref().and_then(Machine::poll_timeout),
         };
         let Some(at) = wanted else { return };
         let at = self.clocks[node].reaches(at).max(self.now + Millis(1));
@@ -300,7 +311,7 @@ impl World {
     pub(crate) fn listens(&self, party: Party) -> bool {
         match party {
             Party::Server(node) => self.nodes[node].alive && self.nodes[node].listening,
-            Party::Watcher(node) => self.nodes[node].alive,
+            Party::Sentinel(node) => self.nodes[node].alive,
             Party::Client(_) => false,
         }
     }

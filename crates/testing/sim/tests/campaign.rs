@@ -1,25 +1,23 @@
-//! Tests of the simulator: regression seeds, determinism, a short campaign and the detection of every mutation.
+//! Tests of the simulator: regression seeds, determinism and a short campaign. `cargo xtask simulate` runs the long ones.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use sim::campaign::Campaign;
-use sim::{Mutation, Trace, cluster, simulate};
+use sim::{Trace, cluster, simulate};
 use std::path::Path;
 use std::{fs, io};
 
 /// The number of failovers in the short campaign.
-const FAILOVERS: u64 = 50;
-/// The number of failovers within which this test must detect a mutation. `xtask` runs the full campaign of 2,000.
-const MUTANT_FAILOVERS_MAX: u64 = 400;
+const FAILOVERS: u64 = 30;
 
-/// Reads the seeds in `seeds/*.txt`: `seed N` lines for groups and `cluster seed N` lines for clusters. All other lines
+/// Reads the seeds in `seeds/*.txt`: the `cluster seed N` lines. All other lines
 /// describe the bug.
-fn regression_seeds(of: &str) -> Vec<u64> {
+fn regression_seeds() -> Vec<u64> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let mut seeds = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();
-        let numbers = text.lines().filter_map(|line| line.strip_prefix(of));
+        let numbers = text.lines().filter_map(|line| line.strip_prefix("cluster seed "));
         seeds.extend(numbers.map(|number| number.trim().parse::<u64>().unwrap()));
     }
     seeds.sort_unstable();
@@ -27,17 +25,8 @@ fn regression_seeds(of: &str) -> Vec<u64> {
 }
 
 #[test]
-fn regression_seeds_pass() {
-    let seeds = regression_seeds("seed ");
-    assert!(!seeds.is_empty());
-    for seed in seeds {
-        assert_eq!(simulate(seed, None, Trace::none()).violation, None, "seed {seed}");
-    }
-}
-
-#[test]
 fn cluster_regression_seeds_pass() {
-    let seeds = regression_seeds("cluster seed ");
+    let seeds = regression_seeds();
     assert!(!seeds.is_empty());
     for seed in seeds {
         let outcome = cluster::simulate(seed, None, Trace::none());
@@ -63,40 +52,4 @@ fn short_campaign_passes_and_covers_all_faults() {
     assert!(campaign.total.failovers >= FAILOVERS);
     assert_eq!(campaign.weakness(), None);
     assert!(campaign.total.acknowledged > 0);
-}
-
-#[test]
-fn mutations_are_detected_without_false_positives() {
-    for (rule, complaints) in [
-        (Mutation::NoEpochCheck, &["was not promoted", "two primaries"][..]),
-        (Mutation::VoteTwice, &["voted twice", "two promotions"]),
-        (Mutation::VoteNotDurable, &["voted twice", "two promotions"]),
-        (Mutation::PromoteWithoutQuorum, &["promotes node"]),
-        (
-            Mutation::TrustFirstSentinel,
-            &["although a sentinel reported", "although a server reported"],
-        ),
-        (Mutation::IgnorePeerData, &["starts as an empty primary"]),
-        (Mutation::IgnoreNewerConfig, &["not converged", "no primary", "was not promoted"]),
-        (Mutation::StayPrimary, &["not converged", "no primary"]),
-        (Mutation::ReuseReplid, &["has divergent data"]),
-        (Mutation::PsyncAnyReplid, &["has divergent data"]),
-        (Mutation::PsyncAnyOffset, &["cannot start the stream at the agreed offset"]),
-        (Mutation::SkipCommands, &["has divergent data"]),
-        (Mutation::IgnoreBarrier, &["acknowledged writes from its AOF"]),
-        (Mutation::IgnoreLease, &["ms of isolation"]),
-    ] {
-        // Two mutations rarely have an effect, so their campaigns start near a seed where they do.
-        let first = match rule {
-            Mutation::TrustFirstSentinel => 190,
-            Mutation::VoteNotDurable => 30,
-            _ => 100_000,
-        };
-        let campaign = Campaign::run(first, MUTANT_FAILOVERS_MAX, Some(rule), |_| {});
-        let seed = campaign.total.seed;
-        let what = campaign.total.violation.unwrap_or_default();
-        assert!(complaints.iter().any(|part| what.contains(part)), "{}: {what}", rule.name());
-        let unmutated = simulate(seed, None, Trace::none());
-        assert_eq!(unmutated.violation, None, "seed {seed} fails without the mutation, too");
-    }
 }

@@ -45,14 +45,14 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
 
 /// Runs the diagnosis and returns the report and the exit code.
 fn inspect(options: &Options) -> Result<(String, i32), String> {
-    let way = ConnectionConfig::new(&options.login)?;
-    let topology = survey::inspect(&way, &options.addresses);
+    let connector = ConnectionConfig::new(&options.login)?;
+    let topology = survey::inspect(&connector, &options.addresses);
     let findings = findings::all(&topology);
     let text = if options.json {
-        report::json(&topology, &findings, &way)
+        report::json(&topology, &findings, &connector)
     } else {
         let is_coloured = io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        report::text(&topology, &findings, &way, is_coloured)
+        report::text(&topology, &findings, &connector, is_coloured)
     };
     let code = if topology.servers.is_empty() && topology.sentinels.is_empty() {
         UNREACHABLE

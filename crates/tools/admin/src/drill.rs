@@ -54,20 +54,20 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
 /// Returns a one-line message if the drill cannot continue.
 fn drill(options: &Options) -> Result<bool, String> {
     let throwaway = options.on_up.then(TemporaryGroup::start).transpose()?;
-    let way = ConnectionConfig::new(&options.login)?;
+    let connector = ConnectionConfig::new(&options.login)?;
     let (mut targets, skipped) = match &throwaway {
         Some(throwaway) => {
             let nodes = std::slice::from_ref(&throwaway.address);
-            (vec![group::wait_for_recovery(&way, nodes, throwaway::REPLICAS, None)?], 0)
+            (vec![group::wait_for_recovery(&connector, nodes, throwaway::REPLICAS, None)?], 0)
         }
-        None => Target::discover(&way, options)?,
+        None => Target::discover(&connector, options)?,
     };
-    targets.iter().take(options.count.max(1)).try_for_each(|target| target.check(&way))?;
+    targets.iter().take(options.count.max(1)).try_for_each(|target| target.check(&connector))?;
     if !options.json {
         print(&report::header(&targets, skipped))?;
     }
     let mut report = Report::default();
-    let result = rounds(options, &way, &mut targets, &mut report);
+    let result = rounds(options, &connector, &mut targets, &mut report);
     let is_good = result.as_ref().is_ok_and(|()| report.is_good(options.budget_ms));
     let text = if options.json { report.json() } else { report.summary(options.budget_ms) };
     print(&text)?;
@@ -80,7 +80,7 @@ fn drill(options: &Options) -> Result<bool, String> {
 
 fn rounds(
     options: &Options,
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     targets: &mut [Target],
     report: &mut Report,
 ) -> Result<(), String> {
@@ -88,11 +88,11 @@ fn rounds(
         let fault = options.faults[(number - 1) % options.faults.len()];
         let target = &mut targets[(number - 1) % targets.len()];
         // An earlier round may have moved a replica to another shard.
-        target.group = Group::find(way, &target.group.primary, None)?;
-        target.check(way)?;
-        let writer = Writer::start(way, target);
-        let round = round(options, way, target, &writer, fault);
-        writer.finish(way, &target.group);
+        target.group = Group::find(connector, &target.group.primary, None)?;
+        target.check(connector)?;
+        let writer = Writer::start(connector, target);
+        let round = round(options, connector, target, &writer, fault);
+        writer.finish(connector, &target.group);
         let round = round?;
         if !options.json {
             print(&report::line(number, &round))?;
@@ -108,7 +108,7 @@ fn rounds(
 /// Injects one fault into a healthy group and waits for it to recover.
 fn round(
     options: &Options,
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     target: &mut Target,
     writer: &Writer,
     fault: Fault,
@@ -116,19 +116,19 @@ fn round(
     writer.wait_for_more()?;
     thread::sleep(SETTLE_TIME);
     let group = &target.group;
-    let syncs = group::full_syncs(group, way);
+    let syncs = group::full_syncs(group, connector);
     let (from, began) = (group.primary.clone(), base::clock::monotonic());
     let began_unix = base::clock::unix();
     writer.mark();
     let stale = match fault {
-        Fault::Switchover if target.slots.is_some() => faults::fail_over_shard(way, group)?,
-        Fault::Switchover => faults::switch_over(way, group)?,
-        Fault::Kill => faults::kill(way, group)?,
-        Fault::Pause => faults::pause(way, group, writer, options.pause)?,
+        Fault::Switchover if target.slots.is_some() => faults::fail_over_shard(connector, group)?,
+        Fault::Switchover => faults::switch_over(connector, group)?,
+        Fault::Kill => faults::kill(connector, group)?,
+        Fault::Pause => faults::pause(connector, group, writer, options.pause)?,
     };
     writer.wait_for_more()?;
     let count = group.replicas.len();
-    *target = group::wait_for_recovery(way, &group.nodes(), count, target.slots.as_ref())?;
+    *target = group::wait_for_recovery(connector, &group.nodes(), count, target.slots.as_ref())?;
     let group = &target.group;
     let recovery_ms = base::clock::monotonic().since(began).0;
     thread::sleep(SETTLE_TIME);
@@ -143,7 +143,7 @@ fn round(
         acknowledged: since.acknowledged,
         lost: since.lost,
         stale,
-        full_syncs: group::full_syncs_since(group, way, &syncs),
+        full_syncs: group::full_syncs_since(group, connector, &syncs),
     })
 }
 

@@ -54,7 +54,7 @@ struct Current {
 
 pub(crate) struct Chain {
     store: Store,
-    way: ConnectionConfig,
+    connector: ConnectionConfig,
     source: Source,
     machine: Replica,
     connection: Option<(HostPort, Client)>,
@@ -99,7 +99,7 @@ impl Chain {
     /// Starts reading from `source`. It continues the log of `last` if the server still has the stream after it.
     pub(crate) fn new(
         store: Store,
-        way: ConnectionConfig,
+        connector: ConnectionConfig,
         source: Source,
         last: Option<&Backup>,
     ) -> Chain {
@@ -117,7 +117,7 @@ impl Chain {
         let name = last.map(|last| last.name.clone()).unwrap_or_default();
         Chain {
             store,
-            way,
+            connector,
             source,
             machine,
             connection: None,
@@ -198,7 +198,7 @@ impl Chain {
 
     fn query_offset(&mut self) {
         if let Some(current) = &mut self.current {
-            current.watermark.query(&self.way);
+            current.watermark.query(&self.connector);
             current.watermark.receive(current.writer.log.end());
         }
     }
@@ -300,7 +300,7 @@ impl Chain {
             }
         }
         self.needs_connection = false;
-        match self.source.connect(&self.way) {
+        match self.source.connect(&self.connector) {
             Ok(connection) => {
                 self.connection = Some(connection);
                 self.machine.handle_connected(clock::monotonic());
@@ -350,7 +350,7 @@ impl Chain {
 
     /// An upper bound for the size of a snapshot that is streamed without a length.
     fn estimate_size(&self) -> Option<u64> {
-        let reply = self.way.ask(&self.connection.as_ref()?.0, &["INFO", "memory"]).ok()?;
+        let reply = self.connector.query(&self.connection.as_ref()?.0, &["INFO", "memory"]).ok()?;
         info::number(&reply.as_text()?, "used_memory")
             .map(|bytes| bytes.unsigned_abs().saturating_mul(2))
     }

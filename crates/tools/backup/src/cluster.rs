@@ -42,7 +42,7 @@ const PRUNE_PERIOD: Millis = Millis(60_000);
 /// `--once`.
 pub(crate) fn is_cluster_backup(
     store: &Store,
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     options: &Run,
     stops: &AtomicBool,
 ) -> Result<bool, String> {
@@ -55,7 +55,7 @@ pub(crate) fn is_cluster_backup(
     }
     let (started, mut last_warning) = (clock::monotonic(), String::new());
     while !stops.load(Ordering::Acquire) {
-        let reason = match way.ask(&options.from, &["INFO", "cluster"]) {
+        let reason = match connector.query(&options.from, &["INFO", "cluster"]) {
             Ok(reply) => {
                 let text = reply.as_text().unwrap_or_default();
                 return Ok(info::field(&text, "cluster_enabled") == Some("1"));
@@ -179,7 +179,7 @@ pub(crate) fn run(store: &Store, job: Job<'_>, stops: &AtomicBool) -> Result<(),
             .push(ShardDirectory { behind, ..ShardDirectory::new(name.clone(), history, slots) });
     }
     job.status.count(&[]);
-    let watcher = Watcher::new(job.way, job.options.from.clone());
+    let watcher = Watcher::new(job.connector, job.options.from.clone());
     thread::scope(|scope| {
         let mut coordinator = Coordinator {
             scope,

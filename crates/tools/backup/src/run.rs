@@ -70,14 +70,14 @@ impl Worker<'_> {
 /// The context that all shards share.
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'j> {
-    pub(crate) way: &'j ConnectionConfig,
+    pub(crate) connector: &'j ConnectionConfig,
     pub(crate) options: &'j Run,
     pub(crate) status: &'j BackupStatus,
 }
 
 /// Makes backups until a signal arrives or another process takes the store over.
 pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
-    let way = ConnectionConfig::new(&options.login)?;
+    let connector = ConnectionConfig::new(&options.login)?;
     let (store, lease) = location.open_exclusive()?;
     let stops = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
@@ -86,7 +86,7 @@ pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
     }
     let status = Arc::new(BackupStatus::default());
     options.listen.iter().try_for_each(|port| status.serve(*port))?;
-    let job = Job { way: &way, options, status: &status };
+    let job = Job { connector: &connector, options, status: &status };
     let result = thread::scope(|scope| {
         scope.spawn(|| {
             while !stops.load(Ordering::Acquire) && lease.successor().is_none() {
@@ -94,13 +94,14 @@ pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
             }
             stops.store(true, Ordering::Release);
         });
-        let result =
-            cluster::is_cluster_backup(&store, &way, options, &stops).and_then(|is_cluster| {
+        let result = cluster::is_cluster_backup(&store, &connector, options, &stops).and_then(
+            |is_cluster| {
                 if is_cluster {
                     return cluster::run(&store, job, &stops);
                 }
                 back_up(&store, "", &Source::Group(vec![options.from.clone()]), job, &stops)
-            });
+            },
+        );
         stops.store(true, Ordering::Release);
         result
     });
@@ -245,9 +246,10 @@ impl Supervisor<'_, '_> {
 
     /// Starts a worker that continues `last`, or that takes a snapshot.
     fn start(&mut self, last: Option<&Backup>) {
-        let Job { way, options, status } = self.job;
+        let Job { connector, options, status } = self.job;
         let (shard, shared) = (self.shard, Arc::new(Shared::default()));
-        let mut chain = Chain::new(self.store.clone(), way.clone(), self.source.clone(), last);
+        let mut chain =
+            Chain::new(self.store.clone(), connector.clone(), self.source.clone(), last);
         let state = Arc::clone(&shared);
         let thread = self.scope.spawn(move || {
             let mut announced = String::new();

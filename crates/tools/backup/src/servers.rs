@@ -29,7 +29,7 @@ const PROBE_TTL_MS: &[u8] = b"10000";
 
 /// The primaries of a group or cluster.
 pub(crate) struct Servers {
-    way: ConnectionConfig,
+    connector: ConnectionConfig,
     from: HostPort,
     primaries: Vec<Primary>,
     /// For each slot, the index of its owner in `primaries`. Empty outside a cluster.
@@ -67,19 +67,19 @@ impl Servers {
     ///
     /// # Errors
     /// Returns an error if a server is unreachable or a slot has no owner.
-    pub(crate) fn find(way: ConnectionConfig, from: HostPort) -> Result<Servers, String> {
-        let (addresses, owners) = match way.ask(&from, &["CLUSTER", "NODES"]) {
+    pub(crate) fn find(connector: ConnectionConfig, from: HostPort) -> Result<Servers, String> {
+        let (addresses, owners) = match connector.query(&from, &["CLUSTER", "NODES"]) {
             Ok(nodes) => slot_owners(&nodes.as_text().unwrap_or_default(), &from)?,
             // The server is not a cluster node, or it is a sentinel.
-            Err(_) => (vec![source::find_group(&way, &from)?.primary], Vec::new()),
+            Err(_) => (vec![source::find_group(&connector, &from)?.primary], Vec::new()),
         };
         let connect = |address: HostPort| {
-            let client = way.connect(&address, REPLY_TIMEOUT);
+            let client = connector.connect(&address, REPLY_TIMEOUT);
             let client = client.map_err(|error| format!("{address}: {error}"))?;
             Ok(Primary { address, client })
         };
         let primaries = addresses.into_iter().map(connect).collect::<Result<_, String>>()?;
-        Ok(Servers { way, from, primaries, owners, db: 0 })
+        Ok(Servers { connector, from, primaries, owners, db: 0 })
     }
 
     /// Returns the addresses of the primaries, separated by commas.
@@ -223,7 +223,7 @@ impl Servers {
             }
             thread::sleep(POLL_PERIOD);
             let db = self.db;
-            *self = Servers::find(self.way.clone(), self.from.clone())?;
+            *self = Servers::find(self.connector.clone(), self.from.clone())?;
             self.select(db)?;
             let more;
             (more, left) = self.write(scratch, left, only_absent)?;

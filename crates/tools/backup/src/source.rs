@@ -79,13 +79,16 @@ impl Source {
     }
 
     /// Connects to the first suitable server. The error is that of the last one.
-    pub(crate) fn connect(&mut self, way: &ConnectionConfig) -> Result<(HostPort, Client), String> {
+    pub(crate) fn connect(
+        &mut self,
+        connector: &ConnectionConfig,
+    ) -> Result<(HostPort, Client), String> {
         let connect = |server: &HostPort| {
-            way.connect(server, TIMEOUT).map_err(|error| format!("{server}: {error}"))
+            connector.connect(server, TIMEOUT).map_err(|error| format!("{server}: {error}"))
         };
         match self {
             Source::Group(known) => {
-                let (_, group) = first(known, |server| find_group(way, server))?;
+                let (_, group) = first(known, |server| find_group(connector, server))?;
                 // Backups are listed with port 0.
                 let replicas = group.replicas.into_iter().filter(|replica| replica.port != 0);
                 let servers: Vec<_> = replicas.chain([group.primary]).collect();
@@ -131,12 +134,12 @@ fn first<T>(
 }
 
 /// Finds the group of a server or sentinel. A user that may not run ROLE uses INFO instead.
-pub(crate) fn find_group(way: &ConnectionConfig, from: &HostPort) -> Result<Group, String> {
+pub(crate) fn find_group(connector: &ConnectionConfig, from: &HostPort) -> Result<Group, String> {
     let replication = |server: &HostPort| {
-        let reply = way.ask(server, &["INFO", "replication"])?;
+        let reply = connector.query(server, &["INFO", "replication"])?;
         Ok::<_, String>(reply.as_text().unwrap_or_default().into_owned())
     };
-    match Group::find(way, from, None) {
+    match Group::find(connector, from, None) {
         Err(error) if error.is_forbidden() => {}
         result => return Ok(result?),
     }

@@ -19,14 +19,14 @@ const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Waits for at most `timeout`, and returns the message for the user.
 pub(crate) fn run(
     store: &Store,
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     from: &HostPort,
     timeout: Millis,
 ) -> Result<String, String> {
     let deadline = clock::monotonic() + timeout;
     let mut targets = BTreeMap::new();
     loop {
-        match check(store, way, from, &mut targets) {
+        match check(store, connector, from, &mut targets) {
             Ok(()) => return Ok("All acknowledged writes are in the backup\n".to_owned()),
             Err(reason) if clock::monotonic() >= deadline => {
                 let seconds = timeout.0 / 1000;
@@ -43,13 +43,16 @@ pub(crate) fn run(
 /// primary's offset becomes the target.
 fn check(
     store: &Store,
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     from: &HostPort,
     targets: &mut BTreeMap<String, Offset>,
 ) -> Result<(), String> {
     let maps = maps::read(store).map_err(|error| error.to_string())?;
-    let primaries =
-        if maps.is_empty() { vec![primary(way, from)?] } else { cluster_primaries(way, from)? };
+    let primaries = if maps.is_empty() {
+        vec![primary(connector, from)?]
+    } else {
+        cluster_primaries(connector, from)?
+    };
     for (replid, offset) in &primaries {
         targets.entry(replid.clone()).or_insert(*offset);
     }
@@ -68,9 +71,9 @@ fn check(
     })
 }
 
-fn primary(way: &ConnectionConfig, from: &HostPort) -> Result<(String, Offset), String> {
-    let primary = source::find_group(way, from)?.primary;
-    let reply = way.ask(&primary, &["INFO", "replication"])?;
+fn primary(connector: &ConnectionConfig, from: &HostPort) -> Result<(String, Offset), String> {
+    let primary = source::find_group(connector, from)?.primary;
+    let reply = connector.query(&primary, &["INFO", "replication"])?;
     let text = reply.as_text().unwrap_or_default();
     let position =
         info::field(&text, "master_replid").zip(info::number(&text, "master_repl_offset"));
@@ -80,10 +83,10 @@ fn primary(way: &ConnectionConfig, from: &HostPort) -> Result<(String, Offset), 
 }
 
 fn cluster_primaries(
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     from: &HostPort,
 ) -> Result<Vec<(String, Offset)>, String> {
-    let primaries = Watcher::new(way, from.clone()).poll()?;
+    let primaries = Watcher::new(connector, from.clone()).poll()?;
     let serving = primaries
         .into_iter()
         .filter(|primary| !(primary.slots.is_empty() && primary.open.is_empty()));

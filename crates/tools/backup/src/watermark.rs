@@ -57,10 +57,10 @@ impl Watermark {
     }
 
     /// Queries the server, unless the stream has yet to reach the previous mark.
-    pub(crate) fn query(&mut self, way: &ConnectionConfig) {
+    pub(crate) fn query(&mut self, connector: &ConnectionConfig) {
         if self.pending.is_none() {
             let time = clock::unix();
-            self.pending = self.server_offset(way).map(|offset| (time, offset));
+            self.pending = self.server_offset(connector).map(|offset| (time, offset));
         }
     }
 
@@ -96,9 +96,11 @@ impl Watermark {
         passed.last().map(|(time, _)| time)
     }
 
-    fn server_offset(&mut self, way: &ConnectionConfig) -> Option<Offset> {
-        let mut client =
-            self.client.take().or_else(|| way.connect(self.server.as_ref()?, TIMEOUT).ok())?;
+    fn server_offset(&mut self, connector: &ConnectionConfig) -> Option<Offset> {
+        let mut client = self
+            .client
+            .take()
+            .or_else(|| connector.connect(self.server.as_ref()?, TIMEOUT).ok())?;
         let reply = client.call(&["INFO", "replication"]).ok()?;
         self.client = Some(client);
         let is_forbidden =

@@ -7,6 +7,7 @@
 
 mod batch;
 mod cluster;
+pub mod connections;
 mod cpu;
 mod help;
 mod histogram;
@@ -18,6 +19,7 @@ mod target;
 mod workloads;
 
 pub use help::usage;
+pub use scan::ScanError;
 
 use batch::Batch;
 use cluster::Servers;

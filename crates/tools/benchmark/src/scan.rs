@@ -15,7 +15,7 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 
 /// A reply that aborts the run.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum ScanError {
+pub enum ScanError {
     /// The server returned an error.
     #[error("Error from server: {0}")]
     Refused(String),
@@ -26,6 +26,7 @@ pub(crate) enum ScanError {
 
 /// The parser state of one connection.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Scanner {
     /// The buffered partial line.
     line: Vec<u8>,
@@ -39,6 +40,8 @@ pub(crate) struct Scanner {
     follows_slots: bool,
     /// Whether a redirect was received.
     has_moved: bool,
+    /// Whether a null was received.
+    has_null: bool,
 }
 
 impl Scanner {
@@ -50,6 +53,11 @@ impl Scanner {
     /// Returns whether a redirect was received since the last call.
     pub(crate) fn has_moved(&mut self) -> bool {
         std::mem::take(&mut self.has_moved)
+    }
+
+    /// Returns whether a null was received since the last call.
+    pub(crate) fn has_null(&mut self) -> bool {
+        std::mem::take(&mut self.has_null)
     }
 
     /// Returns the number of replies that end within `bytes`.
@@ -96,6 +104,7 @@ impl Scanner {
             self.missing = 1;
             self.is_push = kind == b'>';
         }
+        self.has_null |= kind == b'_' || kind != b':' && rest == b"-1";
         match kind {
             b'-' if self.follows_slots && has_moved(rest) => {
                 self.has_moved = true;
@@ -107,21 +116,21 @@ impl Scanner {
                 if rest == b"-1" {
                     return Ok(self.value_ends());
                 }
-                self.skip = number(rest)? + 2;
+                self.skip = number(rest)?.saturating_add(2);
                 Ok(0)
             }
             b'*' | b'~' | b'>' => {
                 let count = if rest == b"-1" { 0 } else { number(rest)? };
-                self.missing += count;
+                self.missing = self.missing.saturating_add(count);
                 Ok(self.value_ends())
             }
             b'%' => {
-                self.missing += 2 * number(rest)?;
+                self.missing = self.missing.saturating_add(number(rest)?.saturating_mul(2));
                 Ok(self.value_ends())
             }
             // Attributes precede their value.
             b'|' => {
-                self.missing += 2 * number(rest)?;
+                self.missing = self.missing.saturating_add(number(rest)?.saturating_mul(2));
                 Ok(0)
             }
             _ => Err(ScanError::Malformed),
@@ -144,6 +153,16 @@ fn number(digits: &[u8]) -> Result<u64, ScanError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nulls_are_reported() {
+        for (bytes, expected) in
+            [(&b"$-1\r\n"[..], true), (b"*-1\r\n", true), (b"_\r\n", true), (b":-1\r\n", false)]
+        {
+            let mut scanner = Scanner::new(false);
+            assert_eq!((scanner.count(bytes), scanner.has_null()), (Ok(1), expected));
+        }
+    }
 
     #[test]
     fn count_does_not_depend_on_read_boundaries() {

@@ -128,7 +128,7 @@ impl ConnectionConfig {
     ///
     /// # Errors
     /// Returns an error if the connection fails or the server replies with an error.
-    pub fn ask(&self, of: &HostPort, arguments: &[&str]) -> Result<Value, QueryError> {
+    pub fn query(&self, of: &HostPort, arguments: &[&str]) -> Result<Value, QueryError> {
         let reply = self.connect(of, QUERY_TIMEOUT).and_then(|mut client| client.call(arguments));
         let reply = reply.map_err(|error| match error {
             ClientError::Connect { .. } => QueryError::Connect(error),

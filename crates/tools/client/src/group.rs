@@ -24,7 +24,7 @@ impl Group {
         from: &HostPort,
         name: Option<&str>,
     ) -> Result<Group, QueryError> {
-        let role = config.ask(from, &["ROLE"])?;
+        let role = config.query(from, &["ROLE"])?;
         let primary = match kind(&role).as_deref() {
             Some("master") => {
                 return Ok(Group { primary: from.clone(), replicas: replica_addresses(&role) });
@@ -42,13 +42,13 @@ impl Group {
                         return Err(QueryError::AmbiguousGroup(from.clone(), known));
                     }
                 };
-                let reply = config.ask(from, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
+                let reply = config.query(from, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
                 address(reply.as_array(), 0)
             }
             _ => None,
         };
         let primary = primary.ok_or_else(|| QueryError::NoPrimary(from.clone()))?;
-        let role = config.ask(&primary, &["ROLE"])?;
+        let role = config.query(&primary, &["ROLE"])?;
         if kind(&role).as_deref() != Some("master") {
             return Err(QueryError::NotPrimary(primary));
         }
@@ -69,7 +69,7 @@ impl Group {
             return Err(QueryError::NoReplica(self.primary.clone()));
         }
         for replica in &self.replicas {
-            let role = config.ask(replica, &["ROLE"])?;
+            let role = config.query(replica, &["ROLE"])?;
             let state = role.as_array().and_then(|role| role.get(3)?.as_text());
             if state.as_deref() != Some("connected") {
                 return Err(QueryError::ReplicaOutOfSync(replica.clone()));

@@ -24,7 +24,7 @@ impl Shard {
         config: &ConnectionConfig,
         node: &HostPort,
     ) -> Result<Option<Vec<Shard>>, QueryError> {
-        let reply = config.ask(node, &["INFO", "cluster"])?;
+        let reply = config.query(node, &["INFO", "cluster"])?;
         if info::field(&reply.as_text().unwrap_or_default(), "cluster_enabled") != Some("1") {
             return Ok(None);
         }
@@ -41,7 +41,7 @@ impl Shard {
 /// # Errors
 /// Returns an error if the node cannot be queried or its reply is invalid.
 pub fn members(config: &ConnectionConfig, node: &HostPort) -> Result<Vec<Member>, QueryError> {
-    let reply = config.ask(node, &["CLUSTER", "NODES"])?;
+    let reply = config.query(node, &["CLUSTER", "NODES"])?;
     let members = member::read(&reply.as_text().unwrap_or_default());
     members.ok_or_else(|| QueryError::InvalidNodes(node.clone()))
 }

@@ -41,7 +41,7 @@ impl Sentinel {
         let shown = group
             .replicas
             .values()
-            .filter(|&&id| self.at(id).replica().is_some_and(|facts| facts.announced));
+            .filter(|&&id| self.at(id).replica().is_some_and(|state| state.announced));
         Ok(Reply::Array(shown.map(|&id| self.show(id, now)).collect()))
     }
 
@@ -126,7 +126,7 @@ impl Sentinel {
 
     fn flags(&self, id: InstanceId, of: Option<&Group>) -> String {
         let instance = self.at(id);
-        let reconf = instance.replica().map(|facts| facts.reconf);
+        let reconf = instance.replica().map(|state| state.reconf);
         let failover = of.and_then(|group| group.failover);
         let promoted = of.is_none()
             && self.groups.get(&instance.group).is_some_and(|group| group.is_promoted(id));
@@ -135,7 +135,7 @@ impl Sentinel {
             ("o_down", of.is_some_and(|group| objectively_down(group, id).is_some())),
             (if of.is_some() { "master" } else { kind_word(instance) }, true),
             ("disconnected", instance.disconnected()),
-            ("master_down", instance.peer().is_some_and(|facts| facts.reports_down)),
+            ("master_down", instance.peer().is_some_and(|state| state.reports_down)),
             ("failover_in_progress", failover.is_some()),
             ("promoted", promoted),
             ("reconf_sent", matches!(reconf, Some(Reconf::Sent(_)))),
@@ -150,7 +150,7 @@ impl Sentinel {
     }
 
     /// Handles INFO. Returns the requested sections, or all sections by default.
-    pub(super) fn info(&self, wanted: &[Vec<u8>], facts: &ServerInfo, now: Millis) -> Reply {
+    pub(super) fn info(&self, wanted: &[Vec<u8>], state: &ServerInfo, now: Millis) -> Reply {
         let every = |section: &Vec<u8>| {
             ["all", "everything", "default"]
                 .iter()
@@ -162,10 +162,10 @@ impl Sentinel {
         };
         let mut text = String::new();
         for (title, lines) in [
-            ("Server", &facts.server),
-            ("Clients", &facts.clients),
-            ("Stats", &facts.stats),
-            ("CPU", &facts.cpu),
+            ("Server", &state.server),
+            ("Clients", &state.clients),
+            ("Stats", &state.stats),
+            ("CPU", &state.cpu),
         ] {
             if wants(title) {
                 begin_section(&mut text, title);
@@ -248,23 +248,23 @@ fn primary_fields(fields: &mut Fields, group: &Group) {
 }
 
 fn replica_fields(fields: &mut Fields, instance: &Instance) {
-    let Some(facts) = instance.replica() else { return };
-    let down_for = facts.link_down_for.map_or(-1000, signed);
-    let (host, port) = facts.follows.as_ref().map_or(("?", 0), |at| (at.host.as_str(), at.port));
+    let Some(state) = instance.replica() else { return };
+    let down_for = state.link_down_for.map_or(-1000, signed);
+    let (host, port) = state.follows.as_ref().map_or(("?", 0), |at| (at.host.as_str(), at.port));
     fields.add("master-link-down-time", down_for);
-    fields.add("master-link-status", if facts.link_up { "ok" } else { "err" });
+    fields.add("master-link-status", if state.link_up { "ok" } else { "err" });
     fields.add("master-host", host);
     fields.add("master-port", port);
-    fields.add("slave-priority", facts.priority);
-    fields.add("slave-repl-offset", facts.offset);
-    fields.add("replica-announced", u8::from(facts.announced));
+    fields.add("slave-priority", state.priority);
+    fields.add("slave-repl-offset", state.offset);
+    fields.add("replica-announced", u8::from(state.announced));
 }
 
 fn sentinel_fields(fields: &mut Fields, instance: &Instance, now: Millis) {
-    let Some(facts) = instance.peer() else { return };
+    let Some(state) = instance.peer() else { return };
     fields.add("last-hello-message", now.since(instance.last_hello));
-    fields.add("voted-leader", facts.leader.map_or_else(|| "?".to_owned(), |id| id.to_string()));
-    fields.add("voted-leader-epoch", facts.leader_epoch);
+    fields.add("voted-leader", state.leader.map_or_else(|| "?".to_owned(), |id| id.to_string()));
+    fields.add("voted-leader-epoch", state.leader_epoch);
 }
 
 fn signed(time: Millis) -> i64 {

@@ -204,8 +204,8 @@ impl Net {
     /// Sends a client command to a sentinel.
     pub fn order(&mut self, index: usize, line: &str) {
         let words: Vec<_> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let facts = ServerInfo::default();
-        self.nodes[index].machine.handle_command(self.now, ClientId(0), &words, &facts);
+        let state = ServerInfo::default();
+        self.nodes[index].machine.handle_command(self.now, ClientId(0), &words, &state);
         self.perform(index);
     }
 

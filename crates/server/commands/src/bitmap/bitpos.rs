@@ -59,8 +59,9 @@ fn bitpos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(range) => range.bits(bytes.len()),
     };
     let found = within.and_then(|(first, last)| {
-        let goes_on = !wanted && range.is_none_or(|range| range.end.is_none());
-        bitmap::position(bytes, wanted, first, last).or_else(|| goes_on.then_some(bytes.len() * 8))
+        let continues = !wanted && range.is_none_or(|range| range.end.is_none());
+        bitmap::position(bytes, wanted, first, last)
+            .or_else(|| continues.then_some(bytes.len() * 8))
     });
     cx.reply.integer(found.map_or(-1, count));
     Ok(())

@@ -63,7 +63,7 @@ pub(super) fn log_in(
     user: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    let attempt = (args.request().word(0), cx.session.executing);
+    let attempt = (args.request().argument(0), cx.session.executing);
     let accounts = &cx.node.connections().accounts;
     if accounts.log_in(&cx.session.info, (user, password), attempt) {
         Ok(())

@@ -84,8 +84,8 @@ fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn save(cx: &mut Context<'_>) {
     let is_running = cx.node.persistence().saves.state().running.is_some();
     match cx.exclusive.filter(|_| !is_running) {
-        Some(alone) => {
-            if save_now(cx.node, alone).is_ok() {
+        Some(exclusive) => {
+            if save_now(cx.node, exclusive).is_ok() {
                 // Include the flush itself, which is counted when the command finishes.
                 cx.node.persistence().saves.state().saved_changes += cx.effects.dirty();
             }

@@ -222,7 +222,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.effects.changed(db, key, Event::Restore);
     if let Some(at) = expire_at.filter(|_| !options.absolute) {
         let mut digits = itoa::Buffer::new();
-        let mut words: SmallVec<[&[u8]; 8]> = args.request().words();
+        let mut words: SmallVec<[&[u8]; 8]> = args.request().arguments();
         if let Some(word) = words.get_mut(2) {
             *word = digits.format(at.0).as_bytes();
         }

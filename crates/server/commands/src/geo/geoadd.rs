@@ -56,10 +56,10 @@ fn geoadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         words.push(position(args)?.hash().to_string().into_bytes());
         words.push(args.bytes()?.to_vec());
     }
-    let owned = OwnedRequest::from_words(words.iter().map(Vec::as_slice));
+    let owned = OwnedRequest::from_arguments(words.iter().map(Vec::as_slice));
     crate::sorted_set::add(cx, &mut Args::new(owned.request(), 1))?;
     if cx.effects.dirty() > 0 {
-        cx.effects.log_instead(cx.keys.db, &owned.request().words());
+        cx.effects.log_instead(cx.keys.db, &owned.request().arguments());
     }
     Ok(())
 }

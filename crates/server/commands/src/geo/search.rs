@@ -216,7 +216,7 @@ impl<'a> Query<'a> {
                 "ERR {subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             ));
         }
-        let name = String::from_utf8_lossy(args.request().word(0));
+        let name = String::from_utf8_lossy(args.request().argument(0));
         let is_search = matches!(form, SearchCommand::Search { .. });
         if is_search && self.center.is_none() {
             return refused(format!(

@@ -56,7 +56,7 @@ pub(super) fn named_fields<'a>(
             "ERR The `numfields` parameter must match the number of arguments",
         ));
     }
-    Ok(args.words().collect())
+    Ok(args.arguments().collect())
 }
 
 fn missing() -> CommandError {

@@ -348,7 +348,7 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let may_have_expired = hash.is_some_and(|hash| hash.may_have_expired(now));
     let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(args.left());
-    for field in args.words() {
+    for field in args.arguments() {
         growth.check(cx.node, &cx.session.info, cx.reply.position())?;
         match hash.and_then(|hash| hash.get(field, now)) {
             Some(value) => cx.reply.bulk(value.bytes(&mut itoa::Buffer::new())),
@@ -356,7 +356,7 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     if may_have_expired {
-        remove_expired(cx, key, args.words())?;
+        remove_expired(cx, key, args.arguments())?;
     }
     Ok(())
 }
@@ -423,16 +423,16 @@ fn hexists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn hdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, now) = (args.key()?, cx.keys.fields_now());
-    remove_expired(cx, key, args.words())?;
+    remove_expired(cx, key, args.arguments())?;
     let hash = cx.keys.peek_at::<Hash>(key)?;
-    let is_there = |hash: HashRef<'_>| args.words().any(|field| hash.get(field, now).is_some());
+    let is_there = |hash: HashRef<'_>| args.arguments().any(|field| hash.get(field, now).is_some());
     if !hash.is_some_and(is_there) {
         cx.reply.integer(0);
         return Ok(());
     }
-    let edited = cx
-        .keys
-        .edit::<Hash, _>(key, |hash| Ok(args.words().filter(|field| hash.remove(field)).count()))?;
+    let edited = cx.keys.edit::<Hash, _>(key, |hash| {
+        Ok(args.arguments().filter(|field| hash.remove(field)).count())
+    })?;
     let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
     cx.changed(key, Event::HashDelete, removed, is_deleted);
     cx.reply.integer(count(removed));

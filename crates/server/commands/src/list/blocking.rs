@@ -108,7 +108,7 @@ pub const BRPOPLPUSH: Command = Command {
 
 fn blocking_pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
     let request = args.request();
-    let words = request.words();
+    let words = request.arguments();
     let [_, keys @ .., timeout] = &words[..] else { return Ok(()) };
     let timeout = wait_time(timeout, cx.now)?;
     for &key in keys {

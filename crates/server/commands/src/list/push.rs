@@ -71,10 +71,10 @@ fn push(cx: &mut Context<'_>, args: &mut Args<'_>, end: End, creates: bool) -> C
         return Ok(());
     }
     let limits = limits(cx);
-    let bytes = args.words().map(<[u8]>::len).sum();
+    let bytes = args.arguments().map(<[u8]>::len).sum();
     let edited = cx.keys.edit_or_create::<List, usize>(key, |list| {
         list.grow(bytes, args.left(), limits);
-        for element in args.words() {
+        for element in args.arguments() {
             list.push(end, element, limits);
         }
         Ok(values::Collection::as_ref(list).len())

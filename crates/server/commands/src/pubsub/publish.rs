@@ -75,7 +75,7 @@ fn propagate(cx: &mut Context<'_>, args: &Args<'_>, is_sharded: bool) {
     if !cx.node.settings().cluster_enabled.get() {
         cx.effects.log_anyway(cx.keys.db, request);
     } else if let Some(cluster) = cx.node.services().cluster() {
-        let (channel, message) = (request.word(1).to_vec(), request.word(2).to_vec());
+        let (channel, message) = (request.argument(1).to_vec(), request.argument(2).to_vec());
         cluster.publish(Publication { is_sharded, channel, message });
     }
 }

@@ -40,14 +40,14 @@ fn failover(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text(text));
     }
     let request = args.request();
-    let aborts = request.len() == 2 && request.word(1).eq_ignore_ascii_case(b"abort");
+    let aborts = request.len() == 2 && request.argument(1).eq_ignore_ascii_case(b"abort");
     let order = if aborts { None } else { Some(order(args)?) };
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     cx.effects.carry_out(cx.node);
     let done = match order {
-        Some(order) => engine::role::failover::begin(cx.node, alone, order),
-        None => engine::role::failover::abort(cx.node, alone),
+        Some(order) => engine::role::failover::begin(cx.node, exclusive, order),
+        None => engine::role::failover::abort(cx.node, exclusive),
     };
     done.map_err(|refused: FailoverError| CommandError::Text(format!("ERR {refused}")))?;
     cx.reply.ok();

@@ -46,7 +46,8 @@ pub const SYNC: Command = Command {
 
 fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = args.request();
-    let requests_takeover = request.len() > 3 && request.word(3).eq_ignore_ascii_case(b"failover");
+    let requests_takeover =
+        request.len() > 3 && request.argument(3).eq_ignore_ascii_case(b"failover");
     if cx.node.role().pause.is_failing_over() {
         return Err(CommandError::text("NOMASTERLINK Can't SYNC while failing over"));
     }
@@ -58,7 +59,7 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             "NOMASTERLINK Can't SYNC while not connected with my master",
         ));
     }
-    if request.len() > 2 && values::string::parse_i64(request.word(2)).is_none() {
+    if request.len() > 2 && values::string::parse_i64(request.argument(2)).is_none() {
         let name = &cx.session.info.address;
         tracing::warn!("Replica {name} asks for synchronization but with a wrong offset");
         return Err(CommandError::NotInteger);
@@ -72,7 +73,7 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if has_option(b"rdb-filter-only", None) && !has_option(b"capa", Some(b"eof")) {
         return Err(CommandError::text("ERR Filtered replica requires EOF capability"));
     }
-    replica.request = request.words().iter().map(|word| word.to_vec()).collect();
+    replica.request = request.arguments().iter().map(|word| word.to_vec()).collect();
     *cx.outcome = Outcome::Detach;
     Ok(())
 }

@@ -67,18 +67,18 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let port = port.ok_or_else(|| CommandError::text("ERR Invalid master port"))?;
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     if primary.is_none() && cx.node.data().failure.has_failed() {
         refuse_incomplete_promotion(cx.node)?;
     }
     let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
     // A sentinel would select this replica again and again, and leave the group without a primary.
     if primary.is_none() && cx.node.role().replication.is_replica() && !by_sentinel {
-        let prepared = cx.node.prepare_promotion(alone);
+        let prepared = cx.node.prepare_promotion(exclusive);
         prepared.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
     if primary.is_none() && cx.node.data().failure.has_failed() {
-        engine::data::recovery::accept(cx.node, alone);
+        engine::data::recovery::accept(cx.node, exclusive);
     }
     let present = cx.node.role().replication.state().primary.clone();
     if present == primary {
@@ -100,9 +100,9 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     // Sentinel sends this in a transaction with CLIENT KILL, so that Redis never delivers the error.
     let reports_demotion = !cx.session.executing;
     cx.node.change_role_with(
-        alone,
+        exclusive,
         primary,
-        RoleChange { is_meant: !by_sentinel, reports_demotion },
+        RoleChange { is_user_request: !by_sentinel, reports_demotion },
     );
     cx.reply.ok();
     Ok(())
@@ -187,11 +187,17 @@ mod tests {
 
     #[test]
     fn a_role_change_is_deliberate_unless_a_sentinel_sends_it() {
-        for (name, is_meant) in [("", true), ("sentinel-0123abcd-cmd", false), ("my-tool", true)] {
+        for (name, is_user_request) in
+            [("", true), ("sentinel-0123abcd-cmd", false), ("my-tool", true)]
+        {
             let mut server = Server::new();
             server.check(&format!("client setname \"{name}\""), "+OK\r\n");
             server.check("replicaof 127.0.0.1 6380", "+OK\r\n");
-            assert_eq!(server.node().role().replication.state().is_meant, is_meant, "{name}");
+            assert_eq!(
+                server.node().role().replication.state().is_user_request,
+                is_user_request,
+                "{name}"
+            );
         }
     }
 

@@ -94,12 +94,12 @@ fn running() -> CommandError {
 }
 
 fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     if cx.node.persistence().saves.state().running.is_some() {
         return Err(running());
     }
-    save_now(cx.node, alone).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+    save_now(cx.node, exclusive).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     cx.reply.ok();
     Ok(())
 }
@@ -111,14 +111,14 @@ fn bgsave(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cancel {
         return cancel_save(cx);
     }
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     if cx.node.persistence().saves.state().running.is_some() {
         return Err(running());
     }
     // A snapshot must not split a transaction, and a node without event loops cannot save in the background.
     let shared = cx.node.shared().filter(|_| !cx.session.executing);
-    match shared.map(|node| save_in_background(&node, alone)) {
+    match shared.map(|node| save_in_background(&node, exclusive)) {
         Some(Ok(())) => cx.reply.simple("Background saving started"),
         Some(Err(SaveRefusal::Running)) => return Err(running()),
         Some(Err(SaveRefusal::TooManyWalks)) if !schedule => {
@@ -153,14 +153,14 @@ fn cancel_save(cx: &mut Context<'_>) -> CommandResult {
 
 fn bgrewriteaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     args.end()?;
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     let saves = cx.node.persistence().saves.state().running.is_some();
     let refused = if cx.session.executing || saves {
         // A snapshot must not split a transaction, and only one snapshot should write to the disk at a time.
         Err(RewriteRefusal::NotNow)
     } else {
-        append_only::rewrite(cx.node, alone)
+        append_only::rewrite(cx.node, exclusive)
     };
     match refused {
         Ok(()) => cx.reply.simple("Background append only file rewriting started"),

@@ -106,7 +106,7 @@ pub(super) fn show(cx: &mut Context<'_>, reason: Reason, count: usize) {
         cx.reply.integer(number(entry.id));
         cx.reply.integer(number(entry.time_s));
         cx.reply.integer(number(entry.amount));
-        let words = entry.request.request().words();
+        let words = entry.request.request().arguments();
         cx.reply.array(words.len());
         for word in words {
             cx.reply.bulk(word);

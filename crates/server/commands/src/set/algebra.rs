@@ -176,7 +176,7 @@ fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
 }
 
 fn write_reply(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) -> CommandResult {
-    let words = args.request().words();
+    let words = args.request().arguments();
     let members = operation(cx, words.get(1..).unwrap_or_default())?;
     cx.reply.set(members.len());
     for member in &members {
@@ -191,7 +191,7 @@ fn store(
     operation: Operation,
     event: Event,
 ) -> CommandResult {
-    let (words, limits) = (args.request().words(), limits(cx));
+    let (words, limits) = (args.request().arguments(), limits(cx));
     let key = args.key()?;
     let members = operation(cx, words.get(2..).unwrap_or_default())?;
     if members.is_empty() {

@@ -149,10 +149,10 @@ fn sadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, limits) = (args.key()?, limits(cx));
     let set = cx.keys.peek_at::<Set>(key)?;
     let mut added = 0;
-    if set.is_none_or(|set| args.words().any(|member| !set.contains(member))) {
+    if set.is_none_or(|set| args.arguments().any(|member| !set.contains(member))) {
         let edited = cx.keys.edit_or_create::<Set, _>(key, |set| {
             set.reserve(args.left(), limits);
-            Ok(args.words().filter(|member| set.add(member, limits)).count())
+            Ok(args.arguments().filter(|member| set.add(member, limits)).count())
         })?;
         added = edited.value;
         cx.changed(key, Event::SetAdd, added, false);
@@ -164,13 +164,13 @@ fn sadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn srem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let set = cx.keys.peek_at::<Set>(key)?;
-    if !set.is_some_and(|set| args.words().any(|member| set.contains(member))) {
+    if !set.is_some_and(|set| args.arguments().any(|member| set.contains(member))) {
         cx.reply.integer(0);
         return Ok(());
     }
-    let edited = cx
-        .keys
-        .edit::<Set, _>(key, |set| Ok(args.words().filter(|member| set.remove(member)).count()))?;
+    let edited = cx.keys.edit::<Set, _>(key, |set| {
+        Ok(args.arguments().filter(|member| set.remove(member)).count())
+    })?;
     let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
     cx.changed(key, Event::SetRemove, removed, is_deleted);
     cx.reply.integer(count(removed));

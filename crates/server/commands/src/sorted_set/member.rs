@@ -174,12 +174,12 @@ fn rank(cx: &mut Context<'_>, args: &mut Args<'_>, from_highest: bool) -> Comman
 fn zrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let held = cx.keys.peek_at::<SortedSet>(key)?;
-    if !held.is_some_and(|set| args.words().any(|member| set.score(member).is_some())) {
+    if !held.is_some_and(|set| args.arguments().any(|member| set.score(member).is_some())) {
         cx.reply.integer(0);
         return Ok(());
     }
     let edited = cx.keys.edit::<SortedSet, _>(key, |set| {
-        Ok(args.words().filter(|member| set.remove(member).is_some()).count())
+        Ok(args.arguments().filter(|member| set.remove(member).is_some()).count())
     })?;
     let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
     cx.changed(key, Event::SortedSetRemove, removed, is_deleted);

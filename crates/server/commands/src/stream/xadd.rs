@@ -83,7 +83,7 @@ fn refused(error: AddError) -> CommandError {
 fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let options = Options::parse(cx, args, true)?;
-    let words = args.request().words();
+    let words = args.request().arguments();
     let fields = words.get(words.len() - args.left()..).unwrap_or_default();
     let Some(requested) = options.id.filter(|_| fields.len() >= 2 && fields.len() % 2 == 0) else {
         return Err(CommandError::Arity("xadd".into()));

@@ -180,7 +180,7 @@ impl<'a> ReadRequest<'a> {
         let count = self.count.to_string();
         let count = if self.count == 0 { COUNT_AFTER_WAIT } else { count.as_bytes() };
         let idle = self.claim_ms.map(|idle| idle.to_string());
-        let mut words = vec![args.request().word(0)];
+        let mut words = vec![args.request().argument(0)];
         if let Some((group, consumer)) = self.group {
             words.extend([&b"GROUP"[..], group, consumer]);
         }
@@ -203,7 +203,7 @@ impl<'a> ReadRequest<'a> {
             kind: Some(Kind::Stream),
             timeout,
             on_timeout: TimeoutReply::NullArray,
-            request: Some(OwnedRequest::from_words(words)),
+            request: Some(OwnedRequest::from_arguments(words)),
             wakes_on_delete: self.group.is_some(),
             again_in,
         };

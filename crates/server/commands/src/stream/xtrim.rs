@@ -50,7 +50,7 @@ fn xtrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.integer(0);
         return Ok(());
     }
-    let words = args.request().words();
+    let words = args.request().arguments();
     let mut words: Vec<Cow<'_, [u8]>> = words.iter().map(|&word| Cow::Borrowed(word)).collect();
     let edited = cx.keys.edit::<Stream, _>(key, |stream| Ok(options.trim(stream, &mut words)))?;
     let trimmed = edited.map(|edited| edited.value).unwrap_or_default();

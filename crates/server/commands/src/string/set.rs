@@ -261,7 +261,7 @@ pub(super) fn log_expiring(cx: &mut Context<'_>, key: &[u8], value: &[u8], at: M
 }
 
 fn log_without_get(cx: &mut Context<'_>, args: &Args<'_>) {
-    let words = args.request().words();
+    let words = args.request().arguments();
     let (head, options) = words.split_at(words.len().min(3));
     let options = options.iter().filter(|word| !word.eq_ignore_ascii_case(b"GET"));
     let kept: SmallVec<[&[u8]; 8]> = head.iter().chain(options).copied().collect();

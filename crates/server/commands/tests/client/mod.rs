@@ -22,7 +22,7 @@ impl<'n> Client<'n> {
 
     /// Runs a line and returns the reply without waiting for the reply barrier.
     pub fn run(&mut self, line: &str) -> String {
-        let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+        let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
         let prepared = prepare(self.node.table(), owned.request());
         let mut out = Vec::new();
         loop {

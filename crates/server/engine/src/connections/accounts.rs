@@ -34,8 +34,8 @@ pub struct Accounts {
 impl Accounts {
     /// Creates only the `default` user, with the configured password. `commands` must be in command table order.
     pub fn new(commands: Commands, settings: Arc<Settings>) -> Accounts {
-        let book = RuleContext { commands: &commands, all_channels: false };
-        let users = Users::new(&book, &settings.requirepass.get());
+        let rule_context = RuleContext { commands: &commands, all_channels: false };
+        let users = Users::new(&rule_context, &settings.requirepass.get());
         Accounts {
             settings,
             commands,
@@ -47,7 +47,7 @@ impl Accounts {
     }
 
     /// Returns the context for parsing ACL rules.
-    pub fn book(&self) -> RuleContext<'_> {
+    pub fn rule_context(&self) -> RuleContext<'_> {
         let all_channels = self.settings.acl_pubsub_default.get() == AclPubsubDefault::Allchannels;
         RuleContext { commands: &self.commands, all_channels }
     }
@@ -140,14 +140,14 @@ impl Accounts {
     /// # Errors
     /// Returns an error if a line or the file is invalid.
     pub fn configured(&self, disk: &dyn Disk) -> Result<Users, acl::FileError> {
-        let (book, password) = (self.book(), self.settings.requirepass.get());
+        let (rule_context, password) = (self.rule_context(), self.settings.requirepass.get());
         let lines = Arc::clone(&*self.lines.lock());
-        let users = Users::configured(&book, &password, &lines)?;
+        let users = Users::configured(&rule_context, &password, &lines)?;
         let file = self.settings.aclfile.string();
         if file.is_empty() {
             return Ok(users);
         }
-        acl::read(disk, Path::new(&file), users, &book)
+        acl::read(disk, Path::new(&file), users, &rule_context)
     }
 
     /// Loads the `user` lines of the configuration and the ACL file. Call this before accepting connections.

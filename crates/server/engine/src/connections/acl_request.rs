@@ -107,7 +107,7 @@ impl<'a> AccessCheck<'a> for AclRequest<'a> {
 
     fn first_argument(self) -> Option<&'a [u8]> {
         let at = self.command.name_words;
-        (at < self.request.len()).then(|| self.request.word(at))
+        (at < self.request.len()).then(|| self.request.argument(at))
     }
 
     #[inline]
@@ -124,7 +124,7 @@ impl<'a> AccessCheck<'a> for AclRequest<'a> {
     fn channels(self) -> impl Iterator<Item = (&'a [u8], bool)> {
         let (channels, request) = (self.command.command.spec.channels, self.request);
         let are_patterns = channels == Channels::Patterns;
-        (1..=channels.count(request.len())).map(move |at| (request.word(at), are_patterns))
+        (1..=channels.count(request.len())).map(move |at| (request.argument(at), are_patterns))
     }
 
     fn databases(self) -> impl Iterator<Item = Database<'a>> {
@@ -149,7 +149,7 @@ impl<'a> Iterator for RequestKeys<'a> {
         let request = self.request;
         loop {
             if let Some(at) = self.positions.next() {
-                return Some((request.word(at), self.access));
+                return Some((request.argument(at), self.access));
             }
             let next = self.left.next()?;
             if let Some(found) = next.find(request) {

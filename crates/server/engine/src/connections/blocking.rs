@@ -110,7 +110,11 @@ impl Waiter {
     /// connection. `name` and `is_blocking` describe the command.
     pub fn is_executing(&self, name: &str, is_blocking: bool) -> bool {
         let has_block_option = || {
-            self.request.request().words().iter().any(|word| word.eq_ignore_ascii_case(b"block"))
+            self.request
+                .request()
+                .arguments()
+                .iter()
+                .any(|word| word.eq_ignore_ascii_case(b"block"))
         };
         // XREAD and XREADGROUP block only with that option.
         let may_block = || !name.starts_with("xread") || has_block_option();

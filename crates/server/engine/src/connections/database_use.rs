@@ -74,7 +74,7 @@ impl DatabaseUse {
         let named = positions.filter_map(move |at| {
             // The command itself rejects an index that is out of range.
             let id = named_at(request, at).filter(|id| *id < count)?;
-            Some(Database::Named(id, request.word(at)))
+            Some(Database::Named(id, request.argument(at)))
         });
         implied.into_iter().chain(named)
     }
@@ -87,5 +87,5 @@ impl DatabaseUse {
 
 /// Parses a database index. The command itself rejects an argument for which this returns `None`.
 fn named_at(request: Request<'_>, at: usize) -> Option<u32> {
-    u32::try_from(values::string::parse_i64(request.word(at))?).ok()
+    u32::try_from(values::string::parse_i64(request.argument(at))?).ok()
 }

@@ -7,7 +7,7 @@
 //! - to the owner of its slot, by a cluster node with `cluster-forward yes`.
 //!
 //! The engine decides what is forwarded (`pipeline/forward.rs`) and describes it as a [`Forward`]. The server's forwarder
-//! ([`crate::Services::forward`]) does the I/O. Meanwhile the connection is blocked, and its session travels with the request.
+//! ([`crate::services::ProcessService::forward`]) does the I/O. Meanwhile the connection is blocked, and its session travels with the request.
 //!
 //! Invariants:
 //! - The request has passed this node's ACL check. Checks made during execution are the other node's job, which is given the

@@ -56,7 +56,7 @@ impl Node {
                 && (self.disconnects_writers()
                     || session.watched.is_none() && session.info.login.can_be_forwarded())
         };
-        self.shut_gates() & gates::READ_ONLY != 0
+        self.active_gates() & gates::READ_ONLY != 0
             && !session.runs_locally
             && (self.is_switching_over(&session.info) || is_enabled())
     }

@@ -172,7 +172,7 @@ impl Login {
     }
 
     /// Runs a permission check against the user and each restriction. The link to the primary always passes.
-    pub(crate) fn ask<T>(&self, predicate: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
+    pub(crate) fn query<T>(&self, predicate: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
         self.identity.lock().check(predicate)
     }
 

@@ -104,7 +104,7 @@ fn line(session: &Session, request: Request<'_>) -> Vec<u8> {
     }
     let mut line = head.into_bytes();
     line.push(b']');
-    for word in request.words() {
+    for word in request.arguments() {
         line.push(b' ');
         quote(&mut line, word);
     }

@@ -49,7 +49,7 @@ fn end_waits(node: &Node, clients: &BTreeSet<u64>) {
         }
         let command = node.table().at(waiting.command);
         let acl_request = command.acl_request(waiting.request.request(), node, waiting.db);
-        let checked = waiting.client.login.ask(|user| user.check(acl_request));
+        let checked = waiting.client.login.query(|user| user.check(acl_request));
         let Err(denial) = checked else { continue };
         if !waiting.claim() {
             continue;

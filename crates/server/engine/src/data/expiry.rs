@@ -29,11 +29,11 @@ pub fn remove_expired(
     at_once: bool,
 ) {
     for key in keys {
-        let place = KeyLocation::of(key);
-        if node.data().reservations.holds(place.shard()) {
+        let location = KeyLocation::of(key);
+        if node.data().reservations.holds(location.shard()) {
             continue;
         }
-        if let Some(entry) = shard.remove(db, place.hash, key) {
+        if let Some(entry) = shard.remove(db, location.hash, key) {
             node.memory().lazyfree.entry(entry, node.settings().lazyfree_lazy_expire.get());
             effects.expired(node, db, key);
         }

@@ -51,7 +51,7 @@ impl Node {
 
     #[cold]
     pub(crate) fn panic_if_requested(&self, request: Request<'_>) {
-        let is_named = |key: &mut Vec<u8>| request.words().contains(&key.as_slice());
+        let is_named = |key: &mut Vec<u8>| request.arguments().contains(&key.as_slice());
         if self.data().failure.panics_on.lock().take_if(is_named).is_some() {
             self.telemetry().observers.set(observer_flags::PANICS, false);
             panic!("DEBUG PANIC-ON-CHANGE");

@@ -22,7 +22,7 @@ impl KeyLocation {
     #[inline]
     pub(crate) fn known(key: &[u8], first: Option<(&[u8], KeyLocation)>) -> KeyLocation {
         match first {
-            Some((same, place)) if std::ptr::eq(same, key) => place,
+            Some((same, location)) if std::ptr::eq(same, key) => location,
             _ => KeyLocation::of(key),
         }
     }

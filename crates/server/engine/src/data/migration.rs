@@ -2,7 +2,7 @@
 //!
 //! No shard may stay locked during network I/O, so the command runs twice. The first run, under the locks of its keys,
 //! serializes the values, marks the keys as moving and blocks the connection. A server thread then sends them
-//! ([`crate::Services::migrate`]). The second run ([`crate::pipeline::Worker::finish_migration`]), under the same
+//! ([`crate::services::ProcessService::migrate`]). The second run ([`crate::pipeline::Worker::finish_migration`]), under the same
 //! locks, deletes the keys that the target accepted and replies.
 //!
 //! Invariant: between the two runs, no command accesses a moving key by name. A command that names one is parked

@@ -53,11 +53,11 @@ impl OwnKeys {
         let mut names = std::mem::take(&mut *self.names.lock());
         let now = base::clock::unix();
         names.retain(|(db, key), written| {
-            let place = KeyLocation::of(key);
-            let Some(mut shard) = keyspace.try_lock(place.shard()) else { return true };
-            let at = shard.find(*db, place.hash, key).and_then(Entry::expire_at);
+            let location = KeyLocation::of(key);
+            let Some(mut shard) = keyspace.try_lock(location.shard()) else { return true };
+            let at = shard.find(*db, location.hash, key).and_then(Entry::expire_at);
             let has_expired = at.is_some_and(|at| at <= now);
-            if has_expired && let Some(entry) = shard.remove(*db, place.hash, key) {
+            if has_expired && let Some(entry) = shard.remove(*db, location.hash, key) {
                 lazyfree.entry(entry, is_lazy);
             }
             at.is_some() && !has_expired || now.since(*written) < WRITTEN_AFTER

@@ -91,7 +91,7 @@ impl Slots {
     }
 
     /// Checks whether a command runs on this node, as far as that is known before its keys are locked.
-    pub(crate) fn judge(case: &Admission<'_>) -> Result<(), CommandError> {
+    pub(crate) fn evaluate(case: &Admission<'_>) -> Result<(), CommandError> {
         // Queued commands were checked with EXEC, and scripts run their own check. Imported slots are not owned yet.
         let is_judged = case.session.executing || case.session.imports.is_some();
         if is_judged || case.node.data().slots.is_served_locally(case) {
@@ -191,8 +191,8 @@ pub(crate) fn named<'a>(
     request: Request<'a>,
 ) -> impl Iterator<Item = (&'a [u8], bool)> + use<'a> {
     command.command.spec.keys.iter().flat_map(move |spec| {
-        let found = spec.positions(request.len(), |at| request.word(at));
-        found.into_iter().flatten().map(move |at| (request.word(at), spec.is_no_key()))
+        let found = spec.positions(request.len(), |at| request.argument(at));
+        found.into_iter().flatten().map(move |at| (request.argument(at), spec.is_no_key()))
     })
 }
 

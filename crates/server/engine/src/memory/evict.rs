@@ -46,7 +46,7 @@ pub enum EvictionResult {
 struct Candidate {
     score: u64,
     db: u32,
-    place: KeyLocation,
+    location: KeyLocation,
     key: Box<[u8]>,
 }
 
@@ -198,7 +198,7 @@ impl Evictor {
         if (full && at == 0) || self.pool.iter().any(|other| other.db == db && *other.key == *key) {
             return;
         }
-        let candidate = Candidate { score, db, place: KeyLocation::of(key), key: key.into() };
+        let candidate = Candidate { score, db, location: KeyLocation::of(key), key: key.into() };
         if full {
             self.pool.remove(0);
             self.pool.insert(at - 1, candidate);
@@ -221,19 +221,19 @@ fn evict_candidate(
     clock: AccessClock,
     candidate: &Candidate,
 ) -> Option<u64> {
-    let Candidate { db, place, key, .. } = candidate;
-    let mut shard = node.data().keyspace.try_lock(place.shard())?;
-    if node.data().reservations.holds(place.shard()) {
+    let Candidate { db, location, key, .. } = candidate;
+    let mut shard = node.data().keyspace.try_lock(location.shard())?;
+    if node.data().reservations.holds(location.shard()) {
         return None;
     }
-    let entry = shard.find(*db, place.hash, key)?;
+    let entry = shard.find(*db, location.hash, key)?;
     let spared = is_volatile(policy) && entry.expire_at().is_none();
     if spared || score(policy, clock, entry) < candidate.score {
         return None;
     }
     let (before, pending_before) = (balance(), node.memory().lazyfree.pending_bytes());
     let recorded = node.persistence().snapshot_queues.bytes();
-    let entry = shard.remove(*db, place.hash, key)?;
+    let entry = shard.remove(*db, location.hash, key)?;
     node.memory().lazyfree.entry(entry, node.settings().lazyfree_lazy_eviction.get());
     let freed = u64::try_from(before - balance()).unwrap_or(0);
     let later = node.memory().lazyfree.pending_bytes().saturating_sub(pending_before);

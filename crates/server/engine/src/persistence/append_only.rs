@@ -107,7 +107,7 @@ const NO_OFFSET: u64 = u64::MAX;
 /// The node's view of the append-only file.
 #[derive(Debug)]
 pub struct AppendOnly {
-    facts: Mutex<AofStatus>,
+    status: Mutex<AofStatus>,
     writer: OnceLock<FileWriter>,
     /// The offset for which a durability notification is requested, or [`NO_OFFSET`].
     notify_at: AtomicU64,
@@ -119,7 +119,7 @@ pub struct AppendOnly {
 impl Default for AppendOnly {
     fn default() -> AppendOnly {
         AppendOnly {
-            facts: Mutex::new(Rank::Leaf, AofStatus::default()),
+            status: Mutex::new(Rank::Leaf, AofStatus::default()),
             writer: OnceLock::new(),
             notify_at: AtomicU64::new(NO_OFFSET),
             waker: Waker::default(),
@@ -130,8 +130,8 @@ impl Default for AppendOnly {
 
 impl AppendOnly {
     /// Locks and returns the status.
-    pub fn facts(&self) -> MutexGuard<'_, AofStatus> {
-        self.facts.lock()
+    pub fn status(&self) -> MutexGuard<'_, AofStatus> {
+        self.status.lock()
     }
 
     /// Returns the writer, even if it is inactive, or `None` before the dataset is loaded.
@@ -146,18 +146,18 @@ impl AppendOnly {
 
     /// Returns whether writes are rejected because the file cannot be written.
     pub fn refuses(&self) -> bool {
-        self.facts.lock().error.is_some()
+        self.status.lock().error.is_some()
     }
 
     /// Returns the error reply for rejected writes.
     pub(crate) fn refusal(&self) -> CommandError {
-        let error = self.facts.lock().error.clone().unwrap_or_default();
+        let error = self.status.lock().error.clone().unwrap_or_default();
         CommandError::Text(format!("MISCONF Errors writing to the AOF file: {error}"))
     }
 
     /// Returns the durable offset, if there is a file that a restart would load.
     pub fn durable(&self) -> Option<Offset> {
-        self.facts.lock().durable
+        self.status.lock().durable
     }
 
     /// Returns whether the log is durable up to `offset`.
@@ -169,11 +169,11 @@ impl AppendOnly {
     /// replies until it does. Requires the exclusive keyspace lock.
     pub fn history_replaced(&self, barrier: &Barrier) {
         barrier.start_generation();
-        let mut facts = self.facts.lock();
-        facts.durable = None;
-        facts.is_lost |= facts.is_listed;
-        let is_lost = facts.is_lost;
-        drop(facts);
+        let mut status = self.status.lock();
+        status.durable = None;
+        status.is_lost |= status.is_listed;
+        let is_lost = status.is_lost;
+        drop(status);
         if is_lost {
             barrier.publish(Watermark::Appended, Some(Offset(0)));
         }
@@ -181,7 +181,7 @@ impl AppendOnly {
 
     /// Schedules a rewrite for the first opportunity after the monotonic time `at`.
     pub fn schedule(&self, at: Millis) {
-        self.facts.lock().scheduled = Some(at);
+        self.status.lock().scheduled = Some(at);
     }
 
     /// Sets the callback for [`AppendOnly::wake_when_durable`]. Called once, at startup. `waker` must be fast and must

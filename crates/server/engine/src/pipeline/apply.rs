@@ -109,7 +109,7 @@ impl Worker<'_> {
             self.serve_deferred();
         }
         result.unwrap_or_else(|error| {
-            let name = String::from_utf8_lossy(request.0.word(0)).into_owned();
+            let name = String::from_utf8_lossy(request.0.argument(0)).into_owned();
             let shown: String = format!("{name}: {error}").chars().take(SHOWN_BYTES_MAX).collect();
             // INFO shows the text on one line.
             ApplyResult::Failed(shown.replace(char::is_control, " "))
@@ -237,11 +237,11 @@ impl Worker<'_> {
     /// Handles `CLUSTER GRANTSLOTS name epoch first last [first last ...]`: the primary is about to own these slots.
     fn handle_grant(&self, request: Request<'_>) {
         let number = |at: usize| {
-            let number = values::string::parse_i64(request.word(at));
+            let number = values::string::parse_i64(request.argument(at));
             number.and_then(|number| u64::try_from(number).ok())
         };
         let slot = |at: usize| number(at).and_then(|slot| u16::try_from(slot).ok());
-        if !request.word(1).eq_ignore_ascii_case(b"grantslots") {
+        if !request.argument(1).eq_ignore_ascii_case(b"grantslots") {
             return;
         }
         let ranges = (4..request.len()).step_by(2).filter_map(|at| slot(at).zip(slot(at + 1)));
@@ -267,7 +267,8 @@ impl Worker<'_> {
         if !is(request, b"select") {
             return Ok(None);
         }
-        let db = values::string::parse_i64(request.word(1)).and_then(|db| u32::try_from(db).ok());
+        let db =
+            values::string::parse_i64(request.argument(1)).and_then(|db| u32::try_from(db).ok());
         let databases = self.node.databases();
         match db.filter(|&db| db < databases || self.node.is_stage(db)) {
             Some(db) => Ok(Some(Native::Select(db))),
@@ -310,7 +311,7 @@ impl Call<'_, '_> {
         if prepared.command.is_none() {
             // The error for clients quotes the arguments, which must not reach the log.
             return Err(ApplyError::UnknownCommand(
-                String::from_utf8_lossy(request.word(0)).into_owned(),
+                String::from_utf8_lossy(request.argument(0)).into_owned(),
             ));
         }
         let command = admissible(prepared, request)?;
@@ -350,7 +351,7 @@ fn shards_of(requests: &[(Request<'_>, PreparedRequest)]) -> (bool, SmallVec<[u1
         let Some(command) = prepared.command else { continue };
         all |= command.scope_of(*request) == Scope::All;
         if writes_one_key(prepared) {
-            shards.push(prepared.place.shard());
+            shards.push(prepared.location.shard());
         } else {
             shards.extend(command.keys(*request).map(|(_, key)| KeyLocation::of(key).shard()));
         }
@@ -359,5 +360,5 @@ fn shards_of(requests: &[(Request<'_>, PreparedRequest)]) -> (bool, SmallVec<[u1
 }
 
 fn is(request: Request<'_>, name: &[u8]) -> bool {
-    request.word(0).eq_ignore_ascii_case(name)
+    request.argument(0).eq_ignore_ascii_case(name)
 }

@@ -41,8 +41,8 @@ impl PendingRequest {
     /// Returns the cache lines to prefetch after the stage `fetched`. Skips a locked shard.
     #[inline]
     fn next_lines(&self, fetched: PrefetchStage, keyspace: &Keyspace) -> Option<Lines> {
-        let place = self.prepared.place;
-        let next = keyspace.try_lock(place.shard())?.next_lines(self.db, place.hash, fetched);
+        let location = self.prepared.location;
+        let next = keyspace.try_lock(location.shard())?.next_lines(self.db, location.hash, fetched);
         let (lines, fetched) = next?;
         self.fetched.set(fetched);
         Some(lines)
@@ -132,7 +132,7 @@ impl RequestBatch {
             last.prepared.note_next(&prepared);
         }
         let ranges = (first, self.ranges.len());
-        let has_key = prepared.key_word > 0;
+        let has_key = prepared.key_index > 0;
         let fetched = Cell::new(if has_key { PrefetchStage::Nothing } else { PrefetchStage::All });
         self.pending.push(PendingRequest {
             slot,
@@ -201,7 +201,7 @@ impl RequestBatch {
         prefetch(entries);
         prefetch(overflow_entries);
         for pending in self.pending.iter().skip(at + 8).take(2) {
-            keyspace.lines_of(pending.prepared.place.shard()).prefetch();
+            keyspace.lines_of(pending.prepared.location.shard()).prefetch();
         }
     }
 

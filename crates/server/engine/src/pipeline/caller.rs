@@ -84,8 +84,8 @@ impl Caller<'_, '_> {
             return Err(AbortReason::Irreversible);
         }
         match first {
-            Some((key, place)) if command.is_one_key => {
-                self.call.add_speculative_key(key, place, command.may_change)?;
+            Some((key, location)) if command.is_one_key => {
+                self.call.add_speculative_key(key, location, command.may_change)?;
             }
             _ => {
                 for (_, key) in command.keys(request) {
@@ -129,7 +129,7 @@ impl Caller<'_, '_> {
         }
         if self.checks_admission
             && let Verdict::Refuse(error) =
-                self.call.worker.ask(self.call.session, command, request)
+                self.call.worker.check_admission(self.call.session, command, request)
         {
             return Err(match error {
                 CommandError::MasterDown => {
@@ -184,9 +184,9 @@ impl Caller<'_, '_> {
             if node.data().reservations.holds_any() || base::clock::monotonic() > deadline {
                 return Err(error_for_script(&CommandError::Redirect(Redirect::TryAgain)));
             }
-            self.call.worker.seat.leave();
+            self.call.worker.reader_slot.leave();
             thread::park_timeout(POLL_INTERVAL);
-            self.call.worker.seat.enter();
+            self.call.worker.reader_slot.enter();
         }
         Ok(())
     }
@@ -232,7 +232,7 @@ impl Caller<'_, '_> {
         RunningScript {
             name: program.name(),
             is_function: program.is_function(),
-            words: request.words().iter().map(|word| word.to_vec()).collect(),
+            words: request.arguments().iter().map(|word| word.to_vec()).collect(),
             began_us: self.began_us,
             has_written: !self.checks_admission,
             of_primary: self.call.session.info.primary,
@@ -247,11 +247,11 @@ impl Caller<'_, '_> {
 impl Host for Caller<'_, '_> {
     fn call(&mut self, words: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
         let request = Request::new(words.bytes, words.ranges);
-        let place = |key: &[u8]| match self.first {
-            Some((same, place)) if same == key => place,
+        let location = |key: &[u8]| match self.first {
+            Some((same, location)) if same == key => location,
             _ => KeyLocation::of(key),
         };
-        let prepared = prepare_with(self.call.worker.node.table(), request, place);
+        let prepared = prepare_with(self.call.worker.node.table(), request, location);
         self.call.session.protocol = reply.protocol();
         let first = prepared.first(request);
         self.call.reply.clear();

@@ -101,14 +101,14 @@ impl CopySource {
             copies.push((db, entry.copied(entry.key())));
             Ok(())
         };
-        let seat = loop {
+        let reader_slot = loop {
             match self.node.data().keyspace.global_lock.reader_slot() {
-                Some(seat) => break seat,
+                Some(reader_slot) => break reader_slot,
                 None => thread::park_timeout(POLL_INTERVAL),
             }
         };
         loop {
-            seat.enter();
+            reader_slot.enter();
             let shard = self.node.data().keyspace.lock(index);
             // A reserved shard may contain a script's uncommitted changes.
             if !self.node.data().reservations.holds(index) {
@@ -124,10 +124,10 @@ impl CopySource {
                 break;
             }
             drop(shard);
-            seat.leave();
+            reader_slot.leave();
             thread::park_timeout(POLL_INTERVAL);
         }
-        drop(seat);
+        drop(reader_slot);
         self.seen.extend(key.map(Box::from));
         let mut shard = into.data().keyspace.lock(index);
         for (db, entry) in copies {
@@ -160,7 +160,7 @@ impl Worker<'_> {
         out: &mut Vec<u8>,
     ) -> Outcome {
         if !command.flags.has(Flag::IncludesScript) {
-            let error = if request.word(1).len() == 40 {
+            let error = if request.argument(1).len() == 40 {
                 CommandError::text("ERR Please use EVAL instead of EVALSHA for debugging")
             } else {
                 CommandError::NoScript
@@ -200,7 +200,7 @@ impl Worker<'_> {
             timeout_ms => timeout_ms,
         };
         let interpreter =
-            Interpreter::debugger(self.node, request.word(1), timeout_ms.saturating_mul(1000));
+            Interpreter::debugger(self.node, request.argument(1), timeout_ms.saturating_mul(1000));
         let usual = std::mem::replace(&mut self.interpreter, interpreter);
         self.debugger = Some(Box::new(Debugger { console, original }));
         let mut reply = Vec::new();
@@ -236,12 +236,12 @@ impl Worker<'_> {
     /// that other threads are not blocked.
     pub(super) fn converse(&mut self, output: &[u8]) -> Option<DebuggerInput> {
         let Some(debugger) = &mut self.debugger else { return Some(DebuggerInput::End) };
-        self.seat.leave();
+        self.reader_slot.leave();
         if !output.is_empty() {
             debugger.console.send(output);
         }
         let input = debugger.console.receive(PAUSE);
-        self.seat.enter();
+        self.reader_slot.enter();
         input
     }
 

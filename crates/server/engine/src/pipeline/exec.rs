@@ -47,7 +47,7 @@ impl Worker<'_> {
         if all {
             let ran = self.try_with_exclusive(|worker, exclusive| {
                 // The node's state may have changed during the wait for the lock.
-                let refusal = match worker.ask(session, command, request) {
+                let refusal = match worker.check_admission(session, command, request) {
                     Verdict::Pass => worker.exec_refusal(session),
                     Verdict::Wait => return Outcome::Parked,
                     Verdict::Refuse(error) => Some(error),
@@ -79,7 +79,7 @@ impl Worker<'_> {
         let refusal = queue.requests.iter().find_map(|owned| {
             let request = owned.request();
             let queued = self.node.table().resolve(request)?;
-            match self.ask(session, queued, request) {
+            match self.check_admission(session, queued, request) {
                 Verdict::Refuse(error) => Some(error),
                 Verdict::Pass | Verdict::Wait => self.refuse_script(session, queued, request),
             }

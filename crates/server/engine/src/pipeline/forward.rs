@@ -177,14 +177,14 @@ fn needs_remote_checks(case: &Admission<'_>) -> bool {
         // SORT with BY or GET.
         let reads_unnamed_keys = command.command.spec.keys.iter().any(|keys| {
             keys.flags.contains(&KeyFlag::Access)
-                && keys.may_reach(request.len(), |at| request.word(at))
+                && keys.may_reach(request.len(), |at| request.argument(at))
         });
         command.flags.has(Flag::RunsScript)
             || reads_unnamed_keys && !login.may_read_all_keys(acl_request)
             // The commands after a queued SELECT were checked against another database.
             || command.full_name == "select"
             // The rules may have changed since the command was queued.
-            || login.ask(|user| user.check(acl_request)).is_err()
+            || login.query(|user| user.check(acl_request)).is_err()
     };
     !login.is_free()
         && (needs((command, request)) || node.queued_commands(session, command).any(needs))
@@ -193,7 +193,7 @@ fn needs_remote_checks(case: &Admission<'_>) -> bool {
 /// Returns the position and database of each `SELECT` in a transaction that can succeed.
 fn selects(case: &Admission<'_>) -> Vec<(usize, u32)> {
     let database = |(at, (command, request)): (usize, (&CommandEntry, Request<'_>))| {
-        let number = (command.full_name == "select").then(|| request.word(1))?;
+        let number = (command.full_name == "select").then(|| request.argument(1))?;
         Some((at, u32::try_from(values::string::parse_i64(number)?).ok()?))
     };
     case.node.queued_commands(case.session, case.command).enumerate().filter_map(database).collect()
@@ -213,7 +213,7 @@ fn encode(case: &Admission<'_>, destination: Destination) -> Part {
 /// Encodes one command. The other node may not have a script that is cached on this one, so EVALSHA becomes EVAL if the user
 /// may run that.
 fn encode_command(case: &Admission<'_>, request: Request<'_>, out: &mut Vec<u8>) {
-    let is = |name: &[u8]| request.word(0).eq_ignore_ascii_case(name);
+    let is = |name: &[u8]| request.argument(0).eq_ignore_ascii_case(name);
     let name: Option<&[u8]> =
         if is(b"evalsha") { Some(b"EVAL") } else { is(b"evalsha_ro").then_some(b"EVAL_RO") };
     if let Some(name) = name
@@ -222,15 +222,15 @@ fn encode_command(case: &Admission<'_>, request: Request<'_>, out: &mut Vec<u8>)
             .session
             .info
             .login
-            .ask(|user| user.check(eval.acl_request(request, case.node, case.session.db)))
+            .query(|user| user.check(eval.acl_request(request, case.node, case.session.db)))
             .is_ok()
-        && let Some(text) = case.node.scripts().cache.text(request.word(1))
+        && let Some(text) = case.node.scripts().cache.text(request.argument(1))
     {
-        let arguments = request.words().into_iter().skip(2);
+        let arguments = request.arguments().into_iter().skip(2);
         let words: Vec<&[u8]> = [name, &text].into_iter().chain(arguments).collect();
         resp::command_into(out, &words);
     } else {
-        resp::command_into(out, &request.words());
+        resp::command_into(out, &request.arguments());
     }
 }
 
@@ -258,9 +258,9 @@ fn split(command: &CommandEntry, request: Request<'_>) -> Option<(Vec<Part>, Joi
     }
     let mut slots: BTreeMap<Slot, (Vec<&[u8]>, Vec<usize>)> = BTreeMap::new();
     for (position, at) in (1..request.len()).step_by(width).enumerate() {
-        let slot = slots.entry(Slot::of(request.word(at)));
-        let (words, positions) = slot.or_insert_with(|| (vec![request.word(0)], Vec::new()));
-        words.extend((at..at + width).map(|at| request.word(at)));
+        let slot = slots.entry(Slot::of(request.argument(at)));
+        let (words, positions) = slot.or_insert_with(|| (vec![request.argument(0)], Vec::new()));
+        words.extend((at..at + width).map(|at| request.argument(at)));
         positions.push(position);
     }
     let (mut parts, mut all_positions) = (Vec::new(), Vec::new());

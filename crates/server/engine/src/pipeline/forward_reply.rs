@@ -64,7 +64,7 @@ impl Node {
         let waiting = &forward.waiting;
         let command = self.table().at(waiting.command);
         let acl_request = command.acl_request(waiting.request.request(), self, waiting.db);
-        let denial = waiting.client.login.ask(|user| user.check(acl_request)).err()?;
+        let denial = waiting.client.login.query(|user| user.check(acl_request)).err()?;
         self.connections().accounts.note_denial(
             &waiting.client,
             acl_request,

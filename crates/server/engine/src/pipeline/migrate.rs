@@ -94,7 +94,7 @@ impl<'n> Worker<'n> {
     fn lock_unpaused(&mut self, shards: &mut SmallVec<[u16; 8]>) -> LockSet<'n> {
         let node = self.node;
         loop {
-            let paused = node.shut_gates() & (PAUSED | PAUSED_WRITES) != 0;
+            let paused = node.active_gates() & (PAUSED | PAUSED_WRITES) != 0;
             if !paused && let Some(locks) = LockSet::keys(&node.data().keyspace, shards) {
                 return locks;
             }

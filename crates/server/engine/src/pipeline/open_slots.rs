@@ -60,9 +60,11 @@ impl Call<'_, '_> {
         }
         let (mut found, now) = (KeyPresence::default(), base::clock::unix());
         for name in &names {
-            let place = KeyLocation::of(name);
-            let entry =
-                self.locks.shard(place.shard()).and_then(|shard| shard.find(db, place.hash, name));
+            let location = KeyLocation::of(name);
+            let entry = self
+                .locks
+                .shard(location.shard())
+                .and_then(|shard| shard.find(db, location.hash, name));
             if entry.is_some_and(|entry| entry.expire_at().is_none_or(|at| at > now)) {
                 found.present += 1;
             } else {

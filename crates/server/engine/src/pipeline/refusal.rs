@@ -73,7 +73,7 @@ impl Worker<'_> {
     /// Sends `EXEC` to monitors, after the commands that it ran.
     #[cold]
     pub(super) fn feed_exec(&self, session: &Session) {
-        let owned = OwnedRequest::from_words([&b"exec"[..]]);
+        let owned = OwnedRequest::from_arguments([&b"exec"[..]]);
         if let Some(command) = self.node.table().find(b"exec") {
             let Connections { monitors, loops, .. } = self.node.connections();
             monitors.feed(loops, session, &command.command.spec, owned.request());
@@ -89,7 +89,7 @@ pub(super) fn admissible(
 ) -> Result<&'static CommandEntry, CommandError> {
     let Some(command) = prepared.command else { return Err(unknown(request)) };
     if !command.subcommands.is_empty() && request.len() >= 2 {
-        let word: Vec<u8> = request.word(1).iter().copied().take(QUOTED_BYTES_MAX).collect();
+        let word: Vec<u8> = request.argument(1).iter().copied().take(QUOTED_BYTES_MAX).collect();
         return Err(CommandError::UnknownSubcommand(
             String::from_utf8_lossy(&word).into_owned(),
             command.full_name.to_ascii_uppercase(),
@@ -111,10 +111,10 @@ fn unknown(request: Request<'_>) -> CommandError {
             break;
         }
         args.push('\'');
-        args.push_str(&shown(request.word(at)));
+        args.push_str(&shown(request.argument(at)));
         args.push_str("' ");
     }
-    CommandError::UnknownCommand { name: shown(request.word(0)), args }
+    CommandError::UnknownCommand { name: shown(request.argument(0)), args }
 }
 
 /// Returns whether `name` is part of an HTTP request, which indicates a cross-protocol attack through a browser.

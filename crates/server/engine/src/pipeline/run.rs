@@ -80,10 +80,10 @@ impl Worker<'_> {
             Err(error) => return self.refuse(session, prepared.command, &error, out),
         };
         self.begin_timing(command, prepared.next_is_same);
-        self.shut_own_gates(command);
+        self.update_own_gates(command);
         let case = Admission { node: self.node, session, command, request };
-        let only = command.is_one_key.then_some(prepared.place.slot);
-        let verdict = gates::ask(case, self.own_gates, only);
+        let only = command.is_one_key.then_some(prepared.location.slot);
+        let verdict = gates::check(case, self.own_gates, only);
         if matches!(verdict, Verdict::Wait) != session.postponed {
             session.postponed = !session.postponed;
             session.info.blocked.store(session.postponed, Ordering::Relaxed);
@@ -117,9 +117,9 @@ impl Worker<'_> {
 
     /// Evicts keys if needed before `command` runs, and evaluates the per-thread admission checks.
     #[inline]
-    pub(super) fn shut_own_gates(&mut self, command: &CommandEntry) {
+    pub(super) fn update_own_gates(&mut self, command: &CommandEntry) {
         self.own_gates = 0;
-        if self.node.shut_gates() & gates::LIMITED != 0
+        if self.node.active_gates() & gates::LIMITED != 0
             && self.enforce_maxmemory() == EvictionResult::None
         {
             self.own_gates = gates::MEMORY;
@@ -131,13 +131,13 @@ impl Worker<'_> {
 
     /// Runs the admission checks for `request`, including the per-thread ones.
     #[inline]
-    pub(super) fn ask(
+    pub(super) fn check_admission(
         &self,
         session: &Session,
         command: &CommandEntry,
         request: Request<'_>,
     ) -> Verdict {
-        gates::ask(Admission { node: self.node, session, command, request }, self.own_gates, None)
+        gates::check(Admission { node: self.node, session, command, request }, self.own_gates, None)
     }
 
     #[inline]
@@ -160,7 +160,7 @@ impl Worker<'_> {
         }
         let locks = if scope == Scope::Keys {
             if command.is_one_key {
-                LockSet::one(keyspace, prepared.place.shard())
+                LockSet::one(keyspace, prepared.location.shard())
             } else {
                 let keys = command.keys(request);
                 LockSet::keys(
@@ -192,7 +192,7 @@ impl Worker<'_> {
     ) -> Outcome {
         let ran = self.try_with_exclusive(|worker, exclusive| {
             // The node's state may have changed during the wait for the lock.
-            match worker.ask(session, command, request) {
+            match worker.check_admission(session, command, request) {
                 Verdict::Pass => {}
                 Verdict::Wait => return Outcome::Parked,
                 Verdict::Refuse(error) => {

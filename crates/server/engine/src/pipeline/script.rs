@@ -72,7 +72,7 @@ impl Worker<'_> {
             return self.send_to_script_thread(session, command, request, out);
         }
         let first = prepared.first(request);
-        let shard = |at| KeyLocation::known(request.word(at), first).shard();
+        let shard = |at| KeyLocation::known(request.argument(at), first).shard();
         let mut shards = (3..3 + count_keys(command, request).unwrap_or(0)).map(shard).collect();
         let Some(mut locks) = LockSet::keys(&self.node.data().keyspace, &mut shards) else {
             return Outcome::Parked;
@@ -133,8 +133,8 @@ impl Worker<'_> {
             }
             concerned |= gates::MEMORY;
         }
-        let shut = (self.node.shut_gates() | self.own_gates) & concerned;
-        gates::judge_shut(&Admission { node: self.node, session, command, request }, shut)?;
+        let active = (self.node.active_gates() | self.own_gates) & concerned;
+        gates::judge_shut(&Admission { node: self.node, session, command, request }, active)?;
         if command.flags.has(Flag::ReadOnly) && flags.is_some_and(|flags| !flags.no_writes) {
             let text = "ERR Can not execute a script with write flag using *_ro command.";
             return Err(CommandError::text(text));
@@ -200,7 +200,7 @@ impl Call<'_, '_> {
         found: &ScriptLookup,
     ) -> Result<Option<Slot>, Halt> {
         let program = found.as_ref().map_err(CommandError::clone)?;
-        let words = request.words();
+        let words = request.arguments();
         let (keys, args) = words[3..].split_at(count_keys(command, request)?);
         let node = self.worker.node;
         if node.connections().monitors.any() {

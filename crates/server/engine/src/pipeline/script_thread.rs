@@ -234,8 +234,8 @@ impl<'n> Worker<'n> {
         loop {
             let reservation = self.reserve();
             // The node's state may have changed during the wait.
-            self.shut_own_gates(command);
-            let verdict = match self.ask(session, command, request) {
+            self.update_own_gates(command);
+            let verdict = match self.check_admission(session, command, request) {
                 Verdict::Pass if command.flags.has(Flag::RunsQueued) => {
                     self.exec_refusal(session).map_or(Verdict::Pass, Verdict::Refuse)
                 }
@@ -307,9 +307,9 @@ impl<'n> Worker<'n> {
     /// Waits while the script is suspended. Leaves the request batch so that other threads are not blocked.
     pub(super) fn wait_while_halted(&mut self) {
         while self.node.scripts().long_scripts.is_halted() {
-            self.seat.leave();
+            self.reader_slot.leave();
             thread::park_timeout(POLL_INTERVAL);
-            self.seat.enter();
+            self.reader_slot.enter();
         }
     }
 
@@ -402,11 +402,11 @@ impl Call<'_, '_> {
     fn reserve_all_shards(&mut self, program: &Reservation<'_>) {
         let node = self.worker.node;
         if !node.data().reservations.holds_all() {
-            self.worker.seat.leave();
+            self.worker.reader_slot.leave();
             let exclusive = program.exclusive();
             (0..SHARD_COUNT).for_each(|shard| node.data().reservations.take(shard));
             drop(exclusive);
-            self.worker.seat.enter();
+            self.worker.reader_slot.enter();
         }
         while node.data().reservations.any_moves() {
             thread::park_timeout(POLL_INTERVAL);
@@ -420,7 +420,7 @@ impl Call<'_, '_> {
         command: &'static CommandEntry,
         request: Request<'_>,
     ) -> Outcome {
-        self.worker.seat.leave();
+        self.worker.reader_slot.leave();
         let exclusive = program.exclusive();
         let mut locks = LockSet::all(&self.worker.node.data().keyspace);
         let mut call = Call {
@@ -434,7 +434,7 @@ impl Call<'_, '_> {
         let outcome = call.run(command, request, None);
         drop(locks);
         drop(exclusive);
-        self.worker.seat.enter();
+        self.worker.reader_slot.enter();
         outcome
     }
 }

@@ -103,7 +103,7 @@ impl<'n> Worker<'n> {
         let session = Session::new(Arc::clone(&waiting.client));
         let (command, request) = self.request_of(waiting);
         let case = Admission { node: self.node, session: &session, command, request };
-        let verdict = gates::ask(case, 0, None);
+        let verdict = gates::check(case, 0, None);
         let Some(key) = waiting.keys.first().filter(|_| matches!(verdict, Verdict::Pass)) else {
             waiting.run_again_in(Some(RETRY_DELAY));
             return;
@@ -151,7 +151,7 @@ impl<'n> Worker<'n> {
         locks: &mut LockSet<'n>,
         exclusive: Option<&Exclusive<'_>>,
     ) -> ServeResult {
-        if self.node.shut_gates() & gates::FAILED != 0 {
+        if self.node.active_gates() & gates::FAILED != 0 {
             return ServeResult::KeyMissing;
         }
         let (command, request) = self.request_of(waiting);
@@ -164,9 +164,9 @@ impl<'n> Worker<'n> {
         if self.node.data().slots.hold_any(keys) || self.reserved_by(command, request).is_some() {
             return ServeResult::Done;
         }
-        let (place, now) = (KeyLocation::of(&key.1), self.now);
-        let shard = locks.shard(place.shard());
-        let entry = shard.and_then(|shard| shard.find(key.0, place.hash, &key.1));
+        let (location, now) = (KeyLocation::of(&key.1), self.now);
+        let shard = locks.shard(location.shard());
+        let entry = shard.and_then(|shard| shard.find(key.0, location.hash, &key.1));
         let entry = entry.filter(|entry| entry.expire_at().is_none_or(|at| at > now));
         if !waiting.wakes_on_delete {
             match entry {

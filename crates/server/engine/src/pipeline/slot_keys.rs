@@ -77,7 +77,7 @@ impl Worker<'_> {
         }
         let mut shard = node.data().keyspace.lock(slot.shard());
         if node.data().reservations.holds(slot.shard())
-            || node.shut_gates() & (PAUSED | PAUSED_WRITES) != 0
+            || node.active_gates() & (PAUSED | PAUSED_WRITES) != 0
         {
             return None;
         }

@@ -30,7 +30,7 @@ impl<'a, 'n> Call<'a, 'n> {
 }
 
 impl Call<'_, '_> {
-    /// Adds `key`, located at `place`, to the current speculative execution.
+    /// Adds `key`, located at `location`, to the current speculative execution.
     ///
     /// # Errors
     /// Returns an error if another thread holds the shard, or if the command `changes` a value that is expensive to
@@ -38,21 +38,21 @@ impl Call<'_, '_> {
     pub(super) fn add_speculative_key(
         &mut self,
         key: &[u8],
-        place: KeyLocation,
+        location: KeyLocation,
         changes: bool,
     ) -> Result<(), AbortReason> {
         let db = self.session.db;
-        if self.locks.shard(place.shard()).is_none() {
-            if !self.locks.extend(&[place.shard()]) {
+        if self.locks.shard(location.shard()).is_none() {
+            if !self.locks.extend(&[location.shard()]) {
                 return Err(AbortReason::Blocked);
             }
-            self.locks.shard(place.shard()).into_iter().for_each(Shard::start_undo_log);
+            self.locks.shard(location.shard()).into_iter().for_each(Shard::start_undo_log);
         }
         if !changes {
             return Ok(());
         }
-        let shard = self.locks.shard(place.shard());
-        let entry = shard.and_then(|shard| shard.find(db, place.hash, key));
+        let shard = self.locks.shard(location.shard());
+        let entry = shard.and_then(|shard| shard.find(db, location.hash, key));
         if entry.is_some_and(is_large) { Err(AbortReason::Irreversible) } else { Ok(()) }
     }
 }

@@ -147,7 +147,7 @@ impl<'n> Client<'n> {
 
     /// Runs a command line once.
     fn once(&mut self, line: &str) -> (Outcome, String) {
-        let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+        let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
         let request = owned.request();
         let prepared = prepare(self.worker.node().table(), request);
         let mut out = Vec::new();
@@ -217,7 +217,7 @@ fn unserved_waiter_stays_blocked_unless_disconnected() {
     let node = node();
     let client = Client::new(&node);
     let command = node.table().find(b"take").expect("a command");
-    let owned = OwnedRequest::from_words([&b"take"[..], b"k"]);
+    let owned = OwnedRequest::from_arguments([&b"take"[..], b"k"]);
     let keys: &[&[u8]] = &[b"k"];
     let waits = || {
         let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
@@ -232,9 +232,9 @@ fn unserved_waiter_stays_blocked_unless_disconnected() {
         };
         client.session.wait(command.index, owned.request(), wait)
     };
-    let goes_on = waits();
-    assert!(goes_on.claim() && goes_on.unclaim());
-    assert!(goes_on.abandon() && !goes_on.claim());
+    let continues = waits();
+    assert!(continues.claim() && continues.unclaim());
+    assert!(continues.abandon() && !continues.claim());
     let ends = waits();
     assert!(ends.claim() && !ends.abandon(), "the serving thread holds the claim");
     assert!(!ends.unclaim() && !ends.claim(), "and keeps it");
@@ -246,7 +246,7 @@ fn waiter_added_before_the_shard_lock_sees_key_removal() {
     let mut client = Client::new(&node);
     client.worker.effects.begin(&node);
     let command = node.table().find(b"take").expect("a command");
-    let owned = OwnedRequest::from_words([&b"take"[..], b"k"]);
+    let owned = OwnedRequest::from_arguments([&b"take"[..], b"k"]);
     let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
     let wait = Wait {
         keys: &[b"k"],
@@ -379,10 +379,10 @@ fn role_change_updates_admission_checks_immediately_and_permanently() {
             node.change_role(&exclusive, is_replica.then_some(address));
             drop(exclusive);
             for _ in 0..3_000 {
-                let shut = node.shut_gates() & gates::READ_ONLY != 0;
-                if shut != is_replica {
+                let active = node.active_gates() & gates::READ_ONLY != 0;
+                if active != is_replica {
                     done.store(true, Ordering::Release);
-                    panic!("round {number}: the active checks are {shut}");
+                    panic!("round {number}: the active checks are {active}");
                 }
             }
         }
@@ -485,7 +485,7 @@ fn speculative_call_can_be_rolled_back() {
         let mut call = client.worker.call(&mut client.session, &mut locks, None, &mut reply);
         let trial = call.speculate();
         for line in ["put {k} w", "until {k} 99999999999999", "take {k}gone", "put {k}new v"] {
-            let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+            let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
             let command = node.table().resolve(owned.request()).expect("a command");
             trial.call.run(command, owned.request(), None);
         }

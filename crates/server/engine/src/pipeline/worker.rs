@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering;
 #[derive(Debug)]
 pub struct Worker<'n> {
     pub(super) node: &'n Node,
-    pub(super) seat: ReaderSlot<'n>,
+    pub(super) reader_slot: ReaderSlot<'n>,
     pub(crate) effects: Effects,
     /// Waiters that could not be served under the locks of the command that made their key ready.
     pub(super) deferred: VecDeque<(DbKey, Arc<Waiter>)>,
@@ -53,7 +53,7 @@ impl<'n> Worker<'n> {
         let read = (base::clock::unix(), base::clock::monotonic_us());
         Some(Worker {
             node,
-            seat: node.data().keyspace.global_lock.reader_slot()?,
+            reader_slot: node.data().keyspace.global_lock.reader_slot()?,
             effects,
             deferred: VecDeque::new(),
             stats: node.telemetry().stats.add_loop(node.table().all().len()),
@@ -83,7 +83,7 @@ impl<'n> Worker<'n> {
     /// Starts a request batch. The node's role, pause and loading state do not change until `leave`.
     #[inline]
     pub fn enter(&mut self) {
-        self.seat.enter();
+        self.reader_slot.enter();
         self.read_clock();
         self.clock_us = self.read.1;
     }
@@ -99,13 +99,13 @@ impl<'n> Worker<'n> {
     #[inline]
     pub fn leave(&mut self) {
         self.end_timing();
-        self.seat.leave();
+        self.reader_slot.leave();
     }
 
     /// Returns whether this thread is inside a request batch.
     #[cfg(test)]
     pub(super) fn is_inside(&self) -> bool {
-        self.seat.is_inside()
+        self.reader_slot.is_inside()
     }
 
     /// Yields to a thread that waits for exclusive access. Called between two commands of a batch.
@@ -136,7 +136,7 @@ impl<'n> Worker<'n> {
         self.leave();
         let exclusive = self.node.data().keyspace.global_lock.try_exclusive();
         let Some(exclusive) = exclusive else {
-            self.seat.enter();
+            self.reader_slot.enter();
             return None;
         };
         Some(self.act_exclusively(exclusive, action))
@@ -151,7 +151,7 @@ impl<'n> Worker<'n> {
         self.read_clock();
         let result = action(self, &exclusive);
         drop(exclusive);
-        self.seat.enter();
+        self.reader_slot.enter();
         result
     }
 

@@ -25,7 +25,7 @@ use std::sync::atomic::Ordering;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RoleChange {
     /// An operator has requested the change, so the data may be replaced by an older primary's.
-    pub is_meant: bool,
+    pub is_user_request: bool,
     /// Blocked clients receive `UNBLOCKED` before their connections are closed. Celery and RQ workers exit on that
     /// error but reconnect after a plain close, so no switchover sets this.
     pub reports_demotion: bool,
@@ -35,7 +35,7 @@ impl Node {
     /// Returns whether commands emit effects. Costs one load.
     #[inline]
     pub fn originates(&self) -> bool {
-        self.shut_gates() & gates::MUTE == 0
+        self.active_gates() & gates::MUTE == 0
     }
 
     /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
@@ -48,7 +48,7 @@ impl Node {
             | gates::LOADING
             | gates::FAILED
             | gates::FENCED;
-        self.shut_gates() & LOG_FROZEN == 0
+        self.active_gates() & LOG_FROZEN == 0
     }
 
     /// Makes this node a replica of `primary`, or a primary with `None`. Requires the exclusive keyspace lock.
@@ -95,7 +95,7 @@ impl Node {
         self.settings().replicaof.set(primary.clone().map(Arc::new));
         self.role().replication.set_primary(primary.clone());
         self.role().pause.settle_until(Millis(0));
-        self.role().replication.state().is_meant = change.is_meant;
+        self.role().replication.state().is_user_request = change.is_user_request;
         self.refresh();
         if self.role().replication.is_replica() && !was_replica {
             self.end_waits();

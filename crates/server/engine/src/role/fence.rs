@@ -78,7 +78,7 @@ impl Fence {
     /// Sets the end of the lease from the voters; `None` if no lease is required.
     pub fn set_lease(&self, now: Millis, end: Option<Millis>) {
         self.change_lease(now, || {
-            self.lease_end.store(end.map_or(UNLIMITED, |end| end.0), Ordering::Release)
+            self.lease_end.store(end.map_or(UNLIMITED, |end| end.0), Ordering::Release);
         });
     }
 
@@ -121,7 +121,7 @@ impl Fence {
                 "This primary cannot reach enough sentinels or cluster nodes to rule out a failover; pausing writes"
             ),
             (true, false) if is_primary => {
-                tracing::info!("This primary is no longer isolated; resuming writes")
+                tracing::info!("This primary is no longer isolated; resuming writes");
             }
             _ => {}
         }

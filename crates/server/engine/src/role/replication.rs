@@ -105,7 +105,7 @@ pub struct State {
     pub primary: Option<HostPort>,
     /// An operator chose this primary deliberately. A sentinel, by contrast, may have missed a failover while it was
     /// paused.
-    pub is_meant: bool,
+    pub is_user_request: bool,
     /// The last demotion returns `UNBLOCKED` to blocked clients before it closes their connections.
     pub reports_demotion: bool,
     /// Replication IDs.
@@ -164,7 +164,7 @@ impl Replication {
     pub fn new(replid: RunId) -> Replication {
         let state = State {
             primary: None,
-            is_meant: false,
+            is_user_request: false,
             reports_demotion: false,
             history: History::new(replid),
             link: Link::default(),

@@ -1,10 +1,10 @@
 //! Script debugging sessions (`SCRIPT DEBUG`).
 //!
 //! A debugged script takes its connection out of the event loop, and the connection closes when the script finishes.
-//! The server provides the thread and the client's input ([`Services::follow_script`]). The `scripting` crate
+//! The server provides the thread and the client's input ([`ProcessService::debug_script`]). The `scripting` crate
 //! implements the stepping, and `pipeline/debugger.rs` implements key access.
 //!
-//! [`Services::follow_script`]: crate::Services::follow_script
+//! [`ProcessService::debug_script`]: crate::services::ProcessService::debug_script
 
 use crate::args::OwnedRequest;
 pub use scripting::DebuggerInput;

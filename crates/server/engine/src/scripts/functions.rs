@@ -174,14 +174,14 @@ impl Functions {
     /// Returns [`ChangeError`] and leaves the libraries unchanged.
     pub fn apply(&self, request: Request<'_>) -> Result<(), ChangeError> {
         let mut libraries = Libraries::clone(&self.libraries());
-        let is = |at: usize, word: &str| request.word(at).eq_ignore_ascii_case(word.as_bytes());
+        let is = |at: usize, word: &str| request.argument(at).eq_ignore_ascii_case(word.as_bytes());
         let words = request.len();
         if is(1, "load") && words == 3 {
-            libraries.add(request.word(2).to_vec(), false)?;
+            libraries.add(request.argument(2).to_vec(), false)?;
         } else if is(1, "load") && words == 4 && is(2, "replace") {
-            libraries.add(request.word(3).to_vec(), true)?;
+            libraries.add(request.argument(3).to_vec(), true)?;
         } else if is(1, "delete") && words == 3 {
-            libraries.0.remove(request.word(2)).ok_or(ChangeError::Unknown)?;
+            libraries.0.remove(request.argument(2)).ok_or(ChangeError::Unknown)?;
         } else if is(1, "flush") && (words == 2 || words == 3) {
             libraries = Libraries::default();
         } else if is(1, "restore") && (words == 3 || words == 4) {
@@ -189,7 +189,7 @@ impl Functions {
                 libraries = Libraries::default();
             }
             let replace = words == 4 && is(3, "replace");
-            for code in payload::libraries(request.word(2))? {
+            for code in payload::libraries(request.argument(2))? {
                 libraries.add(code, replace)?;
             }
         } else {
@@ -282,7 +282,7 @@ mod tests {
     const LIBRARY: &str = "#!lua name=a\nredis.register_function('f', function() return 1 end)";
 
     fn apply(functions: &Functions, words: &[&[u8]]) -> Result<(), ChangeError> {
-        let owned = OwnedRequest::from_words(words.iter().copied());
+        let owned = OwnedRequest::from_arguments(words.iter().copied());
         functions.apply(owned.request())
     }
 

@@ -54,7 +54,7 @@ impl Interpreter {
         request: Request<'_>,
         now_us: u64,
     ) -> Result<Rc<ScriptHandle>, CommandError> {
-        let word = request.word(1);
+        let word = request.argument(1);
         if command.flags.has(Flag::CallsFunction) {
             let fresh = self
                 .functions

@@ -20,7 +20,7 @@ pub struct ShutdownRequest {
     /// Continue even if saving fails.
     pub force: bool,
     /// The requesting client and its event loop, which are notified on failure.
-    pub asked_by: Option<(u64, usize)>,
+    pub requested_by: Option<(u64, usize)>,
 }
 
 /// A guard that locks data files against other servers until it is dropped.

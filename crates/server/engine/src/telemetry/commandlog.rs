@@ -118,7 +118,7 @@ impl CommandLog {
 
 /// Returns `request` with its passwords redacted, if the command can contain any.
 pub(crate) fn redacted(secrets: &Secrets, request: Request<'_>) -> Option<OwnedRequest> {
-    let is = |at: usize, word: &str| request.word(at).eq_ignore_ascii_case(word.as_bytes());
+    let is = |at: usize, word: &str| request.argument(at).eq_ignore_ascii_case(word.as_bytes());
     let hides = |at: usize| match *secrets {
         Secrets::None => false,
         Secrets::From(first) => at >= first,
@@ -128,24 +128,24 @@ pub(crate) fn redacted(secrets: &Secrets, request: Request<'_>) -> Option<OwnedR
         Secrets::Settings => {
             at > 2
                 && at % 2 == 1
-                && conf::table::row(request.word(at - 1)).is_some_and(|r| r.sensitive)
+                && conf::table::row(request.argument(at - 1)).is_some_and(|r| r.sensitive)
         }
     };
     (*secrets != Secrets::None).then(|| {
-        let word = |at| if hides(at) { b"(redacted)" } else { request.word(at) };
-        OwnedRequest::from_words((0..request.len()).map(word))
+        let word = |at| if hides(at) { b"(redacted)" } else { request.argument(at) };
+        OwnedRequest::from_arguments((0..request.len()).map(word))
     })
 }
 
 fn shortened(request: Request<'_>, limits: LogLimits) -> OwnedRequest {
     let len = request.len();
     let kept = if len > limits.arguments { limits.arguments - 1 } else { len };
-    let word = |at| shortened_word(request.word(at), limits.argument_bytes);
+    let word = |at| shortened_word(request.argument(at), limits.argument_bytes);
     let mut words: Vec<Vec<u8>> = (0..kept).map(word).collect();
     if kept < len {
         words.push(format!("... ({} more arguments)", len - kept).into_bytes());
     }
-    OwnedRequest::from_words(words.iter().map(Vec::as_slice))
+    OwnedRequest::from_arguments(words.iter().map(Vec::as_slice))
 }
 
 fn shortened_word(word: &[u8], bytes_max: usize) -> Vec<u8> {
@@ -165,9 +165,9 @@ mod tests {
     #[test]
     fn passwords_are_hidden() {
         let check = |secrets: &Secrets, line: &str, expected: &str| {
-            let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
+            let owned = OwnedRequest::from_arguments(line.split(' ').map(str::as_bytes));
             let shown = redacted(secrets, owned.request()).unwrap_or(owned);
-            assert_eq!(shown.request().words().join(&b' '), expected.as_bytes());
+            assert_eq!(shown.request().arguments().join(&b' '), expected.as_bytes());
         };
         check(&Secrets::None, "get auth", "get auth");
         check(&Secrets::From(1), "auth user pw", "auth (redacted) (redacted)");
@@ -186,12 +186,12 @@ mod tests {
     #[test]
     fn long_commands_are_shortened() {
         let words: Vec<Vec<u8>> = (0..40).map(|_| vec![b'x'; 130]).collect();
-        let owned = OwnedRequest::from_words(words.iter().map(Vec::as_slice));
+        let owned = OwnedRequest::from_arguments(words.iter().map(Vec::as_slice));
         let limits = LogLimits { entries: 1, arguments: 32, argument_bytes: 128 };
         let short = shortened(owned.request(), limits);
         let request = short.request();
         assert_eq!(request.len(), 32);
-        assert!(request.word(0).ends_with(b"x... (2 more bytes)"));
-        assert_eq!(request.word(31), b"... (9 more arguments)");
+        assert!(request.argument(0).ends_with(b"x... (2 more bytes)"));
+        assert_eq!(request.argument(31), b"... (9 more arguments)");
     }
 }

@@ -208,7 +208,7 @@ impl LoopState<'_> {
             if connection.exceeds_output_limit(self.node.settings(), self.now) {
                 return self.close_for_output(slot);
             }
-            if self.node.shut_gates() & CLIENTS != 0 {
+            if self.node.active_gates() & CLIENTS != 0 {
                 connection.publish(&self.node.connections().clients);
                 // Evict clients before the next request evicts a key.
                 self.limit_clients();

@@ -76,9 +76,9 @@ impl LoopState<'_> {
     }
 
     /// Closes a connection for CLIENT KILL.
-    pub(super) fn close_on_demand(&mut self, slot: usize, gently: bool) {
+    pub(super) fn close_on_demand(&mut self, slot: usize, after_replies: bool) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
-        if gently {
+        if after_replies {
             connection.closing = true;
             self.mark_dirty(slot);
         } else {

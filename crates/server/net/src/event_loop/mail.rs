@@ -22,9 +22,9 @@ impl LoopState<'_> {
                         }
                     }
                 }
-                Message::Close(id, gently) => {
+                Message::Close(id, after_replies) => {
                     if let Some(slot) = self.slot_of(id) {
-                        self.close_on_demand(slot, gently);
+                        self.close_on_demand(slot, after_replies);
                     }
                 }
                 Message::Answer(waiting, answer, tag) => {

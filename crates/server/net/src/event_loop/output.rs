@@ -170,7 +170,7 @@ impl LoopState<'_> {
 
     /// Evicts clients, largest first, while their total memory exceeds the limit.
     pub(super) fn limit_clients(&mut self) {
-        if self.node.shut_gates() & CLIENTS == 0 {
+        if self.node.active_gates() & CLIENTS == 0 {
             return;
         }
         let Some(limit) = self.node.clients_limit() else { return };

@@ -380,7 +380,7 @@ impl<'n> AofLoader<'n> {
 
     /// Applies one request. Returns the reason if it is refused.
     fn apply(&mut self, arguments: &[Vec<u8>]) -> Option<String> {
-        let request = OwnedRequest::from_words(arguments.iter().map(Vec::as_slice));
+        let request = OwnedRequest::from_arguments(arguments.iter().map(Vec::as_slice));
         let result = self.worker.apply(&mut self.session, request.request(), &[], &|| true);
         let ApplyResult::Failed(reason) = result else { return None };
         let name = arguments.first().map_or(&[][..], Vec::as_slice);

@@ -26,9 +26,9 @@ impl BaseFileJob {
     /// Writes the base file, and notifies the writer when it is durable.
     pub(super) fn run(self) {
         let BaseFileJob { node, handle, directory, point, number, is_snapshot } = self;
-        let walk = Arc::clone(point.walk());
+        let scan = Arc::clone(point.scan());
         let written =
-            snapshot::catch(&walk, || write(&node, &directory, point, number, is_snapshot));
+            snapshot::catch(&scan, || write(&node, &directory, point, number, is_snapshot));
         let written = written.unwrap_or(Err(WriterError::Aborted("the rewrite panicked")));
         handle.send(Request::Rewritten(number, written));
     }
@@ -36,14 +36,14 @@ impl BaseFileJob {
     /// Runs the job on a new thread.
     pub(super) fn spawn(self) {
         let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
-        let (walk, number) = (Arc::clone(self.point.walk()), self.number);
+        let (scan, number) = (Arc::clone(self.point.scan()), self.number);
         let body = move || {
             self.node.place_saver(&self.node.settings().aof_rewrite_cpulist);
             self.run();
         };
         if let Err(error) = thread::Builder::new().name("aof-rewrite".into()).spawn(body) {
-            walk.abort();
-            node.data().keyspace.run_scan(&walk, |_| false);
+            scan.abort();
+            node.data().keyspace.run_scan(&scan, |_| false);
             handle.send(Request::Rewritten(number, Err(error.into())));
         }
     }

@@ -53,7 +53,7 @@ struct Rewrite {
     _held: Option<DataLock>,
     number: u64,
     began: Millis,
-    walk: Arc<SnapshotScan>,
+    scan: Arc<SnapshotScan>,
     start: IncrementStart,
     /// Whether the base file uses the RDB format instead of commands.
     is_snapshot: bool,
@@ -194,9 +194,9 @@ impl Writer {
             self.directory.sweep(&mut self.manifest)?;
         }
         let size = self.size();
-        let mut facts = self.facts();
-        (facts.is_open, facts.size, facts.base_size) = (true, size, size);
-        drop(facts);
+        let mut status = self.status();
+        (status.is_open, status.size, status.base_size) = (true, size, size);
+        drop(status);
         self.update_inventory();
         self.publish();
         Ok(())
@@ -216,8 +216,8 @@ impl Writer {
         }
     }
 
-    fn facts(&self) -> MutexGuard<'_, AofStatus> {
-        self.node.persistence().append_only.facts()
+    fn status(&self) -> MutexGuard<'_, AofStatus> {
+        self.node.persistence().append_only.status()
     }
 
     fn run(mut self) {
@@ -300,7 +300,7 @@ impl Writer {
         }
         self.retry_at = None;
         set_error(&self.node, None);
-        self.facts().is_lost = false;
+        self.status().is_lost = false;
         self.publish_overdue(None);
         self.publish();
     }
@@ -325,7 +325,7 @@ impl Writer {
     fn flush(&mut self) -> Result<(), WriterError> {
         self.retry_at = None;
         self.write_all();
-        let refusal = self.facts().error.clone().map(WriterError::Refusing);
+        let refusal = self.status().error.clone().map(WriterError::Refusing);
         refusal.map_or_else(|| Ok(self.sync()?), Err)
     }
 
@@ -382,7 +382,7 @@ impl Writer {
     fn write_piece(&mut self, now: Millis, wrote: &mut bool) -> Result<(), AppendError> {
         let Some(open) = &mut self.open else { return Ok(()) };
         self.handle.while_busy(|| open.appender.write(&open.piece))?;
-        self.node.persistence().append_only.facts().size += open.piece.len() as u64;
+        self.node.persistence().append_only.status().size += open.piece.len() as u64;
         open.piece.clear();
         open.piece.shrink_to(PIECE_BYTES_KEPT);
         open.unsynced_since.get_or_insert(now);
@@ -435,16 +435,16 @@ impl Writer {
         let was_listed = self.open.take().is_some_and(|open| open.is_listed());
         self.retry_at = None;
         let at = if error.is_some() { base::clock::monotonic() + RESTART } else { Millis(0) };
-        let mut facts = self.facts();
-        facts.is_lost |= was_listed;
+        let mut status = self.status();
+        status.is_lost |= was_listed;
         // A rewrite that is already queued also recreates the AOF.
-        if facts.end_rewrite(self.last_number) {
-            facts.is_open = false;
+        if status.end_rewrite(self.last_number) {
+            status.is_open = false;
             if self.node.settings().appendonly.get() {
-                facts.scheduled = Some(at);
+                status.scheduled = Some(at);
             }
         }
-        drop(facts);
+        drop(status);
         self.publish();
     }
 

@@ -167,8 +167,8 @@ impl Dataset {
     /// Installs the dataset in `node` at startup, and continues the replication log from its position.
     pub fn adopt(self, node: &Node) {
         let (history, stream_db) = (self.history, self.stream_db);
-        let alone = node.data().keyspace.global_lock.exclusive();
-        drop(self.install(node, &alone));
+        let exclusive = node.data().keyspace.global_lock.exclusive();
+        drop(self.install(node, &exclusive));
         if let Some((replid, offset)) = history {
             node.role().log.reset(offset);
             node.role().replication.set_stream_db(stream_db);
@@ -179,7 +179,7 @@ impl Dataset {
     }
 
     /// Replaces all data of `node` with the dataset, and returns the old shards for the caller to free.
-    pub fn install(mut self, node: &Node, _alone: &Exclusive<'_>) -> Vec<Shard> {
+    pub fn install(mut self, node: &Node, _exclusive: &Exclusive<'_>) -> Vec<Shard> {
         node.persistence().saves.state().dropped_keys = self.lost + self.left_out;
         let old = self.put_into(node);
         let opaque: u64 = node.data().keyspace.opaque_keys().values().sum();

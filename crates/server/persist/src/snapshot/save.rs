@@ -40,14 +40,14 @@ fn target(settings: &Settings) -> (PathBuf, String) {
 }
 
 /// Starts a save. The caller has exclusive access to the keyspace.
-fn begin(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<SnapshotPoint, SaveRefusal> {
+fn begin(node: &Node, exclusive: &keyspace::Exclusive<'_>) -> Result<SnapshotPoint, SaveRefusal> {
     if node.persistence().saves.state().running.is_some() {
         return Err(SaveRefusal::Running);
     }
-    let point = SnapshotPoint::take(node, alone, dialect(node.settings()))
+    let point = SnapshotPoint::take(node, exclusive, dialect(node.settings()))
         .ok_or(SaveRefusal::TooManyWalks)?;
     let mut state = node.persistence().saves.state();
-    state.running = Some(Arc::clone(point.walk()));
+    state.running = Some(Arc::clone(point.scan()));
     state.started = Some(base::clock::monotonic());
     state.keys_saved = 0;
     state.keys_total = point.keys();
@@ -116,11 +116,11 @@ fn store(
 }
 
 fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb::SaveError> {
-    let (changes, walk) = (point.changes, Arc::clone(point.walk()));
+    let (changes, scan) = (point.changes, Arc::clone(point.scan()));
     let options = options(node.settings(), &point);
     let mut point = Some(point);
     let save = || store(node, &mut point, options);
-    let result = catch(&walk, save).unwrap_or_else(|| {
+    let result = catch(&scan, save).unwrap_or_else(|| {
         let source = io::Error::other("the save panicked");
         let (dir, name) = target(node.settings());
         Err(rdb::SaveError { action: "Cannot write", path: dir.join(name), source })
@@ -135,7 +135,7 @@ fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb
     state.running = None;
     state.started = None;
     (state.keys_saved, state.keys_total) = (0, 0);
-    state.last_ahead_bytes = walk.ahead_bytes();
+    state.last_ahead_bytes = scan.ahead_bytes();
     state.last_duration_s = i64::try_from(took).unwrap_or(i64::MAX);
     let aborted =
         matches!(&result, Err(error) if error.source.kind() == io::ErrorKind::Interrupted);
@@ -158,10 +158,10 @@ fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb
 /// Returns [`SaveRefusal`] if the save cannot start.
 pub fn save_in_background(
     node: &Arc<Node>,
-    alone: &keyspace::Exclusive<'_>,
+    exclusive: &keyspace::Exclusive<'_>,
 ) -> Result<(), SaveRefusal> {
-    let point = begin(node, alone)?;
-    let (saver, walk) = (Arc::clone(node), Arc::clone(point.walk()));
+    let point = begin(node, exclusive)?;
+    let (saver, scan) = (Arc::clone(node), Arc::clone(point.scan()));
     tracing::info!("Background saving started");
     let spawned = thread::Builder::new().name("saver".into()).spawn(move || {
         saver.place_saver(&saver.settings().bgsave_cpulist);
@@ -175,8 +175,8 @@ pub fn save_in_background(
     });
     if let Err(error) = spawned {
         tracing::error!("Cannot start the background save thread: {error}");
-        walk.abort();
-        node.data().keyspace.run_scan(&walk, |_| false);
+        scan.abort();
+        node.data().keyspace.run_scan(&scan, |_| false);
         let mut state = node.persistence().saves.state();
         (state.running, state.started) = (None, None);
         return Err(SaveRefusal::TooManyWalks);
@@ -188,8 +188,8 @@ pub fn save_in_background(
 ///
 /// # Errors
 /// Returns an error if the save cannot start or the file cannot be written.
-pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), SaveFailure> {
-    finish(node, begin(node, alone))
+pub fn save_now(node: &Node, exclusive: &keyspace::Exclusive<'_>) -> Result<(), SaveFailure> {
+    finish(node, begin(node, exclusive))
 }
 
 /// Saves synchronously at shutdown, while writes are paused and reads continue. Aborts any save that is running or
@@ -199,9 +199,9 @@ pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), Save
 /// Returns an error if the save cannot start or the file cannot be written.
 pub fn save_at_exit(node: &Node) -> Result<(), SaveFailure> {
     loop {
-        let alone = node.data().keyspace.global_lock.exclusive();
-        let point = begin(node, &alone);
-        drop(alone);
+        let exclusive = node.data().keyspace.global_lock.exclusive();
+        let point = begin(node, &exclusive);
+        drop(exclusive);
         if !matches!(point, Err(SaveRefusal::Running)) {
             return finish(node, point);
         }
@@ -301,19 +301,19 @@ mod tests {
         settings.dir.set(b"/d"[..].into());
         let node = Node::new(Arc::clone(&settings), &[], 1);
         let node = Arc::new(node.another(settings, Arc::new(memory.clone()), 1));
-        let is_shut = || node.shut_gates() & gates::DISK != 0;
+        let is_active = || node.active_gates() & gates::DISK != 0;
         // The file cannot be created.
         memory.set_fault(Some(Fault::From(1, io::ErrorKind::StorageFull)));
         save_at_exit(&node).expect_err("a full disk");
-        assert!(!is_shut(), "only the caller gets the error");
+        assert!(!is_active(), "only the caller gets the error");
         save_in_background(&node, &node.data().keyspace.global_lock.exclusive()).expect("begun");
-        while !is_shut() {
+        while !is_active() {
             thread::yield_now();
         }
         assert_eq!(node.data().keyspace.scans(), 0);
         memory.set_fault(None);
         save_at_exit(&node).expect("a save");
-        assert!(!is_shut());
+        assert!(!is_active());
     }
 
     #[test]

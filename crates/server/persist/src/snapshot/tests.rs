@@ -71,9 +71,9 @@ fn records_for_a_slow_sink_are_spilled_to_disk() {
     node.settings().rdbcompression.set(false);
     put_all(&node, b'a');
     let limits = Limits { spill_bytes: 2 << 20, max_bytes: 4 << 20 };
-    let alone = node.data().keyspace.global_lock.exclusive();
-    let cut = SnapshotPoint::with_limits(&node, &alone, form(&node), limits).expect("a walk");
-    drop(alone);
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    let cut = SnapshotPoint::with_limits(&node, &exclusive, form(&node), limits).expect("a walk");
+    drop(exclusive);
     let records = Arc::clone(&cut.records);
     let wait = || {
         put_all(&node, b'b');
@@ -268,9 +268,9 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
         }
     }
     let before = digests(&node.data().keyspace);
-    let alone = node.data().keyspace.global_lock.exclusive();
-    let cut = SnapshotPoint::take(&node, &alone, Dialect::Redis).expect("a walk");
-    drop(alone);
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    let cut = SnapshotPoint::take(&node, &exclusive, Dialect::Redis).expect("a walk");
+    drop(exclusive);
     // One third of the keys is modified, deleted or renamed before the scan starts, and the rest during it.
     let act = |at: usize, (db, key): &(u32, Vec<u8>)| {
         let hash = Keyspace::hash(key);
@@ -322,9 +322,10 @@ fn shared_large_value_blocks_no_writer() {
         let heap_bytes = object.heap_bytes();
         let limits = Limits { spill_bytes: heap_bytes / 4, max_bytes: heap_bytes / 2 };
         node.data().keyspace.lock(shard).insert(0, hash, entry);
-        let alone = node.data().keyspace.global_lock.exclusive();
-        let cut = SnapshotPoint::with_limits(&node, &alone, form(&node), limits).expect("a walk");
-        drop(alone);
+        let exclusive = node.data().keyspace.global_lock.exclusive();
+        let cut =
+            SnapshotPoint::with_limits(&node, &exclusive, form(&node), limits).expect("a walk");
+        drop(exclusive);
         let records = Arc::clone(&cut.records);
         modify(node.data().keyspace.lock(shard).change(0, hash, b"k").expect("it is there"));
         assert!(!node.is_full(), "{kind:?}");
@@ -339,9 +340,9 @@ fn shared_large_value_blocks_no_writer() {
 
 /// Returns a snapshot of `node` and the attributes of each key in it.
 fn told(node: &Node) -> (Vec<u8>, Vec<(Vec<u8>, Attributes)>) {
-    let alone = node.data().keyspace.global_lock.exclusive();
-    let cut = SnapshotPoint::take(node, &alone, Dialect::Redis).expect("a walk");
-    drop(alone);
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    let cut = SnapshotPoint::take(node, &exclusive, Dialect::Redis).expect("a walk");
+    drop(exclusive);
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
     cut.write(node, &mut writer, |_| true).expect("written");
     let bytes = writer.finish().expect("finished");

@@ -3,6 +3,7 @@
 use base::HostPort;
 use engine::Node;
 use engine::connections::client::{ClientInfo, Origin};
+use net::peer::Peer;
 use net::wake::{Ready, Watch};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -42,19 +43,15 @@ impl Connection {
         let first = attempt.checked_rem(addresses.len()).unwrap_or(0);
         addresses.rotate_left(first);
         let source = node.settings().bind_source_addr.string();
-        let sources = net::sources(&source);
         let mut refused = io::Error::other(format!("{host} has no address"));
         let socket = addresses.iter().find_map(|&address| {
-            let begun = Socket::begin(address, &sources, |error| {
+            let begun = Peer::Primary.begin(node, address, |error| {
                 let reason = base::reason(&error);
                 tracing::warn!("Connecting without bind-source-addr {source}: {reason}");
             });
             begun.map_err(|error| refused = error).ok()
         });
-        let Some(mut socket) = socket else { return Err(refused) };
-        if node.settings().tls_replication.get() {
-            socket = node.process().tls.connector()?.connect(socket, None)?;
-        }
+        let Some(socket) = socket else { return Err(refused) };
         let info = node.connections().clients.add(Origin {
             address: format!("{host}:{port}"),
             fd: socket.as_fd().as_raw_fd(),

@@ -23,7 +23,7 @@ const PIECE_BYTES: usize = 64 << 10;
 
 /// A full sync in progress.
 pub(super) struct FullSync {
-    walk: Arc<keyspace::SnapshotScan>,
+    scan: Arc<keyspace::SnapshotScan>,
     /// The snapshot point, until a writer thread takes it.
     cut: Option<SnapshotPoint>,
     /// The content that the snapshot includes.
@@ -37,7 +37,7 @@ impl FullSync {
     /// Signals the threads of this sync to stop.
     pub(super) fn cancel(&self) {
         self.cancelled.store(true, Ordering::Release);
-        self.walk.abort();
+        self.scan.abort();
     }
 
     /// Removes the snapshot scan from the shards, unless a thread has taken it over.
@@ -88,14 +88,14 @@ impl Outbound<'_> {
             }
         }
         drop(exclusive);
-        let walk = Arc::clone(cut.walk());
+        let scan = Arc::clone(cut.scan());
         let cancelled = Arc::new(AtomicBool::new(false));
         let content = kind.content;
-        let mut running = FullSync { walk, cut: Some(cut), content, file: None, cancelled };
+        let mut running = FullSync { scan, cut: Some(cut), content, file: None, cancelled };
         if format == Format::Length {
             self.write_file(id, &mut running);
         }
-        self.cuts.insert(id, running);
+        self.full_syncs.insert(id, running);
         self.machine.handle_snapshot_started(now, id, Ok(offset), Outbound::fresh_mark());
     }
 
@@ -107,7 +107,7 @@ impl Outbound<'_> {
         replicas: &[ReplicaId],
         mark: Option<RunId>,
     ) {
-        let Some(running) = self.cuts.get_mut(&id) else { return };
+        let Some(running) = self.full_syncs.get_mut(&id) else { return };
         let mut links = self.shared.replicas.links();
         let targets: Vec<Arc<Target>> = replicas
             .iter()
@@ -117,7 +117,7 @@ impl Outbound<'_> {
         let fanout = Fanout::new(self.shared, targets, Arc::clone(&running.cancelled));
         let (shared, cut, file) =
             (Arc::clone(self.shared), running.cut.take(), running.file.take());
-        let (content, walk) = (running.content, Arc::clone(&running.walk));
+        let (content, scan) = (running.content, Arc::clone(&running.scan));
         let body = move || {
             shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let send = || match (cut, mark, file) {
@@ -125,8 +125,8 @@ impl Outbound<'_> {
                 (_, _, Some(file)) => copy(file, fanout),
                 _ => Err(io::Error::other("there is no snapshot to send")),
             };
-            if let Err(error) = catch(&walk, send).unwrap_or_else(panicked) {
-                shared.outbound.send(Message::CutFailed(id, error.to_string()));
+            if let Err(error) = catch(&scan, send).unwrap_or_else(panicked) {
+                shared.outbound.send(Message::SnapshotFailed(id, error.to_string()));
             }
         };
         match thread::Builder::new().name("repl-snapshot".into()).spawn(body) {
@@ -146,20 +146,20 @@ impl Outbound<'_> {
 
     fn write_file(&self, id: SnapshotScanId, running: &mut FullSync) {
         let (shared, cut) = (Arc::clone(self.shared), running.cut.take());
-        let (content, walk) = (running.content, Arc::clone(&running.walk));
+        let (content, scan) = (running.content, Arc::clone(&running.scan));
         let body = move || {
             shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let Some(cut) = cut else { return };
-            let written = catch(&walk, || write_to_file(&shared.node, (cut, content)));
+            let written = catch(&scan, || write_to_file(&shared.node, (cut, content)));
             let message = match written.unwrap_or_else(panicked) {
                 Ok((file, length)) => Message::Written(id, file, length),
-                Err(error) => Message::CutFailed(id, error.to_string()),
+                Err(error) => Message::SnapshotFailed(id, error.to_string()),
             };
             shared.outbound.send(message);
         };
         if let Err(error) = thread::Builder::new().name("repl-snapshot".into()).spawn(body) {
             running.cancel();
-            self.shared.outbound.send(Message::CutFailed(id, error.to_string()));
+            self.shared.outbound.send(Message::SnapshotFailed(id, error.to_string()));
         }
     }
 }

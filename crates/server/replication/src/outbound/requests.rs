@@ -15,7 +15,7 @@ use transport::Socket;
 
 /// Returns the name of the command in `arguments`, as used in statistics.
 fn name_of(node: &Node, arguments: &[&[u8]]) -> String {
-    let request = OwnedRequest::from_words(arguments.iter().copied());
+    let request = OwnedRequest::from_arguments(arguments.iter().copied());
     let known = node.table().resolve(request.request()).map(|command| command.full_name.clone());
     known.unwrap_or_else(|| "unknown".to_owned())
 }

@@ -47,7 +47,7 @@ impl Outbound<'_> {
         {
             let mut state = self.node.role().replication.state();
             (state.snapshots, state.awaited_replicas) =
-                (self.cuts.len(), self.machine.awaited_count());
+                (self.full_syncs.len(), self.machine.awaited_count());
         }
         self.count();
         if good != self.good {

@@ -6,6 +6,7 @@ use ::cluster::LinkId;
 use ::cluster::wire::{self, Frame};
 use base::{HostPort, Millis, clock};
 use net::Listener;
+use net::peer::Peer;
 use net::wake::Ready;
 use std::collections::BTreeMap;
 use std::io;
@@ -100,13 +101,7 @@ impl<'s> Links<'s> {
     }
 
     fn begin(&self, to: SocketAddr) -> io::Result<Socket> {
-        let settings = self.shared.node.settings();
-        let sources = net::sources(&settings.bind_source_addr.string());
-        let socket = Socket::begin(to, &sources, |_| ())?;
-        if settings.tls_cluster.get() {
-            return self.shared.node.process().tls.connector()?.connect(socket, None);
-        }
-        Ok(socket)
+        Peer::Cluster.begin(&self.shared.node, to, |_| ())
     }
 
     fn insert(&mut self, id: LinkId, socket: Socket, deadline: Option<Millis>) -> &mut Connection {

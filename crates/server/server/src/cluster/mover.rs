@@ -201,8 +201,8 @@ impl Mover<'_> {
                     continue;
                 };
                 self.copied.note(slot.0, through, at);
-                for parcel in &keys {
-                    self.target.restore(parcel)?;
+                for serialized in &keys {
+                    self.target.restore(serialized)?;
                 }
                 self.target.let_catch_up()?;
                 pace.after(keys.len());
@@ -335,20 +335,20 @@ impl Relay<'_, '_> {
             keys.iter().copied().filter(|key| self.copied.needs_forwarding(key, at)).collect();
         // A database that a command names has a different number on the target.
         if outdated.len() == keys.len() && !command.flags.has(Flag::NamesDatabase) {
-            return self.target.send(db, &request.words());
+            return self.target.send(db, &request.arguments());
         }
         // The target has a later state of the other keys, so replaying the command would give a different result.
         outdated.into_iter().try_for_each(|key| self.copy_again(key))
     }
 
     fn copy_again(&mut self, key: &[u8]) -> Result<(), String> {
-        let (parcels, at) = loop {
+        let (serialized_keys, at) = loop {
             if let Some(packed) = self.shared.node.serialize_key_again(key, self.encoder) {
                 break packed;
             }
             thread::sleep(POLL_INTERVAL);
         };
         self.copied.note_one(key, at);
-        self.target.replace(key, &parcels)
+        self.target.replace(key, &serialized_keys)
     }
 }

@@ -9,6 +9,7 @@ use super::pool::Connection;
 use base::{HostPort, Millis, Offset, clock};
 use engine::Node;
 use engine::connections::forward::{Failure, Forward, Part, Reply};
+use net::peer::Peer;
 use net::wake::Ready;
 use resp::Value;
 use std::io;
@@ -79,7 +80,7 @@ impl Exchange {
             let mut exchange = Exchange { task, connection, started_at, stage: Stage::Connecting };
             return exchange.begin(forward).map(|()| exchange);
         }
-        let link = Link::open(node, &profile.address, profile.is_tls)
+        let link = Link::open(node, &profile.address, profile.peer)
             .map_err(|error| connection_failure(&profile.address, &base::reason(&error)))?;
         let access = Access::default();
         let connection =
@@ -147,7 +148,7 @@ impl Exchange {
             self.connection.link.send(&part.request, reply_count(part));
         }
         let Connection { link, profile, access, hides_offset, .. } = &mut self.connection;
-        if profile.is_for_primary && !*hides_offset {
+        if profile.peer == Peer::Primary && !*hides_offset {
             let query: &[&str] =
                 if access.is_restricted { &["CLIENT", "WRITEOFFSET"] } else { &["ROLE"] };
             link.send_command(query);
@@ -186,7 +187,7 @@ impl Exchange {
         let replies = self.connection.link.take_replies();
         let needed: usize = self.parts(forward).into_iter().map(reply_count).sum();
         let is_requests = matches!(self.stage, Stage::Requests);
-        if is_requests && self.connection.profile.is_for_primary && replies.len() >= needed {
+        if is_requests && self.connection.profile.peer == Peer::Primary && replies.len() >= needed {
             return Ok(Some(Response { is_reusable: false, ..self.response(forward, replies) }));
         }
         // A node that rejects a connection sends the reason before closing it.

@@ -15,21 +15,21 @@ use base::HostPort;
 use engine::Node;
 use engine::connections::forward::{Destination, Forward, Reply};
 use engine::connections::login::Identity;
+use net::peer::{Login, Peer};
 use resp::reply::Protocol;
 
 /// Everything that determines the state of a connection. Requests with equal profiles can use the same connection in turn.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Profile {
     pub(super) address: HostPort,
-    pub(super) is_for_primary: bool,
-    pub(super) is_tls: bool,
+    pub(super) peer: Peer,
+    is_tls: bool,
     db: u32,
     protocol: Protocol,
     /// False if the client's password arrived over TLS and would leave in plaintext.
     may_send_password: bool,
     identity: Identity,
-    masteruser: Vec<u8>,
-    masterauth: Vec<u8>,
+    login: Option<Login>,
 }
 
 /// The result of a handshake.
@@ -53,24 +53,20 @@ pub(super) enum Step {
 impl Profile {
     /// Returns the profile for sending `forward` to `address`.
     pub(super) fn new(node: &Node, forward: &Forward, address: HostPort) -> Profile {
-        let (settings, waiting) = (node.settings(), &forward.waiting);
+        let waiting = &forward.waiting;
         let is_for_primary =
             forward.parts.iter().all(|part| part.destination == Destination::Primary);
-        let is_tls = if is_for_primary {
-            settings.tls_replication.get()
-        } else {
-            settings.tls_cluster.get()
-        };
+        let peer = if is_for_primary { Peer::Primary } else { Peer::Cluster };
+        let is_tls = peer.is_encrypted(node);
         Profile {
             address,
-            is_for_primary,
+            peer,
             is_tls,
             db: waiting.db,
             protocol: waiting.protocol,
             may_send_password: is_tls || !waiting.client.is_encrypted,
             identity: forward.identity.clone(),
-            masteruser: settings.masteruser.get().to_vec(),
-            masterauth: settings.masterauth.get().to_vec(),
+            login: Login::of(node),
         }
     }
 
@@ -81,14 +77,12 @@ impl Profile {
             link.send_command(arguments);
             steps.push(step);
         };
-        match (&self.masteruser[..], &self.masterauth[..]) {
-            (_, []) => {}
-            ([], password) => send(Step::NodeLogin, &[b"AUTH", password]),
-            (user, password) => send(Step::NodeLogin, &[b"AUTH", user, password]),
+        if let Some(login) = &self.login {
+            send(Step::NodeLogin, &login.request());
         }
         // Without masteruser, masterauth is the password of `default`.
         let is_logged_in = |user: &[u8]| {
-            user == acl::DEFAULT && self.masteruser.is_empty() && !self.masterauth.is_empty()
+            user == acl::DEFAULT && self.login.as_ref().is_some_and(|login| login.user.is_none())
         };
         if let Some((user, password)) = self.identity.credentials()
             && !is_logged_in(user)

@@ -3,6 +3,7 @@
 use base::{HostPort, Millis, clock};
 use engine::Node;
 use engine::connections::forward::Reply;
+use net::peer::Peer;
 use net::wake::Watch;
 use resp::Value;
 use resp::value::Decoder;
@@ -20,7 +21,7 @@ const CONNECT_TIMEOUT: Millis = Millis(2_000);
 /// A connection and the replies to its current batch.
 pub(super) struct Link {
     stream: transport::Link,
-    is_tls: bool,
+    peer: Peer,
     /// The deadline for connecting; `None` once connected.
     deadline: Option<Millis>,
     /// The host's other addresses, which are tried if connecting fails.
@@ -33,29 +34,25 @@ pub(super) struct Link {
 
 impl Link {
     /// Starts connecting.
-    pub(super) fn open(node: &Node, to: &HostPort, is_tls: bool) -> io::Result<Link> {
-        Link::open_first(node, (to.host.as_str(), to.port).to_socket_addrs()?.collect(), is_tls)
+    pub(super) fn open(node: &Node, to: &HostPort, peer: Peer) -> io::Result<Link> {
+        Link::open_first(node, (to.host.as_str(), to.port).to_socket_addrs()?.collect(), peer)
     }
 
     fn open_first(
         node: &Node,
         mut candidates: VecDeque<SocketAddr>,
-        is_tls: bool,
+        peer: Peer,
     ) -> io::Result<Link> {
-        let sources = net::sources(&node.settings().bind_source_addr.string());
-        let mut socket = loop {
+        let socket = loop {
             let address = candidates.pop_front().ok_or(io::ErrorKind::NotFound)?;
-            let socket = Socket::begin(address, &sources, |_| ());
+            let socket = peer.begin(node, address, |_| ());
             if socket.is_ok() || candidates.is_empty() {
                 break socket?;
             }
         };
-        if is_tls {
-            socket = node.process().tls.connector()?.connect(socket, None)?;
-        }
         Ok(Link {
             stream: transport::Link::new(socket),
-            is_tls,
+            peer,
             deadline: Some(clock::monotonic() + CONNECT_TIMEOUT),
             candidates,
             input: Vec::new(),
@@ -80,7 +77,7 @@ impl Link {
             Some(_) => Err(io::ErrorKind::TimedOut.into()),
         };
         if result.is_err() && !self.candidates.is_empty() {
-            *self = Link::open_first(node, std::mem::take(&mut self.candidates), self.is_tls)?;
+            *self = Link::open_first(node, std::mem::take(&mut self.candidates), self.peer)?;
             return Ok(false);
         }
         self.deadline = None;

@@ -3,6 +3,7 @@
 use super::handshake::{Access, Profile};
 use super::link::Link;
 use base::{Millis, clock};
+use net::peer::Peer;
 use std::collections::VecDeque;
 
 /// Idle connections to all nodes together.
@@ -42,7 +43,7 @@ impl Pool {
     /// Adds a connection whose state still matches its profile.
     pub(super) fn put(&mut self, connection: Connection) {
         let mut expires_at = connection.opened_at + LIFETIME;
-        if connection.profile.is_for_primary {
+        if connection.profile.peer == Peer::Primary {
             expires_at = expires_at.min(clock::monotonic() + PRIMARY_IDLE_TIMEOUT);
         }
         if self.0.len() >= IDLE_MAX {

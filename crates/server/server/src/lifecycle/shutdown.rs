@@ -75,14 +75,14 @@ fn hand_over(
         return;
     }
     let over = sentinel.hand_over(node.process().run_id);
-    let goes_on = || {
+    let continues = || {
         let result = over.recv_timeout(Duration::from_millis(POLL_INTERVAL_MS));
         result == Err(RecvTimeoutError::Timeout)
     };
     // When the entire group shuts down, no replica remains to take over.
     let has_failover_target =
         || node.role().replication.is_replica() || node.role().replication.state().is_followed();
-    while has_failover_target() && goes_on() && is_time_left() && !is_aborted() {}
+    while has_failover_target() && continues() && is_time_left() && !is_aborted() {}
     disconnect_forwarded_clients(node);
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn prepare(
         node.scripts().long_scripts.kill_harmless();
     }
     // Signals count as handled by cron, so DEBUG PAUSE-CRON delays them.
-    let is_signal = request.asked_by.is_none();
+    let is_signal = request.requested_by.is_none();
     while is_signal && node.debug().cron_paused.load(Ordering::Relaxed) && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
@@ -186,13 +186,13 @@ fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
 /// Waits while the initial append-only file is written, because the sender of a signal, such as systemd, does not
 /// retry. Clients are served in the meantime.
 fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) {
-    let failures = node.persistence().append_only.facts().failures;
-    let goes_on =
-        || append_only_file(node).1 && node.persistence().append_only.facts().failures == failures;
-    if goes_on() {
+    let failures = node.persistence().append_only.status().failures;
+    let continues =
+        || append_only_file(node).1 && node.persistence().append_only.status().failures == failures;
+    if continues() {
         tracing::info!("Writing initial AOF, can't exit until it is complete.");
     }
-    while goes_on() && !is_aborted() {
+    while continues() && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
 }
@@ -200,7 +200,7 @@ fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) {
 /// Returns whether the append-only file is open, whether its initial version is still incomplete, and the error that
 /// closed it, if any.
 fn append_only_file(node: &Node) -> (bool, bool, Option<String>) {
-    let facts = node.persistence().append_only.facts();
+    let facts = node.persistence().append_only.status();
     // A file that is waiting for a save to finish is also incomplete.
     let waits = facts.scheduled.is_some() && facts.error.is_none();
     let waits = waits && !facts.is_open && node.settings().appendonly.get();
@@ -234,7 +234,7 @@ fn log_replica_status(node: &Node) {
 /// Reports a failed shutdown to the client that requested it.
 pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
     tracing::warn!("Errors trying to shut down the server. Check the logs for more information.");
-    if let Some((client, home)) = request.asked_by
+    if let Some((client, home)) = request.requested_by
         && let Some(mailbox) = node.mailboxes().get(home)
     {
         mailbox.send(Message::ShutdownFailed(client));
@@ -325,7 +325,7 @@ mod tests {
             prepare(&node, None, &request, &|| false)
         };
         assert!(prepared(false));
-        node.persistence().append_only.facts().error = Some("Input/output error".to_owned());
+        node.persistence().append_only.status().error = Some("Input/output error".to_owned());
         // The file is about to be rewritten.
         node.persistence().append_only.schedule(base::clock::monotonic() + Millis(1000));
         assert!(!prepared(false));
@@ -343,7 +343,7 @@ mod tests {
         let fails_meanwhile = || {
             assert!(!node.role().pause.is_running(base::clock::monotonic()), "clients are served");
             if looks.fetch_add(1, Ordering::Relaxed) == 2 {
-                node.persistence().append_only.facts().failures += 1;
+                node.persistence().append_only.status().failures += 1;
             }
             false
         };

@@ -85,5 +85,5 @@ fn request_of(on: ShutdownOn) -> ShutdownRequest {
     } else {
         None
     };
-    ShutdownRequest { save, now: on.now, force: on.force, asked_by: None }
+    ShutdownRequest { save, now: on.now, force: on.force, requested_by: None }
 }

@@ -20,7 +20,7 @@ pub(super) fn lines(loaded: &Loaded, registry: Registry) -> Result<Vec<UserLine>
     }
     let commands =
         if loaded.sentinel_mode { sentinel::commands() } else { commands_of_servers(registry) };
-    let book = RuleContext { commands: &commands, all_channels: false };
+    let rule_context = RuleContext { commands: &commands, all_channels: false };
     let mut seen: Vec<(&conf::Origin, &[u8])> = Vec::new();
     for line in &loaded.users {
         let Some((name, rules)) = line.arguments.split_first() else { continue };
@@ -31,7 +31,7 @@ pub(super) fn lines(loaded: &Loaded, registry: Registry) -> Result<Vec<UserLine>
         }
         seen.push((&line.origin, name));
         let rules = [&[b"reset".to_vec()], rules].concat();
-        match Users::new(&book, b"").set(name, &rules, &book) {
+        match Users::new(&rule_context, b"").set(name, &rules, &rule_context) {
             Ok(()) => {}
             Err(SetError::Rule(rule, error)) => {
                 return Err(refused(line, &rule, &error.to_string()));

@@ -344,13 +344,13 @@ impl Driver {
             self.switchover = Some((switchover, now + SUCCESSOR_WAIT));
         }
         if let Some((switchover, until)) = &self.switchover {
-            let goes_on = match self.machine.switch_over(switchover.server, now) {
+            let continues = match self.machine.switch_over(switchover.server, now) {
                 SwitchoverStatus::InProgress => true,
                 SwitchoverStatus::NoEligibleReplica => now < *until,
                 SwitchoverStatus::Done => false,
             };
             self.perform();
-            if !goes_on {
+            if !continues {
                 self.switchover = None;
             }
         }

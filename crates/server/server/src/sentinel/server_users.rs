@@ -57,7 +57,7 @@ impl ServerUsers {
     /// Returns whether `user` may send `request`, which is not a discovery request, to the sentinel.
     pub(super) fn permits(&self, user: &User, request: &[Vec<u8>]) -> bool {
         let may_run = |request: &[Vec<u8>]| {
-            user.check(AclRequest::new(self.accounts.book().commands, request)).is_ok()
+            user.check(AclRequest::new(self.accounts.rule_context().commands, request)).is_ok()
         };
         if is_vote(request) {
             may_run(&["publish".into(), HELLO_CHANNEL.into()])

@@ -92,16 +92,16 @@ impl Accounts {
         Ok(accounts)
     }
 
-    fn book(&self) -> RuleContext<'_> {
+    fn rule_context(&self) -> RuleContext<'_> {
         RuleContext { commands: &self.commands, all_channels: false }
     }
 
     fn configured(&self) -> Result<Users, String> {
-        let (book, config) = (self.book(), &self.config);
-        let mut users = Users::configured(&book, &config.password, &config.lines)
+        let (rule_context, config) = (self.rule_context(), &self.config);
+        let mut users = Users::configured(&rule_context, &config.password, &config.lines)
             .map_err(|error| error.to_string())?;
         if !config.file.is_empty() {
-            users = acl::read(&SystemDisk, Path::new(&config.file), users, &book)
+            users = acl::read(&SystemDisk, Path::new(&config.file), users, &rule_context)
                 .map_err(|error| error.to_string())?;
         }
         Ok(users)
@@ -325,7 +325,7 @@ impl Accounts {
         let mut users = self.users.clone();
         let changed = match (subcommand, arguments) {
             (b"setuser", [name, rules @ ..]) => users
-                .set(name, rules, &self.book())
+                .set(name, rules, &self.rule_context())
                 .map(|()| None)
                 .map_err(|error| error.to_string()),
             (b"deluser", names) if names.contains(&acl::DEFAULT) => {

@@ -14,9 +14,13 @@ use std::time::Duration;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the cause of `error`, which occurred while connecting to `at` or waiting for its first reply.
-pub(crate) fn cause(way: &ConnectionConfig, at: &HostPort, error: &ClientError) -> FailureCause {
+pub(crate) fn cause(
+    connector: &ConnectionConfig,
+    at: &HostPort,
+    error: &ClientError,
+) -> FailureCause {
     let address = Address::Tcp(at.clone());
-    match (error, way.connector()) {
+    match (error, connector.connector()) {
         (ClientError::Refused(text), _) => rejection(text),
         (ClientError::TimedOut, _) => FailureCause::Timeout,
         (ClientError::Connect { source, .. }, _)

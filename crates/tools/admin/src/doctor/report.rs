@@ -29,7 +29,7 @@ fn paint(text: &str, style: Style, is_coloured: bool) -> String {
 pub(crate) fn text(
     topology: &Topology,
     findings: &[Finding],
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     is_coloured: bool,
 ) -> String {
     let paint = |text: &str, style| paint(text, style, is_coloured);
@@ -50,7 +50,7 @@ pub(crate) fn text(
                 );
                 previous = &step.description;
             }
-            if let Some(command) = command(step, way) {
+            if let Some(command) = command(step, connector) {
                 let _ = writeln!(out, "  {}", paint(&command, Style::Command));
             }
         }
@@ -83,15 +83,19 @@ fn header(topology: &Topology) -> String {
     out
 }
 
-fn command(step: &Step, way: &ConnectionConfig) -> Option<String> {
+fn command(step: &Step, connector: &ConnectionConfig) -> Option<String> {
     Some(match step.command.as_ref()? {
-        CliCommand::To(to, words) => way.command(to, words),
-        CliCommand::Manage(words) => way.manage(words),
+        CliCommand::To(to, words) => connector.command(to, words),
+        CliCommand::Manage(words) => connector.manage(words),
     })
 }
 
 /// Formats the JSON report. Each finding lists its steps under `fix` and, for compatibility, under the old key.
-pub(crate) fn json(topology: &Topology, findings: &[Finding], way: &ConnectionConfig) -> String {
+pub(crate) fn json(
+    topology: &Topology,
+    findings: &[Finding],
+    connector: &ConnectionConfig,
+) -> String {
     let server = |server: &Server| {
         let role = if server.is_primary() { "primary" } else { "replica" };
         format!("{{\"address\":{},\"role\":\"{role}\"}}", json::string(server.at()))
@@ -99,7 +103,7 @@ pub(crate) fn json(topology: &Topology, findings: &[Finding], way: &ConnectionCo
     let addresses = |all: Vec<&HostPort>| json::list(all.into_iter().map(json::string));
     let finding = |finding: &Finding| {
         let steps = finding.fix.iter().map(|step| {
-            let command = command(step, way).map_or("null".to_owned(), json::string);
+            let command = command(step, connector).map_or("null".to_owned(), json::string);
             format!("{{\"what\":{},\"command\":{command}}}", json::string(&step.description))
         });
         let steps = json::list(steps);
@@ -143,18 +147,20 @@ mod tests {
 
     #[test]
     fn text_shows_cause_evidence_and_command() {
-        let way = ConnectionConfig::new(&Login::default()).unwrap();
+        let connector = ConnectionConfig::new(&Login::default()).unwrap();
         let expected = "primary 10.0.0.1:1, replicas 10.0.0.1:2, 10.0.0.1:3\n\
                         \na \"b\"\n  e\n  # start it\n  # end it\n  redoubt cli -h 10.0.0.1 -p 1 X Y\n  \
                         redoubt cli --cluster fix h:1\n\n1 finding\n";
-        assert_eq!(text(&group(), &[finding()], &way, false), expected);
-        assert!(text(&group(), &[], &way, true).ends_with("\x1b[32mno problems found\x1b[0m\n"));
+        assert_eq!(text(&group(), &[finding()], &connector, false), expected);
+        assert!(
+            text(&group(), &[], &connector, true).ends_with("\x1b[32mno problems found\x1b[0m\n")
+        );
     }
 
     #[test]
     fn json_has_the_same_content() {
-        let way = ConnectionConfig::new(&Login::default()).unwrap();
-        let report = json(&group(), &[finding()], &way);
+        let connector = ConnectionConfig::new(&Login::default()).unwrap();
+        let report = json(&group(), &[finding()], &connector);
         let expected = r#""findings":[{"name":"n","cause":"a \"b\"","evidence":["e"],"mend":[{"what":"start it","command":null},{"what":"end it","command":"redoubt cli -h 10.0.0.1 -p 1 X Y"},"#;
         assert!(report.contains(expected), "{report}");
         let (_, steps) = report.split_once(r#""mend":"#).unwrap();

@@ -17,34 +17,34 @@ const ADDRESSES_MAX: usize = 4096;
 const RATE_SPAN: Duration = Duration::from_millis(500);
 
 /// Queries every node that can be discovered from the addresses in `from`.
-pub(crate) fn inspect(way: &ConnectionConfig, from: &[HostPort]) -> Topology {
+pub(crate) fn inspect(connector: &ConnectionConfig, from: &[HostPort]) -> Topology {
     let mut topology = Topology::default();
     let mut known: BTreeSet<HostPort> = BTreeSet::new();
     let mut next: Vec<HostPort> = from.to_vec();
     let mut has_listened = false;
     while !next.is_empty() && known.len() < ADDRESSES_MAX {
         known.extend(next.iter().cloned());
-        for visit in visit_all(way, &next) {
+        for visit in visit_all(connector, &next) {
             add(&mut topology, visit);
         }
         next = listed(&topology, from);
         next.retain(|address| !known.contains(address));
         if next.is_empty() && !has_listened && topology.sentinels.is_empty() {
             has_listened = true;
-            next = listen(way, &topology);
+            next = listen(connector, &topology);
             next.retain(|address| !known.contains(address));
         }
     }
     drop_unrelated_groups(&mut topology, from);
-    measure_writes(way, &mut topology);
+    measure_writes(connector, &mut topology);
     topology
 }
 
-fn visit_all(way: &ConnectionConfig, addresses: &[HostPort]) -> Vec<Visit> {
+fn visit_all(connector: &ConnectionConfig, addresses: &[HostPort]) -> Vec<Visit> {
     let mut visits = Vec::new();
     for some in addresses.chunks(VISITS_MAX) {
         thread::scope(|scope| {
-            let begin = |at| scope.spawn(move || visit::visit(way, at));
+            let begin = |at| scope.spawn(move || visit::visit(connector, at));
             let running: Vec<_> = some.iter().map(begin).collect();
             visits.extend(running.into_iter().filter_map(|visit| visit.join().ok()));
         });
@@ -122,17 +122,17 @@ fn drop_unrelated_groups(topology: &mut Topology, from: &[HostPort]) {
 }
 
 /// Discovers the sentinels of these servers, if they have any.
-fn listen(way: &ConnectionConfig, topology: &Topology) -> Vec<HostPort> {
+fn listen(connector: &ConnectionConfig, topology: &Topology) -> Vec<HostPort> {
     let most = topology.servers.iter().max_by_key(|server| server.sentinels);
     let most = most.filter(|server| server.sentinels > 0);
-    most.map(|server| visit::discover_sentinels(way, server.at(), server.sentinels))
+    most.map(|server| visit::discover_sentinels(connector, server.at(), server.sentinels))
         .unwrap_or_default()
 }
 
 /// Measures the write rate of each server that has replicas.
-fn measure_writes(way: &ConnectionConfig, topology: &mut Topology) {
+fn measure_writes(connector: &ConnectionConfig, topology: &mut Topology) {
     let offset = |server: &Server| {
-        let text = way.ask(server.at(), &["INFO", "replication"]).ok()?;
+        let text = connector.query(server.at(), &["INFO", "replication"]).ok()?;
         Some((clock::monotonic(), info::number(&text.as_text()?, "master_repl_offset")?))
     };
     let has_replicas = |server: &&mut Server| server.number("connected_slaves") > 0;

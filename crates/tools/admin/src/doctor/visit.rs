@@ -27,13 +27,14 @@ pub(crate) enum Visit {
 }
 
 /// Queries the node at `at`.
-pub(crate) fn visit(way: &ConnectionConfig, at: &HostPort) -> Visit {
-    query(way, at).unwrap_or_else(|cause| Visit::FailedNode(FailedNode { at: at.clone(), cause }))
+pub(crate) fn visit(connector: &ConnectionConfig, at: &HostPort) -> Visit {
+    query(connector, at)
+        .unwrap_or_else(|cause| Visit::FailedNode(FailedNode { at: at.clone(), cause }))
 }
 
-fn query(way: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCause> {
-    let cause = |error: ClientError| diagnosis::cause(way, at, &error);
-    let mut client = way.connect(at, TIMEOUT).map_err(cause)?;
+fn query(connector: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCause> {
+    let cause = |error: ClientError| diagnosis::cause(connector, at, &error);
+    let mut client = connector.connect(at, TIMEOUT).map_err(cause)?;
     let reply = client.call(&["INFO", "everything"]).map_err(cause)?;
     if let Some(error) = reply.as_error() {
         return Err(diagnosis::rejection(&error));
@@ -120,12 +121,12 @@ fn address(fields: &BTreeMap<String, String>) -> Option<HostPort> {
 
 /// Collects the addresses of up to `count` sentinels from their announcements on the server at `at`.
 pub(crate) fn discover_sentinels(
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     at: &HostPort,
     count: usize,
 ) -> Vec<HostPort> {
     let mut addresses = Vec::new();
-    let Ok(mut client) = way.connect(at, TIMEOUT) else { return addresses };
+    let Ok(mut client) = connector.connect(at, TIMEOUT) else { return addresses };
     let began = base::clock::monotonic();
     if client.send(&["SUBSCRIBE", HELLO_CHANNEL]).is_err() {
         return addresses;

@@ -34,8 +34,8 @@ pub(crate) fn select(mut shards: Vec<Shard>, options: &Options) -> Result<Vec<Sh
 ///
 /// # Errors
 /// The first node for which that is not the case.
-pub(crate) fn check(way: &ConnectionConfig, primary: &HostPort) -> Result<(), String> {
-    let members = shard::members(way, primary)?;
+pub(crate) fn check(connector: &ConnectionConfig, primary: &HostPort) -> Result<(), String> {
+    let members = shard::members(connector, primary)?;
     for member in members.iter().filter(|member| !member.has_flag("handshake")) {
         let node = if member.is_myself() {
             primary.clone()
@@ -43,12 +43,13 @@ pub(crate) fn check(way: &ConnectionConfig, primary: &HostPort) -> Result<(), St
             HostPort::new(&member.host, member.port)
         };
         let unhealthy = |cause: &str| format!("the cluster is not healthy: {cause}");
-        let state =
-            way.ask(&node, &["CLUSTER", "INFO"]).map_err(|error| unhealthy(&error.to_string()))?;
+        let state = connector
+            .query(&node, &["CLUSTER", "INFO"])
+            .map_err(|error| unhealthy(&error.to_string()))?;
         if info::field(&state.as_text().unwrap_or_default(), "cluster_state") != Some("ok") {
             return Err(unhealthy(&format!("{node} reports cluster_state:fail")));
         }
-        let view = shard::members(way, &node)?;
+        let view = shard::members(connector, &node)?;
         if let Some(failed) = view.iter().find(|one| one.has_flag("fail") || one.has_flag("fail?"))
         {
             return Err(unhealthy(&format!(

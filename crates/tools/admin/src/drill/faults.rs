@@ -19,17 +19,17 @@ const SHARD_FAILOVER_MAX_MS: u64 = 15_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Sends FAILOVER. Like the other faults, returns the number of stale reads, which is always 0 here.
-pub(crate) fn switch_over(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
-    way.ask(&group.primary, &["FAILOVER"])?;
+pub(crate) fn switch_over(connector: &ConnectionConfig, group: &Group) -> Result<u64, String> {
+    connector.query(&group.primary, &["FAILOVER"])?;
     Ok(0)
 }
 
 /// Sends CLUSTER FAILOVER to a replica and waits for its promotion. There can be no stale reads.
-pub(crate) fn fail_over_shard(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
+pub(crate) fn fail_over_shard(connector: &ConnectionConfig, group: &Group) -> Result<u64, String> {
     let replica = group.replicas.first().ok_or("the shard has no replica")?;
-    way.ask(replica, &["CLUSTER", "FAILOVER"])?;
+    connector.query(replica, &["CLUSTER", "FAILOVER"])?;
     let started = clock::monotonic();
-    while !Group::find(way, replica, None).is_ok_and(|group| group.primary == *replica) {
+    while !Group::find(connector, replica, None).is_ok_and(|group| group.primary == *replica) {
         if clock::monotonic().since(started).0 > SHARD_FAILOVER_MAX_MS {
             return Err(format!("CLUSTER FAILOVER did not promote {replica}; see its log"));
         }
@@ -39,27 +39,27 @@ pub(crate) fn fail_over_shard(way: &ConnectionConfig, group: &Group) -> Result<u
 }
 
 /// Returns the primary's process, which must run on this host.
-fn process(way: &ConnectionConfig, group: &Group) -> Result<Process, String> {
-    let reply = way.ask(&group.primary, &["INFO", "server"])?;
+fn process(connector: &ConnectionConfig, group: &Group) -> Result<Process, String> {
+    let reply = connector.query(&group.primary, &["INFO", "server"])?;
     let text = reply.as_text().unwrap_or_default();
     Process::serving(&group.primary, info::field(&text, "process_id").unwrap_or_default())
 }
 
 /// Kills the primary with SIGKILL.
-pub(crate) fn kill(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
-    process(way, group)?.signal(Signal::KILL).map(|()| 0)
+pub(crate) fn kill(connector: &ConnectionConfig, group: &Group) -> Result<u64, String> {
+    process(connector, group)?.signal(Signal::KILL).map(|()| 0)
 }
 
 /// Pauses the primary for `span`. Returns the number of queued reads that returned an outdated value after it resumed.
 pub(crate) fn pause(
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     group: &Group,
     writer: &Writer,
     span: Duration,
 ) -> Result<u64, String> {
-    let process = process(way, group)?;
+    let process = process(connector, group)?;
     let mut client =
-        way.connect(&group.primary, REPLY_TIMEOUT).map_err(|error| error.to_string())?;
+        connector.connect(&group.primary, REPLY_TIMEOUT).map_err(|error| error.to_string())?;
     let stopped = PauseGuard::new(process)?;
     for _ in 0..READS {
         client.send(&["GET", &writer.key]).map_err(|error| error.to_string())?;

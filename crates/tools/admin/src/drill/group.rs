@@ -13,9 +13,9 @@ const RECOVERY_TIMEOUT_MS: u64 = 120_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the number of full syncs that each server has served.
-pub(crate) fn full_syncs(group: &Group, way: &ConnectionConfig) -> Vec<(HostPort, u64)> {
+pub(crate) fn full_syncs(group: &Group, connector: &ConnectionConfig) -> Vec<(HostPort, u64)> {
     let count = |node: &HostPort| {
-        let text = way.ask(node, &["INFO", "stats"]).ok()?;
+        let text = connector.query(node, &["INFO", "stats"]).ok()?;
         info::number(&text.as_text()?, "sync_full").and_then(|count| u64::try_from(count).ok())
     };
     group.nodes().into_iter().filter_map(|node| Some((node.clone(), count(&node)?))).collect()
@@ -24,18 +24,18 @@ pub(crate) fn full_syncs(group: &Group, way: &ConnectionConfig) -> Vec<(HostPort
 /// Returns the number of full syncs since `before`. The counter of a restarted server starts at 0.
 pub(crate) fn full_syncs_since(
     group: &Group,
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     before: &[(HostPort, u64)],
 ) -> u64 {
     let then = |node: &HostPort| before.iter().find(|(known, _)| known == node).map(|(_, n)| *n);
-    let now = full_syncs(group, way).into_iter();
+    let now = full_syncs(group, connector).into_iter();
     now.map(|(node, count)| count.checked_sub(then(&node).unwrap_or(0)).unwrap_or(count)).sum()
 }
 
 /// Waits until one of `nodes` is a primary with `replicas` replicas, all in sync. With `slots`, the nodes are a shard,
 /// and the rest of the cluster must be healthy too.
 pub(crate) fn wait_for_recovery(
-    way: &ConnectionConfig,
+    connector: &ConnectionConfig,
     nodes: &[HostPort],
     replicas: usize,
     slots: Option<&Slots>,
@@ -44,14 +44,18 @@ pub(crate) fn wait_for_recovery(
     loop {
         let mut problem = String::new();
         for node in nodes {
-            let found = Group::find(way, node, None).map_err(String::from).and_then(|group| {
-                if group.replicas.len() < replicas {
-                    let count = group.replicas.len();
-                    return Err(format!("{} has {count} of {replicas} replicas", group.primary));
-                }
-                let target = Target { group, slots: slots.cloned() };
-                target.check(way).map(|()| target)
-            });
+            let found =
+                Group::find(connector, node, None).map_err(String::from).and_then(|group| {
+                    if group.replicas.len() < replicas {
+                        let count = group.replicas.len();
+                        return Err(format!(
+                            "{} has {count} of {replicas} replicas",
+                            group.primary
+                        ));
+                    }
+                    let target = Target { group, slots: slots.cloned() };
+                    target.check(connector).map(|()| target)
+                });
             match found {
                 Ok(target) => return Ok(target),
                 Err(text) => problem = text,

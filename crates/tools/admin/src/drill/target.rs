@@ -17,11 +17,11 @@ pub(crate) struct Target {
 impl Target {
     /// Returns the targets at `options.address` in the order of the rounds, and the number of skipped shards.
     pub(crate) fn discover(
-        way: &ConnectionConfig,
+        connector: &ConnectionConfig,
         options: &Options,
     ) -> Result<(Vec<Target>, usize), String> {
-        let Some(shards) = Shard::discover(way, &options.address)? else {
-            let group = Group::find(way, &options.address, options.name.as_deref())?;
+        let Some(shards) = Shard::discover(connector, &options.address)? else {
+            let group = Group::find(connector, &options.address, options.name.as_deref())?;
             return Ok((vec![Target { group, slots: None }], 0));
         };
         let count = shards.len();
@@ -32,10 +32,10 @@ impl Target {
     }
 
     /// Checks that the target can lose its primary.
-    pub(crate) fn check(&self, way: &ConnectionConfig) -> Result<(), String> {
-        self.group.check(way)?;
+    pub(crate) fn check(&self, connector: &ConnectionConfig) -> Result<(), String> {
+        self.group.check(connector)?;
         match self.slots {
-            Some(_) => cluster::check(way, &self.group.primary),
+            Some(_) => cluster::check(connector, &self.group.primary),
             None => Ok(()),
         }
     }

@@ -68,13 +68,14 @@ pub(crate) struct Writer {
 
 impl Writer {
     /// Starts writing to whichever node of `target` is the primary.
-    pub(crate) fn start(way: &ConnectionConfig, target: &Target) -> Writer {
+    pub(crate) fn start(connector: &ConnectionConfig, target: &Target) -> Writer {
         let (key, nodes) = (unique_key(target.slots.as_ref()), target.group.nodes());
         let tally = Tally { last: clock::monotonic(), ..Tally::default() };
         let tally = Mutex::new(Rank::Leaf, tally);
         let shared = Arc::new(Shared { tally, stops: AtomicBool::new(false) });
-        let (thread_shared, way, counter) = (Arc::clone(&shared), way.clone(), key.clone());
-        let thread = thread::spawn(move || write(&thread_shared, &way, &nodes, &counter));
+        let (thread_shared, connector, counter) =
+            (Arc::clone(&shared), connector.clone(), key.clone());
+        let thread = thread::spawn(move || write(&thread_shared, &connector, &nodes, &counter));
         Writer { shared, thread, key }
     }
 
@@ -110,11 +111,11 @@ impl Writer {
     }
 
     /// Stops the writer and deletes its key.
-    pub(crate) fn finish(self, way: &ConnectionConfig, group: &Group) {
+    pub(crate) fn finish(self, connector: &ConnectionConfig, group: &Group) {
         self.shared.stops.store(true, Ordering::Release);
         let _ = self.thread.join();
         // If this fails, the key expires.
-        let _ = way.ask(&group.primary, &["DEL", &self.key]);
+        let _ = connector.query(&group.primary, &["DEL", &self.key]);
     }
 }
 
@@ -129,9 +130,9 @@ fn unique_key(slots: Option<&Slots>) -> String {
     }
 }
 
-fn write(shared: &Shared, way: &ConnectionConfig, nodes: &[HostPort], key: &str) {
+fn write(shared: &Shared, connector: &ConnectionConfig, nodes: &[HostPort], key: &str) {
     for node in nodes.iter().cycle() {
-        let mut client = way.connect(node, REPLY_TIMEOUT).ok();
+        let mut client = connector.connect(node, REPLY_TIMEOUT).ok();
         while let Some(number) = client.as_mut().and_then(|client| increment(client, key)) {
             shared.tally.lock().record(number, clock::monotonic());
             thread::sleep(PAUSE);

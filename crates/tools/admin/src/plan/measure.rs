@@ -90,19 +90,22 @@ fn unique_string(number: u64, bytes: usize) -> Vec<u8> {
 
 /// Measures a live server or, if it is a cluster node, the primaries of all shards.
 pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
-    let way = ConnectionConfig::new(login)?;
-    let shards = Shard::discover(&way, at)?;
+    let connector = ConnectionConfig::new(login)?;
+    let shards = Shard::discover(&connector, at)?;
     // A sentinel has no data, so measure its primary.
-    let is_sentinel = way.ask(at, &["INFO", "server"]).is_ok_and(|reply| {
+    let is_sentinel = connector.query(at, &["INFO", "server"]).is_ok_and(|reply| {
         reply.as_text().is_some_and(|text| info::field(&text, "redis_mode") == Some("sentinel"))
     });
-    let primary =
-        is_sentinel.then(|| Group::find(&way, at, None)).transpose()?.map(|group| group.primary);
+    let primary = is_sentinel
+        .then(|| Group::find(&connector, at, None))
+        .transpose()?
+        .map(|group| group.primary);
     let nodes = match &shards {
         Some(shards) => shards.iter().map(|shard| &shard.group.primary).collect(),
         None => vec![primary.as_ref().unwrap_or(at)],
     };
-    let samples = || nodes.iter().map(|node| sample(&way, node)).collect::<Result<Vec<_>, _>>();
+    let samples =
+        || nodes.iter().map(|node| sample(&connector, node)).collect::<Result<Vec<_>, _>>();
     let before = samples()?;
     thread::sleep(SPAN);
     let loads: Vec<Load> = before.into_iter().zip(samples()?).map(load).collect();
@@ -112,10 +115,11 @@ pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
 /// The reply to INFO and the time at which it arrived.
 type Sample = (Millis, String);
 
-fn sample(way: &ConnectionConfig, node: &HostPort) -> Result<Sample, String> {
+fn sample(connector: &ConnectionConfig, node: &HostPort) -> Result<Sample, String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot measure {node}: {error}");
-    let reply =
-        way.connect(node, TIMEOUT).and_then(|mut client| client.call(&["INFO", "everything"]));
+    let reply = connector
+        .connect(node, TIMEOUT)
+        .and_then(|mut client| client.call(&["INFO", "everything"]));
     let reply = reply.map_err(|error| failed(&error))?;
     match reply.as_error() {
         Some(error) => Err(failed(&error)),

@@ -26,7 +26,7 @@ pub(crate) struct Primary {
 
 /// Polls the topology of a cluster.
 pub(crate) struct Watcher<'w> {
-    way: &'w ConnectionConfig,
+    connector: &'w ConnectionConfig,
     /// The known nodes, in the order in which they are queried.
     nodes: Vec<HostPort>,
     clients: BTreeMap<String, Client>,
@@ -34,17 +34,18 @@ pub(crate) struct Watcher<'w> {
 
 impl<'w> Watcher<'w> {
     /// Creates a watcher whose seed node is `from`.
-    pub(crate) fn new(way: &'w ConnectionConfig, from: HostPort) -> Watcher<'w> {
-        Watcher { way, nodes: vec![from], clients: BTreeMap::new() }
+    pub(crate) fn new(connector: &'w ConnectionConfig, from: HostPort) -> Watcher<'w> {
+        Watcher { connector, nodes: vec![from], clients: BTreeMap::new() }
     }
 
     fn query(&mut self, node: &HostPort, arguments: &[&str]) -> Result<String, String> {
         let name = node.to_string();
         let mut client = match self.clients.remove(&name) {
             Some(client) => client,
-            None => {
-                self.way.connect(node, REPLY_TIMEOUT).map_err(|error| format!("{name}: {error}"))?
-            }
+            None => self
+                .connector
+                .connect(node, REPLY_TIMEOUT)
+                .map_err(|error| format!("{name}: {error}"))?,
         };
         let reply = client.call(arguments).map_err(|error| format!("{name}: {error}"))?;
         if let Some(error) = reply.as_error() {

@@ -92,7 +92,7 @@ impl Connector {
     ///
     /// # Errors
     /// Returns a message if the certificates cannot be loaded.
-    pub(super) fn way(&self, password: &str) -> Result<ConnectionConfig, String> {
+    pub(super) fn connector(&self, password: &str) -> Result<ConnectionConfig, String> {
         let mut login = self.login.clone();
         // Set the password even if it is empty, so that the environment cannot supply one.
         login.set_value("--password", password);
@@ -105,7 +105,7 @@ impl Connector {
         password: &str,
         timeout: Duration,
     ) -> Result<Client, ClientError> {
-        self.way(password).map_err(ClientError::Refused)?.connect(to, timeout)
+        self.connector(password).map_err(ClientError::Refused)?.connect(to, timeout)
     }
 }
 

@@ -112,13 +112,14 @@ fn target(agent: &Agent, mounted: &MountedFiles, upstream: &Upstream) -> Result<
     if let Some(address) = upstream.addresses.first().filter(|_| upstream.is_direct) {
         return Ok(Target { primary: Login::default().take_address(address)?, password });
     }
-    let way = Connector::new(mounted, &agent.shared.passwords(), &agent.paths).way(&password)?;
+    let connector =
+        Connector::new(mounted, &agent.shared.passwords(), &agent.paths).connector(&password)?;
     let mut why = String::new();
     for address in &upstream.addresses {
         let found = Login::default().take_address(address);
         match found
             .map_err(String::from)
-            .and_then(|at| Ok(Group::find(&way, &at, upstream.name.as_deref())?))
+            .and_then(|at| Ok(Group::find(&connector, &at, upstream.name.as_deref())?))
         {
             Ok(group) => return Ok(Target { primary: group.primary, password }),
             Err(error) => why = error,

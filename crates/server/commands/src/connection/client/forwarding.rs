@@ -58,14 +58,15 @@ fn restrict(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     require_login(cx)?;
     let refusal =
         |why: &str| CommandError::Text(format!("ERR Cannot restrict the connection: {why}"));
-    let bytes: usize = args.words().map(<[u8]>::len).sum();
+    let bytes: usize = args.arguments().map(<[u8]>::len).sum();
     if args.left() > RULES_MAX || bytes > RULES_BYTES_MAX {
         return Err(refusal(&format!("more than {RULES_MAX} rules or {RULES_BYTES_MAX} bytes")));
     }
-    let (book, rules) = (cx.node.connections().accounts.book(), args.words().collect::<Vec<_>>());
+    let (rule_context, rules) =
+        (cx.node.connections().accounts.rule_context(), args.arguments().collect::<Vec<_>>());
     // The rules are parsed as those of a new user, which starts without permissions.
-    let (mut users, name) = (Users::new(&book, b""), b"restriction");
-    users.set(name, &rules, &book).map_err(|error| refusal(&error.to_string()))?;
+    let (mut users, name) = (Users::new(&rule_context, b""), b"restriction");
+    users.set(name, &rules, &rule_context).map_err(|error| refusal(&error.to_string()))?;
     if !users.get(name).is_some_and(|rules| cx.session.info.login.restrict(rules)) {
         return Err(refusal("it has too many restrictions"));
     }

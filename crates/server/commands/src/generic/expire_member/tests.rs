@@ -262,9 +262,9 @@ fn a_replica_waits_for_its_primary() {
         server.apply(&mut link, line);
         server.check("zcard z", members);
     }
-    let alone = server.node().data().keyspace.global_lock.exclusive();
-    server.node().change_role(&alone, None);
-    drop(alone);
+    let exclusive = server.node().data().keyspace.global_lock.exclusive();
+    server.node().change_role(&exclusive, None);
+    drop(exclusive);
     server.check("zcard z", ":0\r\n");
     server.check("exists z", ":0\r\n");
 }

@@ -103,9 +103,9 @@ fn expired_fields_are_removed_first() {
     server.check("sort_ro l by nosort get h*->f", &array("~"));
     server.apply(&mut link, "sort l by nosort get h*->f store d");
     server.check("lrange d 0 -1", &array("v"));
-    let alone = server.node().data().keyspace.global_lock.exclusive();
-    server.node().change_role(&alone, None);
-    drop(alone);
+    let exclusive = server.node().data().keyspace.global_lock.exclusive();
+    server.node().change_role(&exclusive, None);
+    drop(exclusive);
     server.check_log(
         "sort l by nosort get h*->f get h*->g store d",
         &["MULTI", "HDEL h1 f", "sort l by nosort get h*->f get h*->g store d", "EXEC"],

@@ -55,7 +55,7 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let is_one =
         |command: &&engine::CommandEntry| command.subcommands.is_empty() || request.len() < 2;
     let command = cx.node.table().resolve(request).filter(is_one).ok_or_else(|| {
-        CommandError::Text(format!("ERR Command '{}' not found", text(request.word(0))))
+        CommandError::Text(format!("ERR Command '{}' not found", text(request.argument(0))))
     })?;
     if !command.fits(request.len()) {
         return Err(CommandError::Arity(command.full_name.clone()));
@@ -69,7 +69,7 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Err(Denial::Key(key)) => format!("access the '{}' key", text(key)),
         Err(Denial::Channel(channel)) => format!("access the '{}' channel", text(channel)),
         Err(Denial::Database(argument)) => {
-            format!("access database {}", text(argument.unwrap_or(request.word(0))))
+            format!("access database {}", text(argument.unwrap_or(request.argument(0))))
         }
     };
     cx.reply.bulk(format!("This user has no permissions to {what}"));

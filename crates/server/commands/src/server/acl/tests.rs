@@ -347,7 +347,7 @@ fn users_may_run_the_same_commands_as_in_redis() {
         let user = server.node().connections().accounts.user(name.as_bytes()).unwrap();
         for command in &allowed["admin"] {
             let Some(found) = server.node().table().find_full(command.as_bytes()) else { continue };
-            let owned = OwnedRequest::from_words(
+            let owned = OwnedRequest::from_arguments(
                 words(command, found.arity, "1").iter().map(String::as_bytes),
             );
             let wanted = found.acl_request(owned.request(), server.node(), 0);

@@ -82,11 +82,11 @@ pub(super) const USERS: Command = Command {
 
 fn set_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
-    let rules: Vec<&[u8]> = args.words().collect();
+    let rules: Vec<&[u8]> = args.arguments().collect();
     let (accounts, mut users) =
         (&cx.node.connections().accounts, cx.node.connections().accounts.users());
     users
-        .set(name, &rules, &accounts.book())
+        .set(name, &rules, &accounts.rule_context())
         .map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     replace(cx, &users);
     cx.reply.ok();
@@ -94,11 +94,11 @@ fn set_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    if args.words().any(|name| name == acl::DEFAULT) {
+    if args.arguments().any(|name| name == acl::DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
     }
     let mut users = cx.node.connections().accounts.users();
-    let deleted = args.words().filter(|name| users.remove(name)).count();
+    let deleted = args.arguments().filter(|name| users.remove(name)).count();
     replace(cx, &users);
     cx.reply.integer(i64::try_from(deleted).unwrap_or(i64::MAX));
     Ok(())
@@ -107,8 +107,8 @@ fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 /// Replaces all users with `users` and closes the connections that are no longer authorized.
 pub(super) fn replace(cx: &mut Context<'_>, users: &Users) {
     // The flags of these commands guarantee exclusive access.
-    let Some(alone) = cx.exclusive else { return };
-    for client in engine::connections::users::replace(cx.node, users, alone) {
+    let Some(exclusive) = cx.exclusive else { return };
+    for client in engine::connections::users::replace(cx.node, users, exclusive) {
         client::close(cx, &client);
     }
 }

@@ -9,7 +9,7 @@ type KeyWithFlags = (Vec<u8>, Vec<KeyFlag>);
 
 fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, CommandError> {
     let words = std::iter::from_fn(|| args.next());
-    let owned = OwnedRequest::from_words(words);
+    let owned = OwnedRequest::from_arguments(words);
     let request = owned.request();
     let command = cx
         .node
@@ -22,7 +22,7 @@ fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, Comm
     if !command.fits(request.len()) {
         return Err(CommandError::text("ERR Invalid number of arguments specified for command"));
     }
-    let flags = |spec: &KeySpec| spec.flags_of(request.len(), |at| request.word(at));
+    let flags = |spec: &KeySpec| spec.flags_of(request.len(), |at| request.argument(at));
     let found: Vec<KeyWithFlags> =
         command.keys(request).map(|(spec, key)| (key.to_vec(), flags(spec))).collect();
     if found.is_empty() && !command.flags.has(Flag::NoMandatoryKeys) {

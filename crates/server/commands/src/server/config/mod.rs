@@ -86,7 +86,7 @@ fn reset_stat(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.node.connections().clients.rejected.store(0, Ordering::Relaxed);
     cx.node.connections().clients.evicted.store(0, Ordering::Relaxed);
     cx.node.persistence().saves.state().saves = 0;
-    let mut file = cx.node.persistence().append_only.facts();
+    let mut file = cx.node.persistence().append_only.status();
     (file.rewrites, file.failures, file.delayed_syncs) = (0, 0, 0);
     drop(file);
     cx.reply.ok();

@@ -32,7 +32,7 @@ fn user_lines(cx: &Context<'_>) -> Option<UserLines> {
         return None;
     }
     let users = accounts.users();
-    let usual = Users::new(&accounts.book(), &settings.requirepass.get());
+    let usual = Users::new(&accounts.rule_context(), &settings.requirepass.get());
     let needs_no_line = users.default_user() == usual.default_user();
     let line = |user: &acl::User| [user.name(), b" ", &user.rules()].concat();
     let needed = users.iter().filter(|user| !(needs_no_line && user.name() == acl::DEFAULT));

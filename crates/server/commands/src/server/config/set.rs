@@ -98,8 +98,8 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
                 .map_or(Ok(()), |process| process.apply_setting(action));
         }
         Action::AppendOnly => {
-            if let Some(alone) = cx.exclusive {
-                append_only::toggled(node, alone);
+            if let Some(exclusive) = cx.exclusive {
+                append_only::toggled(node, exclusive);
             }
         }
         Action::AppendOnlyRules => append_only::rules_changed(node),
@@ -108,12 +108,12 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
             node.role().log.resize(settings.repl_backlog_size.count());
         }
         Action::DefaultPassword => {
-            if let Some(alone) = cx.exclusive {
+            if let Some(exclusive) = cx.exclusive {
                 let mut users = node.connections().accounts.users();
-                let book = node.connections().accounts.book();
-                users.set_default_password(&settings.requirepass.get(), &book);
+                let rule_context = node.connections().accounts.rule_context();
+                users.set_default_password(&settings.requirepass.get(), &rule_context);
                 // No user loses a permission, so no connection needs to be closed.
-                engine::connections::users::replace(node, &users, alone);
+                engine::connections::users::replace(node, &users, exclusive);
             }
         }
         Action::Gates => {

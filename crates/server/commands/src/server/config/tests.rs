@@ -85,7 +85,7 @@ fn statistics_are_cleared() {
     server.line("get");
     let node = server.node();
     node.persistence().saves.state().saves = 1;
-    node.persistence().append_only.facts().rewrites = 1;
+    node.persistence().append_only.status().rewrites = 1;
     node.connections().clients.evicted.store(1, std::sync::atomic::Ordering::Relaxed);
     server.check("config resetstat", "+OK\r\n");
     let rest = server.line("info everything");

@@ -136,7 +136,7 @@ fn load_options<'a>(cx: &Context<'a>, expired_before: Option<Millis>) -> LoadOpt
 
 pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     args.end()?;
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     let node = cx.node;
     let directory = append_only::directory(node.settings(), &node.persistence().disk);
@@ -150,7 +150,7 @@ pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
         loaded.map_err(|_| "the load panicked")?.map_err(|error| error.to_string())
     });
     match loaded {
-        Ok(loaded) => drop(loaded.dataset.install(node, alone)),
+        Ok(loaded) => drop(loaded.dataset.install(node, exclusive)),
         Err(error) => {
             tracing::error!("{error}");
             let text = "ERR Error trying to load the AOF files, check server logs.";
@@ -223,9 +223,9 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
             return Err(CommandError::text(text));
         }
     }
-    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     if saves {
-        save_now(cx.node, alone).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+        save_now(cx.node, exclusive).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
     let settings = cx.node.settings();
     let path = Path::new(&settings.dir.string()).join(settings.dbfilename.string());
@@ -233,7 +233,7 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let loaded = load_file(&*cx.node.persistence().disk, &path, options, |_| {}).ok().flatten();
     let is_loaded = loaded.is_some_and(|dataset| {
         let libraries = cx.node.scripts().functions.libraries();
-        let keys = dataset.install(cx.node, alone);
+        let keys = dataset.install(cx.node, exclusive);
         flushes || merge_previous(cx, keys, &libraries, merges)
     });
     if !is_loaded {

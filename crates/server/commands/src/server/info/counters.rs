@@ -1,12 +1,12 @@
 //! INFO commandstats, errorstats and latencystats.
 
-use super::facts::{Facts, ratio};
+use super::context::{InfoContext, ratio};
 use std::fmt::Write;
 
 /// Writes a line for each command that was called or rejected.
-pub(super) fn commands(facts: &Facts<'_>, text: &mut String) {
-    for command in facts.node.table().all() {
-        let [calls, usec, rejected, failed] = facts.node.telemetry().stats.command(command.index);
+pub(super) fn commands(info: &InfoContext<'_>, text: &mut String) {
+    for command in info.node.table().all() {
+        let [calls, usec, rejected, failed] = info.node.telemetry().stats.command(command.index);
         if calls + rejected + failed == 0 {
             continue;
         }
@@ -21,17 +21,17 @@ pub(super) fn commands(facts: &Facts<'_>, text: &mut String) {
 }
 
 /// Writes a line for each error code that was returned.
-pub(super) fn errors(facts: &Facts<'_>, text: &mut String) {
-    for (code, count) in facts.node.telemetry().stats.errors() {
+pub(super) fn errors(info: &InfoContext<'_>, text: &mut String) {
+    for (code, count) in info.node.telemetry().stats.errors() {
         let _ = write!(text, "errorstat_{code}:count={count}\r\n");
     }
 }
 
 /// Writes a line of percentiles, in microseconds, for each command whose latency was measured.
-pub(super) fn latencies(facts: &Facts<'_>, text: &mut String) {
-    let percentiles = facts.node.settings().latency_tracking_info_percentiles.get();
-    for command in facts.node.table().all() {
-        let measured = facts.node.telemetry().stats.latency(command.index);
+pub(super) fn latencies(info: &InfoContext<'_>, text: &mut String) {
+    let percentiles = info.node.settings().latency_tracking_info_percentiles.get();
+    for command in info.node.table().all() {
+        let measured = info.node.telemetry().stats.latency(command.index);
         if measured.total() == 0 {
             continue;
         }

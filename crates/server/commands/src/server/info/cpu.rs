@@ -6,12 +6,12 @@
 use super::Field::{self, Always};
 
 pub(super) const FIELDS: &[Field] = &[
-    Always("used_cpu_sys", |facts| facts.times().process(SYSTEM)),
-    Always("used_cpu_user", |facts| facts.times().process(USER)),
-    Always("used_cpu_sys_children", |facts| facts.times().process(SYSTEM_CHILDREN)),
-    Always("used_cpu_user_children", |facts| facts.times().process(USER_CHILDREN)),
-    Always("used_cpu_sys_main_thread", |facts| facts.times().main_thread(SYSTEM)),
-    Always("used_cpu_user_main_thread", |facts| facts.times().main_thread(USER)),
+    Always("used_cpu_sys", |info| info.times().process(SYSTEM)),
+    Always("used_cpu_user", |info| info.times().process(USER)),
+    Always("used_cpu_sys_children", |info| info.times().process(SYSTEM_CHILDREN)),
+    Always("used_cpu_user_children", |info| info.times().process(USER_CHILDREN)),
+    Always("used_cpu_sys_main_thread", |info| info.times().main_thread(SYSTEM)),
+    Always("used_cpu_user_main_thread", |info| info.times().main_thread(USER)),
 ];
 
 /// Returns the INFO cpu fields for a process without a node.
@@ -59,7 +59,7 @@ const SYSTEM_CHILDREN: usize = 14;
 
 fn seconds(stat: &str, field: usize) -> String {
     let rate = rustix::param::clock_ticks_per_second().max(1);
-    format!("{:.6}", super::facts::ratio(ticks(stat, field), rate))
+    format!("{:.6}", super::context::ratio(ticks(stat, field), rate))
 }
 
 /// Parses a field of a `stat` line. The name in parentheses may contain spaces.

@@ -1,12 +1,12 @@
 //! The list of extensions in the Modules section, and their own sections.
 
-use super::facts::Facts;
+use super::context::InfoContext;
 use engine::Node;
 use std::fmt::Write;
 
 /// Writes one line per extension, with the attributes that Redis reports for a module.
-pub(super) fn list(facts: &Facts<'_>, text: &mut String) {
-    for (extension, _) in facts.node.data().extensions.iter() {
+pub(super) fn list(info: &InfoContext<'_>, text: &mut String) {
+    for (extension, _) in info.node.data().extensions.iter() {
         let (name, version) = (extension.name, extension.version);
         // Writing to a string cannot fail.
         let _ = write!(

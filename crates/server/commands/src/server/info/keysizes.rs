@@ -5,7 +5,7 @@
 //! day. The cost is a scan of all keys (about 50 ns per key), which locks one shard at a time and occupies only the
 //! event loop that received the request. The section is therefore not part of INFO ALL.
 
-use super::facts::Facts;
+use super::context::InfoContext;
 use engine::keys::{Text, kind_of, view};
 use keyspace::Entry;
 use std::collections::BTreeMap;
@@ -23,10 +23,10 @@ const NAMES: &[(Kind, &str)] = &[
 
 /// Writes a line of `length=keys` pairs for each type in each database. A bucket covers the lengths from `length` up to
 /// twice that.
-pub(super) fn distributions(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn distributions(info: &InfoContext<'_>, text: &mut String) {
     let mut counts: BTreeMap<(u32, usize), BTreeMap<u64, u64>> = BTreeMap::new();
-    facts.node.data().keyspace.each_shard(|_, shard| {
-        for (number, db) in shard.dbs().filter(|(db, _)| !facts.node.is_stage(*db)) {
+    info.node.data().keyspace.each_shard(|_, shard| {
+        for (number, db) in shard.dbs().filter(|(db, _)| !info.node.is_stage(*db)) {
             for entry in db.iter() {
                 let kind = kind_of(entry);
                 let at = NAMES.iter().position(|(known, _)| *known == kind);

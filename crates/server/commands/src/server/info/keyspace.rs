@@ -1,14 +1,14 @@
 //! INFO keyspace: a line for each database that holds keys.
 
-use super::facts::Facts;
+use super::context::InfoContext;
 use keyspace::Db;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-pub(super) fn dbs(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn dbs(info: &InfoContext<'_>, text: &mut String) {
     let mut counts: BTreeMap<u32, (usize, usize)> = BTreeMap::new();
-    facts.node.data().keyspace.each_shard(|_, shard| {
-        let is_shown = |number: u32, db: &Db| !db.is_empty() && !facts.node.is_stage(number);
+    info.node.data().keyspace.each_shard(|_, shard| {
+        let is_shown = |number: u32, db: &Db| !db.is_empty() && !info.node.is_stage(number);
         for (number, db) in shard.dbs().filter(|(number, db)| is_shown(*number, db)) {
             let (keys, expires) = counts.entry(number).or_default();
             *keys += db.len();

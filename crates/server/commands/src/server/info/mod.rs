@@ -1,14 +1,14 @@
 //! INFO [section ...]: server information and statistics, defined as tables of fields.
 //!
-//! Each section is a table in its own file. A field is a name and a function of the [`Facts`]. Sections and fields are
+//! Each section is a table in its own file. A field is a name and a function of the [`InfoContext`]. Sections and fields are
 //! in the same order as in Redis. To add a field, add a line to its section.
 
 mod clients;
+pub(super) mod context;
 mod counters;
 mod cpu;
 mod docs;
 mod extensions;
-pub(super) mod facts;
 mod keysizes;
 mod keyspace;
 pub(super) mod memory;
@@ -18,10 +18,10 @@ mod server;
 mod stats;
 mod tls;
 
+use context::InfoContext;
 pub use cpu::times as cpu_times;
 pub use docs::markdown as info_markdown;
 use engine::{Args, Command, CommandResult, Context};
-use facts::Facts;
 pub use server::os;
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 pub use stats::{kilobytes, names as stats_names};
@@ -50,13 +50,13 @@ pub const INFO: Command = Command {
 /// One field, or several whose number varies.
 enum Field {
     /// A field that is always present.
-    Always(&'static str, fn(&Facts<'_>) -> String),
+    Always(&'static str, fn(&InfoContext<'_>) -> String),
     /// A field that is always present and was added after Redis 7.0. Sentinels omit it.
-    Later(&'static str, fn(&Facts<'_>) -> String),
+    Later(&'static str, fn(&InfoContext<'_>) -> String),
     /// A field that is present if its function returns a value.
-    When(&'static str, fn(&Facts<'_>) -> Option<String>),
+    When(&'static str, fn(&InfoContext<'_>) -> Option<String>),
     /// Lines that the function writes, and their formats for the reference.
-    Lines(&'static [&'static str], fn(&Facts<'_>, &mut String)),
+    Lines(&'static [&'static str], fn(&InfoContext<'_>, &mut String)),
 }
 
 /// One section.
@@ -113,8 +113,8 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["latencystats"], "Latencystats")
     },
     Section {
-        fields: &[Field::Always("cluster_enabled", |facts| {
-            facts::flag(facts.node.data().slots.is_on())
+        fields: &[Field::Always("cluster_enabled", |info| {
+            context::flag(info.node.data().slots.is_on())
         })],
         ..Section::new(&["cluster"], "Cluster")
     },
@@ -159,28 +159,28 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             name => want(&|section| section.names.iter().any(|known| known.as_bytes() == name)),
         }
     }
-    let facts = Facts::new(cx.node);
+    let context = InfoContext::new(cx.node);
     let mut text = String::new();
     for (section, _) in SECTIONS.iter().zip(requested).filter(|(_, requested)| *requested) {
         if !text.is_empty() {
             text.push_str("\r\n");
         }
-        show(section, &facts, &mut text);
+        show(section, &context, &mut text);
     }
     extensions::sections(cx.node, &names, &mut text);
     cx.reply.verbatim(*b"txt", text);
     Ok(())
 }
 
-fn show(section: &Section, facts: &Facts<'_>, text: &mut String) {
+fn show(section: &Section, info: &InfoContext<'_>, text: &mut String) {
     // Writing to a string cannot fail.
     let _ = write!(text, "# {}\r\n", section.heading);
     for field in section.fields {
         let (name, value) = match field {
-            Field::Always(name, value) | Field::Later(name, value) => (name, Some(value(facts))),
-            Field::When(name, value) => (name, value(facts)),
+            Field::Always(name, value) | Field::Later(name, value) => (name, Some(value(info))),
+            Field::When(name, value) => (name, value(info)),
             Field::Lines(_, write) => {
-                write(facts, text);
+                write(info, text);
                 continue;
             }
         };

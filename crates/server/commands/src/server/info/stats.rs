@@ -1,7 +1,7 @@
 //! INFO stats.
 
 use super::Field::{self, Always, Later, When};
-use super::facts::{Facts, count, ratio};
+use super::context::{InfoContext, count, ratio};
 use acl::DenialReason;
 use engine::connections::pubsub::Kind;
 use engine::memory::defrag::DefragStats;
@@ -10,126 +10,122 @@ use engine::telemetry::stats::{LoopStats, Rates};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) const FIELDS: &[Field] = &[
-    Always("total_connections_received", |facts| count(&facts.node.connections().clients.accepted)),
-    Always("total_commands_processed", |facts| sum(facts, |loops| &loops.processed)),
-    Always("instantaneous_ops_per_sec", |facts| rate(facts, |rates| &rates.processed).to_string()),
-    Always("total_net_input_bytes", |facts| {
-        let stats = &facts.node.telemetry().stats;
+    Always("total_connections_received", |info| count(&info.node.connections().clients.accepted)),
+    Always("total_commands_processed", |info| sum(info, |loops| &loops.processed)),
+    Always("instantaneous_ops_per_sec", |info| rate(info, |rates| &rates.processed).to_string()),
+    Always("total_net_input_bytes", |info| {
+        let stats = &info.node.telemetry().stats;
         let replication = stats.repl_bytes_in.load(Ordering::Relaxed);
         (stats.sum(|loops| &loops.bytes_in) + replication).to_string()
     }),
-    Always("total_net_output_bytes", |facts| {
-        let stats = &facts.node.telemetry().stats;
+    Always("total_net_output_bytes", |info| {
+        let stats = &info.node.telemetry().stats;
         let replication = stats.repl_bytes_out.load(Ordering::Relaxed);
         (stats.sum(|loops| &loops.bytes_out) + replication).to_string()
     }),
-    Always("total_net_repl_input_bytes", |facts| {
-        count(&facts.node.telemetry().stats.repl_bytes_in)
+    Always("total_net_repl_input_bytes", |info| count(&info.node.telemetry().stats.repl_bytes_in)),
+    Always("total_net_repl_output_bytes", |info| {
+        count(&info.node.telemetry().stats.repl_bytes_out)
     }),
-    Always("total_net_repl_output_bytes", |facts| {
-        count(&facts.node.telemetry().stats.repl_bytes_out)
+    Always("instantaneous_input_kbps", |info| kilobytes(rate(info, |rates| &rates.bytes_in))),
+    Always("instantaneous_output_kbps", |info| kilobytes(rate(info, |rates| &rates.bytes_out))),
+    Always("instantaneous_input_repl_kbps", |info| {
+        kilobytes(rate(info, |rates| &rates.repl_bytes_in))
     }),
-    Always("instantaneous_input_kbps", |facts| kilobytes(rate(facts, |rates| &rates.bytes_in))),
-    Always("instantaneous_output_kbps", |facts| kilobytes(rate(facts, |rates| &rates.bytes_out))),
-    Always("instantaneous_input_repl_kbps", |facts| {
-        kilobytes(rate(facts, |rates| &rates.repl_bytes_in))
+    Always("instantaneous_output_repl_kbps", |info| {
+        kilobytes(rate(info, |rates| &rates.repl_bytes_out))
     }),
-    Always("instantaneous_output_repl_kbps", |facts| {
-        kilobytes(rate(facts, |rates| &rates.repl_bytes_out))
-    }),
-    Always("rejected_connections", |facts| count(&facts.node.connections().clients.rejected)),
-    Always("sync_full", |facts| count(&facts.node.telemetry().stats.sync_full)),
-    Always("sync_partial_ok", |facts| count(&facts.node.telemetry().stats.sync_partial_ok)),
-    Always("sync_partial_err", |facts| count(&facts.node.telemetry().stats.sync_partial_err)),
+    Always("rejected_connections", |info| count(&info.node.connections().clients.rejected)),
+    Always("sync_full", |info| count(&info.node.telemetry().stats.sync_full)),
+    Always("sync_partial_ok", |info| count(&info.node.telemetry().stats.sync_partial_ok)),
+    Always("sync_partial_err", |info| count(&info.node.telemetry().stats.sync_partial_err)),
     // A Redoubt-specific alarm.
-    When("sync_diverged", |facts| {
-        let diverged = facts.node.telemetry().stats.sync_diverged.load(Ordering::Relaxed);
+    When("sync_diverged", |info| {
+        let diverged = info.node.telemetry().stats.sync_diverged.load(Ordering::Relaxed);
         (diverged > 0).then(|| diverged.to_string())
     }),
-    Always("expired_keys", |facts| count(&facts.node.telemetry().stats.expired_keys)),
+    Always("expired_keys", |info| count(&info.node.telemetry().stats.expired_keys)),
     // From Redis 7.4; shown only if nonzero.
-    When("expired_subkeys", |facts| {
-        let expired = facts.node.telemetry().stats.expired_subkeys.load(Ordering::Relaxed);
+    When("expired_subkeys", |info| {
+        let expired = info.node.telemetry().stats.expired_subkeys.load(Ordering::Relaxed);
         (expired > 0).then(|| expired.to_string())
     }),
     Always("expired_stale_perc", |_| "0.00".into()),
     Always("expired_time_cap_reached_count", |_| "0".into()),
-    Always("expire_cycle_cpu_milliseconds", |facts| {
-        (facts.node.telemetry().stats.expire_cycle_us.load(Ordering::Relaxed) / 1000).to_string()
+    Always("expire_cycle_cpu_milliseconds", |info| {
+        (info.node.telemetry().stats.expire_cycle_us.load(Ordering::Relaxed) / 1000).to_string()
     }),
-    Always("evicted_keys", |facts| count(&facts.node.telemetry().stats.evicted_keys)),
-    Always("evicted_clients", |facts| count(&facts.node.connections().clients.evicted)),
-    When("evicted_scripts", |facts| {
-        let evicted = facts.node.scripts().cache.evicted.load(Ordering::Relaxed);
+    Always("evicted_keys", |info| count(&info.node.telemetry().stats.evicted_keys)),
+    Always("evicted_clients", |info| count(&info.node.connections().clients.evicted)),
+    When("evicted_scripts", |info| {
+        let evicted = info.node.scripts().cache.evicted.load(Ordering::Relaxed);
         (evicted > 0).then(|| evicted.to_string())
     }),
     Always("total_eviction_exceeded_time", |_| "0".into()),
     Always("current_eviction_exceeded_time", |_| "0".into()),
-    Always("keyspace_hits", |facts| sum(facts, |loops| &loops.hits)),
-    Always("keyspace_misses", |facts| sum(facts, |loops| &loops.misses)),
-    Always("pubsub_channels", |facts| {
-        facts.node.connections().pubsub.count(Kind::Channel).to_string()
+    Always("keyspace_hits", |info| sum(info, |loops| &loops.hits)),
+    Always("keyspace_misses", |info| sum(info, |loops| &loops.misses)),
+    Always("pubsub_channels", |info| {
+        info.node.connections().pubsub.count(Kind::Channel).to_string()
     }),
-    Always("pubsub_patterns", |facts| {
-        facts.node.connections().pubsub.count(Kind::Pattern).to_string()
+    Always("pubsub_patterns", |info| {
+        info.node.connections().pubsub.count(Kind::Pattern).to_string()
     }),
-    Always("pubsubshard_channels", |facts| {
-        facts.node.connections().pubsub.count(Kind::Shard).to_string()
+    Always("pubsubshard_channels", |info| {
+        info.node.connections().pubsub.count(Kind::Shard).to_string()
     }),
     Always("latest_fork_usec", |_| "0".into()),
     Always("total_forks", |_| "0".into()),
-    Always("migrate_cached_sockets", |facts| {
-        facts.node.telemetry().stats.migrate_sockets.load(Ordering::Relaxed).to_string()
+    Always("migrate_cached_sockets", |info| {
+        info.node.telemetry().stats.migrate_sockets.load(Ordering::Relaxed).to_string()
     }),
     Always("slave_expires_tracked_keys", |_| "0".into()),
-    Always("active_defrag_hits", |facts| defrag(facts).hits.to_string()),
-    Always("active_defrag_misses", |facts| defrag(facts).misses.to_string()),
-    Always("active_defrag_key_hits", |facts| defrag(facts).key_hits.to_string()),
-    Always("active_defrag_key_misses", |facts| defrag(facts).key_misses.to_string()),
-    Always("total_active_defrag_time", |facts| defrag(facts).total_ms.to_string()),
-    Always("current_active_defrag_time", |facts| defrag(facts).current_ms.to_string()),
-    Always("tracking_total_keys", |facts| facts.node.connections().tracking.counts().0.to_string()),
-    Always("tracking_total_items", |facts| {
-        facts.node.connections().tracking.counts().1.to_string()
-    }),
-    Always("tracking_total_prefixes", |facts| {
-        facts.node.connections().tracking.counts().2.to_string()
+    Always("active_defrag_hits", |info| defrag(info).hits.to_string()),
+    Always("active_defrag_misses", |info| defrag(info).misses.to_string()),
+    Always("active_defrag_key_hits", |info| defrag(info).key_hits.to_string()),
+    Always("active_defrag_key_misses", |info| defrag(info).key_misses.to_string()),
+    Always("total_active_defrag_time", |info| defrag(info).total_ms.to_string()),
+    Always("current_active_defrag_time", |info| defrag(info).current_ms.to_string()),
+    Always("tracking_total_keys", |info| info.node.connections().tracking.counts().0.to_string()),
+    Always("tracking_total_items", |info| info.node.connections().tracking.counts().1.to_string()),
+    Always("tracking_total_prefixes", |info| {
+        info.node.connections().tracking.counts().2.to_string()
     }),
     Always("unexpected_error_replies", |_| "0".into()),
-    Always("total_error_replies", |facts| sum(facts, |loops| &loops.errors)),
+    Always("total_error_replies", |info| sum(info, |loops| &loops.errors)),
     Always("dump_payload_sanitizations", |_| "0".into()),
-    Always("total_reads_processed", |facts| sum(facts, |loops| &loops.reads)),
-    Always("total_writes_processed", |facts| sum(facts, |loops| &loops.writes)),
+    Always("total_reads_processed", |info| sum(info, |loops| &loops.reads)),
+    Always("total_writes_processed", |info| sum(info, |loops| &loops.writes)),
     Always("io_threaded_reads_processed", |_| "0".into()),
     Always("io_threaded_writes_processed", |_| "0".into()),
     Always("reply_buffer_shrinks", |_| "0".into()),
     Always("reply_buffer_expands", |_| "0".into()),
-    Later("client_query_buffer_limit_disconnections", |facts| {
-        count(&facts.node.telemetry().stats.query_buffer_limit_disconnections)
+    Later("client_query_buffer_limit_disconnections", |info| {
+        count(&info.node.telemetry().stats.query_buffer_limit_disconnections)
     }),
-    Later("client_output_buffer_limit_disconnections", |facts| {
-        count(&facts.node.telemetry().stats.output_buffer_limit_disconnections)
+    Later("client_output_buffer_limit_disconnections", |info| {
+        count(&info.node.telemetry().stats.output_buffer_limit_disconnections)
     }),
-    Later("acl_access_denied_auth", |facts| refused(facts, DenialReason::Auth)),
-    Later("acl_access_denied_cmd", |facts| refused(facts, DenialReason::Command)),
-    Later("acl_access_denied_key", |facts| refused(facts, DenialReason::Key)),
-    Later("acl_access_denied_channel", |facts| refused(facts, DenialReason::Channel)),
-    Later("acl_access_denied_tls_cert", |facts| refused(facts, DenialReason::Certificate)),
-    Later("acl_access_denied_db", |facts| refused(facts, DenialReason::Database)),
-    When("cluster_incompatible_ops", |facts| {
+    Later("acl_access_denied_auth", |info| refused(info, DenialReason::Auth)),
+    Later("acl_access_denied_cmd", |info| refused(info, DenialReason::Command)),
+    Later("acl_access_denied_key", |info| refused(info, DenialReason::Key)),
+    Later("acl_access_denied_channel", |info| refused(info, DenialReason::Channel)),
+    Later("acl_access_denied_tls_cert", |info| refused(info, DenialReason::Certificate)),
+    Later("acl_access_denied_db", |info| refused(info, DenialReason::Database)),
+    When("cluster_incompatible_ops", |info| {
         let percent =
-            facts.node.telemetry().stats.cluster_incompatible_percent.load(Ordering::Relaxed);
-        facts.node.examines_for_cluster().then(|| (percent / 100).to_string())
+            info.node.telemetry().stats.cluster_incompatible_percent.load(Ordering::Relaxed);
+        info.node.examines_for_cluster().then(|| (percent / 100).to_string())
     }),
-    Later("eventloop_cycles", |facts| facts.node.telemetry().stats.cycles().to_string()),
-    Later("eventloop_duration_sum", |facts| sum(facts, |loops| &loops.cycle_us)),
-    Later("eventloop_duration_cmd_sum", |facts| sum(facts, |loops| &loops.command_us)),
-    Later("instantaneous_eventloop_cycles_per_sec", |facts| {
-        rate(facts, |rates| &rates.cycles).to_string()
+    Later("eventloop_cycles", |info| info.node.telemetry().stats.cycles().to_string()),
+    Later("eventloop_duration_sum", |info| sum(info, |loops| &loops.cycle_us)),
+    Later("eventloop_duration_cmd_sum", |info| sum(info, |loops| &loops.command_us)),
+    Later("instantaneous_eventloop_cycles_per_sec", |info| {
+        rate(info, |rates| &rates.cycles).to_string()
     }),
-    Later("instantaneous_eventloop_duration_usec", |facts| {
-        let cycles = rate(facts, |rates| &rates.cycles);
-        (rate(facts, |rates| &rates.cycle_us) / cycles.max(1)).to_string()
+    Later("instantaneous_eventloop_duration_usec", |info| {
+        let cycles = rate(info, |rates| &rates.cycles);
+        (rate(info, |rates| &rates.cycle_us) / cycles.max(1)).to_string()
     }),
 ];
 
@@ -141,33 +137,33 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// INFO debug: event loop statistics that are shown only on explicit request.
 pub(super) const DEBUG_FIELDS: &[Field] = &[
     Always("eventloop_duration_aof_sum", |_| "0".into()),
-    Always("eventloop_duration_cron_sum", |facts| sum(facts, |loops| &loops.cron_us)),
-    Always("eventloop_duration_max", |facts| {
-        facts.node.telemetry().stats.max(|loops| &loops.cycle_us_max).to_string()
+    Always("eventloop_duration_cron_sum", |info| sum(info, |loops| &loops.cron_us)),
+    Always("eventloop_duration_max", |info| {
+        info.node.telemetry().stats.max(|loops| &loops.cycle_us_max).to_string()
     }),
-    Always("eventloop_cpu_max", |facts| {
-        facts.node.telemetry().stats.max(|loops| &loops.cycle_cpu_us_max).to_string()
+    Always("eventloop_cpu_max", |info| {
+        info.node.telemetry().stats.max(|loops| &loops.cycle_cpu_us_max).to_string()
     }),
-    Always("eventloop_cpu_long", |facts| sum(facts, |loops| &loops.cycles_cpu_long)),
-    Always("eventloop_cmd_per_cycle_max", |facts| {
-        facts.node.telemetry().stats.max(|loops| &loops.commands_per_cycle_max).to_string()
+    Always("eventloop_cpu_long", |info| sum(info, |loops| &loops.cycles_cpu_long)),
+    Always("eventloop_cmd_per_cycle_max", |info| {
+        info.node.telemetry().stats.max(|loops| &loops.commands_per_cycle_max).to_string()
     }),
 ];
 
-fn refused(facts: &Facts<'_>, refusal: DenialReason) -> String {
-    facts.node.connections().accounts.refused(refusal).to_string()
+fn refused(info: &InfoContext<'_>, refusal: DenialReason) -> String {
+    info.node.connections().accounts.refused(refusal).to_string()
 }
 
-fn defrag(facts: &Facts<'_>) -> DefragStats {
-    facts.node.memory().defrag.stats()
+fn defrag(info: &InfoContext<'_>) -> DefragStats {
+    info.node.memory().defrag.stats()
 }
 
-fn sum(facts: &Facts<'_>, counter: fn(&LoopStats) -> &AtomicU64) -> String {
-    facts.node.telemetry().stats.sum(counter).to_string()
+fn sum(info: &InfoContext<'_>, counter: fn(&LoopStats) -> &AtomicU64) -> String {
+    info.node.telemetry().stats.sum(counter).to_string()
 }
 
-fn rate(facts: &Facts<'_>, counter: fn(&Rates) -> &Rate) -> u64 {
-    facts.node.telemetry().stats.rate(counter)
+fn rate(info: &InfoContext<'_>, counter: fn(&Rates) -> &Rate) -> u64 {
+    info.node.telemetry().stats.rate(counter)
 }
 
 /// Formats bytes per second as kilobytes per second for INFO.

@@ -1,6 +1,6 @@
 //! The MEMORY DOCTOR report: memory anomalies of this node, and remedies.
 
-use crate::server::info::facts::{Facts, Memory, ratio};
+use crate::server::info::context::{InfoContext, Memory, ratio};
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ const CLIENT_BYTES_LARGE: u64 = 200 << 10;
 
 /// An anomaly: its condition, name and explanation.
 struct Finding {
-    holds: fn(&Facts<'_>, &Memory) -> bool,
+    holds: fn(&InfoContext<'_>, &Memory) -> bool,
     name: &'static str,
     text: &'static str,
 }
@@ -52,16 +52,16 @@ const FINDINGS: &[Finding] = &[
         text: "Memory outside the allocator is resident, such as thread stacks or the executable itself.",
     },
     Finding {
-        holds: |facts, memory| {
-            memory.clients / (facts.clients().len() as u64).max(1) > CLIENT_BYTES_LARGE
+        holds: |info, memory| {
+            memory.clients / (info.clients().len() as u64).max(1) > CLIENT_BYTES_LARGE
         },
         name: "Big client buffers",
         text: "Client buffers are large on average. Use CLIENT LIST to find the clients, and limit the buffers with \
             maxmemory-clients and client-output-buffer-limit.",
     },
     Finding {
-        holds: |facts, memory| {
-            let replicas = facts.replication().replicas.len() as u64;
+        holds: |info, memory| {
+            let replicas = info.replication().replicas.len() as u64;
             memory.replicas > 10 << 20 && replicas > 0
         },
         name: "Big replica buffers",
@@ -71,14 +71,14 @@ const FINDINGS: &[Finding] = &[
 ];
 
 /// Builds the report for a node.
-pub(super) fn report(facts: &Facts<'_>) -> String {
-    let memory = facts.memory();
-    let startup = facts.node.telemetry().stats.startup_memory.load(Ordering::Relaxed);
+pub(super) fn report(info: &InfoContext<'_>) -> String {
+    let memory = info.memory();
+    let startup = info.node.telemetry().stats.startup_memory.load(Ordering::Relaxed);
     if memory.used.saturating_sub(startup.min(memory.used)) < ANALYZED_BYTES_MIN {
         return "This node is empty or uses too little memory to be analyzed.\n".into();
     }
     let mut text = String::new();
-    for finding in FINDINGS.iter().filter(|finding| (finding.holds)(facts, memory)) {
+    for finding in FINDINGS.iter().filter(|finding| (finding.holds)(info, memory)) {
         // Writing to a string cannot fail.
         let _ = writeln!(text, " * {}: {}\n", finding.name, finding.text);
     }

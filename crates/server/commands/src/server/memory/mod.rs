@@ -3,7 +3,7 @@
 mod doctor;
 mod stats;
 
-use super::info::facts::Facts;
+use super::info::context::InfoContext;
 use crate::help;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -109,14 +109,14 @@ const USAGE: Command = Command {
 };
 
 fn doctor(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let report = doctor::report(&Facts::new(cx.node));
+    let report = doctor::report(&InfoContext::new(cx.node));
     cx.reply.verbatim(*b"txt", report);
     Ok(())
 }
 
 fn stats(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.keys.release();
-    stats::write(&Facts::new(cx.node), &mut cx.reply);
+    stats::write(&InfoContext::new(cx.node), &mut cx.reply);
     Ok(())
 }
 

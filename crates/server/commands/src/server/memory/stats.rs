@@ -1,6 +1,6 @@
 //! MEMORY STATS: the values of INFO memory as numbers, and the overhead of each database.
 
-use crate::server::info::facts::{Facts, ratio};
+use crate::server::info::context::{InfoContext, ratio};
 use crate::server::info::memory::{dataset, overhead, startup};
 use keyspace::Db;
 use resp::reply::Writer;
@@ -12,10 +12,10 @@ struct Tables {
     bytes: u64,
 }
 
-fn tables(facts: &Facts<'_>) -> BTreeMap<u32, Tables> {
+fn tables(info: &InfoContext<'_>) -> BTreeMap<u32, Tables> {
     let mut tables = BTreeMap::new();
-    facts.node.data().keyspace.each_shard(|_, shard| {
-        let is_shown = |number: u32, db: &Db| !db.is_empty() && !facts.node.is_stage(number);
+    info.node.data().keyspace.each_shard(|_, shard| {
+        let is_shown = |number: u32, db: &Db| !db.is_empty() && !info.node.is_stage(number);
         for (number, db) in shard.dbs().filter(|(number, db)| is_shown(*number, db)) {
             let table = tables.entry(number).or_insert(Tables { keys: 0, bytes: 0 });
             table.keys += db.len() as u64;
@@ -38,18 +38,18 @@ enum StatValue {
 }
 
 /// Writes the reply.
-pub(super) fn write(facts: &Facts<'_>, reply: &mut Writer<'_>) {
+pub(super) fn write(info: &InfoContext<'_>, reply: &mut Writer<'_>) {
     use StatValue::{Bytes, Difference, Ratio};
-    let memory = facts.memory();
-    let tables = tables(facts);
+    let memory = info.memory();
+    let tables = tables(info);
     let keys: u64 = tables.values().map(|table| table.keys).sum();
     let table_bytes = tables.values().map(|table| table.bytes).sum();
-    let data = dataset(facts);
-    let beyond_startup = memory.used.saturating_sub(startup(facts));
+    let data = dataset(info);
+    let beyond_startup = memory.used.saturating_sub(startup(info));
     let before = [
         ("peak.allocated", memory.peak),
         ("total.allocated", memory.used),
-        ("startup.allocated", startup(facts)),
+        ("startup.allocated", startup(info)),
         ("replication.backlog", memory.log - memory.replicas),
         ("clients.slaves", memory.replicas),
         ("clients.normal", memory.clients),
@@ -62,7 +62,7 @@ pub(super) fn write(facts: &Facts<'_>, reply: &mut Writer<'_>) {
         ("overhead.db.hashtable.lut", Bytes(table_bytes)),
         // A table grows by one bucket at a time.
         ("overhead.db.hashtable.rehashing", Bytes(0)),
-        ("overhead.total", Bytes(overhead(facts))),
+        ("overhead.total", Bytes(overhead(info))),
         ("db.dict.rehashing.count", Bytes(0)),
         ("keys.count", Bytes(keys)),
         ("keys.bytes-per-key", Bytes(beyond_startup.checked_div(keys).unwrap_or(0))),

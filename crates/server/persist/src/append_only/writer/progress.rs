@@ -53,7 +53,7 @@ impl Writer {
             open.sync()
         })?;
         if base::clock::monotonic().since(began) > OVERDUE_AGE {
-            self.node.persistence().append_only.facts().delayed_syncs += 1;
+            self.node.persistence().append_only.status().delayed_syncs += 1;
         }
         if self.open.as_ref().is_some_and(OpenIncrement::is_listed) {
             self.publish_overdue(None);
@@ -71,25 +71,25 @@ impl Writer {
 
     /// Publishes the writer's progress to the reply barrier and INFO.
     pub(super) fn publish(&self) {
-        self.publish_with(self.facts());
+        self.publish_with(self.status());
     }
 
-    /// Like [`Writer::publish`], but atomically with the caller's changes to `facts`.
-    pub(super) fn publish_with(&self, mut facts: MutexGuard<'_, AofStatus>) {
+    /// Like [`Writer::publish`], but atomically with the caller's changes to `status`.
+    pub(super) fn publish_with(&self, mut status: MutexGuard<'_, AofStatus>) {
         let always = self.policy() == AppendFsync::Always;
         let open = self.open.as_ref();
         let listed = open.filter(|open| open.is_listed());
-        // Check with `facts` locked: a thread that replaces the history updates `facts` afterwards.
+        // Check with `status` locked: a thread that replaces the history updates `status` afterwards.
         let current = listed.filter(|open| open.reader.is_current());
-        facts.is_listed = listed.is_some();
-        facts.is_lost &= current.is_none();
-        let (is_lost, refuses) = (facts.is_lost, facts.error.is_some());
+        status.is_listed = listed.is_some();
+        status.is_lost &= current.is_none();
+        let (is_lost, refuses) = (status.is_lost, status.error.is_some());
         if let Some(open) = open {
-            (facts.written, facts.synced) = (open.written, open.synced);
+            (status.written, status.synced) = (open.written, open.synced);
         }
         let durable = current.map(|open| open.synced);
-        let is_more = std::mem::replace(&mut facts.durable, durable) < durable;
-        drop(facts);
+        let is_more = std::mem::replace(&mut status.durable, durable) < durable;
+        drop(status);
         if let Some(durable) = durable.filter(|_| is_more) {
             self.node.persistence().append_only.report_durable(durable);
             if self.node.role().replication.anyone_waits() {

@@ -43,7 +43,7 @@ impl Writer {
         reader: Option<Reader>,
         is_snapshot: bool,
     ) {
-        if !self.facts().is_rewrite(number) {
+        if !self.status().is_rewrite(number) {
             // The rewrite was aborted in the meantime, and a close request follows.
             self.last_rewrite = Err(WriterError::Aborted("the append-only file was turned off"));
             return point.discard(&self.node);
@@ -63,7 +63,7 @@ impl Writer {
             _held: held,
             number,
             began: base::clock::monotonic(),
-            walk: Arc::clone(point.walk()),
+            scan: Arc::clone(point.scan()),
             start: IncrementStart::at(&self.node, &point),
             is_snapshot,
             rolled: reader.is_none(),
@@ -100,10 +100,10 @@ impl Writer {
         tracing::error!("Cannot start an AOF rewrite: another rewrite is in progress");
         point.discard(&self.node);
         self.handle.cancel_roll();
-        let mut facts = self.facts();
-        facts.end_rewrite(number);
-        facts.last_rewrite_ok = false;
-        drop(facts);
+        let mut status = self.status();
+        status.end_rewrite(number);
+        status.last_rewrite_ok = false;
+        drop(status);
         if self.rewrite.as_ref().is_none_or(|rewrite| !rewrite.rolled) {
             self.rewrite_failed(WriterError::Aborted("another rewrite was started"));
         }
@@ -177,15 +177,15 @@ impl Writer {
         let took = base::clock::monotonic().since(rewrite_began).0 / 1000;
         let size = self.size();
         // Publish the end of the rewrite and its results atomically.
-        let mut facts = self.facts();
-        facts.end_rewrite(self.last_number);
-        facts.last_rewrite_s = i64::try_from(took).unwrap_or(i64::MAX);
-        facts.last_rewrite_ok = true;
-        facts.rewrites += 1;
-        facts.failures = 0;
-        facts.not_before = None;
-        (facts.size, facts.base_size) = (size, size);
-        self.publish_with(facts);
+        let mut status = self.status();
+        status.end_rewrite(self.last_number);
+        status.last_rewrite_s = i64::try_from(took).unwrap_or(i64::MAX);
+        status.last_rewrite_ok = true;
+        status.rewrites += 1;
+        status.failures = 0;
+        status.not_before = None;
+        (status.size, status.base_size) = (size, size);
+        self.publish_with(status);
         self.end_rewrite(Ok(()));
     }
 
@@ -232,7 +232,7 @@ impl Writer {
         }
         let Some(rewrite) = self.rewrite.take() else { return };
         if has_failed {
-            rewrite.walk.abort();
+            rewrite.scan.abort();
             if let Some(base) = rewrite.base {
                 // The base file is useless without its incremental file.
                 let _ = self.directory.disk().remove(&base);
@@ -252,20 +252,20 @@ impl Writer {
             self.drop_temporary(&open);
         }
         let now = base::clock::monotonic();
-        let mut facts = self.facts();
-        facts.last_rewrite_ok = false;
-        facts.failures += 1;
+        let mut status = self.status();
+        status.last_rewrite_ok = false;
+        status.failures += 1;
         // A rewrite that is already queued also recreates the AOF.
-        if facts.end_rewrite(self.last_number) && begins {
-            facts.is_open = false;
+        if status.end_rewrite(self.last_number) && begins {
+            status.is_open = false;
             if self.node.settings().appendonly.get() {
-                facts.scheduled = Some(now + RESTART);
+                status.scheduled = Some(now + RESTART);
             }
         }
-        if let Some(doublings) = facts.failures.checked_sub(FAILURES_MAX) {
+        if let Some(doublings) = status.failures.checked_sub(FAILURES_MAX) {
             let minutes = (1 << doublings.min(10)).min(RETRY_MINUTES_MAX);
-            facts.not_before = Some(now + Millis(minutes * 60_000));
-            drop(facts);
+            status.not_before = Some(now + Millis(minutes * 60_000));
+            drop(status);
             tracing::warn!(
                 "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in \
                  {minutes} minutes"

@@ -45,8 +45,8 @@ fn open_writer(node: &Arc<Node>) -> Writer {
 }
 
 fn rewrite(node: &Node) {
-    let alone = node.data().keyspace.global_lock.exclusive();
-    super::rewrite(node, &alone).expect("begun");
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    super::rewrite(node, &exclusive).expect("begun");
 }
 
 #[test]
@@ -61,21 +61,21 @@ fn second_rewrite_of_a_starting_aof_fails() {
         thread::yield_now();
     }
     // Pretend that no rewrite is in progress.
-    node.persistence().append_only.facts().rewrite_began = None;
+    node.persistence().append_only.status().rewrite_began = None;
     rewrite(&node);
     log(&node, 10);
     flush(&node).expect("a flush");
     assert!(
-        !node.persistence().append_only.facts().is_rewriting()
-            && !node.persistence().append_only.facts().is_listed
+        !node.persistence().append_only.status().is_rewriting()
+            && !node.persistence().append_only.status().is_listed
     );
     disk.hold_syncs(None);
-    while !node.persistence().append_only.facts().is_listed {
+    while !node.persistence().append_only.status().is_listed {
         thread::yield_now();
     }
     log(&node, 10);
     flush(&node).expect("a flush");
-    assert_eq!(node.persistence().append_only.facts().rewrites, 1, "the first went on");
+    assert_eq!(node.persistence().append_only.status().rewrites, 1, "the first went on");
     assert!(node.persistence().append_only.is_durable(node.role().log.end()));
     // The writer appends to the file that a restart would load.
     let listed = directory(node.settings(), &node.persistence().disk)
@@ -98,7 +98,8 @@ fn end_of_the_rewrite_is_visible_when_a_new_aof_is_reported() {
     let (sender, receiver) = channel();
     let seen = Arc::downgrade(&node);
     node.persistence().append_only.set_waker(Box::new(move || {
-        let told = seen.upgrade().map(|node| node.persistence().append_only.facts().is_rewriting());
+        let told =
+            seen.upgrade().map(|node| node.persistence().append_only.status().is_rewriting());
         sender.send(told).expect("a receiver");
     }));
     log(&node, 10);
@@ -119,7 +120,7 @@ fn fast_growing_log_does_not_starve_the_writer() {
     let now = base::clock::monotonic();
     assert!(writer.write(now), "more data remains");
     writer.sync().expect("a sync in the middle of a batch");
-    assert!(node.persistence().append_only.facts().written < node.role().log.end());
+    assert!(node.persistence().append_only.status().written < node.role().log.end());
     // `write_all` writes the entire log.
     writer.write_all();
     assert_eq!(writer.open.as_ref().map(|open| open.written), Some(node.role().log.end()));
@@ -150,10 +151,10 @@ fn deferred_sync_keeps_the_writer_asleep() {
     let now = base::clock::monotonic();
     assert!(!writer.write(now));
     assert_eq!(writer.wakes_at(now), Some(now + SYNC_AGE));
-    let alone = node.data().keyspace.global_lock.exclusive();
-    let point = SnapshotPoint::take(&node, &alone, rdb::Dialect::Redis).expect("a cut");
-    drop(alone);
-    node.persistence().saves.state().running = Some(Arc::clone(point.walk()));
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    let point = SnapshotPoint::take(&node, &exclusive, rdb::Dialect::Redis).expect("a cut");
+    drop(exclusive);
+    node.persistence().saves.state().running = Some(Arc::clone(point.scan()));
     let later = now + SYNC_AGE;
     writer.sync_if_due(later);
     assert_eq!(writer.wakes_at(later), Some(later + SLEEP));

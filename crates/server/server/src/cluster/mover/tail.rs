@@ -62,8 +62,8 @@ impl Tail {
                 Progress::Complete { consumed } => {
                     let (bytes, ranges) = (self.arguments.bytes(front), self.arguments.ranges());
                     let request = Request::new(bytes, ranges);
-                    if request.word(0).eq_ignore_ascii_case(b"select") {
-                        let db = std::str::from_utf8(request.word(1)).ok();
+                    if request.argument(0).eq_ignore_ascii_case(b"select") {
+                        let db = std::str::from_utf8(request.argument(1)).ok();
                         self.db = db
                             .and_then(|db| db.parse().ok())
                             .ok_or("invalid SELECT in the replication log")?;

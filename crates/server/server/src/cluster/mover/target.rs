@@ -4,6 +4,7 @@ use super::Shared;
 use base::RunId;
 use client::{Address, Client, ClientError};
 use engine::data::slots::SerializedKey;
+use net::peer::{Login, Peer};
 use resp::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,20 +36,21 @@ pub(super) struct Target {
 impl Target {
     /// Connects to the other node of a migration.
     pub(super) fn connect(shared: &Shared, name: RunId) -> Result<Target, String> {
-        let (settings, tls) = (shared.node.settings(), &shared.node.process().tls);
+        let node = &shared.node;
         let at = shared.machine.lock().other_end(name);
         let at = at.ok_or("The address of the target node is unknown")?;
         let failed = |error: ClientError| format!("Target node {at}: {error}");
-        let connector = settings.tls_cluster.get().then(|| tls.connector()).transpose();
-        let connector = connector.map_err(|error| base::reason(&error))?;
-        let timeout = Duration::from_secs(settings.repl_timeout.get().unsigned_abs());
-        let address = Address::tcp(&*at.host, at.port);
-        let encryption = connector.as_ref().map(|connector| (connector, None));
-        let mut client = Client::connect_over(&address, timeout, encryption).map_err(failed)?;
-        let (user, password) = (settings.masteruser.string(), settings.masterauth.string());
-        if !password.is_empty() {
-            let user = (!user.is_empty()).then_some(user.as_str());
-            client.log_in(user, &password).map_err(failed)?;
+        let timeout = Duration::from_secs(node.settings().repl_timeout.get().unsigned_abs());
+        let socket = Peer::Cluster.connect(node, &Address::Tcp(at.clone()), timeout);
+        let unreachable = |source| failed(ClientError::Connect { address: at.to_string(), source });
+        let mut client = Client::over(socket.map_err(unreachable)?);
+        if let Some(login) = Login::of(node) {
+            let reply = client.call(&login.request()).map_err(failed)?;
+            let refusal =
+                reply.as_error().filter(|text| !resp::is_no_password_error(text.as_bytes()));
+            if let Some(text) = refusal {
+                return Err(failed(ClientError::Refused(text.into_owned())));
+            }
         }
         Ok(Target { client, awaited: 0, db: 0, dbs: BTreeSet::new() })
     }
@@ -77,19 +79,26 @@ impl Target {
     }
 
     /// Sends a key.
-    pub(super) fn restore(&mut self, parcel: &SerializedKey) -> Result<(), String> {
-        let at = parcel.expire_at.map_or(0, |at| at.0).to_string();
-        let (key, payload) = (&*parcel.key, parcel.payload.as_slice());
-        self.send(parcel.db, &[&b"RESTORE"[..], key, at.as_bytes(), payload, b"REPLACE", b"ABSTTL"])
+    pub(super) fn restore(&mut self, serialized: &SerializedKey) -> Result<(), String> {
+        let at = serialized.expire_at.map_or(0, |at| at.0).to_string();
+        let (key, payload) = (&*serialized.key, serialized.payload.as_slice());
+        self.send(
+            serialized.db,
+            &[&b"RESTORE"[..], key, at.as_bytes(), payload, b"REPLACE", b"ABSTTL"],
+        )
     }
 
-    /// Replaces `key` in all databases of the target with `parcels`.
-    pub(super) fn replace(&mut self, key: &[u8], parcels: &[SerializedKey]) -> Result<(), String> {
-        let is_gone = |db: &u32| parcels.iter().all(|parcel| parcel.db != *db);
+    /// Replaces `key` in all databases of the target with `serialized_keys`.
+    pub(super) fn replace(
+        &mut self,
+        key: &[u8],
+        serialized_keys: &[SerializedKey],
+    ) -> Result<(), String> {
+        let is_gone = |db: &u32| serialized_keys.iter().all(|serialized| serialized.db != *db);
         for db in self.dbs.iter().copied().filter(is_gone).collect::<Vec<_>>() {
             self.send(db, &[&b"UNLINK"[..], key])?;
         }
-        parcels.iter().try_for_each(|parcel| self.restore(parcel))
+        serialized_keys.iter().try_for_each(|serialized| self.restore(serialized))
     }
 
     /// Waits until all requests in flight have succeeded.

@@ -47,7 +47,7 @@ fn commands_look_up_only_checked_keys() {
                 // The generator never produces this keyword.
                 words[1] = "AND".to_owned();
             }
-            let owned = OwnedRequest::from_words(words.iter().map(String::as_bytes));
+            let owned = OwnedRequest::from_arguments(words.iter().map(String::as_bytes));
             let Some(found) = server.node().table().resolve(owned.request()) else { continue };
             let wanted = found.acl_request(owned.request(), server.node(), 0);
             let checked_keys: Vec<(&[u8], acl::Access)> = wanted.keys().collect();

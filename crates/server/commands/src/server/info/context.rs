@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const READ_ATTEMPTS_MAX: usize = 5;
 
 /// A lazily collected view of the node's state for one INFO reply.
-pub(in crate::server) struct Facts<'a> {
+pub(in crate::server) struct InfoContext<'a> {
     pub(in crate::server) node: &'a Node,
     /// The current monotonic time.
     pub(in crate::server) now: Millis,
@@ -59,9 +59,9 @@ pub(in crate::server) struct ReplicationFacts {
     pub(in crate::server) group: RunId,
 }
 
-impl<'a> Facts<'a> {
-    pub(in crate::server) fn new(node: &'a Node) -> Facts<'a> {
-        Facts {
+impl<'a> InfoContext<'a> {
+    pub(in crate::server) fn new(node: &'a Node) -> InfoContext<'a> {
+        InfoContext {
             node,
             now: base::clock::monotonic(),
             memory: OnceCell::new(),
