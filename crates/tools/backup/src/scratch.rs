@@ -183,7 +183,7 @@ impl ScratchServer {
         };
         let mut process = spawn().map_err(|error| format!("cannot start a server: {error}"))?;
         if let Some(client) = connect(&mut process, path) {
-            return Ok(ScratchServer { process, client, first_stage, directory });
+            return ScratchServer { process, client, first_stage, directory }.if_complete();
         }
         let _ = process.kill();
         let _ = process.wait();
@@ -193,6 +193,19 @@ impl ScratchServer {
             "the server's log ends with:\n{}",
             lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
         ))
+    }
+
+    /// Fails if the load has dropped keys whose values are damaged.
+    fn if_complete(mut self) -> Result<ScratchServer, String> {
+        match client::info::number(
+            &self.text(&["INFO", "persistence"])?,
+            "rdb_last_load_keys_dropped",
+        ) {
+            Some(0) | None => Ok(self),
+            Some(count) => {
+                Err(format!("{count} keys of the backup have damaged values and cannot be loaded"))
+            }
+        }
     }
 
     fn call(&mut self, arguments: &[&str]) -> Result<Value, String> {
