@@ -111,6 +111,17 @@ pub(crate) struct ReplicaState {
     pub(crate) demoted_at: Option<Millis>,
 }
 
+/// The state of the lease of this sentinel's server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lease {
+    /// It is valid until this time, or is not required.
+    Held(Option<Millis>),
+    /// Too few sentinels reply.
+    Ended,
+    /// Enough sentinels reply again, but they have not confirmed the primary yet.
+    Unconfirmed,
+}
+
 /// The state that is specific to another sentinel.
 #[derive(Debug, Default)]
 pub(crate) struct SentinelState {

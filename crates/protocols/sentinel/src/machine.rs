@@ -13,6 +13,7 @@
 use crate::action::{Action, Event, Level, LinkId, Reply};
 use crate::config::{Config, GroupConfig};
 use crate::group::{Group, MEMBERS_MAX, Reboot};
+use crate::instance::Lease;
 use crate::instance::{ENDED_APART, Instance, InstanceId, Kind, ReplicaState, SentinelState};
 use crate::names::Names;
 use crate::scripts::Job;
@@ -40,7 +41,7 @@ pub struct Options {
     pub own_password: Vec<u8>,
     /// Checks whether the script at a path is executable. If `None`, all scripts are accepted.
     pub can_run: Option<fn(&[u8]) -> bool>,
-    /// Whether to ping the other sentinels often enough for [`Sentinel::lease_end`].
+    /// Whether to ping the other sentinels often enough for [`Sentinel::renew_lease`].
     pub keeps_lease: bool,
 }
 
@@ -54,6 +55,7 @@ pub struct Sentinel {
     pub(crate) own_password: Vec<u8>,
     pub(crate) can_run: Option<fn(&[u8]) -> bool>,
     pub(crate) keeps_lease: bool,
+    pub(crate) lease: Lease,
     pub(crate) current_epoch: u64,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) instances: BTreeMap<InstanceId, Instance>,
@@ -93,6 +95,7 @@ impl Sentinel {
             own_password: options.own_password,
             can_run: options.can_run,
             keeps_lease: options.keeps_lease,
+            lease: Lease::Held(None),
             current_epoch: config.current_epoch,
             groups: BTreeMap::new(),
             instances: BTreeMap::new(),

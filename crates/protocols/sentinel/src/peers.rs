@@ -111,6 +111,11 @@ impl Sentinel {
         if let Some(peer) = peer {
             self.event(Level::Notice, "+sentinel-invalid-addr", peer);
         }
+        self.remove_peer(id, now);
+    }
+
+    /// Removes a sentinel from all groups.
+    pub(crate) fn remove_peer(&mut self, id: RunId, now: Millis) {
         let mut forgotten = Vec::new();
         for group in self.groups.values_mut() {
             forgotten.extend(group.sentinels.remove(&id));

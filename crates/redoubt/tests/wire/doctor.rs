@@ -14,11 +14,16 @@ fn doctor(args: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(output_text).unwrap())
 }
 
+/// Starts a server without a slow log, because any command can be slow on a busy machine and become a finding.
+fn start(args: &[&str]) -> Server {
+    Server::start(&[args, &["--slowlog-log-slower-than", "-1"]].concat())
+}
+
 #[test]
 fn a_group_is_discovered_from_any_server_and_a_misconfiguration_is_reported() {
-    let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let primary = start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
-    let replica = Server::start(&["--replicaof", "127.0.0.1", &port]);
+    let replica = start(&["--replicaof", "127.0.0.1", &port]);
     primary.wait_for_info("connected_slaves", 1);
     let [first, second] = [&primary, &replica].map(|server| format!("127.0.0.1:{}", server.port));
     let healthy = format!("primary {first}, replica {second}\nno problems found\n");
@@ -33,7 +38,7 @@ fn a_group_is_discovered_from_any_server_and_a_misconfiguration_is_reported() {
 
 #[test]
 fn an_unreachable_server_is_distinguished_from_denied_access() {
-    let closed = Server::start(&["--requirepass", "secret"]);
+    let closed = start(&["--requirepass", "secret"]);
     let address = format!("127.0.0.1:{}", closed.port);
     let (code, report) = doctor(&[&address]);
     assert!(code == Some(2) && report.contains("denies access"), "{report}");

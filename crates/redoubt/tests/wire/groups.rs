@@ -81,8 +81,6 @@ fn an_isolated_primary_holds_writes_until_it_has_a_lease_again() {
     second.freeze();
     third.freeze();
     primary.wait_for_info("redoubt_lease_ms", 0);
-    // This applies the end of the lease without waiting for the next periodic check.
-    other.set("min-replicas-max-lag", "11");
     writer.send(&request(&["set", "k", "2"]));
     primary.wait_for_parked(1);
     assert_eq!(ask(&mut other, "get k"), "1");

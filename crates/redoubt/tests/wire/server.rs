@@ -11,8 +11,8 @@ use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The timeout for every wait in a test.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for every wait in a test. It detects a hang, and allows for a machine that is busy with other tests.
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 /// The maximum number of start attempts, because another process may bind the port first.
 const STARTS_MAX: usize = 20;
 

@@ -12,10 +12,9 @@ use self::propagation::Propagation;
 use crate::args::Request;
 use crate::connections::blocking::DbKey;
 use crate::connections::tracking::Invalidation;
-use crate::data::fail::PanicGuard;
 pub use crate::event::Event;
-use crate::node::Node;
-use crate::telemetry::observer_flags;
+use crate::node::{Node, PanicGuard};
+use crate::telemetry::access_flags;
 use base::Offset;
 use oplog::{Batch, Framing};
 use scripting::Targets;
@@ -306,7 +305,7 @@ impl Effects {
         words.extend(fields.iter().map(Vec::as_slice));
         self.push(db, &words);
         self.mark_ready_after_removal(node, db, key);
-        if node.telemetry().observers.enabled() & observer_flags::CHANGES != 0 {
+        if node.telemetry().access_flags.enabled() & access_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }
         if node.notifies() {
@@ -329,7 +328,7 @@ impl Effects {
     pub(crate) fn delete(&mut self, node: &Node, db: u32, words: &[&[u8]; 2], event: Event) {
         self.push(db, words);
         self.mark_ready_after_removal(node, db, words[1]);
-        if node.telemetry().observers.enabled() & observer_flags::CHANGES != 0 {
+        if node.telemetry().access_flags.enabled() & access_flags::CHANGES != 0 {
             self.changed_cached(node, words[1].into(), 0);
         }
         if node.notifies() {
@@ -342,7 +341,7 @@ impl Effects {
     /// Records that a key of an imported slot moved from the staging database to its final database.
     pub(crate) fn brought(&mut self, node: &Node, (from, to): (u32, u32), key: &[u8]) {
         self.push(from, &[b"MOVE", key, itoa::Buffer::new().format(to).as_bytes()]);
-        if node.telemetry().observers.enabled() & observer_flags::CHANGES != 0 {
+        if node.telemetry().access_flags.enabled() & access_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }
     }
@@ -376,7 +375,7 @@ impl Effects {
     pub(crate) fn end(&mut self, node: &Node, db: u32, request: Request<'_>) {
         if self.dirty > 0 {
             node.data().add_changes(self.dirty);
-            if node.telemetry().observers.enabled() & observer_flags::PANICS != 0 {
+            if node.telemetry().access_flags.enabled() & access_flags::PANICS != 0 {
                 node.panic_if_requested(request);
             }
         }
@@ -461,7 +460,7 @@ impl Effects {
     pub(crate) fn log_and_publish(&mut self, node: &Node, one: bool) -> Option<Offset> {
         let mut end = self.appended.take();
         if self.batched > 0 {
-            let _whole = PanicGuard::new(node, "appending to the replication log", true);
+            let _guard = PanicGuard::new(node, "appending to the replication log", true);
             let framed = one && self.batched > 1;
             if node.originates() {
                 self.batch.finish(if framed { Framing::Transaction } else { Framing::Plain });

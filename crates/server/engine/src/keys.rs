@@ -22,7 +22,7 @@ pub use crate::data::key_location::KeyLocation;
 use crate::error::CommandError;
 use crate::event::Event;
 use crate::node::Node;
-use crate::telemetry::observer_flags;
+use crate::telemetry::access_flags;
 use base::Millis;
 use keyspace::{Change, Entry, LockSet, Shard};
 use std::borrow::Cow;
@@ -86,8 +86,8 @@ pub struct Keys<'a> {
     /// Commands come from the replication stream or a file, which deletes expired keys explicitly, so lookups still
     /// return them.
     shows_expired: bool,
-    /// The active observer flags ([`observer_flags`]).
-    observers: u8,
+    /// The active access flags ([`access_flags`]).
+    access_flags: u8,
     first: Option<(&'a [u8], KeyLocation)>,
     /// Set when data is removed, which can also happen in a read-only command.
     changes: &'a Cell<bool>,
@@ -166,7 +166,8 @@ impl<'a> Keys<'a> {
         changes: &'a Cell<bool>,
     ) -> Keys<'a> {
         let expires = node.expires();
-        let (observers, left) = (node.telemetry().observers.enabled(), LookupEffects::default());
+        let (access_flags, left) =
+            (node.telemetry().access_flags.enabled(), LookupEffects::default());
         let (touches, shows_expired) = (true, false);
         Keys {
             node,
@@ -176,7 +177,7 @@ impl<'a> Keys<'a> {
             expires,
             touches,
             shows_expired,
-            observers,
+            access_flags,
             first,
             changes,
             left,
@@ -220,7 +221,7 @@ impl<'a> Keys<'a> {
     /// Records a key-miss or new-key event, if its flag is enabled.
     #[inline]
     fn note(&mut self, wanted: u8, db: u32, event: Event, key: &[u8]) {
-        if self.observers & wanted != 0 {
+        if self.access_flags & wanted != 0 {
             self.left.noted().events.push((db, event, key.into()));
         }
     }
@@ -228,7 +229,7 @@ impl<'a> Keys<'a> {
     /// Records a change of `key`, if changes are tracked and the key exists.
     #[inline]
     fn note_change(&mut self, key: &[u8]) {
-        if self.observers & observer_flags::CHANGES != 0 && self.peek(key).is_some() {
+        if self.access_flags & access_flags::CHANGES != 0 && self.peek(key).is_some() {
             self.left.noted().changed.push(key.into());
         }
     }
@@ -304,10 +305,10 @@ impl<'a> Keys<'a> {
         let lapsed = at.is_some_and(|at| at <= self.now) && !self.shows_expired;
         let Some(entry) = found.filter(|_| !lapsed) else {
             self.left.misses += 1;
-            let (removes, observers) =
-                (lapsed && self.expires, self.observers & observer_flags::MISSES != 0);
-            if removes || observers {
-                self.left.note_miss(db, key, removes, observers);
+            let (removes, is_recorded) =
+                (lapsed && self.expires, self.access_flags & access_flags::MISSES != 0);
+            if removes || is_recorded {
+                self.left.note_miss(db, key, removes, is_recorded);
             }
             return None;
         };
@@ -349,7 +350,7 @@ impl<'a> Keys<'a> {
     pub fn put_entry(&mut self, db: u32, entry: Entry) -> bool {
         let clock = self.node.access_clock();
         let location = KeyLocation::of(entry.key());
-        if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
+        if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
             self.note_put(db, entry.key());
         }
         let Some(shard) = self.locks.shard(location.shard()) else { return false };
@@ -372,11 +373,11 @@ impl<'a> Keys<'a> {
     /// Records that a value is about to be stored at `key`.
     #[cold]
     fn note_put(&mut self, db: u32, key: &[u8]) {
-        if self.observers & observer_flags::CHANGES != 0 {
+        if self.access_flags & access_flags::CHANGES != 0 {
             self.left.noted().changed.push(key.into());
         }
         if self.peek_in(db, key).is_none() {
-            self.note(observer_flags::NEW, db, Event::New, key);
+            self.note(access_flags::NEW, db, Event::New, key);
         }
     }
 
@@ -417,7 +418,7 @@ impl<'a> Keys<'a> {
     pub fn put_string(&mut self, key: &[u8], text: &[u8], at: Option<Millis>) -> bool {
         let location = self.location(key);
         let (db, clock) = (self.db, self.node.access_clock());
-        if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
+        if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
         let Some(shard) = self.locks.shard(location.shard()) else { return false };
@@ -435,7 +436,7 @@ impl<'a> Keys<'a> {
         let (db, clock) = (self.db, self.node.access_clock());
         let len_max = self.string_bytes_max();
         let location = self.location(key);
-        if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
+        if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
         // An expired key that is still stored (on a replica, or during a pause) is also recreated.

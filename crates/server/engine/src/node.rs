@@ -24,12 +24,13 @@ use crate::role::fence::Fence;
 use crate::role::pause::Extent;
 use crate::scripts::Scripts;
 use crate::services::Services;
-use crate::telemetry::{Telemetry, observer_flags};
+use crate::telemetry::{Telemetry, access_flags};
 use base::disk::{Disk, SystemDisk};
 use base::random::Random;
 use base::{Millis, Offset, RunId};
 use conf::{Settings, Text};
 use oplog::Mode;
+use std::cell::Cell;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -328,14 +329,14 @@ impl Node {
         let has = |class: u8| events.contains(&class);
         let notifies = has(b'K') || has(b'E');
         self.notifies.store(notifies, Ordering::Relaxed);
-        self.telemetry.observers.set(observer_flags::MISSES, notifies && has(b'm'));
-        self.telemetry.observers.set(observer_flags::NEW, notifies && has(b'n'));
-        self.telemetry.observers.set(observer_flags::HOT_KEYS, self.telemetry.hotkeys.is_active());
+        self.telemetry.access_flags.set(access_flags::MISSES, notifies && has(b'm'));
+        self.telemetry.access_flags.set(access_flags::NEW, notifies && has(b'n'));
+        self.telemetry.access_flags.set(access_flags::HOT_KEYS, self.telemetry.hotkeys.is_active());
         let counts_slots = self.data.slots.is_on() && settings.cluster_slot_stats_enabled.get();
-        self.telemetry.observers.set(observer_flags::SLOTS, counts_slots);
+        self.telemetry.access_flags.set(access_flags::SLOTS, counts_slots);
         let examines =
             !self.data.slots.is_on() && settings.cluster_compatibility_sample_ratio.get() > 0;
-        self.telemetry.observers.set(observer_flags::COMPATIBILITY, examines);
+        self.telemetry.access_flags.set(access_flags::COMPATIBILITY, examines);
         self.connections.tracking.limit(
             &self.settings,
             &self.connections.clients,
@@ -462,6 +463,32 @@ impl Node {
     pub fn take_slices(&self, slices: Slices) {
         if let Some(process) = self.services.process() {
             process.take_slices(slices);
+        }
+    }
+}
+
+/// A guard for an operation that must not be interrupted. On a panic, it marks the node as failed before the shards are
+/// unlocked, so that no write builds on a partial change.
+pub(crate) struct PanicGuard<'a> {
+    node: &'a Node,
+    /// The name of the operation.
+    name: &'a str,
+    /// The operation may have started to change data.
+    pub(crate) changes: Cell<bool>,
+}
+
+impl<'a> PanicGuard<'a> {
+    #[inline]
+    pub(crate) fn new(node: &'a Node, name: &'a str, changes: bool) -> PanicGuard<'a> {
+        PanicGuard { node, name, changes: Cell::new(changes) }
+    }
+}
+
+impl Drop for PanicGuard<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if std::thread::panicking() && self.changes.get() {
+            self.node.fail(&format!("{} panicked", self.name));
         }
     }
 }

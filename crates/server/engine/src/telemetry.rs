@@ -1,17 +1,17 @@
 //! Measurements of a node, which INFO, LATENCY, COMMANDLOG and HOTKEYS report.
 
+pub mod access_flags;
 pub mod commandlog;
 pub mod histogram;
 pub mod hotkeys;
 pub mod latency;
-pub mod observer_flags;
 pub mod rate;
 pub mod stats;
 
+use access_flags::AccessFlags;
 use commandlog::CommandLogs;
 use hotkeys::HotKeys;
 use latency::Latency;
-use observer_flags::ObserverFlags;
 use stats::Stats;
 
 /// The measurements.
@@ -26,5 +26,5 @@ pub struct Telemetry {
     /// Hot key tracking.
     pub hotkeys: HotKeys,
     /// The flags that select which key accesses are recorded.
-    pub observers: ObserverFlags,
+    pub access_flags: AccessFlags,
 }

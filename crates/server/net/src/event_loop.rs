@@ -143,7 +143,7 @@ impl LoopState<'_> {
             let measures = self.node.telemetry().stats.measures_turn_cpu.load(Ordering::Relaxed);
             let began_cpu_us = measures.then(base::clock::thread_cpu_us);
             let last_iteration = std::mem::replace(&mut self.now, Millis(began_us / 1000));
-            self.node.detect_process_pause(last_iteration, self.now);
+            self.node.check_fence(last_iteration, self.now);
             let before = self.worker.stats().processed.load(Ordering::Relaxed);
             while let Some(event) = self.driver.next_event() {
                 self.take_event(event);

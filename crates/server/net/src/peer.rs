@@ -1,5 +1,5 @@
 //! Connections from this server to other servers. The replication link, the cluster bus, forwarding, slot migration and
-//! MIGRATE all take their source address, encryption and credentials from here.
+//! MIGRATE take their encryption and credentials from here. The first three also use `bind-source-addr`.
 
 use engine::Node;
 use std::io;

@@ -7,7 +7,9 @@ use std::sync::Arc;
 /// Runs one round of checks.
 pub fn tick(node: &Arc<Node>) {
     append_only::unblock_reads(node, base::clock::monotonic());
-    node.persistence().saves.follow(&node.settings().snapshot_cron.get(), base::clock::unix());
+    node.persistence()
+        .saves
+        .set_schedule(&node.settings().snapshot_cron.get(), base::clock::unix());
     if node.is_loading() || node.role().pause.is_stopping() {
         // Shutdown does its own save, and waits for any that is in progress.
         return;

@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 
 /// A test that takes longer than this has failed.
-const TIMEOUT: Millis = Millis(30_000);
+const TIMEOUT: Millis = Millis(90_000);
 
 /// Records the name of a thread that has panicked.
 struct FailedThread(Arc<OnceLock<String>>);

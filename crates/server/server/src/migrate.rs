@@ -9,7 +9,6 @@
 
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis};
-use client::tls::Connector;
 use client::{Address, Client, ClientError};
 use engine::Node;
 use engine::data::migration::{Delivery, Migration, SerializedKey};

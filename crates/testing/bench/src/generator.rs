@@ -9,16 +9,12 @@ use super::workload::{Data, Requests, Template, Workload};
 use base::clock;
 use benchmark::connections::Connections;
 use harness::failure::{Failure, Outcome, ensure};
-use rustix::buffer::spare_capacity;
-use rustix::event::{Timespec, epoll};
-use rustix::io::{ioctl_fionbio, retry_on_intr};
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use rustix::io::ioctl_fionbio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 use transport::tls::Connector;
-use transport::{Address, Read, Socket};
+use transport::{Address, Socket};
 
 /// Latencies are clamped to this value.
 const LATENCY_MAX_US: usize = 1_000_000;

@@ -19,7 +19,7 @@ impl World {
         };
         let fence = &server.node().role().fence;
         if self.mutation != Some(Mutation::IgnoreLease) {
-            fence.set_lease(now, sentinel.lease_end());
+            fence.set_lease(now, sentinel.renew_lease(now));
         }
         if fence.take_recheck_request() {
             sentinel.reconfirm_primaries(now);

@@ -37,8 +37,7 @@ mod world;
 
 pub use fault::Kinds;
 pub use mutation::Mutation;
-pub use persistence::Persistence;
 pub use rounds::{Outcome, failover_bound, healing_bound, simulate};
-pub use setup::Setup;
+pub use setup::{Persistence, Setup};
 pub use trace::Trace;
 pub use world::World;

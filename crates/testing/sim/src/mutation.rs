@@ -92,9 +92,10 @@ impl Mutation {
             Mutation::IgnorePeerData => &["starts as an empty primary"],
             Mutation::IgnoreNewerConfig => &["not converged", "no primary", "was not promoted"],
             Mutation::StayPrimary => &["not converged", "no primary"],
-            Mutation::ReuseReplid | Mutation::PsyncAnyReplid | Mutation::SkipCommands => {
-                &["has divergent data"]
+            Mutation::ReuseReplid | Mutation::PsyncAnyReplid => {
+                &["has divergent data", "cannot apply the replication stream"]
             }
+            Mutation::SkipCommands => &["has divergent data"],
             Mutation::PsyncAnyOffset => &["cannot start the stream at the agreed offset"],
             Mutation::IgnoreBarrier => &["acknowledged writes from its AOF"],
             Mutation::IgnoreLease => &["ms of isolation"],

@@ -272,7 +272,7 @@ impl World {
         if part == Part::Server
             && let (Some(paused_at), true) = (here.paused_at.take(), here.alive)
         {
-            self.server(index).node().detect_process_pause(paused_at, now);
+            self.server(index).node().check_fence(paused_at, now);
         } else if let (Part::Sentinel, Some(Machine::Redoubt(sentinel))) =
             (part, &mut here.sentinel)
         {

@@ -5,47 +5,14 @@
 
 use crate::event::Event;
 use crate::server::Server;
-use crate::setup::between;
+use crate::setup::{Persistence, between};
 use crate::world::World;
 use base::Millis;
-use conf::{AppendFsync, Settings};
 use persist::append_only::{self, SteppedWriter, load};
 use persist::snapshot::{self, LoadOptions};
 use sentinel::start::DatasetHeader;
 use std::error::Error;
 use std::sync::Arc;
-
-/// The AOF is rewritten from this size on, so that crashes hit rewrites too.
-const REWRITE_BYTES_MIN: i64 = 8 << 10;
-
-/// How the servers of a world store their data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Persistence {
-    /// No files.
-    None,
-    /// A snapshot at this interval.
-    Snapshots(Millis),
-    /// An append-only file.
-    AppendOnly(AppendFsync),
-}
-
-impl Persistence {
-    pub(crate) fn configure(self, settings: &Settings) {
-        settings.dir.set(b"/data"[..].into());
-        // Save rules would start threads.
-        settings.save.set(Arc::default());
-        settings.auto_aof_rewrite_min_size.set(REWRITE_BYTES_MIN);
-        if let Persistence::AppendOnly(policy) = self {
-            settings.appendonly.set(true);
-            settings.appendfsync.set(policy);
-        }
-    }
-
-    /// Returns whether every acknowledged write survives a kill, with or without a power failure.
-    pub(crate) fn survives(self, has_power: bool) -> bool {
-        matches!(self, Persistence::AppendOnly(policy) if has_power || policy == AppendFsync::Always)
-    }
-}
 
 impl Server {
     /// Loads the AOF or the snapshot, and starts the AOF writer.

@@ -4,10 +4,9 @@
 use crate::clock::NOMINAL_RATE;
 use crate::fault::{DiskContents, Fault, Kind, Target};
 use crate::machine::Machine;
-use crate::persistence::Persistence;
 use crate::rounds::{Outcome, failover_bound};
 use crate::server::BASE_KEYS;
-use crate::setup::{NODES, Setup};
+use crate::setup::{NODES, Persistence, Setup};
 use crate::trace::Trace;
 use crate::world::World;
 use base::Millis;
@@ -194,7 +193,12 @@ fn an_isolated_primary_with_a_lease_stops_writing_before_the_failover() {
             world.wait(7_000);
             assert!(world.ledger.failovers() == 1 && world.ledger.tried > tried);
             assert_eq!(world.ledger.acknowledged.len(), acknowledged);
-            world.wait(500);
+            // A write that waits while the partition heals must not be acknowledged and then discarded.
+            world.wait(3_000);
+            let primary = world.await_primary();
+            let written = &world.ledger.acknowledged[acknowledged..];
+            assert!(primary != 0 && !written.is_empty());
+            assert!(written.iter().all(|key| world.nodes[primary].has_key(key)));
         },
     );
 }

@@ -5,10 +5,10 @@
 //! short timeouts make failovers overlap.
 
 use crate::clock::NOMINAL_RATE;
-use crate::persistence::Persistence;
 use base::Millis;
 use base::random::Random;
-use conf::AppendFsync;
+use conf::{AppendFsync, Settings};
+use std::sync::Arc;
 
 /// The number of nodes in a group. Each has a server and a sentinel.
 pub const NODES: usize = 3;
@@ -25,6 +25,38 @@ pub const GROUP: &str = "mymaster";
 
 /// The maximum clock drift, in milliseconds per second.
 const CLOCK_ERROR_MAX: u64 = 50;
+
+/// The AOF is rewritten from this size on, so that crashes hit rewrites too.
+const REWRITE_BYTES_MIN: i64 = 8 << 10;
+
+/// How the servers of a world store their data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Persistence {
+    /// No files.
+    None,
+    /// A snapshot at this interval.
+    Snapshots(Millis),
+    /// An append-only file.
+    AppendOnly(AppendFsync),
+}
+
+impl Persistence {
+    pub(crate) fn configure(self, settings: &Settings) {
+        settings.dir.set(b"/data"[..].into());
+        // Save rules would start threads.
+        settings.save.set(Arc::default());
+        settings.auto_aof_rewrite_min_size.set(REWRITE_BYTES_MIN);
+        if let Persistence::AppendOnly(policy) = self {
+            settings.appendonly.set(true);
+            settings.appendfsync.set(policy);
+        }
+    }
+
+    /// Returns whether every acknowledged write survives a kill, with or without a power failure.
+    pub(crate) fn survives(self, has_power: bool) -> bool {
+        matches!(self, Persistence::AppendOnly(policy) if has_power || policy == AppendFsync::Always)
+    }
+}
 
 /// The random settings of one world.
 #[derive(Clone, Debug)]

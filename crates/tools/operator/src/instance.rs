@@ -43,6 +43,7 @@ mod shared;
 mod supervise;
 mod upstream;
 mod users;
+mod voters;
 mod watch;
 
 use lease::Kubernetes;

@@ -10,9 +10,9 @@
 //! ```text
 //!  0..=127          the member, with that length
 //!  128              no record: the member is the next external one, in a separate allocation
-//!  128 + 8..=127    the expiry (8 bytes, little-endian milliseconds), then the member
+//!  136..=255        the expiry (8 bytes, little-endian milliseconds), then the member
 //! ```
-//! The offset of a record is computed from the preceding codes, which are summed 8 at a time. The allocation is rounded
+//! The offset of a record is computed from the preceding codes, which are summed 16 at a time. The allocation is rounded
 //! up to a size class. An empty page has no allocation.
 //!
 //! Invariants:

@@ -10,6 +10,7 @@ use crate::instance::InstanceId;
 use crate::machine::Sentinel;
 use crate::setting::{self, Scope, Setting, Value, text_number};
 use crate::settings::{GroupSettings, RENAME_COMMAND, Settings};
+use base::RunId;
 use base::host_port::{HostPort, parse_host};
 use base::{Millis, glob};
 
@@ -56,6 +57,25 @@ impl Sentinel {
         let (name, primary) = (name.clone(), group.primary);
         self.event(Level::Warning, "-monitor", primary);
         self.remove_group(&name);
+        self.persist();
+        Ok(Reply::ok())
+    }
+
+    /// Removes one stopped sentinel. Unlike a reset, this never leaves the group without its replicas and voters.
+    pub(super) fn forget(
+        &mut self,
+        name: &[u8],
+        id: &[u8],
+        now: Millis,
+    ) -> Result<Reply, ErrorReply> {
+        let (_, group) = self.group_named(name)?;
+        let found = RunId::parse(id).and_then(|id| Some((id, *group.sentinels.get(&id)?)));
+        let (id, peer) = found.ok_or("ERR No such sentinel with that run ID")?;
+        if self.at(peer).down_since.is_none() {
+            return Err("ERR Cannot forget a sentinel that is not down; stop it first".into());
+        }
+        self.event(Level::Notice, "-sentinel", peer);
+        self.remove_peer(id, now);
         self.persist();
         Ok(Reply::ok())
     }

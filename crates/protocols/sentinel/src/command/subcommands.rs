@@ -97,6 +97,16 @@ static SUBCOMMANDS: &[Subcommand] = &[
         run: |sentinel, _, _| Ok(sentinel.flush_config()),
     },
     Subcommand {
+        names: &["forget"],
+        arguments: 2..=2,
+        help: &[
+            "FORGET <master-name> <run-id>",
+            "    Stop counting a Sentinel that is down as a voter. Only in Redoubt.",
+        ],
+        needs_persist: always,
+        run: |sentinel, args, now| sentinel.forget(&args[0], &args[1], now),
+    },
+    Subcommand {
         names: &["get-master-addr-by-name", "get-primary-addr-by-name"],
         arguments: 1..=1,
         help: &[

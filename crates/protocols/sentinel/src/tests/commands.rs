@@ -419,3 +419,26 @@ fn setting_changes_are_applied_and_persisted() {
     }
     assert_eq!(machine.settings().log_level, "debug");
 }
+
+#[test]
+fn only_a_sentinel_that_is_down_can_be_forgotten() {
+    let mut net = super::settled(1, 5, 2);
+    let ids: Vec<String> = net.nodes.iter().map(|node| node.machine.my_id().to_string()).collect();
+    let refusal =
+        Reply::Error("ERR Cannot forget a sentinel that is not down; stop it first".into());
+    assert_eq!(ask(&mut net.nodes[0].machine, &format!("sentinel forget g {}", ids[4])), refusal);
+    let unknown = Reply::Error("ERR No such sentinel with that run ID".into());
+    assert_eq!(ask(&mut net.nodes[0].machine, "sentinel forget g x"), unknown);
+    net.kill_sentinel(3);
+    net.kill_sentinel(4);
+    net.run(10_000);
+    for index in 0..3 {
+        net.order(index, &format!("sentinel forget g {}", ids[3]));
+        net.order(index, &format!("sentinel forget g {}", ids[4]));
+        net.order(index, "sentinel set g quorum 2");
+    }
+    // Two of the remaining three are a majority.
+    net.kill_sentinel(0);
+    net.kill(1);
+    assert!(net.run_until(20_000, |net| net.primary_seen_by(1) != 1));
+}

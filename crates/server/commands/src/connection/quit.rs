@@ -66,7 +66,7 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     transaction::unwatch(cx.node, session);
     cx.node.connections().pubsub.forget(session);
     cx.node.connections().monitors.remove(session);
-    cx.node.connections().tracking.end(&cx.node.telemetry().observers, session);
+    cx.node.connections().tracking.end(&cx.node.telemetry().access_flags, session);
     cx.node.end_import(session);
     session.db = 0;
     session.protocol = Protocol::Resp2;

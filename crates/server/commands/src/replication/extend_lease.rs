@@ -65,5 +65,9 @@ mod tests {
         server.check("set k v", "+OK\r\n");
         server.check("extendlease 0", "+OK\r\n");
         assert!(!node.expires(), "the extension was withdrawn");
+        server.check(&in_ms(3_000_000), "+OK\r\n");
+        server.follow("127.0.0.1", 1);
+        server.check("replicaof no one", "+OK\r\n");
+        assert!(!node.expires(), "a demotion ends the extension");
     }
 }

@@ -9,7 +9,7 @@ impl Node {
     pub fn end_session(&self, session: &mut Session) {
         self.connections().pubsub.forget(session);
         self.connections().monitors.remove(session);
-        self.connections().tracking.end(&self.telemetry().observers, session);
+        self.connections().tracking.end(&self.telemetry().access_flags, session);
         transaction::unwatch(self, session);
         self.end_import(session);
     }

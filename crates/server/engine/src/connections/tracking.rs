@@ -10,7 +10,7 @@
 //! which may contain newer data. Later messages follow the reply, which they may invalidate.
 //!
 //! Broadcast mode stores no keys: a client receives every change under its prefixes. Without tracking clients, changes
-//! are not recorded at all (see [`crate::telemetry::observer_flags`]).
+//! are not recorded at all (see [`crate::telemetry::access_flags`]).
 //!
 //! Source: Redis documentation, "Client-side caching in Redis"; behavior observed with Redis 7.0.15.
 
@@ -19,7 +19,7 @@ use crate::connections::loops::Loops;
 use crate::connections::mailbox::{Message, Push, Via};
 use crate::connections::session::{Session, name_bytes};
 use crate::data::key_location::KeyLocation;
-use crate::telemetry::observer_flags::{self, ObserverFlags};
+use crate::telemetry::access_flags::{self, AccessFlags};
 use ahash::AHashMap;
 use base::lock::{Mutex, Rank};
 use base::random::Random;
@@ -203,7 +203,7 @@ impl Tracking {
     /// the invalidations, or 0 for the session itself. `prefixes` are added to the existing ones.
     pub fn begin(
         &self,
-        observers: &ObserverFlags,
+        access_flags: &AccessFlags,
         session: &mut Session,
         flags: u32,
         redirect: u64,
@@ -223,13 +223,13 @@ impl Tracking {
                 held.add(prefix, info.id);
             }
         }
-        self.publish(observers, &held);
+        self.publish(access_flags, &held);
     }
 
     /// Disables tracking, for `CLIENT TRACKING OFF` or a disconnect. As in Redis, the client's entries remain until
     /// their keys change or are evicted from the table. Entries of disconnected clients are also pruned as reader lists
     /// grow.
-    pub fn end(&self, observers: &ObserverFlags, session: &mut Session) {
+    pub fn end(&self, access_flags: &AccessFlags, session: &mut Session) {
         if !session.info.tracks(flag::ON) {
             return;
         }
@@ -241,14 +241,14 @@ impl Tracking {
         for prefix in std::mem::take(&mut session.prefixes) {
             held.remove(&prefix, session.info.id);
         }
-        self.publish(observers, &held);
+        self.publish(access_flags, &held);
     }
 
     /// Publishes the counts, so that other threads can check them without the lock.
-    fn publish(&self, observers: &ObserverFlags, held: &Prefixes) {
+    fn publish(&self, access_flags: &AccessFlags, held: &Prefixes) {
         self.client_count.store(held.clients, Ordering::Relaxed);
         self.prefix_count.store(held.by_name.len(), Ordering::Relaxed);
-        observers.set(observer_flags::CHANGES, held.clients > 0);
+        access_flags.set(access_flags::CHANGES, held.clients > 0);
     }
 
     fn segment(&self, key: &[u8]) -> &Mutex<Segment> {

@@ -2,9 +2,8 @@
 
 use crate::args::Request;
 use crate::node::Node;
-use crate::telemetry::observer_flags;
+use crate::telemetry::access_flags;
 use keyspace::Exclusive;
-use std::cell::Cell;
 use std::sync::atomic::Ordering;
 
 impl Node {
@@ -46,14 +45,14 @@ impl Node {
     /// Makes the next write that names `key` panic after its change, before the change is logged.
     pub fn panic_on_change(&self, key: &[u8]) {
         *self.data().failure.panics_on.lock() = Some(key.to_owned());
-        self.telemetry().observers.set(observer_flags::PANICS, true);
+        self.telemetry().access_flags.set(access_flags::PANICS, true);
     }
 
     #[cold]
     pub(crate) fn panic_if_requested(&self, request: Request<'_>) {
         let is_named = |key: &mut Vec<u8>| request.arguments().contains(&key.as_slice());
         if self.data().failure.panics_on.lock().take_if(is_named).is_some() {
-            self.telemetry().observers.set(observer_flags::PANICS, false);
+            self.telemetry().access_flags.set(access_flags::PANICS, false);
             panic!("DEBUG PANIC-ON-CHANGE");
         }
     }
@@ -66,30 +65,4 @@ pub(crate) fn end_write_pause(node: &Node, _exclusive: &Exclusive<'_>) {
     }
     node.refresh();
     node.wake_loops();
-}
-
-/// A guard for an operation that must not be interrupted. On a panic, it marks the node as failed before the shards are
-/// unlocked, so that no write builds on a partial change.
-pub(crate) struct PanicGuard<'a> {
-    node: &'a Node,
-    /// The name of the operation.
-    name: &'a str,
-    /// The operation may have started to change data.
-    pub(crate) changes: Cell<bool>,
-}
-
-impl<'a> PanicGuard<'a> {
-    #[inline]
-    pub(crate) fn new(node: &'a Node, name: &'a str, changes: bool) -> PanicGuard<'a> {
-        PanicGuard { node, name, changes: Cell::new(changes) }
-    }
-}
-
-impl Drop for PanicGuard<'_> {
-    #[inline]
-    fn drop(&mut self) {
-        if std::thread::panicking() && self.changes.get() {
-            self.node.fail(&format!("{} panicked", self.name));
-        }
-    }
 }

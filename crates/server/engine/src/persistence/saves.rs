@@ -99,7 +99,7 @@ impl Saves {
     }
 
     /// Schedules a save if the cron expression `text` is due at Unix time `now`. Missed runs are not repeated.
-    pub fn follow(&self, text: &Arc<[u8]>, now: Millis) {
+    pub fn set_schedule(&self, text: &Arc<[u8]>, now: Millis) {
         let mut state = self.state.lock();
         if text.is_empty() && state.cron.is_none() {
             return;
@@ -184,7 +184,7 @@ mod tests {
         let (saves, hourly) = (Saves::new(), Arc::from(&b"30 * * * *"[..]));
         let minutes = |count: u64| Millis(count * MINUTE);
         let triggers = |text: &Arc<[u8]>, now: Millis| {
-            saves.follow(text, now);
+            saves.set_schedule(text, now);
             std::mem::take(&mut saves.state().scheduled)
         };
         // Runs that were due before the first check are skipped.

@@ -6,8 +6,8 @@ use crate::command::CommandEntry;
 use crate::connections::session::Session;
 use crate::data::slots::{Usage, named};
 use crate::node::Node;
+use crate::telemetry::access_flags;
 use crate::telemetry::commandlog::{self, Reason};
-use crate::telemetry::observer_flags;
 use crate::telemetry::stats::add;
 use base::Millis;
 use keyspace::Slot;
@@ -95,7 +95,7 @@ impl Worker<'_> {
             let event = if fast { "fast-command" } else { "command" };
             self.node.telemetry().latency.note(monitored, event, spent);
         }
-        if self.node.telemetry().observers.enabled() & observer_flags::OF_COMMANDS != 0 {
+        if self.node.telemetry().access_flags.enabled() & access_flags::OF_COMMANDS != 0 {
             self.note_usage(session, command, request, (spent, reply_bytes));
         }
         self.timing.may_share = self.may_share();
@@ -121,7 +121,7 @@ impl Worker<'_> {
         beyond(settings.slowlog_log_slower_than.get(), DETECTABLE_US)
             && beyond(settings.commandlog_request_larger_than.get(), bytes)
             && beyond(settings.commandlog_reply_larger_than.get(), bytes)
-            && self.node.telemetry().observers.enabled() & observer_flags::OF_COMMANDS == 0
+            && self.node.telemetry().access_flags.enabled() & access_flags::OF_COMMANDS == 0
     }
 
     /// Reads the clock and returns the microseconds since the last reading.

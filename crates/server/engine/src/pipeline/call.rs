@@ -11,9 +11,9 @@ use crate::connections::Connections;
 use crate::connections::session::{Blocked, Session};
 use crate::connections::tracking;
 use crate::context::{Context, Outcome};
-use crate::data::fail::PanicGuard;
 use crate::error::CommandError;
 use crate::keys::{ExpiredMembers, KeyLocation, KeyRecords, Keys, LookupEffects};
+use crate::node::PanicGuard;
 use crate::telemetry::stats::add;
 use keyspace::{Exclusive, LockSet, Reservation};
 use resp::reply::Writer;
@@ -65,13 +65,9 @@ impl Call<'_, '_> {
         let start = self.reply.len();
         let (node, now) = (self.worker.node, self.worker.now);
         let session = &mut *self.session;
-        if node.connections().monitors.any() && !session.served {
-            node.connections().monitors.feed(
-                &node.connections().loops,
-                session,
-                &command.command.spec,
-                request,
-            );
+        let Connections { monitors, loops, .. } = node.connections();
+        if monitors.any() && !session.served {
+            monitors.feed(loops, session, &command.command.spec, request);
         }
         self.worker.effects.begin(node);
         // Earlier changes of the transaction are not in the log yet either.

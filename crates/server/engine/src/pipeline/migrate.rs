@@ -5,7 +5,7 @@ use crate::connections::mailbox::Answer;
 use crate::connections::session::Session;
 use crate::data::migration::{Delivery, Migration, SerializedKey};
 use crate::error::CommandError;
-use crate::gates::{PAUSED, PAUSED_WRITES};
+use crate::gates::{FENCED, PAUSED, PAUSED_WRITES};
 use crate::keys::KeyLocation;
 use base::Offset;
 use keyspace::LockSet;
@@ -94,7 +94,7 @@ impl<'n> Worker<'n> {
     fn lock_unpaused(&mut self, shards: &mut SmallVec<[u16; 8]>) -> LockSet<'n> {
         let node = self.node;
         loop {
-            let paused = node.active_gates() & (PAUSED | PAUSED_WRITES) != 0;
+            let paused = node.active_gates() & (PAUSED | PAUSED_WRITES | FENCED) != 0;
             if !paused && let Some(locks) = LockSet::keys(&node.data().keyspace, shards) {
                 return locks;
             }

@@ -75,6 +75,8 @@ impl Node {
     ) {
         let was_replica = self.role().replication.is_replica();
         if primary.is_some() != was_replica {
+            // An extension was granted for the previous term as the primary.
+            self.role().fence.extend_lease(base::clock::monotonic(), Millis(0));
             self.role().barrier.set_ceiling(primary.is_some().then(|| self.role().log.end()));
             // Before the role, which event loops read without the keyspace lock.
             self.role().replication.state().reports_demotion = change.reports_demotion;
@@ -112,6 +114,12 @@ impl Node {
             replication.follow(primary);
         }
         self.wake_loops();
+    }
+
+    /// Returns whether writes wait for a time that their clients may give up on: during a pause, or without a lease.
+    pub fn is_paused(&self, now: Millis) -> bool {
+        let is_fenced = self.active_gates() & gates::FENCED != 0;
+        self.role().pause.is_running(now) || is_fenced && self.role().fence.has_lease_ended(now)
     }
 
     /// Returns whether a write that has to wait may end up running on another node: a switchover is in progress or
@@ -156,12 +164,16 @@ impl Node {
         }));
     }
 
-    /// Detects a process pause between the previous event loop iteration at `before` and this one at `now`. Called
-    /// before any command runs.
+    /// Closes the fence if the lease has ended, or if the process was paused between the previous event loop iteration
+    /// at `before` and this one at `now`. Called before any command runs.
     #[inline]
-    pub fn detect_process_pause(&self, before: Millis, now: Millis) {
+    pub fn check_fence(&self, before: Millis, now: Millis) {
         if now.since(before) > PAUSE_MIN {
             self.handle_process_pause(now, now.since(before).0);
+        } else if self.role().fence.has_lease_ended(now)
+            && self.active_gates() & (gates::FENCED | gates::MUTE) == 0
+        {
+            self.refresh();
         }
     }
 

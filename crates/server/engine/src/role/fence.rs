@@ -100,7 +100,8 @@ impl Fence {
         Some(Millis(self.lease_end.load(Ordering::Acquire))).filter(|end| end.0 != UNLIMITED)
     }
 
-    fn has_lease_ended(&self, now: Millis) -> bool {
+    #[inline]
+    pub(crate) fn has_lease_ended(&self, now: Millis) -> bool {
         let ends = [&self.lease_end, &self.extension_end];
         ends.iter().all(|end| end.load(Ordering::Acquire) <= now.0)
     }

@@ -46,7 +46,7 @@ impl LoopState<'_> {
     pub(super) fn is_left_to_run(&self, slot: usize) -> bool {
         self.slots[slot].as_ref().is_some_and(|connection| match connection.hold {
             Suspension::None => connection.queued && !connection.closing,
-            Suspension::Parked => !self.node.role().pause.is_running(self.now),
+            Suspension::Parked => !self.node.is_paused(self.now),
             Suspension::Writing => !connection.closing,
             Suspension::Executing => true,
             Suspension::Blocked => false,

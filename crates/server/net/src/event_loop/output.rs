@@ -64,7 +64,8 @@ impl LoopState<'_> {
 
     /// Writes the output that passes the reply barrier, and returns the lowest tag that is still held.
     fn write_passing(&mut self) -> Option<Offset> {
-        let (mut least, generation) = (None, self.node.role().barrier.generation());
+        let barrier = &self.node.role().barrier;
+        let (mut least, generation) = (None, barrier.generation());
         let mut dirty = std::mem::take(&mut self.dirty);
         for slot in dirty.drain(..) {
             let Some(connection) = self.slots[slot].as_mut() else { continue };
@@ -73,11 +74,7 @@ impl LoopState<'_> {
                 self.dirty.push(slot);
                 continue;
             }
-            if connection
-                .held_in
-                .take()
-                .is_some_and(|old| old != self.node.role().barrier.generation())
-            {
+            if connection.held_in.take().is_some_and(|old| old != barrier.generation()) {
                 // A full sync has discarded the writes that these replies would confirm.
                 self.kill(slot);
                 continue;

@@ -116,7 +116,7 @@ impl LoopState<'_> {
         let mut again = std::mem::take(&mut self.waits.parked);
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
-            let is_pausing = self.node.role().pause.is_running(self.now)
+            let is_pausing = self.node.is_paused(self.now)
                 || self.node.is_full()
                 || self.node.data().reservations.any()
                 || self.node.data().slots.hold_some();

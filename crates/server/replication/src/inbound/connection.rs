@@ -10,7 +10,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use transport::{Link, Read, Socket};
+use transport::{Link, Read};
 
 /// Maximum unsent bytes. A replica sends only handshake commands and ACKs.
 const OUT_BYTES_MAX: usize = 1 << 20;

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::AsFd;
-use transport::{Read, Socket};
+use transport::Read;
 
 /// Bytes per read.
 const READ_BYTES_MAX: usize = 64 << 10;

@@ -239,7 +239,7 @@ impl Driver {
             self.machine.handle_timeout(now);
         }
         if let Some(fence) = &self.options.fence {
-            fence.set_lease(now, self.machine.lease_end());
+            fence.set_lease(now, self.machine.renew_lease(now));
             if fence.take_recheck_request() {
                 self.machine.reconfirm_primaries(now);
             }

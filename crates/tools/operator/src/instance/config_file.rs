@@ -109,7 +109,6 @@ impl Writer<'_> {
         self.common(&mut lines, SENTINEL_PORT);
         lines.add(&["protected-mode", "no"]);
         lines.add(&["aclfile", &self.paths.acl_file().to_string_lossy()]);
-        lines.add(&["fence-isolated-primary", "yes"]);
         self.sentinel(&mut lines);
         lines.0
     }

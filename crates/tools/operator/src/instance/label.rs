@@ -84,7 +84,7 @@ pub(super) fn run(agent: &Agent) {
         if base::clock::monotonic().since(tried) < period {
             continue;
         }
-        let result = log(agent, kubernetes, &started, &role_update, &mut held, is_new);
+        let result = publish_role(agent, kubernetes, &started, &role_update, &mut held, is_new);
         tried = base::clock::monotonic();
         let error =
             result.err().map(|error| format!("cannot label the pod with its role: {error}"));
@@ -102,7 +102,7 @@ pub(super) fn run(agent: &Agent) {
     }
 }
 
-fn log(
+fn publish_role(
     agent: &Agent,
     kubernetes: &Kubernetes,
     started: &ServerStart,
@@ -164,7 +164,12 @@ fn extend_server_lease(agent: &Agent, started: &ServerStart) {
     let end = base::clock::unix() + lease_duration(started);
     let connector = Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
     let mut server = connector.server(&agent.options.server_host(), TIMEOUT);
-    call(&mut server, &["EXTENDLEASE", &end.0.to_string()]);
+    let reply = call(&mut server, &["EXTENDLEASE", &end.0.to_string()]);
+    if let Err(reason) =
+        reply.map_or(Err("the server does not respond".to_owned()), |reply| refusal(&reply))
+    {
+        super::log(&format!("cannot extend the server's lease: {reason}"));
+    }
 }
 
 /// Makes this server a replica of the pod that was elected later. Returns false if that pod is not a primary: the group

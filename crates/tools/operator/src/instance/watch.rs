@@ -63,6 +63,7 @@ impl Watch {
         let row = call(&mut self.sentinel, &["SENTINEL", "MASTER", name]);
         if let (Some(address), Some(row)) = (address, row) {
             self.seen.read_group(&row, &address);
+            super::voters::forget_removed(&mut self.sentinel, &started.mounted.facts, &row);
         }
         if started.is_witness
             && let Some(named) = &self.seen.named

@@ -11,7 +11,7 @@ pub(super) type Settings = Vec<(String, String)>;
 
 /// The settings that the operator derives from the rest of the manifest. Overriding them would disconnect a server from
 /// its group.
-const MANAGED: [&str; 20] = [
+const MANAGED: [&str; 21] = [
     "bind",
     "port",
     "tls-port",
@@ -26,6 +26,7 @@ const MANAGED: [&str; 20] = [
     "cluster-config-file",
     "cluster-port",
     "sentinel-port",
+    "fence-isolated-primary",
     "sentinel",
     "replica-announce-ip",
     "replica-announce-port",

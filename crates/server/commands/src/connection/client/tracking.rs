@@ -176,14 +176,14 @@ fn tracking(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         check(cx, &options)?;
         let Options { flags, redirect, prefixes } = options;
         cx.node.connections().tracking.begin(
-            &cx.node.telemetry().observers,
+            &cx.node.telemetry().access_flags,
             cx.session,
             flags,
             redirect,
             &prefixes,
         );
     } else if status.eq_ignore_ascii_case(b"off") {
-        cx.node.connections().tracking.end(&cx.node.telemetry().observers, cx.session);
+        cx.node.connections().tracking.end(&cx.node.telemetry().access_flags, cx.session);
     } else {
         return Err(CommandError::Syntax);
     }

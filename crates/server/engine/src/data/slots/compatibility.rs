@@ -5,7 +5,7 @@
 
 use crate::connections::session::Session;
 use crate::node::Node;
-use crate::telemetry::observer_flags;
+use crate::telemetry::access_flags;
 use keyspace::Slot;
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ impl Node {
     /// Returns whether commands are checked for cluster compatibility. Costs one load.
     #[inline]
     pub fn examines_for_cluster(&self) -> bool {
-        self.telemetry().observers.enabled() & observer_flags::COMPATIBILITY != 0
+        self.telemetry().access_flags.enabled() & access_flags::COMPATIBILITY != 0
     }
 
     /// Records that a cluster would reject the current request of `session`.

@@ -9,7 +9,7 @@ use super::{named, named_in};
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
 use crate::node::Node;
-use crate::telemetry::observer_flags;
+use crate::telemetry::access_flags;
 use keyspace::{SLOT_COUNT, Slot};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -79,7 +79,7 @@ impl Node {
     /// Returns whether per-slot usage is recorded. Costs one load.
     #[inline]
     pub(crate) fn counts_slots(&self) -> bool {
-        self.telemetry().observers.enabled() & observer_flags::SLOTS != 0
+        self.telemetry().access_flags.enabled() & access_flags::SLOTS != 0
     }
 
     /// Returns the slot that a command counts toward.

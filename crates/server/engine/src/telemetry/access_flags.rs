@@ -1,4 +1,4 @@
-//! Flags that select which commands, key lookups and key changes are recorded for observers.
+//! Flags that select which commands, key lookups and key changes are recorded.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -21,9 +21,9 @@ pub(crate) const OF_COMMANDS: u8 = HOT_KEYS | SLOTS | COMPATIBILITY;
 
 /// The currently enabled observer flags.
 #[derive(Debug, Default)]
-pub struct ObserverFlags(AtomicU8);
+pub struct AccessFlags(AtomicU8);
 
-impl ObserverFlags {
+impl AccessFlags {
     /// Returns all enabled flags. Costs one load.
     #[inline]
     pub(crate) fn enabled(&self) -> u8 {
