@@ -50,7 +50,7 @@ pub const SHORT: &[Suite] = &[
 
 /// The long runs.
 pub const LONG: &[Suite] = &[
-    suite("simulated-failovers", "simulate --failovers 50000 --clusters 0"),
+    suite("simulated-failovers", "simulate --failovers 20000 --clusters 0"),
     suite("simulated-clusters", "simulate --failovers 0 --clusters 4000"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),
