@@ -40,6 +40,8 @@ const START_MS: u64 = 60_000;
 const SCAN_COUNT: &str = "64";
 /// The number of log lines that are shown if the server does not start.
 const LOG_LINES: usize = 3;
+/// The attempts to remove a scratch directory, which exceed the number of files that a server creates.
+const REMOVALS_MAX: usize = 32;
 
 /// The last scratch directory. Only one is in use at a time.
 static CURRENT: Mutex<Option<PathBuf>> = Mutex::new(Rank::Leaf, None);
@@ -85,10 +87,23 @@ fn handle_signals() {
     thread::spawn(move || {
         for signal in signals.forever() {
             let path = CURRENT.lock().take();
-            let _ = path.map(fs::remove_dir_all);
+            if let Some(path) = path {
+                remove_while_in_use(&path);
+            }
             let _ = signal_hook::low_level::emulate_default_handler(signal);
         }
     });
+}
+
+/// Removes a directory in which a starting server may still create files.
+fn remove_while_in_use(path: &Path) {
+    for _ in 0..REMOVALS_MAX {
+        match fs::remove_dir_all(path) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+            // The process is about to end, and what remains contains no data.
+            _ => return,
+        }
+    }
 }
 
 impl Directory {
