@@ -146,6 +146,8 @@ pub struct Report {
     pub role: Role,
     /// The agent has not started its server, because it has found no primary and may not start as the primary itself.
     pub is_waiting: bool,
+    /// The waiting server was a replica when the group stopped, and waits for its primary.
+    pub awaits_primary: bool,
     /// The server had no data when it started.
     pub is_empty: bool,
     /// The epoch in which the known primary was elected.

@@ -17,6 +17,8 @@ pub(super) enum PeerState {
         /// The pod has no data.
         is_empty: bool,
     },
+    /// The pod has data, and waits for the pod that it replicated from.
+    AwaitsPrimary,
     /// The pod does not respond.
     Unreachable,
 }
@@ -93,8 +95,9 @@ pub(super) fn decide(
     let reply =
         |name: &str| others.iter().find(|(other, _)| *other == name).map(|(_, reply)| reply);
     let others = || facts.servers.iter().filter(|peer| peer.name != own.name);
-    let all_wait =
-        others().all(|peer| matches!(reply(&peer.name), Some(PeerState::Waiting { .. })));
+    let all_wait = others().all(|peer| {
+        matches!(reply(&peer.name), Some(PeerState::Waiting { .. } | PeerState::AwaitsPrimary))
+    });
     let all_empty = own.is_empty
         && others().all(|peer| reply(&peer.name) == Some(&PeerState::Waiting { is_empty: true }));
     let epoch = match history {
@@ -116,10 +119,14 @@ pub(super) fn decide(
 /// Returns whether a replica with data should wait for the pod `primary` before it starts, given the replies of the other servers.
 ///
 /// When a whole group stops, the primary may acknowledge writes after its replicas have exited. If two replicas came back first,
-/// they would elect one of themselves and those writes would be lost.
+/// they would elect one of themselves and those writes would be lost. If the group stopped during a switchover, all
+/// servers can be replicas, and would wait for each other.
 pub(super) fn awaits_primary(primary: &str, others: &[(&str, PeerState)]) -> bool {
-    let has_lost_data = others.contains(&(primary, PeerState::Waiting { is_empty: true }));
-    named(others).is_none() && !has_lost_data
+    let empty = PeerState::Waiting { is_empty: true };
+    let none_was_primary =
+        others.iter().all(|(_, state)| *state == PeerState::AwaitsPrimary || *state == empty);
+    let has_lost_data = others.contains(&(primary, empty));
+    named(others).is_none() && !has_lost_data && !none_was_primary
 }
 
 #[cfg(test)]
@@ -167,6 +174,11 @@ mod tests {
             (PeerState::Unreachable, EMPTY, true),
             (FULL, FULL, true),
             (EMPTY, FULL, false),
+            // The group stopped during a switchover.
+            (PeerState::AwaitsPrimary, PeerState::AwaitsPrimary, false),
+            (PeerState::AwaitsPrimary, EMPTY, false),
+            (PeerState::AwaitsPrimary, PeerState::Unreachable, true),
+            (FULL, PeerState::AwaitsPrimary, true),
             (names("b.x", 1), FULL, false),
             // The group did not stop, or the other replica's wait has timed out.
             (PeerState::Unreachable, names("b.x", 1), false),

@@ -31,6 +31,7 @@ fn query_one(peer: &Peer, group: &str, connector: &Connector) -> PeerState {
         return PeerState::ReportsPrimary(primary, epoch);
     }
     match report(&peer.host) {
+        Some(report) if report.awaits_primary => PeerState::AwaitsPrimary,
         Some(report) if report.is_waiting => PeerState::Waiting { is_empty: report.is_empty },
         _ => PeerState::Unreachable,
     }

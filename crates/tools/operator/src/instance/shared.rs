@@ -65,6 +65,8 @@ struct State {
     labelled_replica: Option<Millis>,
     has_stale_name: bool,
     problem: Option<String>,
+    /// While the process is waiting: whether it waits for the previous primary.
+    awaits_primary: bool,
 }
 
 /// The agent's state, shared between threads.
@@ -94,8 +96,9 @@ impl SharedState {
     }
 
     /// Records that the server cannot be started yet. `is_empty` specifies whether the data directory is empty.
-    pub(super) fn wait(&self, is_empty: bool, reason: &str) {
+    pub(super) fn wait(&self, is_empty: bool, awaits_primary: bool, reason: &str) {
         let mut state = self.0.lock();
+        state.awaits_primary = awaits_primary;
         (state.process, state.is_empty) = (Process::Waiting, is_empty);
         state.problem = Some(reason.to_owned());
     }
@@ -168,6 +171,7 @@ impl SharedState {
                 role
             },
             is_waiting: state.process == Process::Waiting,
+            awaits_primary: state.process == Process::Waiting && state.awaits_primary,
             is_empty: state.is_empty,
             epoch,
             primary: state.seen.primary.clone(),

@@ -167,7 +167,7 @@ impl Supervisor<'_> {
             Err(reason) => {
                 self.next = base::clock::monotonic() + RETRY_INTERVAL;
                 let is_empty = previous_run::is_empty(&self.agent.paths.data());
-                self.agent.shared.wait(is_empty, &reason);
+                self.agent.shared.wait(is_empty, self.waiting_since.is_some(), &reason);
                 if self.last_reason != reason {
                     log(&format!("waiting: {reason}"));
                     self.last_reason = reason;
