@@ -285,8 +285,7 @@ fn shard_backups_are_restored_into_a_cluster_of_another_size() {
 #[test]
 fn one_backup_covers_a_cluster_and_tracks_slot_migrations() {
     const KEYS: usize = 300;
-    // With a short node timeout, a slow fsync on a busy host makes a primary lose its lease.
-    let nodes = crate::cluster::cluster_with(&["--cluster-node-timeout", "5000"]);
+    let nodes = crate::cluster::cluster();
     // The node forwards commands to the owners of their keys.
     nodes[1].ok("config set cluster-forward yes");
     let mut client = nodes[1].server.connect();

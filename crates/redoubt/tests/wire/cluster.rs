@@ -4,11 +4,12 @@ use crate::server::{Server, ask, wait_until};
 use resp::value::Value;
 use tempfile::TempDir;
 
+/// The node timeout is long enough that a busy host causes no failover.
 const ENABLED: &[&str] = &[
     "--cluster-enabled",
     "yes",
     "--cluster-node-timeout",
-    "1000",
+    "5000",
     "--repl-diskless-sync-delay",
     "0",
 ];
@@ -72,7 +73,11 @@ pub(crate) fn cluster_with(more: &[&str]) -> Vec<Node> {
             text.contains("cluster_known_nodes:4\r\n") && text.contains("cluster_state:ok\r\n")
         });
     }
-    nodes[3].ok(&format!("cluster replicate {}", first.ask("cluster myid")));
+    let primary = first.ask("cluster myid");
+    nodes[3].ok(&format!("cluster replicate {primary}"));
+    for node in &nodes {
+        node.wait("cluster nodes", |text| text.contains(&format!("slave {primary}")));
+    }
     nodes[3].wait("info replication", |text| text.contains("master_link_status:up"));
     nodes
 }

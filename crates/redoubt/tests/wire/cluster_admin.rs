@@ -1,6 +1,6 @@
 //! Administering a cluster: announced names, plaintext and TLS ports, and the repair of interrupted migrations.
 
-use crate::cluster::{Node, cluster, cluster_with, start_with};
+use crate::cluster::{Node, cluster, start_with};
 use crate::server::{Client, Process, Server, ask, wait_until};
 use std::fs;
 use std::net::TcpStream;
@@ -24,15 +24,11 @@ fn start(options: &[&str]) -> Node {
     start_with(tempfile::tempdir().unwrap(), options).expect("a node")
 }
 
-/// Options for tests that must not be disturbed by a failover on a busy host.
-const LONG_NODE_TIMEOUT: [&str; 2] = ["--cluster-node-timeout", "5000"];
-
 #[test]
 fn nodes_that_announce_host_names_form_a_cluster_and_replicate() {
     // The CLI creates the cluster, because CLUSTER MEET accepts only addresses. One node announces no name.
     let names = ["localhost", "LOCALHOST", "", "localhost"];
-    let nodes = names
-        .map(|name| start(&[&LONG_NODE_TIMEOUT[..], &["--cluster-announce-ip", name]].concat()));
+    let nodes = names.map(|name| start(&["--cluster-announce-ip", name]));
     let [first, second, third, replica] = nodes.each_ref().map(address);
     cli(&format!("--cluster create {first} {second} {third} --cluster-yes"));
     // Slot 866, of the first node.
@@ -84,7 +80,7 @@ fn clients_of_both_connection_types_can_reshard_whatever_the_bus_uses() {
         let nodes = tls_ports.each_ref().map(|port| {
             let files = ["--tls-ca-cert-file", &ca, "--tls-cert-file", &certificate];
             let more = ["--tls-key-file", &key, "--tls-port", port, "--tls-cluster", tls_cluster];
-            start(&[&LONG_NODE_TIMEOUT[..], &files, &more].concat())
+            start(&[&files[..], &more].concat())
         });
         nodes[0].ok("cluster addslotsrange 0 8191");
         nodes[1].ok("cluster addslotsrange 8192 16383");
@@ -128,7 +124,7 @@ fn key_counts(nodes: &[Node], slot: u16) -> [String; 2] {
 
 #[test]
 fn one_run_of_fix_closes_an_interrupted_migration_with_all_keys() {
-    let nodes = cluster_with(&LONG_NODE_TIMEOUT);
+    let nodes = cluster();
     // Slots 866, 3300 and 3168, of the first node.
     for (tag, moved, expected) in [("hello", 7, [0, 10]), ("b", 3, [10, 0]), ("f", 10, [0, 10])] {
         let slot = interrupt(&nodes[0], &nodes[1], tag, moved);

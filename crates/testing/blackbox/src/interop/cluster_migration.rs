@@ -81,7 +81,7 @@ fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]
     let id = |node: &Node| node.query(&["CLUSTER", "MYID"]);
     let primaries = &old[..SHARDS];
     // Step 1: check the cluster.
-    manage(context, &["check", &address(&old[0])])?;
+    check(context, &old[0])?;
     // Step 2: add the new nodes as replicas.
     for (primary, replica) in primaries.iter().zip(new) {
         let (joining, member, primary) = (address(replica), address(primary), id(primary)?);
@@ -107,12 +107,18 @@ fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]
         primary.linked()?;
     }
     // Step 5: check again, then remove the old nodes.
-    manage(context, &["check", &address(&new[0])])?;
+    check(context, &new[0])?;
     for node in old {
         manage(context, &["del-node", &address(&new[0]), &id(node)?])?;
     }
     shards::serve_everything(new)?;
     await_writes(writers)
+}
+
+/// Runs `--cluster check` until it succeeds. After a failover, the nodes disagree until gossip has reached all of them.
+fn check(context: &CaseContext, node: &Node) -> Outcome {
+    let check = || manage(context, &["check", &address(node)]);
+    wait::until("nodes that agree", LIMIT_MS, || check().ok()).or_else(|_| check())
 }
 
 /// Sends CLUSTER FAILOVER, and again if it times out.

@@ -15,8 +15,8 @@ use resp::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The timeout for the sentinels to agree on a new primary.
-const FAILOVER_MS: u64 = 30_000;
+/// The timeout for the sentinels to agree on a new primary. Each split vote among Redis sentinels adds 20 s.
+const FAILOVER_MS: u64 = 120_000;
 /// The events of a failover, as listed in the guide's first scenario.
 const EVENTS: [&str; 10] = [
     "+sdown",

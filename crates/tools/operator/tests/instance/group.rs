@@ -18,8 +18,8 @@ use tempfile::TempDir;
 const SERVERS: u8 = 3;
 const PORT: u16 = 6379;
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for any awaited condition.
-const WAIT_MAX_MS: u64 = 30_000;
+/// The timeout for any awaited condition. It allows for a failover on a busy host.
+const WAIT_MAX_MS: u64 = 90_000;
 
 /// The number of groups that this process has started.
 static GROUPS: AtomicU8 = AtomicU8::new(0);
@@ -33,15 +33,9 @@ pub struct Group {
 }
 
 /// Waits until `holds` returns a value.
-pub fn wait<T>(what: &str, mut holds: impl FnMut() -> Option<T>) -> T {
-    let began = base::clock::monotonic();
-    loop {
-        if let Some(found) = holds() {
-            return found;
-        }
-        assert!(base::clock::monotonic().since(began).0 < WAIT_MAX_MS, "timed out: {what}");
-        thread::yield_now();
-    }
+#[track_caller]
+pub fn wait<T>(what: &str, holds: impl FnMut() -> Option<T>) -> T {
+    harness::wait::until(what, WAIT_MAX_MS, holds).unwrap()
 }
 
 impl Group {
@@ -185,6 +179,10 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
+        for at in (0..SERVERS).filter(|_| thread::panicking()) {
+            let log = fs::read_to_string(self.directory.path().join(format!("{at}.log")));
+            eprintln!("The log of {}:\n{}", name(at), log.unwrap_or_default());
+        }
         for agent in &mut self.agents {
             // Killing an agent does not stop its server.
             let id = agent.id();
