@@ -18,8 +18,9 @@ use tempfile::TempDir;
 const SERVERS: u8 = 3;
 const PORT: u16 = 6379;
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for any awaited condition. It allows for a failover on a busy host.
-const WAIT_MAX_MS: u64 = 90_000;
+/// The timeout for any awaited condition. It is below the 60 s for which replicas wait for their previous primary, so
+/// that a group which stalls there fails.
+const WAIT_MAX_MS: u64 = 55_000;
 
 /// The number of groups that this process has started.
 static GROUPS: AtomicU8 = AtomicU8::new(0);
