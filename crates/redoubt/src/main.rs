@@ -21,9 +21,6 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The extensions that the server is built with.
-static EXTENSIONS: &[&server::Extension] = &[];
-
 /// The command to run.
 #[derive(Debug, PartialEq, Eq)]
 enum Role {
@@ -112,8 +109,8 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let code = match role {
-        Role::Server => server::main(&called_as, &texts, false, EXTENSIONS),
-        Role::Sentinel => server::main(&called_as, &texts, true, EXTENSIONS),
+        Role::Server => server::main(&called_as, &texts, false, bundle::EXTENSIONS),
+        Role::Sentinel => server::main(&called_as, &texts, true, bundle::EXTENSIONS),
         Role::Cli => cli::run(&name, &rest),
         Role::Benchmark => benchmark::run(&name, &rest),
         Role::CheckRdb => {

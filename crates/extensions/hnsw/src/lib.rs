@@ -1,0 +1,1 @@
+//! Approximate nearest neighbor search in a hierarchical navigable small world (HNSW) graph.
