@@ -47,6 +47,11 @@ impl Settings {
         self.extensions.values.get(self.extensions.position(name.as_bytes())?).map(Cell::plain)
     }
 
+    /// Returns the value of an extension's integer setting, or 0 if there is no such setting.
+    pub fn extension_number(&self, name: &str) -> i64 {
+        if let Some(Plain::Number(number)) = self.extension_value(name) { number } else { 0 }
+    }
+
     /// Iterates over all rows, in the order of [`Settings::cells`].
     pub(crate) fn rows(&self) -> impl Iterator<Item = &'static Row> + use<> {
         ROWS.iter().chain(self.extensions.rows)

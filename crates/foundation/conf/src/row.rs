@@ -251,14 +251,22 @@ impl Row {
         Row::new(name, Kind::List { default, canon })
     }
 
-    pub(crate) const fn unit(mut self, new: Unit) -> Row {
+    /// Sets the unit of a number.
+    pub const fn unit(mut self, new: Unit) -> Row {
         if let Kind::Number { default, min, max, .. } = self.kind {
             self.kind = Kind::Number { default, min, max, unit: new };
         }
         self
     }
 
-    pub(crate) const fn canon(mut self, new: TextCanon) -> Row {
+    /// Sets the description of an extension's setting, for the reference.
+    pub const fn describe(mut self, summary: &'static str) -> Row {
+        self.summary = summary;
+        self
+    }
+
+    /// Sets the validator of a string.
+    pub const fn canon(mut self, new: TextCanon) -> Row {
         if let Kind::Text { default, .. } = self.kind {
             self.kind = Kind::Text { default, canon: new };
         }

@@ -2,11 +2,11 @@
 
 use crate::corpus::samples::{mutate, samples, times, with_footer};
 use crate::harness::Server;
-use crate::malformed::{ArgGenerator, KEYS, rows};
-use base::random::Random;
+use crate::malformed::{KEYS, rows};
 use engine::Command;
 use spec::Flag;
 use std::sync::atomic::Ordering;
+use testnode::ArgGenerator;
 
 /// The number of rounds, each with different payloads.
 const ROUNDS: u64 = 12;
@@ -60,12 +60,12 @@ fn restore(
     server: &mut Server,
     key: &str,
     bodies: &[(Vec<u8>, u16)],
-    generator: &mut ArgGenerator,
+    generator: &mut ArgGenerator<'_>,
 ) -> Option<Vec<u8>> {
     let (body, version) = &bodies[generator.below(bodies.len())];
     for _ in 0..OFFERS_MAX {
         let mut body = body.clone();
-        mutate(&mut body, 0, &mut generator.0);
+        mutate(&mut body, 0, &mut generator.random);
         let payload = with_footer(body, *version);
         let reply = server.run(&[b"restore", key.as_bytes(), b"0", &payload, b"replace"]).0;
         assert!(
@@ -90,7 +90,7 @@ fn what_is_restored_survives_commands() {
         })
         .collect();
     let (bodies, mut server) = (bodies(), Server::new());
-    let mut generator = ArgGenerator(Random::from_seed(times(ROUNDS)));
+    let mut generator = ArgGenerator::new(times(ROUNDS), &KEYS);
     let mut accepted = 0;
     for _ in 0..times(ROUNDS) {
         server.session = server.other_session();
@@ -108,7 +108,7 @@ fn what_is_restored_survives_commands() {
             let (name, command) = &rows[generator.below(rows.len())];
             let mut words: Vec<String> = name.split(' ').map(str::to_owned).collect();
             generator.all(command.spec.args, &mut words);
-            if generator.0.one_in(4) {
+            if generator.random.one_in(4) {
                 generator.mutate(&mut words);
             }
             let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();

@@ -43,8 +43,6 @@ mod sampling;
 pub mod scripting;
 pub mod server;
 pub mod set;
-#[cfg(test)]
-mod shapes;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;

@@ -1,17 +1,13 @@
-//! Runs every command with random, mostly slightly invalid arguments generated from its row. Checks that no command
-//! panics, that each request gets one well-formed reply (`shapes.rs`), that an error leaves all keys and the
-//! replication log unchanged, and that commands not flagged as writes do not write.
+//! Runs every built-in command with random, mostly slightly invalid arguments. See [`Malformed`].
 
-use crate::harness::{Contents, Server};
-use base::random::Random;
+use crate::harness::Server;
 use engine::Command;
-use engine::context::Outcome;
 use keyspace::SHARD_COUNT;
-use resp::reply::Protocol;
-use spec::{Arg, ArgKind, Flag, KeyFlag};
+use spec::Flag;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
+use testnode::{ArgGenerator, Malformed};
 
 /// The number of requests per command and protocol.
 const REQUESTS: usize = 30;
@@ -35,34 +31,6 @@ pub(crate) const FILLING: [&str; 12] = [
 pub(crate) const KEYS: [&str; 12] = [
     "string", "int", "timed", "bits", "log", "list", "ints", "set", "hash", "zset", "stream",
     "none",
-];
-const WORDS: [&str; 26] = [
-    "",
-    "0",
-    "1",
-    "-1",
-    "2",
-    "3",
-    "10",
-    "9223372036854775807",
-    "-9223372036854775808",
-    "9223372036854775808",
-    "99999999999999999999",
-    "1.5",
-    "-0.0",
-    "nan",
-    "inf",
-    "-inf",
-    "1e400",
-    "a",
-    "b",
-    "(1",
-    "[a",
-    "1-1",
-    "*",
-    "$",
-    "\u{0}\u{ff}\r\n",
-    "no such word",
 ];
 
 /// Commands that terminate the process or the connection, have effects outside the keyspace, or run self-tests for
@@ -88,63 +56,6 @@ const LEFT_OUT: &[&str] = &[
     "sync",
 ];
 
-/// Generates random arguments from a command's row.
-pub(crate) struct ArgGenerator(pub(crate) Random);
-
-impl ArgGenerator {
-    fn pick<'a>(&mut self, from: &[&'a str]) -> &'a str {
-        from[self.below(from.len())]
-    }
-
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.0.below(bound as u64)).unwrap()
-    }
-
-    pub(crate) fn all(&mut self, args: &[Arg], words: &mut Vec<String>) {
-        for arg in args {
-            if arg.optional && !self.0.one_in(3) {
-                continue;
-            }
-            let times = if arg.multiple { 1 + self.below(3) } else { 1 };
-            for _ in 0..times {
-                words.extend(arg.token.map(str::to_owned));
-                self.one(arg, words);
-            }
-        }
-    }
-
-    fn one(&mut self, arg: &Arg, words: &mut Vec<String>) {
-        let word = match arg.kind {
-            ArgKind::Word => return,
-            ArgKind::Block(args) => return self.all(args, words),
-            ArgKind::OneOf(choices) => {
-                let choice = choices[self.below(choices.len())];
-                return self.all(&[Arg { optional: false, ..choice }], words);
-            }
-            _ if self.0.one_in(8) => self.pick(&WORDS),
-            ArgKind::Key => self.pick(&KEYS),
-            ArgKind::Integer | ArgKind::UnixTime => self.pick(&["0", "1", "2", "-1", "3", "100"]),
-            ArgKind::Double => self.pick(&["0", "1", "-2.5", "0.001"]),
-            ArgKind::Pattern => self.pick(&["*", "s*", "[", "?"]),
-            ArgKind::Bytes => self.pick(&["a", "b", "c", "1", "hello", "g", "1-1", "-", "+", "("]),
-        };
-        words.push(word.to_owned());
-    }
-
-    /// Randomly drops, duplicates, replaces or swaps arguments.
-    pub(crate) fn mutate(&mut self, words: &mut Vec<String>) {
-        while words.len() > 1 && self.0.one_in(3) {
-            let at = 1 + self.below(words.len() - 1);
-            match self.below(4) {
-                0 => drop(words.remove(at)),
-                1 => words.insert(at, words[at].clone()),
-                2 => self.pick(&WORDS).clone_into(&mut words[at]),
-                _ => words.swap(at, 1),
-            }
-        }
-    }
-}
-
 /// Returns every command and subcommand with its full name.
 pub(crate) fn rows() -> Vec<(String, &'static Command)> {
     let mut rows = Vec::new();
@@ -164,57 +75,10 @@ pub(crate) fn rows() -> Vec<(String, &'static Command)> {
     rows
 }
 
-/// Runs one request. `held` has the contents of the keyspace and is updated afterwards.
-fn run_request(server: &mut Server, words: &[String], command: &Command, held: &mut Contents) {
-    let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
-    let protocol = server.session.protocol;
-    server.session = server.other_session();
-    server.session.protocol = protocol;
-    let (reply, outcome) = server.run(&bytes);
-    let now = server.contents();
-    let flags = command.spec.flag_set();
-    let text = String::from_utf8_lossy(&reply);
-    let is_error = text.starts_with('-');
-    // PFCOUNT is read-only, but caches its result in the value.
-    let changes = command.spec.keys.iter().any(|key| key.flags.contains(&KeyFlag::ReadWrite));
-    let may_change = !is_error && (flags.has(Flag::Write) || changes);
-    if !may_change {
-        assert!(now == *held, "{words:?} returns {text} and changes a key");
-    }
-    let logged = server.logged_args();
-    if is_error || !may_change && !flags.has(Flag::PubSub) {
-        assert!(logged.is_empty(), "{words:?} returns {text} and is logged");
-    }
-    let is_silent = words[..2.min(words.len())].join(" ") == "client reply";
-    if matches!(outcome, Outcome::Done) && !is_silent {
-        assert!(!reply.is_empty(), "{words:?} has no reply");
-    }
-    *held = now;
-}
-
 #[test]
 fn an_error_changes_nothing_and_every_request_has_one_reply() {
-    let (mut server, mut generator) = (Server::new(), ArgGenerator(Random::from_seed(11)));
-    for (name, command) in rows() {
-        for protocol in [Protocol::Resp2, Protocol::Resp3] {
-            server.session = server.other_session();
-            server.line("flushall");
-            for line in FILLING {
-                let reply = server.line(line);
-                assert!(!reply.starts_with('-'), "{line} returns {reply}");
-            }
-            server.logged_args();
-            server.session.protocol = protocol;
-            let mut held = server.contents();
-            for _ in 0..REQUESTS {
-                let mut words: Vec<String> = name.split(' ').map(str::to_owned).collect();
-                generator.all(command.spec.args, &mut words);
-                generator.mutate(&mut words);
-                run_request(&mut server, &words, command, &mut held);
-            }
-        }
-    }
-    assert!(server.node().data().failure.panics.load(std::sync::atomic::Ordering::Relaxed) == 0);
+    let malformed = Malformed { filling: &FILLING, keys: &KEYS, words: &[], requests: REQUESTS };
+    malformed.check_rows(&mut Server::new(), &rows());
 }
 
 /// A command that takes longer than this is assumed to be waiting for a shard lock.
@@ -222,7 +86,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_command_without_keys_locks_shards_only_if_flagged() {
-    let (mut server, mut generator) = (Server::new(), ArgGenerator(Random::from_seed(12)));
+    let (mut server, mut generator) = (Server::new(), ArgGenerator::new(12, &KEYS));
     let (held, is_held) = mpsc::channel();
     let (ended, has_ended) = mpsc::channel();
     let node = server.node();

@@ -1,14 +1,14 @@
 //! Tests that the ACL check covers every key that a command looks up.
 
 use crate::harness::{Contents, Server};
-use crate::malformed::{ArgGenerator, FILLING, rows};
+use crate::malformed::{FILLING, KEYS, rows};
 use acl::AccessCheck;
-use base::random::Random;
 use engine::Command;
 use engine::args::OwnedRequest;
 use engine::context::Outcome;
 use engine::keys::lookups;
 use spec::Flag;
+use testnode::ArgGenerator;
 
 /// The number of requests per command, and the maximum for a command that has not yet looked up a key.
 const REQUESTS: [usize; 2] = [15, 4000];
@@ -32,7 +32,7 @@ fn fill(server: &mut Server) -> Contents {
 /// key that it changes must be checked for write access.
 #[test]
 fn commands_look_up_only_checked_keys() {
-    let (mut server, mut generator) = (Server::new(), ArgGenerator(Random::from_seed(13)));
+    let (mut server, mut generator) = (Server::new(), ArgGenerator::new(13, &KEYS));
     let mut before = fill(&mut server);
     for (name, command) in rows().into_iter().filter(|(_, command)| looks_for_keys(command)) {
         // WATCH locks the shards itself.

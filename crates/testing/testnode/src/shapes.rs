@@ -1,4 +1,4 @@
-//! Checks that every reply in this crate's tests has a shape that the command's row declares.
+//! Checks that every reply in a test has a shape that the command's row declares.
 
 use engine::CommandEntry;
 use resp::reply::Protocol;
