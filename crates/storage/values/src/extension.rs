@@ -85,6 +85,8 @@ pub enum Field<'a> {
     Double(f64),
     /// A byte string.
     Bytes(&'a [u8]),
+    /// One large byte string, in parts. It is saved without compression or a contiguous copy.
+    Chunks(&'a [Arc<[u8]>]),
 }
 
 /// A value of a type that an extension defines.
@@ -133,6 +135,7 @@ impl ExtensionRef {
             Field::Float(number) => visit(&number.to_le_bytes()),
             Field::Double(number) => visit(&number.to_le_bytes()),
             Field::Bytes(bytes) => visit(bytes),
+            Field::Chunks(chunks) => chunks.iter().for_each(|chunk| visit(chunk)),
         });
     }
 }

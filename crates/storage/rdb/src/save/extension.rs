@@ -6,7 +6,7 @@ use std::io;
 use values::{ExtensionRef, Field};
 
 impl Encoder {
-    /// Appends the type ID and the fields of `value`, and calls `between` after each field, which may drain `out`.
+    /// Appends the type ID and the fields of `value`, and calls `between` after each field or chunk, which may drain `out`.
     pub fn push_extension(
         &mut self,
         out: &mut Vec<u8>,
@@ -24,16 +24,23 @@ impl Encoder {
         between: &mut dyn FnMut(&mut Vec<u8>),
     ) {
         value.save(&mut |field| {
-            self.push_field(out, field);
+            self.push_field(out, field, between);
             between(out);
         });
         push_length(out, module_field::END);
     }
 
-    fn push_field(&mut self, out: &mut Vec<u8>, field: Field<'_>) {
+    fn push_field(
+        &mut self,
+        out: &mut Vec<u8>,
+        field: Field<'_>,
+        between: &mut dyn FnMut(&mut Vec<u8>),
+    ) {
         match field {
             // Redis writes and expects the code of unsigned integers for both.
-            Field::Signed(number) => self.push_field(out, Field::Unsigned(number.cast_unsigned())),
+            Field::Signed(number) => {
+                self.push_field(out, Field::Unsigned(number.cast_unsigned()), between)
+            }
             Field::Unsigned(number) => {
                 push_length(out, module_field::UNSIGNED);
                 push_length(out, number);
@@ -50,6 +57,14 @@ impl Encoder {
                 push_length(out, module_field::STRING);
                 self.push_bytes(out, bytes);
             }
+            Field::Chunks(chunks) => {
+                push_length(out, module_field::STRING);
+                push_length(out, chunks.iter().map(|chunk| chunk.len() as u64).sum());
+                for chunk in chunks {
+                    out.extend_from_slice(chunk);
+                    between(out);
+                }
+            }
         }
     }
 }
@@ -63,7 +78,7 @@ impl<W: io::Write> Writer<W> {
         self.record(|encoder, out| {
             out.push(opcode::MODULE_AUX);
             push_length(out, value.module_type().0);
-            encoder.push_field(out, Field::Unsigned(module_field::BEFORE_KEYS));
+            encoder.push_field(out, Field::Unsigned(module_field::BEFORE_KEYS), &mut |_| {});
             encoder.push_fields(out, value, &mut |_| {});
         })
     }

@@ -14,10 +14,12 @@
 mod check;
 mod dense;
 mod estimate;
-mod hash;
 mod sparse;
 
 pub use check::self_test;
+
+/// The seed with which Redis hashes elements.
+const HASH_SEED: u64 = 0xadc8_3b19;
 
 /// The number of registers.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
@@ -62,7 +64,7 @@ pub struct Observation {
 impl Observation {
     /// Hashes `element` and returns its register and run length.
     pub fn of(element: &[u8]) -> Observation {
-        let hash = hash::murmur(element);
+        let hash = crate::murmur64(element, HASH_SEED);
         let register = usize::from(hash.to_le_bytes()[0]) | usize::from(hash.to_le_bytes()[1]) << 8;
         let run = (hash >> INDEX_BITS | 1 << RUN_BITS).trailing_zeros() + 1;
         Observation { register: register % REGISTERS, run: run.to_le_bytes()[0] }

@@ -1,14 +1,14 @@
-//! `MurmurHash64A` with the seed that Redis uses. Input is read as little-endian on every platform.
+//! `MurmurHash64A`, the hash of cardinality estimates and filters. Input is read as little-endian on every platform.
 //!
 //! Source: Austin Appleby's `MurmurHash2`, 64-bit version, in the public domain.
 
-const SEED: u64 = 0xadc8_3b19;
 const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
 const SHIFT: u32 = 47;
 
 /// Returns the hash of `bytes`. O(N).
-pub(super) fn murmur(bytes: &[u8]) -> u64 {
-    let mut hash = SEED ^ (bytes.len() as u64).wrapping_mul(FACTOR);
+#[inline]
+pub fn murmur64(bytes: &[u8], seed: u64) -> u64 {
+    let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(FACTOR);
     let (words, tail) = bytes.as_chunks::<8>();
     for word in words {
         let mut word = u64::from_le_bytes(*word).wrapping_mul(FACTOR);
