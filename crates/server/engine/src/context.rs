@@ -4,6 +4,7 @@ use crate::args::Request;
 use crate::command::CommandEntry;
 use crate::connections::blocking::{Wait, Waiter};
 use crate::connections::session::{Blocked, Session};
+use crate::connections::tracking;
 use crate::data::migration::{Migration, SerializedKey, Target};
 use crate::effects::{Effects, Event};
 use crate::keys::Keys;
@@ -43,6 +44,32 @@ impl Context<'_> {
     /// Returns whether the command may block. It may not in a transaction or in the replication stream.
     pub fn may_block(&self) -> bool {
         !self.session.executing && !self.session.info.primary
+    }
+
+    /// Unlocks the key of a single-key command, which continues on a counted reference to its value. Returns whether it
+    /// did. The handler must not have changed anything, and must not access keys until [`Context::relock_key`].
+    ///
+    /// The lock is retained in transactions, scripts and replayed streams, whose later commands need it; for tracking
+    /// clients, whose reads are recorded under it; and for writes that could not take it again.
+    pub fn unlock_key(&mut self) -> bool {
+        let may_unlock = self.may_block()
+            && !self.session.is_replaying
+            && !self.session.info.tracks(tracking::flag::ON)
+            && !(self.command.may_change && self.node.data().reservations.any());
+        if may_unlock {
+            self.keys.release_one();
+        }
+        may_unlock
+    }
+
+    /// Locks `key` again after [`Context::unlock_key`]. Its value may have changed. If this returns false, the request
+    /// is parked and runs again from the start, so the handler must return without a reply.
+    pub fn relock_key(&mut self, key: &[u8]) -> bool {
+        let is_locked = self.keys.try_relock(key) && !self.node.data().reservations.any();
+        if !is_locked {
+            *self.outcome = Outcome::Parked;
+        }
+        is_locked
     }
 
     /// Declares `changes` changes of `key` with the notification `event`, followed by a deletion event if `has_gone`.

@@ -60,6 +60,8 @@ pub fn type_name(entry: &Entry) -> Cow<'static, str> {
 pub(crate) trait LockedShards {
     fn shard(&mut self, index: u16) -> Option<&mut Shard>;
     fn release(&mut self);
+    fn release_one(&mut self);
+    fn try_lock(&mut self, index: u16) -> bool;
 }
 
 impl LockedShards for LockSet<'_> {
@@ -70,6 +72,14 @@ impl LockedShards for LockSet<'_> {
 
     fn release(&mut self) {
         LockSet::release(self);
+    }
+
+    fn release_one(&mut self) {
+        LockSet::release_one(self);
+    }
+
+    fn try_lock(&mut self, index: u16) -> bool {
+        self.extend(&[index])
     }
 }
 
@@ -465,6 +475,16 @@ impl<'a> Keys<'a> {
     /// Returns a shard that the command has locked or, with exclusive access, may lock.
     pub fn shard_at(&mut self, index: u16) -> Option<&mut Shard> {
         self.locks.shard(index)
+    }
+
+    /// Unlocks the shard of a single-key command.
+    pub(crate) fn release_one(&mut self) {
+        self.locks.release_one();
+    }
+
+    /// Locks the shard of `key` again after [`Keys::release_one`], if it is free.
+    pub(crate) fn try_relock(&mut self, key: &[u8]) -> bool {
+        self.locks.try_lock(KeyLocation::of(key).shard())
     }
 
     /// Unlocks shards that were only scanned.

@@ -109,6 +109,11 @@ impl<'a> LockSet<'a> {
             })
     }
 
+    /// Unlocks the shard of a single-key command.
+    pub fn release_one(&mut self) {
+        self.one = None;
+    }
+
     /// Unlocks the shards that were locked on demand under `all`, so that iterating over the keyspace does not
     /// accumulate locks.
     pub fn release(&mut self) {

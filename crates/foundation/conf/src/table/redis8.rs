@@ -58,9 +58,5 @@ macro_rules! redis8_settings {
         /// Accepted for compatibility; has no effect. Sets the element count at which a sparse array slice becomes
         /// dense in Redis, but Redoubt stores arrays as opaque values.
         array_sparse_kmax: Number = Row::number("array-sparse-kmax", 10, 0, 256).hidden();
-        /// Accepted for compatibility; has no effect. Redoubt stores vector sets as opaque values and runs no vector
-        /// set commands.
-        vset_force_single_threaded_execution: Flag =
-            Row::flag("vset-force-single-threaded-execution", false).hidden();
     } } };
 }

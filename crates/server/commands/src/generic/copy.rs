@@ -2,8 +2,12 @@
 //! only the keys declared in the rows need to be locked.
 
 use crate::database::{db_index, refuse_with_one_database};
+use engine::data::image;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use keyspace::Entry;
+use persist::snapshot;
+use rdb::{Encoder, payload};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
 /// COPY.
@@ -75,16 +79,14 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if db == cx.keys.db && from == to {
         return Err(same_object_error());
     }
-    // Redis cannot copy a vector set, so the key would be missing on a Redis replica.
-    let own_db = cx.keys.db;
-    let source = cx.keys.peek_in(own_db, from).and_then(engine::keys::opaque);
-    if source.is_some_and(|value| value.type_name() == "vectorset") {
-        return Err(CommandError::text("ERR not supported for this module key"));
-    }
     let copied = cx.keys.find(from).map(|entry| entry.copied(to));
     let free = replace || cx.keys.peek_in(db, to).is_none();
     let done = match copied.filter(|_| free) {
         Some(entry) => {
+            // Redis cannot copy a vector set, so the key would be missing on a Redis replica.
+            if engine::keys::type_name(&entry) == "vectorset" {
+                log_as_restore(cx, db, to, &entry);
+            }
             cx.keys.put_entry(db, entry);
             cx.effects.changed(db, to, Event::CopyTo);
             true
@@ -93,6 +95,14 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     cx.reply.integer(i64::from(done));
     Ok(())
+}
+
+/// Replicates the creation of `entry` at `key` as RESTORE.
+fn log_as_restore(cx: &mut Context<'_>, db: u32, key: &[u8], entry: &Entry) {
+    let dialect = snapshot::dialect(cx.node.settings());
+    let payload = payload::dump(&mut Encoder::new(true).with_dialect(dialect), image::saved(entry));
+    let at = entry.expire_at().map_or(0, |at| at.0).to_string();
+    cx.effects.log_instead(db, &[b"RESTORE", key, at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
 }
 
 fn move_key(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
