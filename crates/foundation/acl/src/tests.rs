@@ -132,7 +132,7 @@ fn rules_allow_and_deny_requests() {
         ("+@all ~* &* resetdbs", &["publish c", "auth x"], &["get a", "select 0"]),
         ("+@all ~* resetdbs ALLDBS", &["get a", "select 9", "flushall"], &[]),
         ("+@all ~* db=1 (+get ~a db=0)", &["get a", "select 1"], &["get b", "set a", "select 0"]),
-        ("+@all ~* -vadd -@array -module|load", &["get a", "flushall"], &[]),
+        ("+@all ~* -vadd -@search -module|load", &["get a", "flushall"], &[]),
         ("~* +vadd +@json +json.get", &[], &["get a", "flushall"]),
     ] {
         let (users, commands) = users_with_rules(rules);
@@ -184,8 +184,8 @@ fn users_are_serialized_as_in_redis() {
         ),
         ("db=1 reset", "off sanitize-payload resetchannels -@all"),
         (
-            "+@all -VADD -@Array -module|load +vsim|k -FT.DROPINDEX +vadd",
-            "off sanitize-payload resetchannels +@all -@array -module|load +vsim|k -ft.dropindex +vadd",
+            "+@all -VADD -@Search -module|load +vsim|k -FT.DROPINDEX +vadd",
+            "off sanitize-payload resetchannels +@all -@search -module|load +vsim|k -ft.dropindex +vadd",
         ),
     ] {
         let (users, _) = users_with_rules(rules);
@@ -470,7 +470,7 @@ fn rules_match_the_model() {
 #[test]
 fn damaged_files_are_refused_or_survive_a_round_trip() {
     let sample =
-        b"# c\nuser a on db=1,22 ~k +@all -vadd +json.get|x -@array (resetdbs +get) alldbs\n";
+        b"# c\nuser a on db=1,22 ~k +@all -vadd +json.get|x -@search (resetdbs +get) alldbs\n";
     let (disk, mut random) = (MemoryDisk::default(), Random::from_seed(11));
     let mut pick = |count: usize| usize::try_from(random.below(count as u64)).unwrap();
     let mut loaded = 0;

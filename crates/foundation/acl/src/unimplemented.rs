@@ -8,8 +8,7 @@
 
 /// Commands and subcommands, separated by white space.
 const COMMANDS: &str = "\
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
-    arring arscan arseek arset client|import-source cluster|flushslot cluster|syncslots clusterscan increx \
+    client|import-source cluster|flushslot cluster|syncslots clusterscan \
     module|load module|loadex module|unload trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks \
     vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
 
@@ -17,8 +16,8 @@ const COMMANDS: &str = "\
 const MODULE_PREFIXES: [&str; 11] =
     ["_ft", "bf", "cf", "cms", "ft", "json", "search", "tdigest", "timeseries", "topk", "ts"];
 
-const CATEGORIES: [&str; 9] =
-    ["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
+const CATEGORIES: [&str; 8] =
+    ["bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
 
 /// Returns `name` in lower case if it is an unimplemented command or subcommand.
 pub(crate) fn command(name: &[u8]) -> Option<String> {

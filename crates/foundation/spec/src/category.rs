@@ -14,6 +14,7 @@ pub enum Category {
     List,
     Hash,
     String,
+    Array,
     Bitmap,
     HyperLogLog,
     Geo,
@@ -32,7 +33,7 @@ pub enum Category {
 
 impl Category {
     /// The built-in categories, in the same order as in Redis.
-    pub const ALL: [Category; 21] = [
+    pub const ALL: [Category; 22] = [
         Category::Keyspace,
         Category::Read,
         Category::Write,
@@ -41,6 +42,7 @@ impl Category {
         Category::List,
         Category::Hash,
         Category::String,
+        Category::Array,
         Category::Bitmap,
         Category::HyperLogLog,
         Category::Geo,
@@ -67,6 +69,7 @@ impl Category {
             Category::List => "list",
             Category::Hash => "hash",
             Category::String => "string",
+            Category::Array => "array",
             Category::Bitmap => "bitmap",
             Category::HyperLogLog => "hyperloglog",
             Category::Geo => "geo",
@@ -93,6 +96,7 @@ pub fn categories(spec: &CommandSpec) -> Vec<Category> {
         _ if spec.ungrouped => {}
         Group::Generic => found.push(Category::Keyspace),
         Group::String => found.push(Category::String),
+        Group::Array => found.push(Category::Array),
         Group::Bitmap => found.push(Category::Bitmap),
         Group::Geo => found.push(Category::Geo),
         Group::Hash => found.push(Category::Hash),

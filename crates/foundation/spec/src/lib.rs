@@ -27,6 +27,8 @@ pub const REDIS_VERSION: &str = "7.4.0";
 /// The group of a command, as named in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {
+    /// Sparse arrays.
+    Array,
     /// Bit operations on strings.
     Bitmap,
     /// Slots and nodes of a cluster.
@@ -67,6 +69,7 @@ impl Group {
     /// Returns the name used in `COMMAND DOCS`.
     pub const fn name(self) -> &'static str {
         match self {
+            Group::Array => "array",
             Group::Bitmap => "bitmap",
             Group::Cluster => "cluster",
             Group::Connection => "connection",

@@ -37,7 +37,7 @@ fn output(arguments: &[&str]) -> String {
 fn opaque_data_survives_a_full_sync_and_a_save_and_is_reported() {
     let primary = start_with(&[b"\x07\x01v", VECTOR_SET, ARRAY, AUXILIARY], &[]);
     let replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
-    replica.wait_for_info("opaque_keys", 2);
+    replica.wait_for_info("opaque_keys", 1);
     assert_eq!(ask(&mut replica.connect(), "save"), "OK");
     let path = replica.dir.path().join("dump.rdb");
     let saved = fs::read(&path).unwrap();
@@ -45,11 +45,11 @@ fn opaque_data_survives_a_full_sync_and_a_save_and_is_reported() {
         assert!(saved.windows(record.len()).any(|window| window == record), "{record:?}");
     }
     let report = output(&["check-rdb", path.to_str().unwrap()]);
-    for line in ["1 keys of type vectorset are opaque", "1 keys of type array", "MODULE AUX for"] {
+    for line in ["1 keys of type vectorset are opaque", "MODULE AUX for"] {
         assert!(report.contains(line), "{report}");
     }
     let report = output(&["doctor", &format!("127.0.0.1:{}", replica.port)]);
-    assert!(report.contains("has 2 opaque keys: array=1,vectorset=1"), "{report}");
+    assert!(report.contains("has 1 opaque keys: vectorset=1"), "{report}");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn opaque_keys_migrate() {
     let reply =
         source.connect().call(&["migrate", "127.0.0.1", &port, "", "0", "60000", "keys", "v", "a"]);
     assert_eq!(reply.as_text().as_deref(), Some("OK"));
-    assert_eq!([source.info("opaque_keys"), target.info("opaque_keys")], [0, 2]);
+    assert_eq!([source.info("opaque_keys"), target.info("opaque_keys")], [0, 1]);
     assert_eq!(ask(&mut target.connect(), "type v"), "vectorset");
 }
 

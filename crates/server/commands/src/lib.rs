@@ -6,6 +6,7 @@
 
 #![allow(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
+pub mod array;
 pub mod bitmap;
 pub mod cluster;
 pub mod connection;
@@ -66,6 +67,7 @@ pub fn with_extensions(registry: Registry) -> Vec<&'static Command> {
 /// Returns the built-in commands, ordered by group.
 pub fn all() -> Vec<&'static Command> {
     [
+        array::COMMANDS,
         bitmap::COMMANDS,
         cluster::COMMANDS,
         connection::COMMANDS,

@@ -210,30 +210,30 @@ fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
 
 #[test]
 fn info_counts_opaque_keys_through_every_kind_of_change() {
-    /// DUMP of `ARSET a 0 x` in Redis 8.8.
-    const ARRAY: &[u8] = b"\x1c\x01\x00\x00\x03\x01x\x0e\x00\xadV\x8e\x03\x97b\x8e\x9c";
+    /// The payload of a rate limiter of Redis 8.12.
+    const GCRA: &[u8] = b"\x24\x05\x11\x00\x32\x07\x94\xa5\x01\xe5\x33\x0e";
     let mut fixture = ModuleFixture::new(true);
     let server = &mut fixture.server;
     assert_eq!(field(server, "rdb_last_load_keys_dropped"), "0");
-    assert_eq!(server.run(&[b"restore", b"a", b"0", ARRAY]).0, b"+OK\r\n");
+    assert_eq!(server.run(&[b"restore", b"a", b"0", GCRA]).0, b"+OK\r\n");
     for (line, keys, types) in [
-        ("copy doc second", "3", "ReJSON-RL=2,array=1"),
-        ("rename second third", "3", "ReJSON-RL=2,array=1"),
-        ("copy a third replace", "3", "ReJSON-RL=1,array=2"),
-        ("move third 1", "3", "ReJSON-RL=1,array=2"),
-        ("debug reload", "3", "ReJSON-RL=1,array=2"),
-        ("copy a {a}b", "4", "ReJSON-RL=1,array=3"),
-        ("del {a}b", "3", "ReJSON-RL=1,array=2"),
-        ("set doc text", "2", "array=2"),
-        ("flushdb", "1", "array=1"),
-        ("swapdb 0 1", "1", "array=1"),
+        ("copy doc second", "3", "ReJSON-RL=2,gcra=1"),
+        ("rename second third", "3", "ReJSON-RL=2,gcra=1"),
+        ("copy a third replace", "3", "ReJSON-RL=1,gcra=2"),
+        ("move third 1", "3", "ReJSON-RL=1,gcra=2"),
+        ("debug reload", "3", "ReJSON-RL=1,gcra=2"),
+        ("copy a {a}b", "4", "ReJSON-RL=1,gcra=3"),
+        ("del {a}b", "3", "ReJSON-RL=1,gcra=2"),
+        ("set doc text", "2", "gcra=2"),
+        ("flushdb", "1", "gcra=1"),
+        ("swapdb 0 1", "1", "gcra=1"),
         // Another key in the same shard, so that the counts outlive the expired key.
-        ("set {third}other v", "1", "array=1"),
+        ("set {third}other v", "1", "gcra=1"),
     ] {
         assert!(!server.line(line).starts_with('-'), "{line}");
         assert_eq!([field(server, "opaque_keys"), field(server, "opaque_types")], [keys, types]);
     }
-    server.check("scan 0 count 10000 type array", "*2\r\n$1\r\n0\r\n*1\r\n$5\r\nthird\r\n");
+    server.check("scan 0 count 10000 type gcra", "*2\r\n$1\r\n0\r\n*1\r\n$5\r\nthird\r\n");
     server.check("pexpire third 1", ":1\r\n");
     while server.line("dbsize") != ":1\r\n" {
         server.expire();

@@ -5,6 +5,13 @@
 #[allow(missing_docs, reason = "the names come from Redis and are self-explanatory")]
 pub enum Event {
     Append,
+    ArrayDelete,
+    ArrayDeleteRange,
+    ArrayInsert,
+    ArrayRing,
+    ArraySeek,
+    ArraySet,
+    ArraySetMany,
     CopyTo,
     Delete,
     Evicted,
@@ -78,6 +85,13 @@ impl Event {
     pub const fn name(self) -> (&'static str, u8) {
         match self {
             Event::Append => ("append", b'$'),
+            Event::ArrayDelete => ("ardel", b'a'),
+            Event::ArrayDeleteRange => ("ardelrange", b'a'),
+            Event::ArrayInsert => ("arinsert", b'a'),
+            Event::ArrayRing => ("arring", b'a'),
+            Event::ArraySeek => ("arseek", b'a'),
+            Event::ArraySet => ("arset", b'a'),
+            Event::ArraySetMany => ("armset", b'a'),
             Event::CopyTo => ("copy_to", b'g'),
             Event::Delete => ("del", b'g'),
             Event::Evicted => ("evicted", b'e'),

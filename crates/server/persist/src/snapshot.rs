@@ -369,9 +369,11 @@ fn unloadable_keys(keyspace: &Keyspace, dialect: Dialect) -> Option<String> {
     if dialect != Dialect::Valkey {
         return None;
     }
-    let (value_type, count) =
-        keyspace.opaque_keys().into_iter().find(|(value_type, _)| !value_type.is_module())?;
-    let name = value_type.name();
+    let opaque =
+        keyspace.opaque_keys().into_iter().filter(|(value_type, _)| !value_type.is_module());
+    let (name, count) = std::iter::once(("array".to_owned(), keyspace.array_keys()))
+        .chain(opaque.map(|(value_type, count)| (value_type.name(), count)))
+        .find(|(_, count)| *count > 0)?;
     Some(format!(
         "cannot send the data to a Valkey replica: Valkey has no type '{name}' ({count} keys); find the \
          keys with SCAN 0 TYPE {name} and delete them, or use a Redis replica"

@@ -101,6 +101,15 @@ impl Keyspace {
         self.each_shard(|_, shard| shard.enable_slot_index());
     }
 
+    /// Returns the number of keys that hold arrays, in all databases. O(shards).
+    pub fn array_keys(&self) -> u64 {
+        let mut total = 0;
+        self.each_shard(|_, shard| {
+            total += shard.dbs().map(|(_, db)| db.opaque.arrays).sum::<u64>()
+        });
+        total
+    }
+
     /// Returns the number of keys of each opaque type, in all databases. O(shards).
     pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
         let mut totals = BTreeMap::new();

@@ -225,6 +225,16 @@ pub(crate) mod special {
     pub const LZF: u8 = 3;
 }
 
+/// The encodings of an element in value type 28.
+pub(crate) mod array_element {
+    pub const STRING: u64 = 0;
+    pub const INTEGER: u64 = 1;
+    pub const DOUBLE: u64 = 2;
+    pub const SHORT_STRING: u64 = 3;
+    /// The longest element in the encoding `SHORT_STRING`.
+    pub const SHORT_BYTES_MAX: usize = 7;
+}
+
 /// The container types of a list node in value type 18.
 pub(crate) mod node {
     pub const PLAIN: u64 = 1;

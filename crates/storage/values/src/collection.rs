@@ -1,4 +1,4 @@
-//! The interface of the 5 collection types, which use a packed encoding when small and tables when large.
+//! The interface of the collection types, most of which use a packed encoding when small and tables when large.
 //!
 //! Packed bytes are stored in the entry, next to the key. They are read in place and copied out for modification, which
 //! for a few kilobytes is cheaper than a second allocation. The large encoding is boxed as an

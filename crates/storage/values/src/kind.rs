@@ -15,6 +15,8 @@ pub enum Kind {
     Hash,
     /// Entries ordered by ID, and consumer groups.
     Stream,
+    /// Elements at arbitrary indexes.
+    Array,
     /// A value of an extension, or an opaque value of a module that is not loaded.
     Module,
 }
@@ -33,6 +35,7 @@ impl Kind {
             Kind::SortedSet => "zset",
             Kind::Hash => "hash",
             Kind::Stream => "stream",
+            Kind::Array => "array",
             Kind::Module => "module",
         }
     }
@@ -47,6 +50,7 @@ impl Kind {
             Kind::Hash => 4,
             Kind::Module => 5,
             Kind::Stream => 6,
+            Kind::Array => 7,
         }
     }
 
@@ -62,6 +66,7 @@ impl Kind {
             (Kind::Stream, _) => 6,
             (Kind::Set, _) => 7,
             (Kind::Hash, _) => 8,
+            (Kind::Array, _) => 9,
         }
     }
 
@@ -80,6 +85,7 @@ impl Kind {
             6 => (Kind::Stream, 0),
             7 => (Kind::Set, 1),
             8 => (Kind::Hash, 1),
+            9 => (Kind::Array, 0),
             _ => panic!("invalid entry tag"),
         }
     }
@@ -91,10 +97,17 @@ mod tests {
 
     #[test]
     fn tags_encode_type_and_encoding() {
-        use Kind::{Hash, List, Module, Set, SortedSet, Stream, String};
-        for (kind, forms) in
-            [(String, 1), (List, 1), (Set, 2), (SortedSet, 1), (Hash, 2), (Stream, 1), (Module, 1)]
-        {
+        use Kind::{Array, Hash, List, Module, Set, SortedSet, Stream, String};
+        for (kind, forms) in [
+            (String, 1),
+            (List, 1),
+            (Set, 2),
+            (SortedSet, 1),
+            (Hash, 2),
+            (Stream, 1),
+            (Module, 1),
+            (Array, 1),
+        ] {
             for form in 0..forms {
                 assert_eq!(Kind::of_tag(kind.tag(form)), (kind, form));
                 assert!(kind.tag(form) < Kind::TIERED_TAG);

@@ -4,6 +4,7 @@
 //! value with elements. [`Object`] is the boxed form of a value that is too large to be stored inline with its key.
 //! [`digest`] compares entire datasets. No operation allocates more than its result needs or panics on its input bytes.
 
+pub mod array;
 pub mod bitmap;
 pub mod collection;
 pub mod digest;
@@ -28,6 +29,7 @@ pub mod string;
 mod sweep;
 mod value;
 
+pub use array::{Array, ArrayLimits};
 pub use collection::Collection;
 pub use digest::{DatasetDigest, Digest, KeysDigest, ValueDigest};
 pub use extension::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};

@@ -5,7 +5,7 @@
 
 use crate::fragment::{FRAGMENTED_BYTES_MIN, FRAGMENTED_TEXT_BYTES_MIN};
 use crate::string::RawString;
-use crate::{Collection, ExtensionRef, Hash, List, Opaque, Set, SortedSet, Stream, Value};
+use crate::{Array, Collection, ExtensionRef, Hash, List, Opaque, Set, SortedSet, Stream, Value};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
@@ -24,6 +24,8 @@ pub enum Object {
     SortedSet(SortedSet),
     /// A stream.
     Stream(Box<Stream>),
+    /// A sparse array.
+    Array(Box<Array>),
     /// An opaque value of a module that is not loaded.
     Module(Arc<Opaque>),
     /// A value of a type that an extension defines.
@@ -58,6 +60,7 @@ impl Deref for Object {
             Object::Hash(value) => value,
             Object::SortedSet(value) => value,
             Object::Stream(value) => value,
+            Object::Array(value) => value,
             Object::Module(value) => value,
             Object::Extension(value) => value,
         }
@@ -74,6 +77,7 @@ impl DerefMut for Object {
             Object::Hash(value) => value,
             Object::SortedSet(value) => value,
             Object::Stream(value) => value,
+            Object::Array(value) => value,
             Object::Module(value) => value,
             Object::Extension(value) => value,
         }
@@ -114,7 +118,7 @@ macro_rules! boxed {
         }
     )*};
 }
-boxed! { List Set Hash SortedSet Stream }
+boxed! { List Set Hash SortedSet Stream Array }
 
 #[cfg(test)]
 mod tests {

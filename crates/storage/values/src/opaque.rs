@@ -12,7 +12,7 @@ use structures::Mover;
 const MODULE: u8 = 7;
 
 /// The names that TYPE returns for the types of newer servers, by RDB type number.
-const TYPE_NAMES: [(u8, &str); 4] = [(28, "array"), (33, "bitmap"), (36, "gcra"), (64, "cron")];
+const TYPE_NAMES: [(u8, &str); 3] = [(33, "bitmap"), (36, "gcra"), (64, "cron")];
 
 /// The type of an opaque value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,6 +111,6 @@ mod tests {
         let value = Opaque::new(0x45e2_5238_df91_2c03, vec![1, 2]);
         assert_eq!(value.type_name(), "ReJSON-RL");
         assert_eq!(value.bytes(), [1, 2]);
-        assert_eq!(Opaque::of_type(28, Vec::new()).type_name(), "array");
+        assert_eq!(Opaque::of_type(36, Vec::new()).type_name(), "gcra");
     }
 }

@@ -34,7 +34,7 @@ fn values_are_formatted_as_in_redis() {
         ("notify-keyspace-events", "KEA", "AKE"),
         // Redis 7.0.15 omits the `n` in this case.
         ("notify-keyspace-events", "KEAn", "AnKE"),
-        ("notify-keyspace-events", "g$lshzxetdKm", "AKm"),
+        ("notify-keyspace-events", "g$lshzxetdaKm", "AKm"),
         ("notify-keyspace-events", "nmKElx", "lxnKEm"),
         ("shutdown-on-sigint", "nosave now", "nosave now"),
         ("shutdown-on-sigint", "default", "default"),

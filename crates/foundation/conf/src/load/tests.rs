@@ -306,7 +306,7 @@ fn newer_directives_and_values_are_accepted() {
         ("cluster-slot-stats-enabled cpu net", "yes"),
         ("cluster-slot-stats-enabled \"NET mem\"", "yes"),
         ("cluster-slot-stats-enabled no", "no"),
-        ("notify-keyspace-events Eag", "gE"),
+        ("notify-keyspace-events Eag", "gaE"),
     ] {
         let loaded = load(line).unwrap();
         let (name, _) = line.split_once(' ').unwrap();

@@ -37,15 +37,23 @@ pub(crate) fn slot_statistics(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueEr
     Ok(if is_selection { vec![b"yes".to_vec()] } else { words.to_vec() })
 }
 
-/// Removes the array event class (`a`), because no command changes arrays. Rejects the other classes of Redis 8,
-/// because subscribers would never receive their events.
+/// Requires a number to be a power of two. Anything else is left to the parser of the setting.
+pub(crate) fn array_slice_size(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    let size = words.first().and_then(|word| std::str::from_utf8(word).ok()?.parse::<u64>().ok());
+    if size.is_some_and(|size| !size.is_power_of_two()) {
+        return Err(ValueError::Rule("array-slice-size must be a power of two"));
+    }
+    Ok(words.to_vec())
+}
+
+/// Rejects the event classes of Redis 8 whose events subscribers would never receive.
 pub(crate) fn event_classes(classes: &[u8]) -> Result<Vec<u8>, ValueError> {
     if classes.iter().any(|class| b"ocSTIV".contains(class)) {
         return Err(ValueError::Rule(
             "the event classes o, c, S, T, I and V of Redis 8 are not supported. Use 'Ag$lshzxeKEtmdn'.",
         ));
     }
-    Ok(classes.iter().copied().filter(|class| *class != b'a').collect())
+    Ok(classes.to_vec())
 }
 
 fn has(words: &[Vec<u8>], keyword: &str) -> bool {

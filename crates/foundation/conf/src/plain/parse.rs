@@ -359,7 +359,7 @@ fn ip<T: FromStr>(word: &[u8], rule: &'static str) -> Result<Vec<u8>, ValueError
 }
 
 /// The `notify-keyspace-events` classes that `A` includes, in display order.
-const EVENTS_OF_ALL: &[u8] = b"g$lshzxetd";
+const EVENTS_OF_ALL: &[u8] = b"g$lshzxetda";
 /// The other classes, in display order.
 const OTHER_EVENTS: &[u8] = b"nKEm";
 

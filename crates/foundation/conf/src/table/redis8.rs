@@ -49,14 +49,14 @@ macro_rules! redis8_settings {
         /// transaction or script.
         lazyexpire_nested_arbitrary_keys: Flag =
             Row::flag("lazyexpire-nested-arbitrary-keys", true).hidden();
-        /// Accepted for compatibility; has no effect. Sets the elements per array slice in Redis, but Redoubt stores
-        /// arrays as opaque values.
-        array_slice_size: Number = Row::number("array-slice-size", 4096, 256, 65536).hidden();
-        /// Accepted for compatibility; has no effect. Sets the element count at which a dense array slice becomes
-        /// sparse in Redis, but Redoubt stores arrays as opaque values.
+        /// Number of consecutive indexes per slice of a new array. Must be a power of two.
+        array_slice_size: Number = Row::number("array-slice-size", 4096, 256, 65536)
+            .translated(crate::plain::newer::array_slice_size)
+            .hidden();
+        /// A dense array slice becomes sparse when it shrinks to this many elements, and to fewer than
+        /// `array-sparse-kmax`.
         array_sparse_kmin: Number = Row::number("array-sparse-kmin", 5, 0, 256).hidden();
-        /// Accepted for compatibility; has no effect. Sets the element count at which a sparse array slice becomes
-        /// dense in Redis, but Redoubt stores arrays as opaque values.
+        /// A sparse array slice becomes dense when it exceeds this many elements. 0 makes all slices dense.
         array_sparse_kmax: Number = Row::number("array-sparse-kmax", 10, 0, 256).hidden();
     } } };
 }

@@ -86,9 +86,17 @@ impl<'a> Options<'a> {
 
 /// Parses a type name. Built-in names are case-insensitive; module type names are used as given.
 fn parse_type_filter(name: &[u8]) -> Result<ScanTypeFilter, CommandError> {
-    let kind = [Kind::String, Kind::List, Kind::Set, Kind::SortedSet, Kind::Hash, Kind::Stream]
-        .into_iter()
-        .find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name));
+    let kind = [
+        Kind::String,
+        Kind::List,
+        Kind::Set,
+        Kind::SortedSet,
+        Kind::Hash,
+        Kind::Stream,
+        Kind::Array,
+    ]
+    .into_iter()
+    .find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name));
     let text = String::from_utf8_lossy(name);
     match kind {
         Some(kind) => Ok(ScanTypeFilter::Kind(kind)),

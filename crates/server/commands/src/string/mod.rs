@@ -8,6 +8,7 @@ mod get;
 mod getex;
 mod getset;
 mod increment;
+mod increx;
 mod lcs;
 mod many;
 #[cfg(test)]
@@ -36,6 +37,7 @@ pub const COMMANDS: &[&Command] = &[
     &increment::INCR,
     &increment::INCRBY,
     &increment::INCRBYFLOAT,
+    &increx::INCREX,
     &lcs::LCS,
     &many::MGET,
     &many::MSET,

@@ -14,7 +14,7 @@ use acl::User;
 use base::{Millis, Offset, RunId};
 use keyspace::WatchFlag;
 use resp::reply::Protocol;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -199,6 +199,8 @@ pub struct Session {
     pub again_in: Option<Millis>,
     /// The session is a monitor (`MONITOR`).
     pub monitors: bool,
+    /// The field names that `HIMPORT PREPARE` has defined, by fieldset name.
+    pub fieldsets: BTreeMap<Box<[u8]>, Vec<Box<[u8]>>>,
     /// The key prefixes for broadcast tracking.
     pub prefixes: BTreeSet<Box<[u8]>>,
     /// The memory usage of the prefixes, in bytes.
@@ -236,6 +238,7 @@ impl Session {
             script_us: None,
             again_in: None,
             monitors: false,
+            fieldsets: BTreeMap::new(),
             prefixes: BTreeSet::new(),
             prefixes_bytes: 0,
             mail_mark: 0,

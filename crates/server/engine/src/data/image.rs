@@ -3,6 +3,7 @@
 //! Each collection type has a submodule that implements [`Image`]; strings are handled in this file. Input is untrusted
 //! and is validated before a value is built. An inconsistency with an unambiguous fix is repaired and reported.
 
+mod array;
 mod hash;
 mod list;
 mod set;
@@ -21,8 +22,8 @@ use structures::{NewValue, ValueRef};
 use values::digest::ValueDigest;
 use values::string::encoding_name;
 use values::{
-    Boxed, Hash, HashLimits, Kind, List, ListLimits, Object, Set, SetLimits, SortedSet,
-    SortedSetLimits, Stream,
+    Array, ArrayLimits, Boxed, Hash, HashLimits, Kind, List, ListLimits, Object, Set, SetLimits,
+    SortedSet, SortedSetLimits, Stream,
 };
 
 /// The reason why a loaded value is rejected.
@@ -88,6 +89,8 @@ pub struct Limits {
     pub hash: HashLimits,
     /// Limits for sorted sets.
     pub sorted_set: SortedSetLimits,
+    /// Limits for the slices of arrays.
+    pub array: ArrayLimits,
 }
 
 impl Limits {
@@ -98,6 +101,7 @@ impl Limits {
             set: set::limits(settings),
             hash: hash::limits(settings),
             sorted_set: sorted_set::limits(settings),
+            array: array::limits(settings),
         }
     }
 }
@@ -122,6 +126,7 @@ pub fn saved(entry: &Entry) -> SavedValue<'_> {
         Kind::Hash => saved_as::<Hash>(entry),
         Kind::SortedSet => saved_as::<SortedSet>(entry),
         Kind::Stream => saved_as::<Stream>(entry),
+        Kind::Array => saved_as::<Array>(entry),
         Kind::Module => match entry.value() {
             ValueRef::Boxed(Object::Module(value)) => {
                 SavedValue::Opaque(value.kind(), value.bytes())
@@ -153,6 +158,7 @@ pub fn encoding(entry: &Entry) -> &'static str {
         Kind::Hash => encoding_as::<Hash>(entry),
         Kind::SortedSet => encoding_as::<SortedSet>(entry),
         Kind::Stream => encoding_as::<Stream>(entry),
+        Kind::Array => encoding_as::<Array>(entry),
         Kind::Module => "raw",
         Kind::String => match Text::of(entry) {
             Ok(Text::Int(_)) => encoding_name(true, 0, false),
@@ -199,6 +205,7 @@ pub fn digest(begun: ValueDigest, entry: &Entry) -> ValueDigest {
         Kind::Hash => digest_as::<Hash>(begun, entry),
         Kind::SortedSet => digest_as::<SortedSet>(begun, entry),
         Kind::Stream => digest_as::<Stream>(begun, entry),
+        Kind::Array => digest_as::<Array>(begun, entry),
         Kind::Module => match entry.value() {
             ValueRef::Boxed(Object::Module(value)) => begun.part(value.bytes()),
             ValueRef::Boxed(Object::Extension(value)) => {
@@ -257,6 +264,9 @@ pub fn entry(
             collection(key, sorted_set::build_packed(bytes, limits.sorted_set), expire_at)
         }
         LoadedValue::Stream(image) => collection(key, stream::build(*image), expire_at),
+        LoadedValue::Array { elements, cursor } => {
+            collection(key, array::build(elements, cursor, limits.array), expire_at)
+        }
         LoadedValue::Opaque(value) => module(Object::Module(Arc::new(value))),
         LoadedValue::Extension(value) => module(Object::Extension(value)),
         LoadedValue::Unreadable(what) => Err(BadValue::Damaged(what)),

@@ -1,6 +1,6 @@
 //! Writes a base file in command format (`aof-use-rdb-preamble no`) by converting a snapshot into requests.
 //!
-//! Strings, lists, sets, sorted sets and hashes become ordinary commands. Streams become a RESTORE of their payload,
+//! Strings, lists, sets, sorted sets, hashes and arrays become ordinary commands. Streams become a RESTORE of their payload,
 //! because no command recreates consumer groups exactly, and so do module values. A function library becomes a FUNCTION
 //! LOAD. Member expiry uses the `KeyDB` command PEXPIREMEMBERAT. No command can express module auxiliary data, so a
 //! rewrite that has any writes a snapshot instead.
@@ -16,7 +16,7 @@ use rdb::{Encoder, Item, LoadedKey, Loader, MemberExpiry, payload};
 use std::error::Error;
 use std::io::BufReader;
 use std::path::Path;
-use values::{Hash, Kind, List, Set, SortedSet};
+use values::{Array, Hash, Kind, List, Set, SortedSet};
 
 /// The maximum number of elements per request, as in Redis.
 const ELEMENTS_MAX: usize = 64;
@@ -142,6 +142,7 @@ fn requests(key: LoadedKey, out: &mut Vec<u8>) -> Result<(), image::BadValue> {
         Kind::Set => set(&key, &entry, out),
         Kind::SortedSet => sorted_set(&key, &entry, out),
         Kind::Hash => hash(&key, &entry, out),
+        Kind::Array => array(&key, &entry, out),
         Kind::Stream | Kind::Module => {
             let bytes = payload::dump(&mut Encoder::new(false), image::saved(&entry));
             command(&[b"RESTORE", &key, b"0", &bytes], out);
@@ -170,6 +171,18 @@ fn set(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
         elements.add(&[member.bytes(&mut digits)]);
     }
     elements.end();
+}
+
+fn array(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
+    let Ok(array) = view::<Array>(entry) else { return };
+    let (mut digits, mut elements) = (itoa::Buffer::new(), Elements::new(b"ARMSET", key, out));
+    for (index, element) in array.elements() {
+        elements.add(&[digits.format(index).as_bytes(), element]);
+    }
+    elements.end();
+    if array.cursor > 0 {
+        command(&[b"ARSEEK", key, digits.format(array.cursor).as_bytes()], out);
+    }
 }
 
 fn sorted_set(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {

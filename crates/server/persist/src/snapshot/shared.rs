@@ -1,5 +1,5 @@
-//! Large lists, streams and module values, which are shared copy-on-write. The scan takes references to their parts
-//! under the shard lock, and the scan thread writes them without the lock. A writer copies each node or block that it
+//! Large lists, streams, arrays and module values, which are shared copy-on-write. The scan takes references to their parts
+//! under the shard lock, and the scan thread writes them without the lock. A writer copies each node, block or slice that it
 //! modifies, once per scan. Overwritten or deleted data stays in memory until it has been written.
 
 use engine::data::image;
@@ -12,7 +12,7 @@ use structures::ValueMut;
 use structures::listpack::ListpackBuf;
 use values::list::{Part, SharedNodes};
 use values::stream::StreamId;
-use values::{ExtensionRef, Object, Opaque};
+use values::{Array, ExtensionRef, Object, Opaque};
 
 /// The number of encoded bytes that are buffered before they are written to the sink.
 const PART_BYTES: usize = 64 << 10;
@@ -35,6 +35,7 @@ enum Value {
     List(SharedNodes),
     /// The shared blocks, and a copy of everything else, mainly the consumer groups.
     Stream(Vec<(StreamId, Arc<ListpackBuf>)>, Box<StreamImage>),
+    Array(Box<Array>),
     Module(Arc<Opaque>),
     Extension(ExtensionRef),
 }
@@ -51,6 +52,7 @@ impl SharedRecord {
                         let rest = Box::new(image::stream_rest(stream));
                         (Value::Stream(stream.share(), rest), stream.groups_bytes())
                     }
+                    Object::Array(array) => (Value::Array(array.clone()), 0),
                     Object::Module(value) => (Value::Module(Arc::clone(value)), 0),
                     Object::Extension(value) => (Value::Extension(value.clone()), 0),
                     Object::Text(_) | Object::Set(_) | Object::Hash(_) | Object::SortedSet(_) => {
@@ -98,6 +100,15 @@ impl SharedRecord {
                 encoder.begin_opaque(&mut out, value_type::MODULE, &self.key, &self.attributes);
                 let mut result = Ok(());
                 encoder.push_extension(&mut out, value, &mut |out| match result {
+                    Ok(()) => result = flush_from(out, PART_BYTES),
+                    Err(_) => out.clear(),
+                });
+                result?;
+            }
+            Value::Array(array) => {
+                encoder.begin_opaque(&mut out, value_type::ARRAY, &self.key, &self.attributes);
+                let mut result = Ok(());
+                encoder.push_array(&mut out, array, &mut |out| match result {
                     Ok(()) => result = flush_from(out, PART_BYTES),
                     Err(_) => out.clear(),
                 });

@@ -146,6 +146,7 @@ fn large(key: &[u8], kind: Kind) -> Entry {
             }
             new_entry(key, hash, at)
         }
+        Kind::Array => large_array(key, at),
         Kind::Module => large_of_module(key, at),
         Kind::Stream => {
             let mut stream = Stream::default();
@@ -161,6 +162,18 @@ fn large(key: &[u8], kind: Kind) -> Entry {
             new_entry(key, stream, at)
         }
     }
+}
+
+fn large_array(key: &[u8], at: Option<Millis>) -> Entry {
+    let mut array = values::Array::default();
+    for number in 0..3_000 {
+        array.set(
+            number * 3,
+            format!("element:{number:020}").as_bytes(),
+            values::ArrayLimits::default(),
+        );
+    }
+    new_entry(key, array, at)
 }
 
 /// Returns a module value: its ID, a string of 1,000,000 bytes, and the end marker.
@@ -213,6 +226,10 @@ fn modify(mut change: Change<'_>) {
                 hash.set_expire_at(&name(number * 2), Some(Millis(1)));
             }
         }
+        Object::Array(array) => {
+            array.remove(100..=5_000, values::ArrayLimits::default());
+            array.set(6_000, b"other", values::ArrayLimits::default());
+        }
         Object::Extension(_) => panic!("no extension is registered"),
         Object::Module(value) => *value = Arc::new(Opaque::new(0, vec![0, 0])),
         Object::Stream(stream) => {
@@ -255,6 +272,7 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
         Kind::SortedSet,
         Kind::Hash,
         Kind::Stream,
+        Kind::Array,
         Kind::Module,
     ];
     let mut keys = Vec::new();
@@ -313,7 +331,7 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
 /// eviction does not count it until it has been written.
 #[test]
 fn shared_large_value_blocks_no_writer() {
-    for kind in [Kind::List, Kind::Stream, Kind::Module] {
+    for kind in [Kind::List, Kind::Stream, Kind::Array, Kind::Module] {
         let node = Node::new(Arc::new(Settings::default()), &[], 1);
         let node = node.another(Arc::clone(node.settings()), Arc::new(MemoryDisk::default()), 1);
         let (hash, shard) = (Keyspace::hash(b"k"), Keyspace::shard_of(b"k"));

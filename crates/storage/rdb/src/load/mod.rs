@@ -5,6 +5,7 @@
 //! order, and each key includes its attributes. The end of the snapshot is reported only after the checksum has been
 //! verified.
 
+mod array;
 mod bitmap;
 mod collection;
 mod fields;
@@ -138,6 +139,13 @@ pub enum LoadedValue {
     HashPack(Vec<u8>),
     /// A stream. The contents of its listpack blocks are not validated.
     Stream(Box<StreamImage>),
+    /// A sparse array.
+    Array {
+        /// The elements with their valid indexes, in file order. Duplicates are not detected.
+        elements: Vec<(u64, Vec<u8>)>,
+        /// The index of the next sequential insert.
+        cursor: u64,
+    },
     /// A value of an unsupported type, retained as raw bytes.
     Opaque(Opaque),
     /// A value of an extension.

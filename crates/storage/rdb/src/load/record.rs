@@ -39,7 +39,7 @@ impl Loader<'_> {
         match kind {
             t::STRING..=t::ZSET_2 | t::HASH_ZIPMAP..=t::STREAM_3 => true,
             t::VALKEY_HASH..=t::VALKEY_PATH_HASH if self.is_valkey() => true,
-            // Opaque values are written back under any header.
+            // Arrays and opaque values are written back under any header.
             t::ARRAY | t::BITMAP | t::GCRA | t::CRON => true,
             t::HASH_METADATA_EARLY..=t::GCRA => !self.is_valkey(),
             _ => false,
@@ -126,7 +126,8 @@ impl Loader<'_> {
                 Err(self.unretainable("a path hash of Valkey 9.2"))
             }
             t::BITMAP => self.bitmap(),
-            t::ARRAY | t::GCRA | t::CRON => self.opaque_value(kind),
+            t::ARRAY => self.array(),
+            t::GCRA | t::CRON => self.opaque_value(kind),
             _ => self.hash(kind),
         }
     }

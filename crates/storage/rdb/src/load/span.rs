@@ -5,7 +5,7 @@
 
 use super::source::Length;
 use super::{LoadError, Loader};
-use crate::format::{opcode, special, value_type};
+use crate::format::{array_element, opcode, special, value_type};
 
 /// The length above which a string counts as large.
 const WALKED_BYTES_MAX: u64 = 1 << 20;
@@ -95,7 +95,7 @@ impl Loader<'_> {
             t::STREAM | t::STREAM_2 | t::STREAM_3 | t::STREAM_4 | t::STREAM_5 => {
                 self.walk_stream(kind, reach)
             }
-            t::ARRAY => self.walk_array(),
+            t::ARRAY => self.walk_array(reach),
             t::HASH_TEMPLATE_PACK => {
                 self.walk_names()?;
                 self.walk_string(Reach::All)
@@ -180,19 +180,20 @@ impl Loader<'_> {
         Ok(Span::Complete)
     }
 
-    /// ```text
-    /// count   has_next (next)   (index form element)*     form 0 or 3: a string, else 8 bytes
-    /// ```
-    fn walk_array(&mut self) -> Result<Span, LoadError> {
+    /// Skips an array. See `save/array.rs` for the layout.
+    fn walk_array(&mut self, reach: Reach) -> Result<Span, LoadError> {
         let count = self.source.length()?;
+        if count > WALKED_ELEMENTS_MAX && reach == Reach::Small {
+            return Ok(Span::Large);
+        }
         if self.source.length()? == 1 {
             self.source.length()?;
         }
         for _ in 0..count {
             self.source.length()?;
             match self.source.length()? {
-                0 | 3 => self.skip_string()?,
-                1 | 2 => self.source.skip(8)?,
+                array_element::STRING | array_element::SHORT_STRING => self.skip_string()?,
+                array_element::INTEGER | array_element::DOUBLE => self.source.skip(8)?,
                 _ => return Err(self.source.malformed("an unknown array element encoding")),
             }
         }

@@ -1,5 +1,5 @@
 //! Encodes values of every type in the oldest encoding that Redis 7.0 loads. Hashes with field expiry use the encoding
-//! of Redis 7.4 or Valkey 9.
+//! of Redis 7.4 or Valkey 9, and arrays that of Redis 8.8.
 
 use super::{Encoder, StringRef, push_length};
 use crate::format::{
@@ -10,7 +10,7 @@ use base::Millis;
 use std::borrow::Cow;
 use std::fmt;
 use structures::listpack::{Item, ListpackBuf};
-use values::ExtensionRef;
+use values::{Array, ExtensionRef};
 
 /// An iterator over elements.
 type Elements<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
@@ -40,6 +40,8 @@ pub enum SavedValue<'a> {
     ExpiringHash(Vec<SavedField<'a>>),
     /// A stream.
     Stream(Cow<'a, StreamImage>),
+    /// A sparse array.
+    Array(&'a Array),
     /// A value of an unsupported type: its type number and its raw bytes.
     Opaque(u8, &'a [u8]),
     /// A value of an extension.
@@ -92,6 +94,7 @@ impl SavedValue<'_> {
             SavedValue::ExpiringPack(_) => value_type::HASH_LISTPACK_EX,
             SavedValue::ExpiringHash(_) => value_type::HASH_METADATA,
             SavedValue::Stream(_) => dialect.stream(),
+            SavedValue::Array(_) => value_type::ARRAY,
             SavedValue::Opaque(kind, _) => *kind,
             SavedValue::Extension(_) => value_type::MODULE,
         }
@@ -168,6 +171,7 @@ impl Encoder {
             SavedValue::ExpiringPack(fields) => self.push_expiring_pack(out, fields),
             SavedValue::ExpiringHash(fields) => self.push_expiring_hash(out, &fields),
             SavedValue::Stream(stream) => self.push_stream(out, &stream),
+            SavedValue::Array(array) => self.push_array(out, array, &mut |_| {}),
             SavedValue::Opaque(_, bytes) => out.extend_from_slice(bytes),
             SavedValue::Extension(value) => self.push_extension(out, value, &mut |_| {}),
         }

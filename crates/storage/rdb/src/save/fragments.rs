@@ -100,7 +100,7 @@ impl Encoder {
         push_count(out, blocks);
     }
 
-    /// Appends the header of an opaque or extension value with the RDB type `kind`. Its bytes follow.
+    /// Appends the header of an array, opaque value or extension value with the RDB type `kind`. Its bytes follow.
     pub fn begin_opaque(
         &mut self,
         out: &mut Vec<u8>,

@@ -3,7 +3,8 @@
 //! The work can be spread over threads. An [`Encoder`] appends the record of a key and its value to any `Vec`, and the
 //! single [`Writer`] only copies and checksums records. The version written is the oldest that can hold the data.
 
-pub mod collection;
+pub mod array;
+mod collection;
 mod draft;
 mod extension;
 mod fragments;

@@ -34,7 +34,7 @@ const MANTISSA_BITS: i64 = 64;
 const EXPONENT_MIN: i64 = -16_445;
 
 /// The maximum exponent. The largest number is `(2^64 - 1) * 2^16320`.
-const EXPONENT_MAX: i64 = 16_320;
+pub(super) const EXPONENT_MAX: i64 = 16_320;
 
 /// Decimal exponents beyond this are out of range for any mantissa of `TEXT_LEN_LIMIT` digits.
 const WRITTEN_EXPONENT_MAX: i64 = 100_000;
@@ -81,7 +81,7 @@ impl Extended {
     }
 
     /// Returns the rounded sum; `None` if it is not finite.
-    fn add(self, other: Extended) -> Option<Extended> {
+    pub(super) fn add(self, other: Extended) -> Option<Extended> {
         let Extended::Finite { negative, mantissa, exponent } = self else { return None };
         let Extended::Finite {
             negative: other_negative,
@@ -121,7 +121,7 @@ impl Extended {
     }
 
     /// Formats the number as `%.17Lf`, without trailing zeros and without a sign on zero.
-    fn to_text(self) -> Vec<u8> {
+    pub(super) fn to_text(self) -> Vec<u8> {
         let Extended::Finite { negative, mantissa, exponent } = self else {
             return if self == Extended::Infinite { b"inf".to_vec() } else { Vec::new() };
         };
@@ -171,7 +171,7 @@ fn shift_rounding(value: u128, shift: u64) -> u128 {
 /// Rounds `magnitude * 2^exponent` to a mantissa and an exponent. `sticky` indicates that the exact value is larger by
 /// less than one unit of `magnitude`, which must then have more bits than a mantissa. Returns `None` if the result is
 /// infinite.
-fn round(magnitude: u128, exponent: i64, sticky: bool) -> Option<(u64, i64)> {
+pub(super) fn round(magnitude: u128, exponent: i64, sticky: bool) -> Option<(u64, i64)> {
     if magnitude == 0 {
         return Some((0, EXPONENT_MIN));
     }

@@ -10,6 +10,7 @@ pub mod double;
 pub mod float;
 pub mod integer;
 pub mod lcs;
+mod long_double;
 pub mod range;
 pub mod raw;
 
@@ -18,6 +19,7 @@ pub use double::{human_double, parse_double, read_double};
 pub use float::increment_float;
 pub use integer::{IntegerText, decimal_len, increment, parse_i64, push_i64};
 pub use lcs::{Common, Match, common_idx, common_len, common_text};
+pub use long_double::LongDouble;
 pub use range::{check_length, overwrite, substring};
 pub use raw::RawString;
 

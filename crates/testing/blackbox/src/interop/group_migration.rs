@@ -105,7 +105,7 @@ fn check_doctor(context: &CaseContext, group: &Group) -> Outcome {
     let address = format!("127.0.0.1:{}", group.primary()?.port);
     let output = context.redoubt.command().args(["doctor", "--json", &address]).output()?;
     let report = String::from_utf8_lossy(&output.stdout);
-    let is_reported = report.contains("array=1,vectorset=1");
+    let is_reported = report.contains("vectorset=1");
     ensure(is_reported == (context.peer == Peer::Redis8), || format!("doctor reported {report}"))
 }
 

@@ -69,6 +69,7 @@ fn value(shape: &Shape) -> LoadedValue {
             let scores = std::iter::successors(Some(0.0), |score| Some(score + 1.0));
             LoadedValue::SortedSet(strings.zip(scores).collect())
         }
+        Kind::Array => LoadedValue::Array { elements: (0..).zip(strings).collect(), cursor: 0 },
         Kind::Hash => {
             let field = |(number, value)| HashField {
                 field: unique_string(number, shape.field_bytes),

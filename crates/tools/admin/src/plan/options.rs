@@ -45,6 +45,7 @@ pub(crate) enum Kind {
     #[value(name = "zset")]
     SortedSet,
     Hash,
+    Array,
 }
 
 /// A dataset of uniform keys.

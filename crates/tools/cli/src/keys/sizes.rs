@@ -28,6 +28,8 @@ const KINDS: [(&str, &str, &str); 6] = [
     ("zset", "ZCARD", "members"),
     ("stream", "XLEN", "entries"),
 ];
+/// Built-in types that not every server has. They are reported only if a key has that type.
+const NEWER_KINDS: [(&str, &str, &str); 1] = [("array", "ARCOUNT", "elements")];
 /// The number of keys between progress reports.
 const KEYS_PER_REPORT: u64 = 1_000_000;
 
@@ -116,8 +118,13 @@ pub(super) fn types(
         found.push(match known {
             None if name == "none" => None,
             None => {
-                let unit = if measure == Measure::Elements { "?" } else { "bytes" };
-                kinds.push(TypeStats::new(&name, None, unit));
+                let newer = NEWER_KINDS.iter().find(|(newer, ..)| *newer == name);
+                let unit = if measure == Measure::Elements {
+                    newer.map_or("?", |&(.., unit)| unit)
+                } else {
+                    "bytes"
+                };
+                kinds.push(TypeStats::new(&name, newer.map(|&(_, command, _)| command), unit));
                 Some(kinds.len() - 1)
             }
             known => known,

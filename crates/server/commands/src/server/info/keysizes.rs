@@ -55,7 +55,7 @@ fn length(kind: Kind, entry: &Entry) -> Option<usize> {
         Kind::SortedSet => view::<SortedSet>(entry).ok().map(SortedSetRef::len),
         Kind::Hash => view::<Hash>(entry).ok().map(HashRef::len),
         // Redis does not report these types.
-        Kind::Stream | Kind::Module => None,
+        Kind::Stream | Kind::Array | Kind::Module => None,
     }
 }
 
