@@ -93,6 +93,7 @@ impl Compatible {
         // Every setting is also an option of the server.
         let settings = conf::table::ROWS
             .iter()
+            .chain(bundle::registry().settings())
             .filter(|row| self.name == "server" && row.status == Status::Live && !row.hidden)
             .map(|row| Arg::new(row.name).long(row.name).help(row.summary.trim()));
         Command::new(self.name)

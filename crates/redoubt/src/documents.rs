@@ -21,11 +21,12 @@ pub(crate) fn print(arguments: &[String]) -> i32 {
 }
 
 fn document(arguments: &[&str]) -> Option<String> {
+    let registry = bundle::registry();
     Some(match arguments {
-        ["settings"] => conf::markdown(),
-        ["ignored-settings"] => conf::ignored_markdown(),
-        ["redoubt.conf"] => conf::sample(),
-        ["commands"] => commands::markdown(),
+        ["settings"] => conf::markdown(registry.settings()),
+        ["ignored-settings"] => conf::ignored_markdown(registry.settings()),
+        ["redoubt.conf"] => conf::sample(registry.settings()),
+        ["commands"] => commands::markdown(registry),
         ["info"] => commands::server::info_markdown(),
         ["sentinel"] => sentinel::markdown(),
         ["server-metrics"] => exporter::catalog(),
@@ -38,7 +39,7 @@ fn document(arguments: &[&str]) -> Option<String> {
             man_page(command, date).ok()?
         }
         ["completion", shell, program] => completion(shell.parse().ok()?, program)?,
-        [name] => commands::group_markdown(name.strip_prefix("commands/")?)?,
+        [name] => commands::group_markdown(registry, name.strip_prefix("commands/")?)?,
         _ => return None,
     })
 }

@@ -114,7 +114,8 @@ fn main() -> ExitCode {
         Role::Cli => cli::run(&name, &rest),
         Role::Benchmark => benchmark::run(&name, &rest),
         Role::CheckRdb => {
-            check::check_rdb(&name, &texts, &mut std::io::stdout(), &check::Bar::on_terminal())
+            let (modules, bar) = (bundle::registry().module_policy(), check::Bar::on_terminal());
+            check::check_rdb(&name, &texts, modules, &mut std::io::stdout(), &bar)
         }
         Role::CheckAof => {
             let (mut answers, bar) = (std::io::stdin().lock(), check::Bar::on_terminal());

@@ -7,6 +7,7 @@
 mod arguments;
 mod error;
 mod include;
+mod modules;
 mod reader;
 mod retired;
 

@@ -179,7 +179,9 @@ impl Part {
             Part::Http => "the HTTP interface",
             Part::Idempotence => "idempotent stream producers",
             Part::ImportMode => "import mode",
-            Part::Modules => "modules: their data is retained, but their commands are unknown",
+            Part::Modules => {
+                "modules that are not built in: their data is retained, but their commands are unknown"
+            }
             Part::Rdma => "RDMA connections",
             Part::Repair => "automatic repair at startup; use redoubt check-aof --fix",
             Part::ScanOrder => "a SCAN order shared between servers",
@@ -261,6 +263,7 @@ impl Row {
 
     /// Sets the description of an extension's setting, for the reference.
     pub const fn describe(mut self, summary: &'static str) -> Row {
+        self.area = "Data type extensions";
         self.summary = summary;
         self
     }

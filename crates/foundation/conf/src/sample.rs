@@ -21,10 +21,10 @@ const HEAD: &str = "\
 ";
 
 /// Returns the sample file. Runs in O(settings) time.
-pub fn sample() -> String {
+pub fn sample(extensions: &[Row]) -> String {
     let mut text = HEAD.to_owned();
     let mut area = "";
-    for row in ROWS.iter().filter(|row| is_shown(row)) {
+    for row in ROWS.iter().chain(extensions).filter(|row| is_shown(row)) {
         if row.area != area {
             area = row.area;
             // Writing to a string cannot fail.
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn every_setting_of_the_file_is_at_its_default() {
-        let text = sample();
+        let text = sample(&[]);
         let is_setting = |line: &&str| {
             line.strip_prefix('#')
                 .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_lowercase()))

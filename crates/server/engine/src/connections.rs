@@ -7,6 +7,7 @@ pub mod client;
 pub mod client_line;
 pub mod copies;
 pub(crate) mod database_use;
+pub mod fan_out;
 pub mod forward;
 pub(crate) mod forwardable;
 pub mod login;

@@ -6,7 +6,7 @@
 use crate::command::Command;
 use crate::extension_state::{ExtensionState, Module, Modules};
 use keyspace::Keyspace;
-use rdb::DataType;
+use rdb::{DataType, ModulePolicy};
 
 /// A feature that plugs into the server. Clients see it as a Redis module.
 #[derive(Debug)]
@@ -62,11 +62,12 @@ impl Registry {
         Registry {
             extensions,
             modules: Modules {
-                all: leak(all().map(|&&Extension { name, version, aux_type, start, .. }| Module {
-                    name,
-                    version,
-                    aux_type,
-                    start,
+                all: leak(all().map(|one| Module {
+                    name: one.name,
+                    version: one.version,
+                    command_names: leak(one.commands.iter().map(|command| command.spec.name)),
+                    aux_type: one.aux_type,
+                    start: one.start,
                 })),
                 value_types: leak(all().flat_map(|one| one.types).copied()),
                 aux_types: leak(all().filter_map(|one| one.aux_type)),
@@ -83,6 +84,12 @@ impl Registry {
     /// Returns what a node needs to start the extensions.
     pub fn modules(self) -> Modules {
         self.modules
+    }
+
+    /// Returns the policy for a tool that reads snapshots: it decodes the extensions' types and retains unknown ones.
+    pub fn module_policy(self) -> ModulePolicy {
+        let Modules { value_types, aux_types, .. } = self.modules;
+        ModulePolicy { keeps_unknown: true, value_types, aux_types }
     }
 
     /// Returns the settings of all extensions.

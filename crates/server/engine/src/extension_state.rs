@@ -28,6 +28,8 @@ pub struct Module {
     pub name: &'static str,
     /// The version.
     pub version: u32,
+    /// The names of the commands.
+    pub command_names: &'static [&'static str],
     pub(crate) aux_type: Option<DataType>,
     pub(crate) start: fn(&Keyspace) -> Box<dyn ExtensionState>,
 }
@@ -67,6 +69,12 @@ impl Extensions {
     /// Iterates over the extensions and their states.
     pub fn iter(&self) -> impl Iterator<Item = (&'static Module, &dyn ExtensionState)> {
         self.modules.all.iter().zip(self.states.iter().map(Box::as_ref))
+    }
+
+    /// Returns the name of the extension that defines a command or subcommand, given its full name. O(commands).
+    pub fn owner_of(&self, command: &str) -> Option<&'static str> {
+        let name = command.split('|').next()?;
+        self.modules.all.iter().find(|one| one.command_names.contains(&name)).map(|one| one.name)
     }
 
     /// Returns the state of type `T`. O(extensions).

@@ -12,6 +12,7 @@ mod call;
 mod caller;
 mod debugger;
 mod exec;
+mod fan_out;
 mod forward;
 mod forward_reply;
 mod migrate;

@@ -1,6 +1,6 @@
 //! The forwarder: sends requests to other nodes and returns their replies ([`engine::connections::forward`]).
 //!
-//! One thread, started on first use, serves `replica-forward`, switchovers and `cluster-forward`. A request is a *job*. The parts
+//! One thread, started on first use, serves `replica-forward`, switchovers, `cluster-forward` and fan-outs. A request is a *job*. The parts
 //! of a job that go to the same node form a *task*, which has a connection to itself while it runs ([`exchange`]).
 //!
 //! Invariants:

@@ -1,12 +1,12 @@
 //! Parses configuration lines into settings, and holds the state of one load.
 
 use super::error::{LineError, LoadError, Warning};
-use super::{ForeignLine, LoadRequest, Loaded, Origin, RawLine, include, retired};
+use super::{ForeignLine, LoadRequest, Loaded, Origin, RawLine, include, modules, retired};
 use crate::access::words_of;
 use crate::plain::{Plain, parse};
 use crate::row::{Kind, Part, Row, Status};
 use crate::split;
-use crate::table::Settings;
+use crate::table::{ROWS, Settings};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -184,7 +184,15 @@ impl Reader {
         line_number: usize,
     ) -> Result<(), LineError> {
         if let Some(found) = self.loaded.settings.find(name) {
-            return self.setting(found, arguments, line_number);
+            return match self.setting(found, arguments, line_number) {
+                // Versions without the extension ignored its settings, so an invalid value must not prevent startup.
+                Err(LineError::Value(error)) if retired::advice(found.1.name).is_some() => {
+                    let directive = found.1.name;
+                    self.loaded.warnings.push(Warning::Invalid { directive, error, line_number });
+                    Ok(())
+                }
+                result => result,
+            };
         }
         let lower = String::from_utf8_lossy(name).to_ascii_lowercase();
         let raw = || {
@@ -195,9 +203,13 @@ impl Reader {
             ("rename-command", [old, new]) => {
                 self.loaded.renamed.push((old.clone(), new.clone()));
             }
-            ("loadmodule", [_, ..]) => {
+            ("loadmodule", [path, arguments @ ..]) => {
                 self.loaded.modules.push(raw());
-                self.not_built("loadmodule", Part::Modules, line_number);
+                if modules::is_built_in(path) {
+                    arguments.chunks(2).for_each(|pair| self.module_argument(pair, line_number));
+                } else {
+                    self.not_built("loadmodule", Part::Modules, line_number);
+                }
             }
             (name, _) => {
                 let (directive, advice) = retired::advice(name).ok_or_else(|| unknown(name))?;
@@ -233,6 +245,26 @@ impl Reader {
             self.not_built(row.name, part, line_number);
         }
         Ok(())
+    }
+
+    /// Applies a name and a value of a `loadmodule` line. A directive for the same setting takes precedence, wherever it
+    /// is, so that the result of CONFIG REWRITE does.
+    fn module_argument(&mut self, pair: &[Vec<u8>], line_number: usize) {
+        let Some((name, value)) = pair.split_first() else { return };
+        let Loaded { settings, warnings, explicit, .. } = &mut self.loaded;
+        let found = settings.find(modules::setting_of(name)).filter(|(at, _)| *at >= ROWS.len());
+        let cells = settings.cells();
+        let Some((row, cell)) = found.and_then(|(at, row)| Some((row, cells.get(at)?))) else {
+            let name = String::from_utf8_lossy(name).into_owned();
+            return warnings.push(Warning::ModuleArgument { name, line_number });
+        };
+        match parse::value(row, value, &cell.plain()) {
+            Ok(_) if explicit.contains(&row.name) => {}
+            Ok(value) => cell.store(value),
+            Err(error) => {
+                warnings.push(Warning::Invalid { directive: row.name, error, line_number })
+            }
+        }
     }
 
     /// Warns about an unimplemented feature, once per directive.

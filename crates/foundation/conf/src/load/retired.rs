@@ -35,9 +35,9 @@ const RETIRED: &[(&str, &str)] = &[
     ("vm-max-threads", "virtual memory is no longer supported; see 'maxmemory'"),
     // These entries match any directive with the given prefix.
     ("search-", "it belongs to a module; see 'loadmodule'"),
-    ("ts-", "it belongs to a module; see 'loadmodule'"),
-    ("bf-", "it belongs to a module; see 'loadmodule'"),
-    ("cf-", "it belongs to a module; see 'loadmodule'"),
+    ("ts-", "time series have no such setting"),
+    ("bf-", "Bloom filters have no such setting"),
+    ("cf-", "cuckoo filters have no such setting"),
     // Valkey's data type modules. Settings of other modules are refused, because a module can control access.
     ("search.", "it belongs to a module; see 'loadmodule'"),
     ("json.", "it belongs to a module; see 'loadmodule'"),

@@ -1,9 +1,9 @@
 //! MODULE: lists the built-in extensions. Modules cannot be loaded.
 
 use crate::help;
-use engine::{Args, Command, CommandResult, Context, Node};
+use engine::{Args, Command, CommandError, CommandResult, Context, Node};
 use resp::Writer;
-use spec::{CommandSpec, Flag, Group, ReplyShape};
+use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
 /// MODULE.
 pub const MODULE: Command = Command {
@@ -16,7 +16,7 @@ pub const MODULE: Command = Command {
         ..CommandSpec::EMPTY
     },
     run: help::no_subcommand,
-    subcommands: &[&HELP, &LIST],
+    subcommands: &[&HELP, &LIST, &LOAD, &LOADEX, &UNLOAD],
 };
 
 const HELP: Command = help::help(CommandSpec { group: Group::Server, ..help::ROW });
@@ -36,6 +36,50 @@ const LIST: Command = Command {
     run: list,
     subcommands: &[],
 };
+
+const LOAD: Command = Command {
+    spec: CommandSpec {
+        name: "load",
+        since: "4.0.0",
+        group: Group::Server,
+        summary: "Returns an error, because native modules are not supported.",
+        flags: &[Flag::Admin, Flag::NoScript, Flag::NoAsyncLoading],
+        args: &[Arg::bytes("path"), Arg::bytes("arg").optional().multiple()],
+        reply: &[ReplyShape::Any("Always an error.")],
+        ..CommandSpec::EMPTY
+    },
+    run: |_, _| {
+        Err(CommandError::text(
+            "ERR Error loading the extension: Redoubt does not load native modules. MODULE LIST \
+             shows the modules that are built in",
+        ))
+    },
+    subcommands: &[],
+};
+
+const LOADEX: Command =
+    Command { spec: CommandSpec { name: "loadex", since: "7.0.0", ..LOAD.spec }, ..LOAD };
+
+const UNLOAD: Command = Command {
+    spec: CommandSpec {
+        name: "unload",
+        summary: "Returns an error, because built-in modules cannot be unloaded.",
+        args: &[Arg::bytes("name")],
+        ..LOAD.spec
+    },
+    run: unload,
+    subcommands: &[],
+};
+
+fn unload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let name = args.bytes()?;
+    let exists = cx.node.data().extensions.iter().any(|(one, _)| one.name.as_bytes() == name);
+    Err(CommandError::text(if exists {
+        "ERR Error unloading module: the module exports one or more module-side data types, can't unload"
+    } else {
+        "ERR Error unloading module: no such module with that name"
+    }))
+}
 
 fn list(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     write_modules(&mut cx.reply, cx.node);
@@ -66,6 +110,11 @@ mod tests {
     fn there_are_none() {
         let mut server = Server::new();
         server.check("module list", "*0\r\n");
+        assert!(server.line("module load a.so").contains("does not load native modules"));
+        server.check(
+            "module unload a",
+            "-ERR Error unloading module: no such module with that name\r\n",
+        );
         server.check("module foo", "-ERR unknown subcommand 'foo'. Try MODULE HELP.\r\n");
     }
 }

@@ -1,10 +1,11 @@
 //! Forwarded requests: another node runs the request, and the client receives the reply from this node.
 //!
-//! A request is forwarded in three cases:
+//! A request is forwarded in four cases:
 //!
 //! - to the primary, by a replica with `replica-forward yes`;
 //! - to the new primary, between a switchover and the moment at which Sentinel announces it;
-//! - to the owner of its slot, by a cluster node with `cluster-forward yes`.
+//! - to the owner of its slot, by a cluster node with `cluster-forward yes`;
+//! - to every shard of a cluster, if it is a [fan-out](super::fan_out) command.
 //!
 //! The engine decides what is forwarded (`pipeline/forward.rs`) and describes it as a [`Forward`]. The server's forwarder
 //! ([`crate::services::ProcessService::forward`]) does the I/O. Meanwhile the connection is blocked, and its session travels with the request.
@@ -16,10 +17,13 @@
 //!   applied to the client's session afterwards.
 
 use crate::connections::blocking::Waiter;
+use crate::connections::fan_out::Merge;
 use crate::connections::login::Identity;
 use crate::connections::session::Session;
+use crate::error::CommandError;
 use resp::Value;
 use resp::reply::{Protocol, Writer};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// A request on its way to other nodes.
@@ -49,6 +53,8 @@ pub enum Destination {
     Primary,
     /// The owner of a slot.
     Slot(u16),
+    /// The owner of a slot, for a fan-out. The part starts with CLIENT FANOUT, and is never redirected.
+    Shard(u16),
 }
 
 /// The part of a request that is sent to one node.
@@ -92,7 +98,7 @@ pub(crate) enum Fallback {
 }
 
 /// How the replies to the parts are combined. Each slot's part is atomic; the whole is not.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Join {
     /// There is one reply, or all replies are OK.
     Any,
@@ -100,6 +106,8 @@ pub(crate) enum Join {
     Sum,
     /// Each reply has the elements at these positions.
     Positions(Vec<Vec<usize>>),
+    /// The replies are the partial replies of a fan-out.
+    Merge(Merge),
 }
 
 impl Reply {
@@ -117,6 +125,11 @@ impl Forward {
         !self.selects.is_empty()
     }
 
+    /// Returns whether the request is a fan-out, which only reads and may therefore be repeated.
+    pub fn is_fan_out(&self) -> bool {
+        matches!(self.join, Join::Merge(_))
+    }
+
     /// Returns whether the request is forwarded because of a switchover.
     pub fn is_for_switchover(&self) -> bool {
         self.fallback == Fallback::Disconnect
@@ -132,14 +145,23 @@ impl Forward {
 
 impl Join {
     /// Combines the replies to the parts, given in order, into the client's reply.
-    pub(crate) fn combine(&self, mut replies: Vec<Reply>, protocol: Protocol) -> Vec<u8> {
+    pub(crate) fn combine(&self, mut replies: Vec<Reply>, waiting: &Waiter) -> Vec<u8> {
         if let Some(at) = replies.iter().position(|reply| reply.value.is_error()) {
             return replies.swap_remove(at).bytes;
         }
         let mut out = Vec::new();
-        let mut writer = Writer::new(&mut out, protocol);
+        let mut writer = Writer::new(&mut out, waiting.protocol);
         match self {
             Join::Any => return replies.pop().map(|reply| reply.bytes).unwrap_or_default(),
+            Join::Merge(merge) => {
+                let partials = replies.into_iter().map(|reply| reply.value).collect();
+                let merge = || merge(partials, waiting.request.request(), &mut writer);
+                // As in a handler, a panic fails only this command.
+                let merged = catch_unwind(AssertUnwindSafe(merge));
+                if let Err(error) = merged.unwrap_or(Err(CommandError::Internal)) {
+                    return Reply::error(&error.wire()).bytes;
+                }
+            }
             Join::Sum => {
                 let counts = replies.iter().filter_map(|reply| reply.value.as_integer());
                 writer.integer(counts.fold(0, i64::saturating_add));

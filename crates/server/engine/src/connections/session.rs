@@ -175,6 +175,8 @@ pub struct Session {
     pub(crate) asks_until: u64,
     /// The ID of the slot import that this session carries.
     pub imports: Option<RunId>,
+    /// The slots that the next fan-out command covers (`CLIENT FANOUT`).
+    pub fan_out: Option<Box<cluster::SlotSet>>,
     /// The session's commands already ran on another node, so keys expire only when that node deletes them.
     pub is_replaying: bool,
     /// A migration that the last command started, to be passed to the server.
@@ -227,6 +229,7 @@ impl Session {
             blocked: None,
             asks_until: 0,
             imports: None,
+            fan_out: None,
             leaving: None,
             delivered: None,
             debug: None,

@@ -123,7 +123,7 @@ impl Node {
         self.forward(waiting, session, parts, fallback);
     }
 
-    fn forward(
+    pub(super) fn forward(
         &self,
         waiting: Arc<Waiter>,
         session: Box<Session>,
@@ -132,7 +132,10 @@ impl Node {
     ) {
         let (command, request) = (self.table().at(waiting.command), waiting.request.request());
         let case = Admission { node: self, session: &session, command, request };
-        let (needs_remote_checks, selects) = (needs_remote_checks(&case), selects(&case));
+        // A fan-out command reads keys that it does not name.
+        let reads_any_key = matches!(join, Join::Merge(_)) && !session.info.login.is_free();
+        let needs_remote_checks = reads_any_key || needs_remote_checks(&case);
+        let selects = selects(&case);
         let forward = Box::new(Forward {
             identity: session.info.login.identity(),
             is_blocking: command.flags.has(Flag::Blocking),
@@ -155,7 +158,7 @@ impl Node {
 }
 
 /// Blocks the connection until its request has a reply, and lends its session.
-fn block(
+pub(super) fn block(
     session: &mut Session,
     command: &CommandEntry,
     request: Request<'_>,

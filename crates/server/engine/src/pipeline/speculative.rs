@@ -8,6 +8,7 @@ use super::caller::AbortReason;
 use crate::keys::KeyLocation;
 use keyspace::{Entry, Shard};
 use structures::ValueRef;
+use values::Object;
 
 /// The maximum size of an entry that is copied to the undo log, in bytes.
 const COPIED_BYTES_MAX: usize = 16 << 10;
@@ -58,7 +59,12 @@ impl Call<'_, '_> {
 }
 
 fn is_large(entry: &Entry) -> bool {
-    matches!(entry.value(), ValueRef::Boxed(_)) || entry.allocated_bytes() > COPIED_BYTES_MAX
+    match entry.value() {
+        // The undo log shares the value, and the first edit clones it.
+        ValueRef::Boxed(Object::Extension(value)) => value.heap_bytes() > COPIED_BYTES_MAX,
+        ValueRef::Boxed(_) => true,
+        _ => entry.allocated_bytes() > COPIED_BYTES_MAX,
+    }
 }
 
 impl Speculation<'_, '_, '_> {

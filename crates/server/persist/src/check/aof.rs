@@ -168,7 +168,7 @@ impl Checker<'_> {
         let watched = self.bar.watch(name, File::open(path)?);
         let file = BufReader::with_capacity(READ_BYTES, watched);
         let found = if snapshot {
-            let Some((rest, offset)) = super::rdb::check(name, file, self.out)? else {
+            let Some((rest, offset)) = super::rdb::check(name, file, true.into(), self.out)? else {
                 return fail("RDB preamble of AOF file is not sane, aborting.");
             };
             writeln!(self.out, "RDB preamble is OK, proceeding with AOF tail...")?;

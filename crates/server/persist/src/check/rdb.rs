@@ -3,7 +3,7 @@
 use super::bar::{Bar, ClearingWriter};
 use base::Millis;
 use engine::data::image::{self, BadValue, Limits, LoadedEntry};
-use rdb::{Item, LoadError, LoadedValue, Loader};
+use rdb::{Item, LoadError, LoadedValue, Loader, ModulePolicy};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
@@ -56,14 +56,26 @@ impl KeyStats {
     }
 }
 
-/// Runs the check under the name `program` and returns the exit code.
-pub fn main(program: &str, args: &[String], out: &mut dyn Write, bar: &Bar) -> i32 {
-    let code = run(program, args, &mut ClearingWriter { out, bar: bar.clone() }, bar);
+/// Runs the check under the name `program` and returns the exit code. Values of the types in `modules` are decoded.
+pub fn main(
+    program: &str,
+    args: &[String],
+    modules: ModulePolicy,
+    out: &mut dyn Write,
+    bar: &Bar,
+) -> i32 {
+    let code = run(program, args, modules, &mut ClearingWriter { out, bar: bar.clone() }, bar);
     // There is nowhere to report that standard output is closed.
     code.unwrap_or(1)
 }
 
-fn run(program: &str, args: &[String], out: &mut dyn Write, bar: &Bar) -> io::Result<i32> {
+fn run(
+    program: &str,
+    args: &[String],
+    modules: ModulePolicy,
+    out: &mut dyn Write,
+    bar: &Bar,
+) -> io::Result<i32> {
     let [name] = args else {
         writeln!(out, "Usage: {program} <rdb-file-name>")?;
         return Ok(1);
@@ -76,7 +88,7 @@ fn run(program: &str, args: &[String], out: &mut dyn Write, bar: &Bar) -> io::Re
         Ok(file) => {
             let input = BufReader::with_capacity(READ_BYTES, bar.watch(name, file));
             match rdb::decompressed(input) {
-                Ok(input) => Ok(i32::from(check(name, input, out)?.is_none())),
+                Ok(input) => Ok(i32::from(check(name, input, modules, out)?.is_none())),
                 Err(error) => cannot("read", name, &error, out),
             }
         }
@@ -97,10 +109,11 @@ fn cannot(what: &str, name: &str, error: &io::Error, out: &mut dyn Write) -> io:
 pub(super) fn check<'r>(
     name: &str,
     input: impl Read + 'r,
+    modules: ModulePolicy,
     out: &mut dyn Write,
 ) -> io::Result<Option<(Rest<'r>, u64)>> {
     writeln!(out, "[offset 0] Checking RDB file {name}")?;
-    let mut loader = Loader::new(input).keep_modules(true);
+    let mut loader = Loader::new(input).keep_modules(modules);
     let (mut stats, now) = (KeyStats::default(), base::clock::unix());
     let limits = Limits::default();
     let damage = loop {
@@ -184,7 +197,7 @@ mod tests {
 
     fn checked(bytes: &[u8]) -> (bool, String) {
         let mut out = Vec::new();
-        let valid = check("x.rdb", bytes, &mut out).unwrap().is_some();
+        let valid = check("x.rdb", bytes, true.into(), &mut out).unwrap().is_some();
         (valid, String::from_utf8(out).unwrap())
     }
 

@@ -141,7 +141,13 @@ fn checked(snapshot: &[u8]) -> String {
     let file = dir.path().join("dump.rdb");
     fs::write(&file, snapshot).unwrap();
     let mut out = Vec::new();
-    check_rdb("check-rdb", &[file.to_str().unwrap().to_owned()], &mut out, &Bar::default());
+    check_rdb(
+        "check-rdb",
+        &[file.to_str().unwrap().to_owned()],
+        true.into(),
+        &mut out,
+        &Bar::default(),
+    );
     String::from_utf8(out).unwrap()
 }
 

@@ -65,6 +65,8 @@ pub(super) struct Dispatcher<'n> {
     exchanges: Vec<(Exchange, bool)>,
     /// Parts to send again: the time, the job, the part, and whether to send ASKING.
     retries: VecDeque<(Millis, u64, usize, bool)>,
+    /// Fan-outs to start again, and when.
+    restarts: Vec<(Millis, Job)>,
     completions: Vec<Completion>,
     next_check: Millis,
     next_log: Millis,
@@ -81,6 +83,7 @@ impl<'n> Dispatcher<'n> {
             backlogs: BTreeMap::new(),
             exchanges: Vec::new(),
             retries: VecDeque::new(),
+            restarts: Vec::new(),
             completions: Vec::new(),
             next_check: Millis(0),
             next_log: Millis(0),
@@ -96,11 +99,12 @@ impl<'n> Dispatcher<'n> {
             self.pool.expire(now);
         }
         for forward in requests {
-            self.last_job += 1;
-            let count = forward.parts.len();
-            let job = Job { forward, replies: vec![None; count], hops: 0, started_at: now };
-            self.jobs.insert(self.last_job, job);
-            self.route(self.last_job, 0..count, &Redirection::default());
+            self.add_job(forward, now);
+        }
+        let due: Vec<_> = self.restarts.extract_if(.., |(at, _)| *at <= now).collect();
+        for (_, Job { mut forward, started_at, .. }) in due {
+            self.node.replan_fan_out(&mut forward);
+            self.add_job(forward, started_at);
         }
         while let Some(&(at, job, part, asks)) = self.retries.front()
             && at <= now
@@ -111,6 +115,14 @@ impl<'n> Dispatcher<'n> {
         self.start_queued();
         self.deliver(now);
         self.poll(wake);
+    }
+
+    fn add_job(&mut self, forward: Forward, started_at: Millis) {
+        self.last_job += 1;
+        let count = forward.parts.len();
+        let job = Job { forward, replies: vec![None; count], hops: 0, started_at };
+        self.jobs.insert(self.last_job, job);
+        self.route(self.last_job, 0..count, &Redirection::default());
     }
 
     /// Groups `parts` of a job by node, and queues a task for each node.
@@ -126,7 +138,7 @@ impl<'n> Dispatcher<'n> {
                 let result = match part.destination {
                     // This node has been promoted.
                     Destination::Primary => Err(Failure::Refused),
-                    Destination::Slot(_) => {
+                    Destination::Slot(_) | Destination::Shard(_) => {
                         Ok(vec![Reply::error("CLUSTERDOWN Hash slot not served")])
                     }
                 };
@@ -175,7 +187,10 @@ impl<'n> Dispatcher<'n> {
     fn poll(&mut self, wake: &Wake) {
         let sleep = if self.completions.iter().any(|completion| completion.result.is_ok()) {
             Millis(1)
-        } else if !self.retries.is_empty() || !self.completions.is_empty() {
+        } else if !self.retries.is_empty()
+            || !self.restarts.is_empty()
+            || !self.completions.is_empty()
+        {
             RETRY_DELAY
         } else if self.jobs.is_empty() {
             IDLE_SLEEP
@@ -284,8 +299,15 @@ impl<'n> Dispatcher<'n> {
 
     fn finish(&mut self, id: u64, result: Result<Vec<Reply>, Failure>, offset: Offset) {
         // Several tasks of a job can fail.
-        let Some(Job { forward, .. }) = self.jobs.remove(&id) else { return };
+        let Some(job) = self.jobs.remove(&id) else { return };
         let now = clock::monotonic();
+        let elapsed = now.since(job.started_at);
+        if job.forward.is_fan_out() && elapsed < RETRY_TIMEOUT && is_transient(&result) {
+            // Every attempt queries all shards, so the delay grows.
+            self.restarts.push((now + RETRY_DELAY + Millis(elapsed.0 / 16), job));
+            return;
+        }
+        let forward = job.forward;
         if let Err(Failure::Connection(text)) = &result
             && now >= self.next_log
         {
@@ -310,5 +332,17 @@ impl<'n> Dispatcher<'n> {
         for Completion { forward, result, .. } in self.completions.extract_if(.., is_due) {
             node.complete_forward(forward, result);
         }
+    }
+}
+
+/// Returns whether a fan-out has failed for a reason that ends with a slot migration, a failover or a restart.
+fn is_transient(result: &Result<Vec<Reply>, Failure>) -> bool {
+    let codes = ["TRYAGAIN ", "LOADING ", "MASTERDOWN ", "CLUSTERDOWN "];
+    match result {
+        Ok(replies) => replies
+            .iter()
+            .filter_map(|reply| reply.value.as_error())
+            .any(|error| codes.iter().any(|code| error.starts_with(code))),
+        Err(failure) => matches!(failure, Failure::Connection(_)),
     }
 }

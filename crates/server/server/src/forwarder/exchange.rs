@@ -8,7 +8,7 @@ use super::link::Link;
 use super::pool::Connection;
 use base::{HostPort, Millis, Offset, clock};
 use engine::Node;
-use engine::connections::forward::{Failure, Forward, Part, Reply};
+use engine::connections::forward::{Destination, Failure, Forward, Part, Reply};
 use net::peer::Peer;
 use net::wake::Ready;
 use resp::Value;
@@ -167,7 +167,17 @@ impl Exchange {
         let parts = self.parts(forward);
         let has_asking = self.task.asks && parts.iter().all(|part| part.queued.is_none());
         let mut replies = replies.into_iter().skip(usize::from(has_asking));
-        let result = |part: &&Part| result_of(replies.by_ref().take(reply_count(part)).collect());
+        let result = |part: &&Part| {
+            let mut own: Vec<Reply> = replies.by_ref().take(reply_count(part)).collect();
+            if matches!(part.destination, Destination::Shard(_)) && !own.is_empty() {
+                // If CLIENT FANOUT failed, the reply after it does not cover the requested slots.
+                let first = own.remove(0);
+                if first.value.is_error() {
+                    own = vec![first];
+                }
+            }
+            result_of(own)
+        };
         let results: Vec<PartResult> = parts.iter().filter_map(result).collect();
         let last = replies.next().map(|reply| reply.value);
         self.connection.hides_offset |= last.as_ref().is_some_and(Value::is_error);
@@ -199,7 +209,7 @@ impl Exchange {
 }
 
 fn reply_count(part: &Part) -> usize {
-    1 + part.queued.unwrap_or(0)
+    1 + part.queued.unwrap_or(0) + usize::from(matches!(part.destination, Destination::Shard(_)))
 }
 
 /// Returns the result of a part, given the replies to all its commands.

@@ -26,14 +26,19 @@ impl Router<'_> {
     pub(super) fn resolve(&self, destination: Destination) -> Option<HostPort> {
         match destination {
             Destination::Primary => self.node.role().replication.state().primary.clone(),
-            Destination::Slot(slot) => self.cluster.get()?.server_of(slot),
+            Destination::Slot(slot) | Destination::Shard(slot) => {
+                self.cluster.get()?.server_of(slot)
+            }
         }
     }
 
     /// Returns whether a reply from `destination`, which was at `address`, is still worth waiting for.
     pub(super) fn is_current(&self, destination: Destination, address: Option<&HostPort>) -> bool {
-        let is_up =
-            destination != Destination::Primary || self.node.role().replication.is_link_up();
+        let is_up = match destination {
+            Destination::Primary => self.node.role().replication.is_link_up(),
+            Destination::Slot(_) => true,
+            Destination::Shard(_) => !self.node.data().slots.routes().is_down,
+        };
         is_up && self.resolve(destination).as_ref() == address
     }
 

@@ -369,7 +369,8 @@ fn log_corruption(name: &str, error: &LoadError) {
         return;
     }
     let mut output = Vec::new();
-    persist::check::check_rdb("", &[name.to_owned()], &mut output, &persist::check::Bar::default());
+    let bar = persist::check::Bar::default();
+    persist::check::check_rdb("", &[name.to_owned()], true.into(), &mut output, &bar);
     for line in String::from_utf8_lossy(&output).lines() {
         tracing::warn!("{line}");
     }

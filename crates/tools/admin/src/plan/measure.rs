@@ -39,7 +39,8 @@ fn key_bytes(key: &[u8], value: LoadedValue, limits: &Limits) -> Option<u64> {
 pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
     let cannot = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
     let file = File::open(path).map_err(|error| cannot(&error))?;
-    let mut loader = Loader::new(BufReader::with_capacity(READ_BYTES, file)).keep_modules(true);
+    let mut loader = Loader::new(BufReader::with_capacity(READ_BYTES, file))
+        .keep_modules(bundle::registry().module_policy());
     let (mut load, limits) = (Load::default(), Limits::default());
     while let Some(item) = loader.next_item().map_err(|error| cannot(&error))? {
         if let Item::Key(key) = item

@@ -427,7 +427,9 @@ pub(super) fn enter(directory: &Path) -> Result<(), String> {
 /// # Errors
 /// Returns a one-line message with the location of the error.
 pub(super) fn load(path: &Path) -> Result<Loaded, String> {
-    let request = LoadRequest { path: Some(path.to_owned()), ..LoadRequest::default() };
+    let extension_settings = bundle::registry().settings();
+    let request =
+        LoadRequest { path: Some(path.to_owned()), extension_settings, ..LoadRequest::default() };
     Settings::load(&request).map_err(one_line)
 }
 

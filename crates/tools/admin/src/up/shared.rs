@@ -53,6 +53,12 @@ pub(super) struct SharedConfig {
     users: Vec<String>,
 }
 
+/// Returns the built-in or extension setting with this name.
+fn setting(name: &[u8]) -> Option<&'static conf::Row> {
+    let is_named = |row: &&conf::Row| row.name.as_bytes().eq_ignore_ascii_case(name);
+    conf::table::row(name).or_else(|| bundle::registry().settings().iter().find(is_named))
+}
+
 impl SharedConfig {
     /// Reads the file at `path` and its includes for the group in `dir`.
     ///
@@ -69,7 +75,7 @@ impl SharedConfig {
         };
         for words in &loaded.directives {
             let name = words.first().map(Vec::as_slice).unwrap_or_default();
-            let row = conf::table::row(name);
+            let row = setting(name);
             let managed = match row {
                 Some(row) => MANAGED_SETTINGS.iter().find(|managed| **managed == row.name).copied(),
                 None => name.eq_ignore_ascii_case(b"sentinel").then_some("sentinel"),
@@ -102,7 +108,7 @@ impl SharedConfig {
             return self.users.iter().any(|user| user == name);
         }
         let name = line.split_whitespace().next().unwrap_or_default();
-        conf::table::row(name.as_bytes()).is_some_and(|row| self.names.contains(&row.name))
+        setting(name.as_bytes()).is_some_and(|row| self.names.contains(&row.name))
     }
 
     /// Returns a notice that lists the ignored settings of the file. `has_password` is true if `--password` was given.

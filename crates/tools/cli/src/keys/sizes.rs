@@ -28,8 +28,18 @@ const KINDS: [(&str, &str, &str); 6] = [
     ("zset", "ZCARD", "members"),
     ("stream", "XLEN", "entries"),
 ];
-/// Built-in types that not every server has. They are reported only if a key has that type.
-const NEWER_KINDS: [(&str, &str, &str); 1] = [("array", "ARCOUNT", "elements")];
+/// The types of Redis 8 that are listed only if a key has them. Types without a length are measured in bytes.
+const NEWER_KINDS: [(&str, &str, &str); 9] = [
+    ("array", "ARCOUNT", "elements"),
+    ("vectorset", "VCARD", "vectors"),
+    ("MBbloom--", "BF.CARD", "items"),
+    ("MBbloomCF", "MEMORY USAGE", "bytes"),
+    ("CMSk-TYPE", "MEMORY USAGE", "bytes"),
+    ("TopK-TYPE", "MEMORY USAGE", "bytes"),
+    ("TDIS-TYPE", "MEMORY USAGE", "bytes"),
+    ("ReJSON-RL", "MEMORY USAGE", "bytes"),
+    ("TSDB-TYPE", "MEMORY USAGE", "bytes"),
+];
 /// The number of keys between progress reports.
 const KEYS_PER_REPORT: u64 = 1_000_000;
 
@@ -38,9 +48,17 @@ impl TypeStats {
         TypeStats { name: name.to_owned(), counted_by, unit, keys: 0, size: 0, largest: None }
     }
 
-    /// Returns empty statistics for the same type as `other`, without a command to count elements.
+    /// Returns empty statistics for the same type as `other`, for counting elements.
     pub(super) fn of_same_name(other: &TypeStats) -> TypeStats {
-        TypeStats::new(&other.name, None, "?")
+        TypeStats::of_newer_kind(&other.name, Measure::Elements)
+    }
+
+    fn of_newer_kind(name: &str, measure: Measure) -> TypeStats {
+        match NEWER_KINDS.iter().find(|(known, ..)| *known == name) {
+            _ if measure == Measure::Memory => TypeStats::new(name, None, "bytes"),
+            Some((_, command, unit)) => TypeStats::new(name, Some(command), unit),
+            None => TypeStats::new(name, None, "?"),
+        }
     }
 
     pub(super) fn add(&mut self, size: u64) {
@@ -118,13 +136,7 @@ pub(super) fn types(
         found.push(match known {
             None if name == "none" => None,
             None => {
-                let newer = NEWER_KINDS.iter().find(|(newer, ..)| *newer == name);
-                let unit = if measure == Measure::Elements {
-                    newer.map_or("?", |&(.., unit)| unit)
-                } else {
-                    "bytes"
-                };
-                kinds.push(TypeStats::new(&name, newer.map(|&(_, command, _)| command), unit));
+                kinds.push(TypeStats::of_newer_kind(&name, measure));
                 Some(kinds.len() - 1)
             }
             known => known,
@@ -144,7 +156,9 @@ pub(super) fn sizes(
 ) -> Result<Vec<u64>, CliError> {
     let words = |kind: &TypeStats| -> Vec<&str> {
         match measure {
-            Measure::Elements => kind.counted_by.into_iter().collect(),
+            Measure::Elements => {
+                kind.counted_by.into_iter().flat_map(|line| line.split(' ')).collect()
+            }
             Measure::Memory => vec!["MEMORY", "USAGE"],
         }
     };

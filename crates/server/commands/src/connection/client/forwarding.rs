@@ -1,7 +1,7 @@
-//! CLIENT RESTRICT and CLIENT WRITEOFFSET: the commands that a forwarding node sends on behalf of a client.
+//! CLIENT RESTRICT, FANOUT and WRITEOFFSET: the commands that a forwarding node sends on behalf of a client.
 //!
-//! Every authenticated user may run both, since neither grants anything: RESTRICT only removes rights, and WRITEOFFSET only
-//! describes the connection's own writes.
+//! Every authenticated user may run them, since none grants anything: RESTRICT only removes rights, FANOUT only narrows a
+//! query, and WRITEOFFSET only describes the connection's own writes.
 
 use acl::Users;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -49,6 +49,26 @@ pub(super) const WRITEOFFSET: Command = Command {
     run: write_offset,
     subcommands: &[],
 };
+
+pub(super) const FANOUT: Command = Command {
+    spec: CommandSpec {
+        name: "fanout",
+        summary: "Internal: makes the next cluster-wide query return a partial reply for the given slots.",
+        args: &[Arg::bytes("slot-bitmap")],
+        reply: &[ReplyShape::Status("OK")],
+        ..ROW
+    },
+    run: fan_out,
+    subcommands: &[],
+};
+
+fn fan_out(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    require_login(cx)?;
+    let bitmap = args.bytes()?.try_into().map_err(|_| CommandError::Syntax)?;
+    cx.session.fan_out = Some(Box::new(cluster::SlotSet::from_bytes(bitmap)));
+    cx.reply.ok();
+    Ok(())
+}
 
 fn require_login(cx: &Context<'_>) -> CommandResult {
     if cx.session.info.login.is_authenticated() { Ok(()) } else { Err(CommandError::NoAuth) }

@@ -48,6 +48,7 @@ pub const CLIENT: Command = Command {
     subcommands: &[
         &tracking::CACHING,
         &switches::CAPA,
+        &forwarding::FANOUT,
         &names::GETNAME,
         &tracking::GETREDIR,
         &HELP,

@@ -1,6 +1,6 @@
 //! COMMAND DOCS: summaries, arguments and history.
 
-use engine::{Args, CommandEntry, CommandResult, Context};
+use engine::{Args, CommandEntry, CommandResult, Context, Node};
 use resp::reply::Writer;
 use spec::{Arg, ArgKind, CommandSpec};
 
@@ -12,19 +12,19 @@ pub(super) fn docs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     while let Some(name) = args.next() {
         requested.extend(cx.node.table().find_full(name));
     }
-    write_all(&mut cx.reply, &requested);
+    write_all(&mut cx.reply, cx.node, &requested);
     Ok(())
 }
 
-fn write_all(reply: &mut Writer<'_>, commands: &[&CommandEntry]) {
+fn write_all(reply: &mut Writer<'_>, node: &Node, commands: &[&CommandEntry]) {
     reply.map(commands.len());
     for command in commands {
         reply.bulk(&command.full_name);
-        write(reply, command);
+        write(reply, node, command);
     }
 }
 
-fn write(reply: &mut Writer<'_>, command: &CommandEntry) {
+fn write(reply: &mut Writer<'_>, node: &Node, command: &CommandEntry) {
     let spec = &command.command.spec;
     let container = !command.subcommands.is_empty();
     // A container's arguments are its subcommands.
@@ -33,8 +33,13 @@ fn write(reply: &mut Writer<'_>, command: &CommandEntry) {
     let mut len = 4;
     text(reply, "summary", spec.summary);
     text(reply, "since", spec.since);
-    text(reply, "group", spec.group.name());
+    let module = node.data().extensions.owner_of(&command.full_name);
+    text(reply, "group", if module.is_some() { "module" } else { spec.group.name() });
     text(reply, "complexity", spec.complexity);
+    if let Some(module) = module {
+        len += 1;
+        text(reply, "module", module);
+    }
     let flags = [("deprecated", spec.deprecated.is_some()), ("syscmd", spec.internal)];
     let flags = flags.into_iter().filter(|(_, holds)| *holds);
     if flags.clone().next().is_some() {
@@ -66,7 +71,7 @@ fn write(reply: &mut Writer<'_>, command: &CommandEntry) {
     if container {
         len += 1;
         reply.bulk("subcommands");
-        write_all(reply, &command.subcommands);
+        write_all(reply, node, &command.subcommands);
     }
     reply.finish_map(header, len);
 }

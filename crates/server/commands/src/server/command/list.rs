@@ -1,21 +1,24 @@
 //! COMMAND LIST [FILTERBY (MODULE name | ACLCAT category | PATTERN pattern)].
 
 use base::glob;
-use engine::{Args, CommandEntry, CommandError, CommandResult, Context};
+use engine::{Args, CommandEntry, CommandError, CommandResult, Context, Node};
 
 /// The filter that selects the commands to list.
 enum Filter<'a> {
     All,
-    None,
+    Module(&'a [u8]),
     Category(Vec<u8>),
     Pattern(&'a [u8]),
 }
 
 impl Filter<'_> {
-    fn passes(&self, command: &CommandEntry) -> bool {
+    fn passes(&self, node: &Node, command: &CommandEntry) -> bool {
         match self {
             Filter::All => true,
-            Filter::None => false,
+            Filter::Module(requested) => {
+                let owner = node.data().extensions.owner_of(&command.full_name);
+                owner.is_some_and(|name| name.as_bytes() == *requested)
+            }
             Filter::Category(requested) => spec::categories(&command.command.spec)
                 .iter()
                 .any(|category| category.name().as_bytes() == requested),
@@ -30,8 +33,7 @@ pub(super) fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     } else if args.left() == 3 && args.take_token("filterby") {
         let (kind, value) = (args.bytes()?, args.bytes()?);
         match kind.to_ascii_lowercase().as_slice() {
-            // There are no modules, so none of the commands comes from one.
-            b"module" => Filter::None,
+            b"module" => Filter::Module(value),
             b"aclcat" => Filter::Category(value.to_ascii_lowercase()),
             b"pattern" => Filter::Pattern(value),
             _ => return Err(CommandError::Syntax),
@@ -42,7 +44,8 @@ pub(super) fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut names = Vec::new();
     for command in cx.node.table().commands() {
         let subcommands = command.subcommands.iter().copied();
-        let passing = std::iter::once(*command).chain(subcommands).filter(|c| filter.passes(c));
+        let passing =
+            std::iter::once(*command).chain(subcommands).filter(|c| filter.passes(cx.node, c));
         names.extend(passing.map(|command| &command.full_name));
     }
     cx.reply.array(names.len());

@@ -11,7 +11,8 @@ pub(super) fn list(info: &InfoContext<'_>, text: &mut String) {
         // Writing to a string cannot fail.
         let _ = write!(
             text,
-            "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]\r\n"
+            "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],\
+             options=[handle-io-errors]\r\n"
         );
     }
 }

@@ -1,0 +1,80 @@
+//! Runs a fan-out command ([`crate::connections::fan_out`]), on the client's node and on each shard.
+
+use super::forward::block;
+use crate::args::Request;
+use crate::connections::fan_out::{self, Coverage, Merge};
+use crate::connections::forward::{Destination, Fallback, Forward, Join, Part};
+use crate::context::{Context, Outcome};
+use crate::error::{CommandError, CommandResult};
+use crate::node::Node;
+use cluster::{Owner, Routes, SlotSet};
+
+/// The error of Redis for a fan-out command that cannot block.
+const CANNOT_BLOCK: &str = "ERR Can not run multi sharded command inside a multi exec, lua, or when blocking is not allowed";
+
+/// The error if a shard cannot enforce the user's rules.
+const UNRESTRICTED: &str = "ERR Cannot query all shards: a node rejected the user's ACL rules";
+
+impl Context<'_> {
+    /// Runs a read-only command without keys on the whole cluster. `query` writes one reply for the keys that its
+    /// [`Coverage`] contains, and `merge` combines the partial replies. With a single shard, only `query` runs.
+    ///
+    /// # Errors
+    /// Returns the error of `query`, or an error if not all slots can be covered.
+    pub fn fan_out(
+        &mut self,
+        request: Request<'_>,
+        merge: Merge,
+        query: impl FnOnce(&mut Context<'_>, &Coverage) -> CommandResult,
+    ) -> CommandResult {
+        let node = self.node;
+        let slots = &node.data().slots;
+        let coverage = Coverage { slots: self.session.fan_out.take().filter(|_| self.may_block()) };
+        if !slots.is_on() {
+            return query(self, &coverage);
+        }
+        let routes = slots.routes();
+        fan_out::check_state(&routes, node.settings().cluster_allow_reads_when_down.get())?;
+        if let Some(own) = &coverage.slots {
+            fan_out::check_ownership(&routes, own)?;
+            query(self, &coverage)?;
+            return fan_out::check_ownership(&slots.routes(), own);
+        }
+        let all = SlotSet::all();
+        if fan_out::check_ownership(&routes, &all).is_ok() {
+            query(self, &coverage)?;
+            return fan_out::check_ownership(&slots.routes(), &all);
+        }
+        if !self.may_block() {
+            return Err(CommandError::text(CANNOT_BLOCK));
+        }
+        // A restricted connection is that of another node's forwarder, so sending the request on could form a cycle.
+        if self.session.info.login.is_restricted() {
+            return Err(CommandError::text(UNRESTRICTED));
+        }
+        let (waiting, session) = block(self.session, self.command, request);
+        *self.outcome = Outcome::Blocked;
+        let parts = (parts(&routes, request), Join::Merge(merge));
+        node.forward(waiting, session, parts, Fallback::Redirect(UNRESTRICTED.to_owned()));
+        Ok(())
+    }
+}
+
+impl Node {
+    /// Divides a fan-out request again, among the current owners of the slots.
+    pub fn replan_fan_out(&self, forward: &mut Forward) {
+        forward.parts = parts(&self.data().slots.routes(), forward.waiting.request.request());
+    }
+}
+
+/// Returns one part per owner.
+fn parts(routes: &Routes, request: Request<'_>) -> Vec<Part> {
+    let part = |(_, slots): (Owner, SlotSet)| {
+        let mut bytes = Vec::new();
+        resp::command_into(&mut bytes, &[&b"CLIENT"[..], b"FANOUT", slots.as_bytes()]);
+        resp::command_into(&mut bytes, &request.arguments());
+        let destination = Destination::Shard(slots.iter().next().unwrap_or(0));
+        Part { destination, request: bytes, queued: None }
+    };
+    fan_out::slots_by_owner(routes).into_iter().map(part).collect()
+}
