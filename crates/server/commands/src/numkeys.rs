@@ -32,14 +32,23 @@ pub(crate) fn counted_keys<'a>(
 /// # Errors
 /// Returns the same errors as Redis.
 pub(crate) fn limit(args: &mut Args<'_>) -> Result<usize, CommandError> {
-    let mut limit = 0;
+    let mut limit = usize::MAX;
     while args.left() > 0 {
-        if !args.take_token("LIMIT") || args.left() == 0 {
-            return Err(CommandError::Syntax);
-        }
-        let parsed = args.integer().ok().and_then(|limit| usize::try_from(limit).ok());
-        limit = parsed.ok_or_else(|| CommandError::text("ERR LIMIT can't be negative"))?;
+        limit = limit_value(args)?;
     }
+    Ok(limit)
+}
+
+/// Parses one `LIMIT limit`. A limit of 0 means unlimited.
+///
+/// # Errors
+/// Returns the same errors as Redis.
+pub(crate) fn limit_value(args: &mut Args<'_>) -> Result<usize, CommandError> {
+    if !args.take_token("LIMIT") || args.left() == 0 {
+        return Err(CommandError::Syntax);
+    }
+    let parsed = args.integer().ok().and_then(|limit| usize::try_from(limit).ok());
+    let limit = parsed.ok_or_else(|| CommandError::text("ERR LIMIT can't be negative"))?;
     Ok(if limit == 0 { usize::MAX } else { limit })
 }
 

@@ -17,7 +17,10 @@ pub const ARINSERT: Command = Command {
         summary: "Sets elements of an array from its insert cursor on, and advances the cursor.",
         complexity: "O(N) in the values.",
         args: &[Arg::key("key"), Arg::bytes("value").multiple()],
-        reply: &[ReplyShape::Integer("The index of the last value.")],
+        reply: &[
+            ReplyShape::Integer("The index of the last value."),
+            ReplyShape::Bulk("The same number, if it is 2^63 or higher."),
+        ],
         ..WRITE
     },
     run: arinsert,
@@ -46,6 +49,7 @@ pub const ARNEXT: Command = Command {
         flags: &[Flag::ReadOnly, Flag::Fast],
         reply: &[
             ReplyShape::Integer("The index of the next insert, or 0 if the key does not exist."),
+            ReplyShape::Bulk("The same number, if it is 2^63 or higher."),
             ReplyShape::Null("The cursor is past the highest index."),
         ],
         ..READ

@@ -13,7 +13,10 @@ pub const ARLEN: Command = Command {
         name: "arlen",
         summary: "Returns the length of an array: its highest index in use, plus one.",
         flags: &[Flag::ReadOnly, Flag::Fast],
-        reply: &[ReplyShape::Integer("The length, or 0 if the key does not exist.")],
+        reply: &[
+            ReplyShape::Integer("The length, or 0 if the key does not exist."),
+            ReplyShape::Bulk("The same number, if it is 2^63 or higher."),
+        ],
         ..READ
     },
     run: arlen,

@@ -1,7 +1,7 @@
 //! Array commands, and the parsing and formatting of indexes that they share.
 //!
-//! Indexes are unsigned 64-bit numbers, so replies can contain integers above `i64::MAX`. All commands are
-//! deterministic and are replicated verbatim.
+//! Indexes are unsigned 64-bit numbers, and replies contain those above `i64::MAX` as big numbers. All
+//! commands are deterministic and are replicated verbatim.
 
 mod aggregate;
 mod cursor;
@@ -127,7 +127,7 @@ fn last_index(first: u64, count: usize) -> Option<u64> {
 fn write_index(reply: &mut Writer<'_>, index: u64) {
     match i64::try_from(index) {
         Ok(index) => reply.integer(index),
-        Err(_) => reply.raw(format!(":{index}\r\n").as_bytes()),
+        Err(_) => reply.big_number(itoa::Buffer::new().format(index)),
     }
 }
 

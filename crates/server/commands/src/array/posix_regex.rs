@@ -139,6 +139,10 @@ impl<'a> Translator<'a> {
     }
 
     fn literal(&mut self, code: u32) {
+        // An escaped letter cannot be the end of a range if case is ignored.
+        if let Some(letter) = char::from_u32(code).filter(char::is_ascii_alphabetic) {
+            return self.out.push(letter);
+        }
         // All codes above 255 are equivalent, because they match no byte. Writing to a string cannot fail.
         let _ = write!(self.out, "\\x{{{:x}}}", code.min(256));
     }

@@ -44,6 +44,8 @@ fn the_cursor_advances_and_wraps() {
         ("arlastitems r 2 rev", r#"["f", "e"]"#),
         ("arinsert r g h", "2"),
         ("arnext r", "3"),
+        ("arseek r 9223372036854775808", "1"),
+        ("arnext r", r#""9223372036854775808""#),
         ("arseek r 18446744073709551615", "1"),
         ("arnext r", "nil"),
         ("arinsert r i", "-ERR insert index overflow"),
@@ -80,6 +82,7 @@ fn searches_combine_predicates() {
         ("argrep a - + re '(a'", "-ERR invalid regular expression: Missing ')'"),
         ("argrep a - + re '[b-a]'", "-ERR invalid regular expression: Invalid character range"),
         ("argrep a - + re '(a)\\1'", "-ERR regular expression backreferences are not supported"),
+        ("argrep a - + re '^[a-c]+$' nocase", "[0, 2]"),
         ("argrep a - + nocase and", "-ERR syntax error"),
     ]);
 }

@@ -72,6 +72,7 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     session.protocol = Protocol::Resp2;
     session.reply_mode = ReplyMode::On;
     session.no_touch = false;
+    session.fieldsets.clear();
     let info = &session.info;
     cx.node.connections().accounts.admit(info);
     info.db.store(0, Ordering::Relaxed);

@@ -4,6 +4,7 @@ pub(crate) mod expire;
 mod expiring;
 pub(crate) mod field_expiry;
 mod fields;
+mod import;
 mod random;
 mod scan;
 mod ttl;
@@ -23,6 +24,7 @@ pub const COMMANDS: &[&Command] = &[
     &fields::HGETALL,
     &expiring::HGETDEL,
     &expiring::HGETEX,
+    &import::HIMPORT,
     &fields::HINCRBY,
     &fields::HINCRBYFLOAT,
     &fields::HKEYS,

@@ -5,6 +5,7 @@ mod change;
 mod length;
 mod linsert;
 mod lmove;
+mod lmovem;
 mod lmpop;
 mod lpos;
 mod pop;
@@ -24,6 +25,7 @@ use values::{List, ListLimits, ListRef};
 /// The group's commands.
 pub const COMMANDS: &[&Command] = &[
     &blocking::BLMOVE,
+    &lmovem::BLMOVEM,
     &blocking::BLMPOP,
     &blocking::BLPOP,
     &blocking::BRPOP,
@@ -32,6 +34,7 @@ pub const COMMANDS: &[&Command] = &[
     &linsert::LINSERT,
     &length::LLEN,
     &lmove::LMOVE,
+    &lmovem::LMOVEM,
     &lmpop::LMPOP,
     &pop::LPOP,
     &lpos::LPOS,

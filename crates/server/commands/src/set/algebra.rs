@@ -164,7 +164,7 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
     Ok(values::Collection::as_ref(&all).iter().map(structures::listpack::Item::to_vec).collect())
 }
 
-fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
+pub(super) fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     let Some((&first, others)) = keys.split_first() else { return Ok(Vec::new()) };
     let (mut left, mut seen) = (members(cx, first)?, HashSet::new());
     for &key in others.iter().filter(|&&key| seen.insert(key)) {

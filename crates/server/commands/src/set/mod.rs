@@ -1,6 +1,7 @@
 //! Set commands.
 
 mod algebra;
+mod cardinality;
 mod members;
 mod random;
 mod scan;
@@ -14,6 +15,7 @@ pub const COMMANDS: &[&Command] = &[
     &members::SADD,
     &members::SCARD,
     &algebra::SDIFF,
+    &cardinality::SDIFFCARD,
     &algebra::SDIFFSTORE,
     &algebra::SINTER,
     &algebra::SINTERCARD,
@@ -27,6 +29,7 @@ pub const COMMANDS: &[&Command] = &[
     &members::SREM,
     &scan::SSCAN,
     &algebra::SUNION,
+    &cardinality::SUNIONCARD,
     &algebra::SUNIONSTORE,
 ];
 

@@ -3,6 +3,7 @@
 //! The entries that a consumer receives depend on earlier deliveries to other consumers, so the effects are replicated
 //! explicitly: each newly pending entry as an XCLAIM, and the group's read position as an XGROUP SETID.
 
+mod budget;
 mod ids;
 mod log;
 mod options;

@@ -3,8 +3,10 @@
 //! `$` means the last ID that the stream generated, and `+` the ID just before its last entry. A client that blocks
 //! waits with the IDs that these resolved to.
 
+use super::budget::Budget;
 use super::ids;
 use super::reply::write_entries;
+use crate::numkeys::positive;
 use base::Millis;
 use engine::args::OwnedRequest;
 use engine::connections::blocking::{TimeoutReply, Wait};
@@ -26,6 +28,8 @@ pub const XREAD: Command = Command {
         keys: &[streams(1)],
         args: &[
             Arg::integer("count").token("COUNT").optional(),
+            Arg::integer("maxcount").token("MAXCOUNT").optional(),
+            Arg::integer("maxsize").token("MAXSIZE").optional(),
             Arg::integer("milliseconds").token("BLOCK").optional(),
             STREAMS,
         ],
@@ -36,6 +40,7 @@ pub const XREAD: Command = Command {
             ),
             ReplyShape::Null("There are no entries to read, or the timeout expired."),
         ],
+        history: &[("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options.")],
         ..CommandSpec::EMPTY
     },
     run: xread,
@@ -57,7 +62,7 @@ pub(super) const STREAMS: Arg =
         .token("STREAMS");
 
 /// The default number of entries returned to a client that has blocked.
-const COUNT_AFTER_WAIT: &[u8] = b"1000";
+const COUNT_AFTER_WAIT: usize = 1000;
 
 /// Whether and how long to block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +77,8 @@ pub(super) enum Block {
 pub(super) struct ReadRequest<'a> {
     /// The maximum number of entries per stream; 0 means unlimited.
     pub count: usize,
+    /// The limits for all streams together.
+    pub budget: Budget,
     pub block: Block,
     pub keys: Vec<&'a [u8]>,
     /// The unparsed ID for each key.
@@ -107,14 +114,28 @@ impl<'a> ReadRequest<'a> {
     ) -> Result<ReadRequest<'a>, CommandError> {
         let (keys, ids, group) = (Vec::new(), Vec::new(), None);
         let (no_ack, claim_ms, block_for) = (false, None, Block::No);
-        let mut read_request =
-            ReadRequest { count: 0, block: block_for, keys, ids, group, no_ack, claim_ms };
+        let mut read_request = ReadRequest {
+            count: 0,
+            budget: Budget::default(),
+            block: block_for,
+            keys,
+            ids,
+            group,
+            no_ack,
+            claim_ms,
+        };
         while args.left() > 0 {
             let more = args.left() >= 2;
             if more && args.take_token("BLOCK") {
                 read_request.block = block(args, cx.now)?;
             } else if more && args.take_token("COUNT") {
                 read_request.count = ids::count(args)?;
+            } else if more && args.take_token("MAXCOUNT") {
+                read_request.budget.entries =
+                    Some(positive(args, "ERR MAXCOUNT must be a positive integer")?);
+            } else if more && args.take_token("MAXSIZE") {
+                read_request.budget.bytes =
+                    Some(positive(args, "ERR MAXSIZE must be a positive integer")?);
             } else if more && args.take_token("STREAMS") {
                 read_request.streams(args, of_group)?;
             } else if args.left() >= 3 && args.take_token("GROUP") {
@@ -139,6 +160,9 @@ impl<'a> ReadRequest<'a> {
         }
         if read_request.keys.is_empty() {
             return Err(CommandError::Syntax);
+        }
+        if read_request.budget.entries.is_some_and(|entries| entries < read_request.count) {
+            return Err(CommandError::text("ERR MAXCOUNT must be greater than or equal to COUNT"));
         }
         Ok(read_request)
     }
@@ -177,14 +201,23 @@ impl<'a> ReadRequest<'a> {
             cx.reply.null_array();
             return;
         }
-        let count = self.count.to_string();
-        let count = if self.count == 0 { COUNT_AFTER_WAIT } else { count.as_bytes() };
+        let count = if self.count == 0 {
+            self.budget.entries.unwrap_or(COUNT_AFTER_WAIT)
+        } else {
+            self.count
+        };
+        let count = count.to_string();
+        let limits = [("MAXCOUNT", self.budget.entries), ("MAXSIZE", self.budget.bytes)]
+            .map(|(name, limit)| limit.map(|limit| (name, limit.to_string())));
         let idle = self.claim_ms.map(|idle| idle.to_string());
         let mut words = vec![args.request().argument(0)];
         if let Some((group, consumer)) = self.group {
             words.extend([&b"GROUP"[..], group, consumer]);
         }
-        words.extend([&b"COUNT"[..], count, b"BLOCK", b"0"]);
+        words.extend([&b"COUNT"[..], count.as_bytes(), b"BLOCK", b"0"]);
+        words.extend(
+            limits.iter().flatten().flat_map(|(name, limit)| [name.as_bytes(), limit.as_bytes()]),
+        );
         if self.no_ack {
             words.push(b"NOACK");
         }
@@ -253,18 +286,24 @@ fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     }
     let mut growth = ReplySizeLimit::from(cx.reply.position());
-    if cx.reply.is_resp3() {
-        cx.reply.map(ready.len());
-    } else {
-        cx.reply.array(ready.len());
-    }
+    let (header, mut written, mut budget) = (cx.reply.deferred(), 0, read_request.budget);
     for (key, id) in ready {
+        if budget.is_exhausted() {
+            break;
+        }
+        written += 1;
         growth.check(cx.node, &cx.session.info, cx.reply.position())?;
         begin(cx, key);
         let from = id.next().unwrap_or(StreamId::MAX);
         let stream = cx.keys.peek_at::<Stream>(key)?;
         let entries = stream.into_iter().flat_map(|stream| stream.range(from, StreamId::MAX));
-        write_entries(&mut cx.reply, entries.take(read_request.limit()));
+        let entries = entries.take(read_request.limit());
+        write_entries(&mut cx.reply, entries.take_while(|entry| budget.admit(Some(entry))));
+    }
+    if cx.reply.is_resp3() {
+        cx.reply.finish_map(header, written);
+    } else {
+        cx.reply.finish_array(header, written);
     }
     Ok(())
 }

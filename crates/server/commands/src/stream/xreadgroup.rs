@@ -5,6 +5,7 @@
 //! entries that have been idle for too long. Any other ID requests the consumer's own pending entries. A client that
 //! blocks with CLAIM is retried when the first entry reaches the minimum idle time.
 
+use super::budget::Budget;
 use super::ids;
 use super::log::GroupLog;
 use super::reply::{write_count, write_entry, write_fields, write_id};
@@ -33,6 +34,8 @@ pub const XREADGROUP: Command = Command {
             Arg::block("group_consumer", &[Arg::bytes("group"), Arg::bytes("consumer")])
                 .token("GROUP"),
             Arg::integer("count").token("COUNT").optional(),
+            Arg::integer("maxcount").token("MAXCOUNT").optional(),
+            Arg::integer("maxsize").token("MAXSIZE").optional(),
             Arg::integer("milliseconds").token("BLOCK").optional(),
             Arg::word("noack", "NOACK").optional(),
             STREAMS,
@@ -44,6 +47,7 @@ pub const XREADGROUP: Command = Command {
             ),
             ReplyShape::Null("There are no entries to read, or the timeout expired."),
         ],
+        history: &[("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options.")],
         ..CommandSpec::EMPTY
     },
     run: xreadgroup,
@@ -103,7 +107,11 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (header, db) = (cx.reply.deferred(), cx.keys.db);
     let (mut written, mut again_in) = (0, None);
     let mut growth = ReplySizeLimit::from(cx.reply.position());
+    let mut budget = read_request.budget;
     for (key, selection) in reads {
+        if budget.is_exhausted() {
+            break;
+        }
         // New entries are delivered once, but pending ones as often as the key is repeated.
         if matches!(selection, EntrySelection::Own(_)) {
             growth.check(cx.node, &cx.session.info, cx.reply.position())?;
@@ -115,7 +123,7 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             no_ack: read_request.no_ack,
             claim_ms: read_request.claim_ms,
         };
-        written += usize::from(stream_read.read(cx, selection)?);
+        written += usize::from(stream_read.read(cx, selection, &mut budget)?);
         if written == 0 && matches!(selection, EntrySelection::New) {
             again_in = again_in.into_iter().chain(stream_read.claimable_in(cx)?).min();
         }
@@ -143,7 +151,12 @@ impl StreamRead<'_> {
     }
 
     /// Reads one stream and writes its entries to the reply. Returns false if nothing was written.
-    fn read(&self, cx: &mut Context<'_>, selection: EntrySelection) -> Result<bool, CommandError> {
+    fn read(
+        &self,
+        cx: &mut Context<'_>,
+        selection: EntrySelection,
+        budget: &mut Budget,
+    ) -> Result<bool, CommandError> {
         let now_ms = cx.now.0;
         let (stream, group) = self.find(cx)?;
         let known = group.consumer(self.consumer);
@@ -152,14 +165,14 @@ impl StreamRead<'_> {
         }
         let is_new = known.is_none();
         let (claimed, fresh) = match selection {
-            EntrySelection::New => self.choose(stream, group, now_ms),
+            EntrySelection::New => self.choose(stream, group, now_ms, budget),
             EntrySelection::Own(_) => (Vec::new(), Vec::new()),
         };
         if is_new {
             self.create(cx, (claimed.is_empty() && fresh.is_empty()) || self.no_ack)?;
         }
         if let EntrySelection::Own(from) = selection {
-            self.deliver_pending(cx, from)?;
+            self.deliver_pending(cx, from, budget)?;
             return Ok(true);
         }
         if claimed.is_empty() && fresh.is_empty() {
@@ -177,6 +190,7 @@ impl StreamRead<'_> {
         stream: &Stream,
         group: &Consumers,
         now_ms: u64,
+        budget: &mut Budget,
     ) -> (Vec<(StreamId, Pending)>, Vec<StreamId>) {
         let mut claimed = Vec::new();
         if let Some(min_idle_ms) = self.claim_ms {
@@ -186,12 +200,16 @@ impl StreamRead<'_> {
             claimed.extend(held.map(|(&id, pending)| (id, pending.clone())));
             claimed.sort_by_key(|(id, pending)| (pending.delivered_at_ms, *id));
             claimed.truncate(self.limit);
+            claimed.retain(|(id, _)| budget.admit(stream.get(*id).as_ref()));
         }
         let left = self.limit - claimed.len();
         let mut fresh = Vec::new();
         let from = group.last_id.next();
         if let Some(from) = from.filter(|&from| stream.last().is_some_and(|last| last.id >= from)) {
-            let entries = stream.range(from, StreamId::MAX).take(left);
+            let entries = stream
+                .range(from, StreamId::MAX)
+                .take(left)
+                .take_while(|entry| budget.admit(Some(entry)));
             fresh.extend(entries.map(|entry| entry.id));
         }
         (claimed, fresh)
@@ -323,14 +341,20 @@ impl StreamRead<'_> {
     }
 
     /// Delivers the consumer's pending entries from an ID on, which increments their delivery counts.
-    fn deliver_pending(&self, cx: &mut Context<'_>, from: StreamId) -> CommandResult {
+    fn deliver_pending(
+        &self,
+        cx: &mut Context<'_>,
+        from: StreamId,
+        budget: &mut Budget,
+    ) -> CommandResult {
         let now_ms = cx.now.0;
         begin(cx, self.log.key);
         let (stream, group) = self.find(cx)?;
         let consumer = group.consumer(self.consumer);
         let held = consumer.into_iter().flat_map(|one| one.pending().range(from..));
-        let held: Vec<(StreamId, bool)> =
-            held.take(self.limit).map(|&id| (id, stream.get(id).is_some())).collect();
+        let held = held.take(self.limit).map(|&id| (id, stream.get(id)));
+        let held = held.take_while(|(_, entry)| budget.admit(entry.as_ref()));
+        let held: Vec<(StreamId, bool)> = held.map(|(id, entry)| (id, entry.is_some())).collect();
         if held.iter().any(|&(_, exists)| exists) {
             cx.keys.edit::<Stream, _>(self.log.key, |stream| {
                 let Some(group) = stream.group_mut(self.log.group) else { return Ok(()) };

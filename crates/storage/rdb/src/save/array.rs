@@ -38,7 +38,9 @@ impl Encoder {
                 push_length(out, array_element::INTEGER);
                 out.extend_from_slice(&integer.to_le_bytes());
             } else {
-                let is_short = element.len() <= array_element::SHORT_BYTES_MAX;
+                // Redis converts a decimal fraction to a double only if it is an ordinary string.
+                let is_short =
+                    element.len() <= array_element::SHORT_BYTES_MAX && !element.contains(&b'.');
                 push_length(
                     out,
                     if is_short { array_element::SHORT_STRING } else { array_element::STRING },

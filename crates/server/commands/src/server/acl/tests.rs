@@ -78,7 +78,7 @@ fn connections_start_as_the_default_user() {
         server.line("acl save").starts_with("-ERR This Redis instance is not configured to use")
     );
     let categories = server.line("acl cat");
-    assert!(categories.starts_with("*21\r\n$8\r\nkeyspace\r\n$4\r\nread\r\n"), "{categories}");
+    assert!(categories.starts_with("*22\r\n$8\r\nkeyspace\r\n$4\r\nread\r\n"), "{categories}");
     assert!(categories.ends_with("$11\r\ntransaction\r\n$9\r\nscripting\r\n"), "{categories}");
 }
 
