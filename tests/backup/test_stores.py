@@ -136,15 +136,16 @@ class OtherTools(Case):
             self.assertIn("1 keys read", subprocess.check_output([checker, self.directory / f"{key}.rdb"], text=True))
 
     def test_what_only_redis_8_understands_is_restored_or_left_alone(self):
-        redis = self.server(program=[os.environ["REDIS8"]])
+        redis = self.server(program=[os.environ["REDIS8"], "--rename-command", "SADD", "OTHER.ADD"])
         redis("VADD", "vectors", "VALUES", 2, 1, 2, "first")
         process = self.run_backup("store", redis)
         self.backup("verify", "store")
         self.backup("restore", "store", redis.address, "--flush")
         self.assertEqual(redis("VCARD", "vectors"), 1)
         redis("VADD", "vectors", "VALUES", 2, 3, 4, "second")
+        redis("OTHER.ADD", "other", "member")
         self.backup("sync", "store", redis.address)
         process.terminate()
-        self.assertIn("VADD", self.backup("verify", "store", code=1))
+        self.assertIn("OTHER.ADD", self.backup("verify", "store", code=1))
         self.backup("restore", "store", redis.address, "--flush", code=1)
         self.assertEqual(redis("VCARD", "vectors"), 2)

@@ -115,7 +115,7 @@ fn a_snapshot_saved_with_aof_disabled_is_retained_next_to_the_older_aof() {
 fn a_partially_loaded_file_is_retained_when_it_is_replaced() {
     const ODD_SET: &[u8] = b"\x0b\x03odd\x0c\x02\0\0\0\x02\0\0\0\x05\0\x03\0";
     const OF_A_MODULE: &[u8] =
-        b"\x07\x03doc\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\xc3\x02\x05\x00a\x00";
+        b"\x07\x03doc\x81\x45\xe2\x52\x38\xdf\x91\x30\x03\x05\xc3\x02\x05\x00a\x00";
     for (options, name, saves) in
         [(&[][..], "dump.rdb", "save"), (&APPEND_ONLY, "appendonlydir/base.rdb", "bgrewriteaof")]
     {

@@ -9,6 +9,8 @@ use std::process::Command;
 /// The value of `VADD v VALUES 2 1 2 e` in Redis 8.8.
 const VECTOR_SET: &[u8] = b"\x81\xbd\xe7-\xa2\xbb\x1e\xb4\x00\x02\x02\x02\x01\x02P\x01\x02\x00\x05\x01e\
     \x05\x02?\x7f\x02\x06\x02\x01\x02\x80\x01\x00\x00\x00\x02\x00\x02 \x02\x00\x02\x81?d\xf9.@\x0f\x1b\xbd\x00";
+/// A value of the unknown module type `ReJSON-RM`, with one string.
+const UNKNOWN: &[u8] = b"\x81\x45\xe2\x52\x38\xdf\x91\x30\x03\x05\x03doc\x00";
 /// The record of `ARSET a 0 x` in Redis 8.8.
 const ARRAY: &[u8] = b"\x1c\x01a\x01\x00\x00\x03\x01x";
 /// Auxiliary data of a module.
@@ -35,42 +37,34 @@ fn output(arguments: &[&str]) -> String {
 
 #[test]
 fn opaque_data_survives_a_full_sync_and_a_save_and_is_reported() {
-    let primary = start_with(&[b"\x07\x01v", VECTOR_SET, ARRAY, AUXILIARY], &[]);
+    let primary =
+        start_with(&[b"\x07\x01u", UNKNOWN, b"\x07\x01v", VECTOR_SET, ARRAY, AUXILIARY], &[]);
     let replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
     replica.wait_for_info("opaque_keys", 1);
     assert_eq!(ask(&mut replica.connect(), "save"), "OK");
     let path = replica.dir.path().join("dump.rdb");
     let saved = fs::read(&path).unwrap();
-    for record in [VECTOR_SET, ARRAY, AUXILIARY] {
+    for record in [UNKNOWN, ARRAY, AUXILIARY] {
         assert!(saved.windows(record.len()).any(|window| window == record), "{record:?}");
     }
     let report = output(&["check-rdb", path.to_str().unwrap()]);
-    for line in ["1 keys of type vectorset are opaque", "MODULE AUX for"] {
+    for line in ["1 keys of type ReJSON-RM are opaque", "MODULE AUX for"] {
         assert!(report.contains(line), "{report}");
     }
+    assert!(!report.contains("vectorset"), "{report}");
     let report = output(&["doctor", &format!("127.0.0.1:{}", replica.port)]);
-    assert!(report.contains("has 1 opaque keys: vectorset=1"), "{report}");
-}
-
-#[test]
-fn only_values_that_redis_can_copy_are_copied() {
-    let server = start_with(&[b"\x07\x01v", VECTOR_SET, ARRAY], &[]);
-    let mut client = server.connect();
-    let refusal = client.call(&["copy", "v", "w"]);
-    assert_eq!(refusal.as_error().unwrap(), "ERR not supported for this module key");
-    assert_eq!(client.call(&["copy", "a", "b"]).as_integer(), Some(1));
+    assert!(report.contains("has 1 opaque keys: ReJSON-RM=1"), "{report}");
 }
 
 #[test]
 fn opaque_keys_migrate() {
-    let (source, target) =
-        (start_with(&[b"\x07\x01v", VECTOR_SET, ARRAY], &[]), Server::start(&[]));
+    let (source, target) = (start_with(&[b"\x07\x01v", UNKNOWN, ARRAY], &[]), Server::start(&[]));
     let port = target.port.to_string();
     let reply =
         source.connect().call(&["migrate", "127.0.0.1", &port, "", "0", "60000", "keys", "v", "a"]);
     assert_eq!(reply.as_text().as_deref(), Some("OK"));
     assert_eq!([source.info("opaque_keys"), target.info("opaque_keys")], [0, 1]);
-    assert_eq!(ask(&mut target.connect(), "type v"), "vectorset");
+    assert_eq!(ask(&mut target.connect(), "type v"), "ReJSON-RM");
 }
 
 #[test]

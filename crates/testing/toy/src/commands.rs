@@ -4,12 +4,14 @@ use crate::LABEL_BYTES_MAX;
 use crate::index::{Definition, State};
 use crate::label::Label;
 use conf::Plain;
+use engine::args::Request;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use resp::{Value, Writer};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec};
 
 /// All commands of the extension.
-pub(crate) const ALL: &[&Command] = &[&APPEND, &GET, &CREATE, &POSTINGS];
+pub(crate) const ALL: &[&Command] = &[&APPEND, &GET, &CREATE, &POSTINGS, &KEYS];
 
 const ROW: CommandSpec =
     CommandSpec { since: "1.0.0", group: Group::Extension("toy"), ..CommandSpec::EMPTY };
@@ -63,6 +65,17 @@ const POSTINGS: Command = Command {
     subcommands: &[],
 };
 
+const KEYS: Command = Command {
+    spec: CommandSpec {
+        name: "toy.keys",
+        summary: "Returns the indexed keys of the whole cluster.",
+        flags: &[Flag::ReadOnly],
+        ..ROW
+    },
+    run: keys,
+    subcommands: &[],
+};
+
 fn append(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, text) = (args.key()?, args.bytes()?);
     let len = cx.keys.read_extension::<Label>(key)?.map_or(0, |label| label.0.len()) + text.len();
@@ -107,5 +120,30 @@ fn postings(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
     for ((db, label, key), count) in postings {
         cx.reply.bulk(format!("{db} {} {} {count}", key.escape_ascii(), label.escape_ascii()));
     }
+    Ok(())
+}
+
+fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let request = args.request();
+    cx.fan_out(request, merge_keys, |cx, coverage| {
+        let acl_request = cx.command.acl_request(request, cx.node, cx.session.db);
+        if !cx.session.info.login.may_read_all_keys(acl_request) {
+            return Err(CommandError::text("ERR toy.keys requires access to all keys"));
+        }
+        let postings = cx.node.data().extensions.state().and_then(State::postings);
+        let keys = postings.into_iter().flatten().map(|((_, _, key), _)| key);
+        let keys = keys.filter(|key| coverage.contains(key)).map(Value::Bulk);
+        merge_keys(vec![Value::Array(keys.collect())], request, &mut cx.reply)
+    })
+}
+
+fn merge_keys(partials: Vec<Value>, _: Request<'_>, reply: &mut Writer<'_>) -> CommandResult {
+    let mut keys = Vec::new();
+    for partial in partials {
+        let Value::Array(own) = partial else { return Err(CommandError::Internal) };
+        keys.extend(own);
+    }
+    keys.sort_by(|one, other| one.as_bytes().cmp(&other.as_bytes()));
+    reply.value(&Value::Array(keys));
     Ok(())
 }

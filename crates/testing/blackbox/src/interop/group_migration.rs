@@ -40,7 +40,7 @@ const SAMPLES: &[Sample] = &[
 ];
 const FIELD_EXPIRY: &[Sample] =
     &[("HSETEX session PXAT 4102444800000 FIELDS 1 f v", "HPEXPIRETIME session FIELDS 1 f")];
-const OPAQUE: &[Sample] = &[
+const REDIS_8_TYPES: &[Sample] = &[
     ("VADD vectors VALUES 3 1 2 3 element", "VEMB vectors element"),
     ("ARSET array 5 element", "ARGET array 5"),
 ];
@@ -59,7 +59,7 @@ pub fn there_and_back(context: &CaseContext) -> Outcome {
     }
     let samples = match context.peer {
         Peer::Redis7 => SAMPLES.to_vec(),
-        Peer::Redis8 => [SAMPLES, FIELD_EXPIRY, OPAQUE].concat(),
+        Peer::Redis8 => [SAMPLES, FIELD_EXPIRY, REDIS_8_TYPES].concat(),
         Peer::Valkey9 => [SAMPLES, FIELD_EXPIRY].concat(),
     };
     for (write, _) in &samples {
@@ -97,7 +97,7 @@ fn read(server: &Node, samples: &[Sample]) -> Outcome<Vec<String>> {
     samples.iter().map(read).collect()
 }
 
-/// Checks that `doctor` reports opaque keys if, and only if, the peer has types that Redoubt does not support.
+/// Checks that `doctor` reports no opaque keys.
 fn check_doctor(context: &CaseContext, group: &Group) -> Outcome {
     if context.redoubt.kind != Kind::Redoubt {
         return Ok(());
@@ -105,8 +105,7 @@ fn check_doctor(context: &CaseContext, group: &Group) -> Outcome {
     let address = format!("127.0.0.1:{}", group.primary()?.port);
     let output = context.redoubt.command().args(["doctor", "--json", &address]).output()?;
     let report = String::from_utf8_lossy(&output.stdout);
-    let is_reported = report.contains("vectorset=1");
-    ensure(is_reported == (context.peer == Peer::Redis8), || format!("doctor reported {report}"))
+    ensure(!report.contains("opaque-keys"), || format!("doctor reported {report}"))
 }
 
 /// The directory and the first sentinel port of a group.

@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 
 const DATABASES: u64 = 3;
 
-/// Overwrites a small hash, and then changes a boxed value. That rolls the speculative run back, and the script runs
+/// Overwrites a small hash, and then changes a large value. That rolls the speculative run back, and the script runs
 /// again on the script thread.
 const ROLLED_BACK: &str = "redis.call('del', KEYS[1]) redis.call('hset', KEYS[1], 'label', ARGV[1]) \
-     redis.call('toy.append', KEYS[2], '') redis.call('toy.append', KEYS[2], '')";
+     if redis.call('toy.append', KEYS[2], '') < 20000 then \
+     redis.call('toy.append', KEYS[2], string.rep('x', 20000)) end \
+     redis.call('toy.append', KEYS[2], '')";
 /// Runs speculatively to its end.
 const COMMITTED: &str = "redis.call('del', KEYS[1]) redis.call('hset', KEYS[1], 'label', 'first') \
      redis.call('hset', KEYS[1], 'label', ARGV[1])";

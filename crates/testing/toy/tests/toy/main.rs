@@ -1,6 +1,7 @@
 //! Tests the extension interface through a server process with the toy extension.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod fan_out;
 mod index;
 mod server;
 
@@ -36,6 +37,15 @@ fn generic_commands_handle_the_type() {
 }
 
 #[test]
+fn a_script_that_is_rolled_back_edits_a_value_once() {
+    let mut server = Server::start("");
+    server.check(&[("toy.append small x", "1")]);
+    server.run(&format!("toy.append large {}", "x".repeat(20_000)));
+    let script = "redis.call('toy.append',KEYS[1],'y');redis.call('toy.append',KEYS[2],'y')";
+    server.check(&[(&format!("eval {script} 2 small large"), "nil"), ("toy.get small", "xy")]);
+}
+
+#[test]
 fn the_setting_is_loaded_changed_and_rewritten() {
     let mut server = Server::start("TOY-max-label-size 2\n");
     server.check(&[
@@ -55,7 +65,7 @@ fn acl_rules_name_the_commands_and_their_category() {
     let mut server = Server::start("user reader on >secret ~* +@toy -toy.append\n");
     assert!(server.run("acl cat").ends_with(",scripting,toy"));
     server.check(&[
-        ("acl cat toy", "toy.append,toy.get,toy.create,toy.postings"),
+        ("acl cat toy", "toy.append,toy.get,toy.create,toy.postings,toy.keys"),
         ("auth reader secret", "OK"),
         ("toy.get a", "nil"),
     ]);
@@ -68,6 +78,7 @@ fn clients_see_a_module() {
     let mut server = Server::start("notify-keyspace-events Ed\n");
     server.check(&[
         ("module list", "name,toy,ver,1,path,,args,"),
+        ("command list filterby module toy", "toy.append,toy.get,toy.create,toy.postings,toy.keys"),
         ("toy.create a", "OK"),
         ("toy.append a x", "1"),
         ("info toy", "# toy\r\ntoy_indexed_keys:1\r\n"),
@@ -106,4 +117,14 @@ fn values_and_the_index_survive_a_restart_from_every_kind_of_file() {
         assert_eq!(server.run("toy.postings"), "0 in:b blue 1,0 in:a red 1", "{config}");
         assert!(server.run("toy.get large") == large, "{config}");
     }
+}
+
+#[test]
+fn an_aof_in_command_format_has_the_values() {
+    let mut server = Server::start("appendonly yes\naof-use-rdb-preamble no\n");
+    server.wait_for_info("aof_rewrite_in_progress:0");
+    server.check(&[("toy.append a red", "3")]);
+    assert!(!server.run("bgrewriteaof").starts_with("ERR"));
+    server.wait_for_info("aof_rewrite_in_progress:0");
+    server.restart().check(&[("toy.get a", "red")]);
 }
