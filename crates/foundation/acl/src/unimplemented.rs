@@ -8,9 +8,8 @@
 
 /// Commands and subcommands, separated by white space.
 const COMMANDS: &str = "\
-    client|import-source cluster|flushslot cluster|syncslots clusterscan \
-    module|load module|loadex module|unload trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks \
-    vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
+    client|import-source module|load module|loadex module|unload vadd vcard vdim vemb vgetattr vinfo vismember \
+    vlinks vrandmember vrange vrem vsetattr vsim";
 
 /// Modules name their commands `PREFIX.NAME`, and the names vary with the module's version.
 const MODULE_PREFIXES: [&str; 11] =

@@ -1,4 +1,4 @@
-//! Formats floating-point numbers for replies like C's `%.17g`, which round-trips every 64-bit double.
+//! Formats floating-point numbers for digests and files like C's `%.17g`, which round-trips every 64-bit double.
 //!
 //! The format has 17 significant digits, without trailing zeros. An exponent below -4 or above 16 selects `d.ddde+XX`
 //! with at least two exponent digits. Infinities are `inf` and `-inf`, and NaN is `nan`.

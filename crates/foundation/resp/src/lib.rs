@@ -14,6 +14,7 @@
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+pub mod double;
 pub mod inline;
 pub mod number;
 pub mod reply;

@@ -166,7 +166,7 @@ impl<'a> Writer<'a> {
     /// Writes a floating-point number.
     pub fn double(&mut self, number: f64) {
         let mut text = Vec::with_capacity(32);
-        base::double::write(&mut text, number);
+        crate::double::write(&mut text, number);
         self.line_or_bulk(b',', &text);
     }
 

@@ -22,7 +22,7 @@ pub use secrets::Secrets;
 
 /// The Redis version reported to clients and written to snapshots: the newest version whose commands Redoubt supports,
 /// apart from unimplemented features. Clients avoid commands from later versions.
-pub const REDIS_VERSION: &str = "7.4.0";
+pub const REDIS_VERSION: &str = "8.8.0";
 
 /// The group of a command, as named in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

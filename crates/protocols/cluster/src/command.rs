@@ -94,6 +94,7 @@ impl Cluster {
             b"nodes" => Ok(text(self.all_lines(now, client))),
             b"receiveslots" => self.receive_slots(&request, client),
             b"replicas" | b"slaves" => self.show_replicas(&request, client),
+            b"replicate" if args.len() > 1 => return self.detach(&request),
             b"replicate" => self.replicate(&request),
             b"reset" => return self.reset(&request).unwrap_or_else(|text| refused(&text)),
             b"saveconfig" => Ok(self.save_config()),

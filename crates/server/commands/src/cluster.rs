@@ -8,9 +8,11 @@ mod compatibility_tests;
 mod keys;
 #[cfg(test)]
 mod node_tests;
+mod scan;
 mod session;
 mod slot_stats;
 mod transfers;
+mod trim;
 
 use crate::database::drop_data;
 use crate::help;
@@ -20,8 +22,14 @@ use resp::Value;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
 /// The group's commands.
-pub const COMMANDS: &[&Command] =
-    &[&session::ASKING, &CLUSTER, &session::READONLY, &session::READWRITE];
+pub const COMMANDS: &[&Command] = &[
+    &session::ASKING,
+    &CLUSTER,
+    &scan::CLUSTERSCAN,
+    &session::READONLY,
+    &session::READWRITE,
+    &trim::TRIMSLOTS,
+];
 
 const ADMIN: &[Flag] = &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading, Flag::WholeKeyspace];
 /// Like [`ADMIN`], for subcommands that can make the node a replica or a primary.
@@ -171,6 +179,7 @@ pub const CLUSTER: Command = Command {
             ROLE,
             FAILOVER,
         )),
+        &trim::FLUSHSLOT,
         &change("flushslots", "Unassigns all of this node's slots.", &[]),
         &change("forget", "Removes a node from this node's view of the cluster.", NODE),
         &keys::GETKEYSINSLOT,
@@ -202,7 +211,12 @@ pub const CLUSTER: Command = Command {
         ),
         &transfers::RECEIVESLOTS,
         &delegated(CommandSpec { since: "5.0.0", ..replicas("replicas") }),
-        &delegated(row("replicate", "Makes this node a replica of the given primary.", ROLE, NODE)),
+        &delegated(row(
+            "replicate",
+            "Makes this node a replica of the given primary, or an empty primary.",
+            ROLE,
+            REPLICATE,
+        )),
         &delegated(CommandSpec {
             flags: RESETS,
             ..row("reset", "Resets this node, which leaves the cluster.", ADMIN, RESET)
@@ -235,6 +249,7 @@ pub const CLUSTER: Command = Command {
             )],
             ..query_row("slots", "Returns the assignment of slots to nodes.", &[])
         }),
+        &trim::SYNCSLOTS,
         &transfers::TAKESLOTS,
     ],
 };
@@ -255,6 +270,13 @@ const RANGES: &[Arg] =
     &[Arg::block("start-slot_end-slot", &[Arg::integer("start-slot"), Arg::integer("end-slot")])
         .multiple()];
 const NODE: &[Arg] = &[Arg::bytes("node-id")];
+const REPLICATE: &[Arg] = &[Arg::one_of(
+    "primary",
+    &[
+        Arg::bytes("node-id"),
+        Arg::block("no-one", &[Arg::word("no", "NO"), Arg::word("one", "ONE")]),
+    ],
+)];
 const FAILOVER: &[Arg] =
     &[Arg::one_of("options", &[Arg::word("force", "FORCE"), Arg::word("takeover", "TAKEOVER")])
         .optional()];
@@ -273,6 +295,7 @@ const SETSLOT: &[Arg] = &[
             Arg::word("stable", "STABLE"),
         ],
     ),
+    Arg::integer("timeout").token("TIMEOUT").optional(),
 ];
 
 #[cfg(test)]

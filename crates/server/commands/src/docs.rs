@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_line_shows_syntax_and_reply() {
         let page = group_markdown(Registry::default(), "server").unwrap();
-        let expected = "| `BGSAVE [SCHEDULE]` | 1.0.0 | Saves the data set in the background. | O(1) \
+        let expected = "| `BGSAVE [SCHEDULE \\| CANCEL]` | 1.0.0 | Saves the data set in the background. | O(1) \
                         | `Background saving started` `Background saving scheduled` \
                         `Background saving cancelled` `Scheduled background saving cancelled` |\n";
         assert!(page.contains(expected), "{page}");

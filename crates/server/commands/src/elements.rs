@@ -80,7 +80,7 @@ pub(crate) fn write_all<E: Element>(
 /// The parsed options of SCAN and related commands.
 #[derive(Debug)]
 pub(crate) struct Scan<'a> {
-    pattern: Option<&'a [u8]>,
+    pub(crate) pattern: Option<&'a [u8]>,
     /// The approximate number of elements to examine.
     pub(crate) count: u64,
     /// Names without values or scores (HSCAN, ZSCAN).

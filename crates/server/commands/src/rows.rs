@@ -73,7 +73,13 @@ fn flags_match_the_key_specs() {
     }
 }
 
+/// The names and types of arguments that were added after Redis 7.0.
+const NEWER_ARGUMENTS: [(&str, &str); 2] = [("count", "pure-token"), ("polygon", "block")];
+
 fn argument(arg: &Arg, depth: usize, out: &mut String) {
+    if NEWER_ARGUMENTS.contains(&(arg.name, arg.type_name())) {
+        return;
+    }
     let _ = write!(out, "{:1$}{2} {3}", "", 2 * depth, arg.name, arg.type_name());
     for word in [arg.token, arg.multiple.then_some("multiple"), arg.optional.then_some("optional")]
     {

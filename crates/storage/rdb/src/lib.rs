@@ -37,4 +37,7 @@ pub use save::{
     Draft, Encoder, Info, ListNode, LongText, Options, Replication, SavedField, SavedValue,
     StringRef, Writer,
 };
-pub use stream::{StreamConsumer, StreamGroup, StreamId, StreamImage, StreamPending};
+pub use stream::{
+    StreamConsumer, StreamGroup, StreamId, StreamImage, StreamPending, StreamProducer,
+    StreamProducers,
+};

@@ -58,20 +58,35 @@ fn with_footer(mut body: Vec<u8>, dialect: Dialect) -> Vec<u8> {
 }
 
 /// Returns whether Valkey 9 needs a different encoding of `payload`, which Redoubt wrote. This applies to hashes with
-/// field expiry.
+/// field expiry, and to streams with producers or released entries.
 pub fn differs_for_valkey(payload: &[u8]) -> bool {
-    matches!(payload.first(), Some(&(value_type::HASH_METADATA | value_type::HASH_LISTPACK_EX)))
+    matches!(
+        payload.first(),
+        Some(
+            &(value_type::HASH_METADATA
+                | value_type::HASH_LISTPACK_EX
+                | value_type::STREAM_4
+                | value_type::STREAM_5)
+        )
+    )
 }
 
-/// Converts the payload of a hash to Valkey's encoding with field expiry. Returns `None` if that is not possible.
+/// Converts the payload of a hash or a stream to Valkey's encoding. Returns `None` if that is not possible.
 pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
-    let Ok(LoadedValue::Hash(fields)) = restore(payload, false, false) else { return None };
+    let mut encoder = Encoder::new(true).with_dialect(Dialect::Valkey);
+    let fields = match restore(payload, false, false).ok()? {
+        LoadedValue::Hash(fields) => fields,
+        LoadedValue::Stream(stream) if differs_for_valkey(payload) => {
+            let stream = std::borrow::Cow::Owned(*stream);
+            return Some(dump(&mut encoder, SavedValue::Stream(stream)));
+        }
+        _ => return None,
+    };
     let saved = fields.iter().map(|HashField { field, value, expire_at }| SavedField {
         field: Element::Bytes(field),
         value: Element::Bytes(value),
         expire_at: *expire_at,
     });
-    let mut encoder = Encoder::new(true).with_dialect(Dialect::Valkey);
     Some(dump(&mut encoder, SavedValue::ExpiringHash(saved.collect())))
 }
 

@@ -2,7 +2,9 @@
 //!
 //! This crate treats each block as a listpack; `values` interprets its contents.
 
+use crate::format::{Dialect, value_type};
 use base::Millis;
+use values::stream::Window;
 
 /// The id of an entry: milliseconds and sequence number.
 pub type StreamId = (u64, u64);
@@ -26,8 +28,52 @@ pub struct StreamImage {
     pub is_counted: bool,
     /// The groups.
     pub groups: Vec<StreamGroup>,
-    /// The number of idempotent producers in the file. Their deduplication state is skipped.
-    pub producers: u64,
+    /// The deduplication state, unless it is the default.
+    pub producers: Option<StreamProducers>,
+}
+
+impl StreamImage {
+    /// Returns the oldest value type that can hold the stream. Valkey has none for producers or released entries.
+    pub fn kind(&self, dialect: Dialect) -> u8 {
+        match dialect {
+            Dialect::Redis if self.groups.iter().any(|group| !group.released.is_empty()) => {
+                value_type::STREAM_5
+            }
+            Dialect::Redis if self.producers.is_some() => value_type::STREAM_4,
+            _ => dialect.stream(),
+        }
+    }
+}
+
+/// The deduplication state of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamProducers {
+    /// The seconds for which messages are remembered.
+    pub duration_s: u64,
+    /// The maximum number of messages per producer.
+    pub messages_max: u64,
+    /// The producers.
+    pub producers: Vec<StreamProducer>,
+    /// The number of messages ever recorded.
+    pub added: u64,
+    /// The number of duplicates ever rejected.
+    pub duplicates: u64,
+}
+
+impl Default for StreamProducers {
+    fn default() -> StreamProducers {
+        let Window { duration_s, messages_max } = Window::DEFAULT;
+        StreamProducers { duration_s, messages_max, producers: Vec::new(), added: 0, duplicates: 0 }
+    }
+}
+
+/// An idempotent producer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StreamProducer {
+    /// The producer ID.
+    pub name: Vec<u8>,
+    /// The names of its recent messages and their entries, oldest first.
+    pub messages: Vec<(Vec<u8>, StreamId)>,
 }
 
 /// A consumer group.
@@ -43,6 +89,8 @@ pub struct StreamGroup {
     pub pending: Vec<StreamPending>,
     /// The consumers.
     pub consumers: Vec<StreamConsumer>,
+    /// The pending entries without a consumer, in the order of their release.
+    pub released: Vec<StreamId>,
 }
 
 /// An entry delivered but not acknowledged.

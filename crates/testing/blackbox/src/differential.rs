@@ -161,7 +161,8 @@ impl Pair {
                 .replies(arguments())
                 .during(|| format!("Redoubt:\n    {}", lines()))?;
             for ((step, redoubt), redis) in batch.iter().zip(&redoubt).zip(&redis) {
-                if comparable(redoubt, step.mark) != comparable(redis, step.mark) {
+                let [left, right] = [redoubt, redis].map(|reply| comparable(reply, step.mark));
+                if !crate::doubles::are_alike(&step.arguments[0], &left, &right) {
                     let (redoubt, redis) = (shown(redoubt), shown(redis));
                     let line = step.shown();
                     return Ok(Some(format!(

@@ -9,6 +9,7 @@ pub mod alerts;
 pub mod backups;
 pub mod crash;
 pub mod differential;
+mod doubles;
 pub mod drill;
 pub mod interop;
 pub mod kubernetes;

@@ -276,8 +276,9 @@ fn files_of_newer_versions_load() {
             "Redis 8",
             "repl-rdb-channel yes\nreplica-full-sync-buffer-limit 256mb\nlookahead 32\n\
              aof-load-corrupt-tail-max-size 0\ncluster-compatibility-sample-ratio 5\n\
+             stream-idmp-duration 60\nstream-idmp-maxsize 9\n\
              cluster-slot-migration-handoff-max-lag-bytes 2mb",
-            "aof-load-corrupt-tail-max-size 1kb\nstream-idmp-duration 60\nstream-idmp-maxsize 9\n\
+            "aof-load-corrupt-tail-max-size 1kb\n\
              search-timeout 500\nts-num-threads 3",
         ),
     ] {

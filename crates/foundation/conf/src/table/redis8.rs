@@ -17,10 +17,9 @@ macro_rules! redis8_settings {
             Row::bytes("aof-load-corrupt-tail-max-size", 0, 0, LONG).hidden().not_built(Part::Repair);
         /// Seconds for which a stream retains the idempotency IDs of its producers.
         stream_idmp_duration: Number = Row::number("stream-idmp-duration", 100, 1, 86400)
-            .unit(Unit::Seconds).hidden().not_built(Part::Idempotence);
+            .unit(Unit::Seconds);
         /// Maximum number of idempotency IDs that a stream retains per producer.
-        stream_idmp_maxsize: Number = Row::number("stream-idmp-maxsize", 100, 1, 10_000)
-            .hidden().not_built(Part::Idempotence);
+        stream_idmp_maxsize: Number = Row::number("stream-idmp-maxsize", 100, 1, 10_000);
         /// Percentage of commands that a server outside of cluster mode checks for cluster compatibility. INFO counts
         /// the incompatible ones in `cluster_incompatible_ops`. 0 disables the check.
         cluster_compatibility_sample_ratio: Number =

@@ -78,6 +78,24 @@ impl Cluster {
         Ok(ok())
     }
 
+    /// `REPLICATE NO ONE`: makes a replica an empty primary in a shard of its own.
+    pub(super) fn detach(&mut self, request: &Request<'_>) -> CommandOutput {
+        if !(request.args.len() == 2 && request.is(0, "no") && request.is(1, "one")) {
+            return super::refused(
+                "unknown subcommand or wrong number of arguments for 'replicate'. Try CLUSTER HELP.",
+            );
+        }
+        let was_replica = !self.myself.is_primary();
+        if was_replica {
+            self.moves.clear();
+            self.myself.shard = Some(SavedConfig::new(&mut self.random).myself.id);
+            self.myself.takes_replicas = false;
+            self.lead(request.now);
+            self.finish();
+        }
+        CommandOutput { reply: ok(), drops_data: was_replica }
+    }
+
     pub(super) fn fail_over(&mut self, request: &Request<'_>) -> Done {
         let way = match request.args {
             [] => FailoverMode::Coordinated,

@@ -15,6 +15,21 @@ pub(super) fn slot(arg: &[u8]) -> Result<u16, ErrorText> {
     slot.filter(|&slot| slot < SLOTS).ok_or_else(|| "Invalid or out of range slot".to_owned())
 }
 
+/// Validates and removes the `TIMEOUT` of SETSLOT. It limits a wait for replicas, which this node never performs.
+fn without_timeout<'a>(request: &Request<'a>) -> Result<Request<'a>, ErrorText> {
+    let args = match request.args {
+        [args @ .., word, timeout] if word.eq_ignore_ascii_case(b"timeout") && args.len() >= 2 => {
+            match resp::number::parse_i64(timeout) {
+                None => return Err("timeout is not an integer or out of range".to_owned()),
+                Some(..0) => return Err("timeout is negative".to_owned()),
+                Some(_) => args,
+            }
+        }
+        args => args,
+    };
+    Ok(Request { args, ..*request })
+}
+
 impl Cluster {
     pub(super) fn add_slots(&mut self, request: &Request<'_>) -> Done {
         let slots = self.unowned(&single(request)?)?;
@@ -104,6 +119,7 @@ impl Cluster {
 
     /// `SETSLOT slot MIGRATING|IMPORTING|NODE id`, or `SETSLOT slot STABLE`.
     pub(super) fn set_slot(&mut self, request: &Request<'_>) -> Done {
+        let request = &without_timeout(request)?;
         if !self.myself.is_primary() {
             return Err("Please use SETSLOT only with masters.".to_owned());
         }

@@ -450,3 +450,58 @@ fn a_cluster_has_one_database_and_roles_of_its_own() {
     server.line("readonly");
     assert!(server.line("client list").contains(" flags=r "));
 }
+
+#[test]
+fn clusterscan_visits_every_key_of_a_node_and_then_redirects() {
+    let mut routes = routes();
+    routes.owners.iter_mut().for_each(|owner| *owner = Owner::Me);
+    routes.owners[16_383] = Owner::Other(0);
+    let mut server = node(routes);
+    let mut expected: Vec<String> = (0..40).map(|n| format!("{{{}}}{n}", n % 3)).collect();
+    for key in &expected {
+        server.check(&format!("set {key} v"), "+OK\r\n");
+    }
+    let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+    let error = loop {
+        let reply = server.line(&format!("clusterscan {cursor} count 3"));
+        if reply.starts_with('-') {
+            break reply;
+        }
+        let mut words = reply.lines().filter(|line| !line.starts_with(['*', '$']));
+        words.next().unwrap().clone_into(&mut cursor);
+        found.extend(words.map(str::to_owned));
+        assert!(cursor != "0" && found.len() <= expected.len(), "{found:?}");
+    };
+    assert_eq!(error, "-MOVED 16383 127.0.0.1:7002\r\n");
+    found.sort();
+    expected.sort();
+    assert_eq!(found, expected);
+    let end = "*2\r\n$1\r\n0\r\n*0\r\n";
+    check(
+        &mut server,
+        &[
+            ("clusterscan 0 match {a}* slot 3", end),
+            ("clusterscan 0-{a}-0 match {b}*", end),
+            ("clusterscan 0-{a}-0 slot 1", "-ERR Cursor slot mismatch with SLOT argument\r\n"),
+            ("clusterscan 0-{a}-x", "-ERR Invalid cursor\r\n"),
+        ],
+    );
+}
+
+#[test]
+fn the_keys_of_slots_are_deleted() {
+    let mut server = node(routes());
+    server.line("set {here}1 v");
+    server.line("set {near}1 v");
+    server.line("set {leaves}1 v");
+    let (here, near) = (slot("here"), slot("near"));
+    let trim = format!("trimslots ranges 1 {here} {here}");
+    server.check(&trim, &format!("-ERR the slot {here} is served by this node\r\n"));
+    server.check("trimslots ranges 2 0 5", "-ERR invalid number of ranges\r\n");
+    let mut routes = routes();
+    routes.owners[usize::from(here)] = Owner::Other(0);
+    change(&server, routes);
+    server.check_log(&trim, &["UNLINK {here}1"]);
+    server.check_log(&format!("cluster flushslot {near} sync"), &["UNLINK {near}1"]);
+    server.check("dbsize", ":1\r\n");
+}

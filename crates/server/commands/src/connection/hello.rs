@@ -119,7 +119,7 @@ mod tests {
 
     fn hello_reply(head: &str, proto: u8, role: &str) -> String {
         format!(
-            "{head}\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n\
+            "{head}\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.8.0\r\n\
              $5\r\nproto\r\n:{proto}\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n\
              $4\r\nrole\r\n{role}\r\n$7\r\nmodules\r\n*0\r\n"
         )

@@ -180,7 +180,7 @@ fn deserialize_entry(
         refused()
     })?;
     match built.repaired {
-        None | Some(Repair::Producers) => {}
+        None => {}
         Some(repaired) if cx.node.originates() => {
             match repaired {
                 Repair::Consumers => tracing::warn!("Duplicate stream consumer detected"),

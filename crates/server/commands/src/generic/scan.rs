@@ -48,8 +48,8 @@ pub const SCAN: Command = Command {
 
 /// The options that select which keys are returned and about how many are examined.
 #[derive(Debug)]
-struct Options<'a> {
-    scan: Scan<'a>,
+pub(crate) struct Options<'a> {
+    pub(crate) scan: Scan<'a>,
     kind: Option<ScanTypeFilter>,
 }
 
@@ -62,19 +62,23 @@ enum ScanTypeFilter {
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<Options<'a>, CommandError> {
+    /// Parses the options. `other` parses those of another command and returns whether it consumed one.
+    pub(crate) fn parse_with(
+        args: &mut Args<'a>,
+        mut other: impl FnMut(&mut Args<'a>) -> Result<bool, CommandError>,
+    ) -> Result<Options<'a>, CommandError> {
         let mut kind = None;
         let scan = Scan::parse_with(args, |args| {
             let taken = args.take_token("TYPE");
             if taken {
                 kind = Some(args.bytes()?);
             }
-            Ok(taken)
+            Ok(taken || other(args)?)
         })?;
         Ok(Options { scan, kind: kind.map(parse_type_filter).transpose()? })
     }
 
-    fn wants(&self, entry: &Entry) -> bool {
+    pub(crate) fn wants(&self, entry: &Entry) -> bool {
         let is_of_kind = match &self.kind {
             None => true,
             Some(ScanTypeFilter::Kind(kind)) => *kind == kind_of(entry),
@@ -150,7 +154,7 @@ impl ScanPosition {
 
 fn scan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut position = ScanPosition::of(cursor_of(args.bytes()?)?);
-    let options = Options::parse(args)?;
+    let options = Options::parse_with(args, |_| Ok(false))?;
     let mut found = Vec::new();
     let written = gather(cx, &options, &mut position, &mut found);
     cx.reply.array(2);

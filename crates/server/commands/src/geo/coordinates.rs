@@ -3,7 +3,7 @@
 use engine::{Args, CommandError, Context};
 use spec::Arg;
 use values::geo::{Position, Shape};
-use values::string::{human_double, parse_double};
+use values::string::parse_double;
 
 /// The units and their lengths in meters, in the order of the documentation.
 const UNITS: [(&str, f64); 4] = [("M", 1.0), ("KM", 1000.0), ("FT", 0.3048), ("MI", 1609.34)];
@@ -81,11 +81,6 @@ pub(super) fn write_distance(cx: &mut Context<'_>, distance: f64) {
 pub(super) fn write_position(cx: &mut Context<'_>, point: Position) {
     cx.reply.array(2);
     for degrees in [point.longitude, point.latitude] {
-        let text = human_double(degrees);
-        if cx.reply.is_resp3() {
-            cx.reply.raw(format!(",{text}\r\n").as_bytes());
-        } else {
-            cx.reply.bulk(text);
-        }
+        cx.reply.double(degrees);
     }
 }

@@ -51,20 +51,15 @@ mod tests {
     fn positions_in_both_protocols() {
         let mut server = Server::new();
         server.check("geoadd k 0 0 d 180 85.05112878 b", ":2\r\n");
-        let zero = "0.00000268220901489";
+        let [east, north] = ["2.682209014892578e-6", "1.2673605809254695e-6"];
         server.check(
-            "geopos k d nope b",
-            &format!(
-                "*3\r\n*2\r\n$19\r\n{zero}\r\n$19\r\n0.00000126736058093\r\n*-1\r\n\
-                 *2\r\n$3\r\n180\r\n$19\r\n85.0511287799999991\r\n"
-            ),
+            "geopos k d nope",
+            &format!("*2\r\n*2\r\n$20\r\n{east}\r\n$21\r\n{north}\r\n*-1\r\n"),
         );
+        server.check("geopos k b", "*1\r\n*2\r\n$3\r\n180\r\n$11\r\n85.05112878\r\n");
         server.check("geopos k", "*0\r\n");
         server.check("geopos nope x", "*1\r\n*-1\r\n");
         server.line("hello 3");
-        server.check(
-            "geopos k d nope",
-            &format!("*2\r\n*2\r\n,{zero}\r\n,0.00000126736058093\r\n_\r\n"),
-        );
+        server.check("geopos k d nope", &format!("*2\r\n*2\r\n,{east}\r\n,{north}\r\n_\r\n"));
     }
 }

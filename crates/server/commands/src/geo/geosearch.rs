@@ -1,4 +1,4 @@
-//! GEOSEARCH and GEOSEARCHSTORE: search a circle or box around a point or a member.
+//! GEOSEARCH and GEOSEARCHSTORE: search a circle or box around a point or a member, or a polygon.
 
 use super::coordinates::UNIT;
 use super::search::{COUNT, ORDER, SearchCommand, WITHCOORD, WITHDIST, WITHHASH, run};
@@ -11,7 +11,7 @@ pub const GEOSEARCH: Command = Command {
         name: "geosearch",
         since: "6.2.0",
         group: Group::Geo,
-        summary: "Finds members within a circle or a box.",
+        summary: "Finds members within a circle, a box or a polygon. A polygon takes no center.",
         complexity: "O(N+log(M)) for N members in the shape's bounding box and M members in total.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
@@ -28,7 +28,7 @@ pub const GEOSEARCH: Command = Command {
 pub const GEOSEARCHSTORE: Command = Command {
     spec: CommandSpec {
         name: "geosearchstore",
-        summary: "Finds members within a circle or a box, and stores them in another key.",
+        summary: "Finds members within a circle, a box or a polygon, and stores them in another key.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[
             KeySpec::one(1, &[KeyFlag::Overwrite, KeyFlag::Update]),
@@ -64,5 +64,13 @@ const BY: Arg = Arg::one_of(
     &[
         Arg::block("circle", &[Arg::double("radius").token("BYRADIUS"), UNIT]),
         Arg::block("box", &[Arg::double("width").token("BYBOX"), Arg::double("height"), UNIT]),
+        Arg::block(
+            "polygon",
+            &[
+                Arg::integer("num-vertices").token("BYPOLYGON"),
+                Arg::block("vertices", &[Arg::double("longitude"), Arg::double("latitude")])
+                    .multiple(),
+            ],
+        ),
     ],
 );

@@ -5,7 +5,7 @@ use super::store;
 use engine::effects::Event;
 use engine::{Args, CommandError, CommandResult, Context};
 use spec::Arg;
-use values::geo::{Position, Search, Shape};
+use values::geo::{Polygon, Position, Search, Shape};
 use values::{SortedSet, SortedSetRef};
 
 /// The specification of ASC and DESC.
@@ -54,6 +54,8 @@ type Center = Option<Position>;
 struct Query<'a> {
     center: Option<Center>,
     shape: Option<(Shape, f64)>,
+    /// Replaces the center and the shape.
+    polygon: Option<Polygon>,
     /// Whether the center is given as longitude and latitude rather than as a member.
     at_coordinates: bool,
     with_distance: bool,
@@ -92,6 +94,15 @@ pub(super) fn run(cx: &mut Context<'_>, args: &mut Args<'_>, form: SearchCommand
         None => query.write_reply(cx, &found),
     }
     Ok(())
+}
+
+/// Parses the number of vertices and their coordinates.
+fn polygon(args: &mut Args<'_>) -> Result<Polygon, CommandError> {
+    let count = args.integer().map_err(|_| CommandError::text("ERR invalid number of vertices"))?;
+    let count = usize::try_from(count).ok().filter(|count| (3..=args.left() / 2).contains(count));
+    let text = "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices";
+    let count = count.ok_or_else(|| CommandError::text(text))?;
+    Ok(Polygon::new((0..count).map(|_| position(args)).collect::<Result<_, _>>()?))
 }
 
 fn position_of(set: SortedSetRef<'_>, member: &[u8]) -> Result<Position, CommandError> {
@@ -186,7 +197,14 @@ impl<'a> Query<'a> {
     ) -> Result<bool, CommandError> {
         let by_member = self.center.is_some() && !self.at_coordinates;
         let is_box = matches!(self.shape, Some((Shape::Box { .. }, _)));
-        if args.left() > 1 && !self.at_coordinates && args.take_token("FROMMEMBER") {
+        let has_area = self.center.is_some() || self.shape.is_some();
+        if args.left() > 2 && !has_area && args.take_token("BYPOLYGON") {
+            self.polygon = Some(polygon(args)?);
+        } else if stores && args.take_token("STOREDIST") {
+            self.store = self.store.map(|store| Store { distances: true, ..store });
+        } else if self.polygon.is_some() {
+            return Ok(false);
+        } else if args.left() > 1 && !self.at_coordinates && args.take_token("FROMMEMBER") {
             let member = args.bytes()?;
             self.center = Some(set.map(|set| position_of(set, member)).transpose()?);
         } else if args.left() > 2 && !by_member && args.take_token("FROMLONLAT") {
@@ -196,8 +214,6 @@ impl<'a> Query<'a> {
             self.shape = Some(circle(args)?);
         } else if args.left() > 3 && (is_box || self.shape.is_none()) && args.take_token("BYBOX") {
             self.shape = Some(rectangle(args)?);
-        } else if stores && args.take_token("STOREDIST") {
-            self.store = self.store.map(|store| Store { distances: true, ..store });
         } else {
             return Ok(false);
         }
@@ -217,7 +233,7 @@ impl<'a> Query<'a> {
             ));
         }
         let name = String::from_utf8_lossy(args.request().argument(0));
-        let is_search = matches!(form, SearchCommand::Search { .. });
+        let is_search = matches!(form, SearchCommand::Search { .. }) && self.polygon.is_none();
         if is_search && self.center.is_none() {
             return refused(format!(
                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}"
@@ -236,16 +252,23 @@ impl<'a> Query<'a> {
 
     /// Returns the members within the shape, in reply order.
     fn find(&self, set: SortedSetRef<'_>) -> Vec<GeoMatch> {
-        let (Some(Some(center)), Some((shape, unit))) = (self.center, self.shape) else {
-            return Vec::new();
+        let search = self.center.flatten().zip(self.shape);
+        let search = search.map(|(center, (shape, unit))| Search { center, shape, unit });
+        let (ranges, unit) = match (&self.polygon, search) {
+            (Some(polygon), _) => (polygon.ranges(), 1.0),
+            (None, Some(search)) => (search.ranges(), search.unit),
+            (None, None) => return Vec::new(),
         };
-        let search = Search { center, shape, unit };
+        let reach = |point| match &self.polygon {
+            Some(polygon) => polygon.reach(point),
+            None => search?.reach(point),
+        };
         let limit = self.count.filter(|_| self.any).unwrap_or(usize::MAX);
         let mut found = Vec::new();
-        for range in search.ranges() {
+        for range in ranges {
             store::each_in(set, range, |member, score| {
                 let point = Position::of_score(score);
-                if let Some(metres) = search.reach(point) {
+                if let Some(metres) = reach(point) {
                     let distance = metres / unit;
                     found.push(GeoMatch { member: member.to_vec(), score, point, distance });
                 }

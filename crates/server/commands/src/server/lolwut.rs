@@ -37,7 +37,7 @@ mod tests {
     fn the_version_has_the_format_that_clients_expect() {
         let mut server = Server::new();
         for line in ["lolwut", "lolwut version 5 6 7 8", "lolwut 5 6 7 8"] {
-            assert!(server.line(line).contains("Redis ver. 7.4.0\n"), "{line}");
+            assert!(server.line(line).contains("Redis ver. 8.8.0\n"), "{line}");
         }
     }
 }

@@ -39,7 +39,11 @@ pub const BGSAVE: Command = Command {
         group: Group::Server,
         summary: "Saves the data set in the background.",
         flags: &[Flag::Admin, Flag::NoScript, Flag::NoAsyncLoading, Flag::WholeKeyspace],
-        args: &[Arg::word("schedule", "SCHEDULE").optional()],
+        args: &[Arg::one_of(
+            "operation",
+            &[Arg::word("schedule", "SCHEDULE"), Arg::word("cancel", "CANCEL")],
+        )
+        .optional()],
         reply: &[
             ReplyShape::Status("Background saving started"),
             ReplyShape::Status("Background saving scheduled"),

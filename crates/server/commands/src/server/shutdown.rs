@@ -1,4 +1,4 @@
-//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]: stops the server. Replies only if the shutdown fails.
+//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [ABORT]: stops the server. Replies only if the shutdown fails.
 
 use engine::connections::session::Blocked;
 use engine::context::Outcome;
@@ -28,6 +28,7 @@ pub const SHUTDOWN: Command = Command {
                 .optional(),
             Arg::word("now", "NOW").optional(),
             Arg::word("force", "FORCE").optional(),
+            Arg::word("safe", "SAFE").optional(),
             Arg::word("abort", "ABORT").optional(),
         ],
         reply: &[ReplyShape::Status("OK, for ABORT only.")],
@@ -40,7 +41,7 @@ pub const SHUTDOWN: Command = Command {
 
 fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut request = ShutdownRequest::default();
-    let (mut abort, mut options) = (false, 0);
+    let (mut abort, mut safe, mut options) = (false, false, 0);
     while let Some(option) = args.next() {
         options += 1;
         match option.to_ascii_lowercase().as_slice() {
@@ -48,6 +49,7 @@ fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             b"save" if request.save != Some(false) => request.save = Some(true),
             b"now" => request.now = true,
             b"force" => request.force = true,
+            b"safe" => safe = true,
             b"abort" => abort = true,
             _ => return Err(CommandError::Syntax),
         }
@@ -68,7 +70,13 @@ fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     {
         return Err(busy);
     }
-    let Some(process) = process else {
+    let is_unsafe = safe
+        && !request.force
+        && cx.node.data().slots.routes().owners.contains(&cluster::Owner::Me);
+    if is_unsafe {
+        tracing::warn!("Refusing SHUTDOWN SAFE: this node is a primary that serves slots.");
+    }
+    let Some(process) = process.filter(|_| !is_unsafe) else {
         return Err(CommandError::text("ERR Errors trying to SHUTDOWN. Check logs."));
     };
     request.requested_by = Some((cx.session.info.id, cx.session.info.loop_index));

@@ -23,7 +23,12 @@ const STORED: &[KeySpec] = &[
 const WEIGHTS: Arg = Arg::integer("weight").token("WEIGHTS").optional().multiple();
 const AGGREGATE: Arg = Arg::one_of(
     "aggregate",
-    &[Arg::word("sum", "SUM"), Arg::word("min", "MIN"), Arg::word("max", "MAX")],
+    &[
+        Arg::word("sum", "SUM"),
+        Arg::word("min", "MIN"),
+        Arg::word("max", "MAX"),
+        Arg::word("count", "COUNT"),
+    ],
 )
 .token("AGGREGATE")
 .optional();
@@ -159,12 +164,19 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that contain the member.
+    Count,
 }
 
 impl Aggregate {
+    /// Returns the contribution of a member's score in one set.
+    fn weigh(self, weight: f64, score: f64) -> f64 {
+        if self == Aggregate::Count { weight } else { weight * score }
+    }
+
     fn of(self, one: f64, other: f64) -> f64 {
         match self {
-            Aggregate::Sum => number(one + other),
+            Aggregate::Sum | Aggregate::Count => number(one + other),
             Aggregate::Min if other < one => other,
             Aggregate::Max if other > one => other,
             Aggregate::Min | Aggregate::Max => one,
@@ -283,6 +295,8 @@ impl<'a> Query<'a> {
                     Aggregate::Min
                 } else if args.take_token("MAX") {
                     Aggregate::Max
+                } else if args.take_token("COUNT") {
+                    Aggregate::Count
                 } else {
                     return Err(CommandError::Syntax);
                 };
@@ -315,12 +329,14 @@ impl<'a> Query<'a> {
         if operation == Operation::Inter && size == 0 {
             return Ok(members);
         }
-        each(cx, first, |member, score| members.push((member.to_vec(), number(weight * score))))?;
+        each(cx, first, |member, score| {
+            members.push((member.to_vec(), number(self.aggregate.weigh(weight, score))))
+        })?;
         for &(key, weight, _) in others {
             filter(cx, key, &mut members, |score, other| match (operation, other) {
                 (Operation::Diff, other) => other.is_none(),
                 (_, Some(other)) => {
-                    *score = self.aggregate.of(*score, weight * other);
+                    *score = self.aggregate.of(*score, self.aggregate.weigh(weight, other));
                     true
                 }
                 (_, None) => false,
@@ -334,7 +350,7 @@ impl<'a> Query<'a> {
         let mut digits = itoa::Buffer::new();
         for &(key, weight, _) in &self.sources {
             each(cx, key, |member, score| {
-                let score = number(weight * score);
+                let score = number(self.aggregate.weigh(weight, score));
                 let member = member.bytes(&mut digits);
                 if let Some(held) = scores.get_mut(member) {
                     *held = self.aggregate.of(*held, score);

@@ -48,7 +48,7 @@ fn zscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                 written += 1;
                 if !scan.only_names {
                     let mut text = Vec::with_capacity(24);
-                    base::double::write(&mut text, score);
+                    resp::double::write(&mut text, score);
                     out.bulk(text);
                     written += 1;
                 }

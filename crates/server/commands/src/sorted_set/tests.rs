@@ -273,3 +273,12 @@ fn errors_are_reported_in_the_order_of_redis() {
         server.check(line, expected);
     }
 }
+
+#[test]
+fn aggregate_count_adds_the_weights() {
+    let mut server = crate::harness::Server::new();
+    server.line("zadd z inf a");
+    let reply = |score| format!("*2\r\n$1\r\na\r\n$1\r\n{score}\r\n");
+    server.check("zunion 2 z z weights 2 3 aggregate count withscores", &reply(5));
+    server.check("zinter 2 z z aggregate count withscores", &reply(2));
+}

@@ -4,6 +4,7 @@
 //! explicitly: each newly pending entry as an XCLAIM, and the group's read position as an XGROUP SETID.
 
 mod budget;
+mod idempotence;
 mod ids;
 mod log;
 mod options;
@@ -17,6 +18,7 @@ mod xdelex;
 mod xgroup;
 mod xinfo;
 mod xlen;
+mod xnack;
 mod xpending;
 mod xrange;
 mod xread;
@@ -33,12 +35,15 @@ pub const COMMANDS: &[&Command] = &[
     &xdelex::XACKDEL,
     &xadd::XADD,
     &xautoclaim::XAUTOCLAIM,
+    &idempotence::XCFGSET,
     &xclaim::XCLAIM,
     &xdel::XDEL,
     &xdelex::XDELEX,
     &xgroup::XGROUP,
+    &idempotence::XIDMPRECORD,
     &xinfo::XINFO,
     &xlen::XLEN,
+    &xnack::XNACK,
     &xpending::XPENDING,
     &xrange::XRANGE,
     &xread::XREAD,

@@ -1,5 +1,6 @@
 //! The options of XADD and XTRIM: trimming and the ID of a new entry.
 
+use super::idempotence::Sender;
 use super::ids;
 use engine::{Args, CommandError, Context};
 use smallvec::SmallVec;
@@ -69,14 +70,13 @@ pub(super) enum RequestedId {
 
 /// The parsed options.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Options {
+pub(super) struct Options<'a> {
     pub trimming: Option<Trimming>,
     pub condition: Condition,
     /// The index of the condition argument, if any.
     pub condition_at: Option<usize>,
     pub no_create: bool,
-    /// Whether the request names the entry's producer, as primaries running Redis 8.6 or later do.
-    pub has_producer: bool,
+    pub sender: Option<Sender<'a>>,
     pub id: Option<RequestedId>,
     /// The index of the ID argument.
     pub id_at: usize,
@@ -88,19 +88,6 @@ fn strategy(args: &mut Args<'_>) -> Option<bool> {
     }
     let by_len = args.take_token("MAXLEN");
     (by_len || args.take_token("MINID")).then_some(by_len)
-}
-
-/// Consumes and ignores `IDMP producer message` or `IDMPAUTO producer`.
-fn takes_producer(args: &mut Args<'_>) -> Result<bool, CommandError> {
-    let is_named = args.take_token("IDMP");
-    if !is_named && !args.take_token("IDMPAUTO") {
-        return Ok(false);
-    }
-    args.bytes()?;
-    if is_named {
-        args.bytes()?;
-    }
-    Ok(true)
 }
 
 fn trimming(args: &mut Args<'_>, by_len: bool) -> Result<Trimming, CommandError> {
@@ -120,13 +107,13 @@ fn trimming(args: &mut Args<'_>, by_len: bool) -> Result<Trimming, CommandError>
     Ok(Trimming { trim: Trim { to, approximate, limit: None }, threshold_at })
 }
 
-impl Options {
+impl<'a> Options<'a> {
     /// Parses the options that precede the fields of XADD (if `adds`), or the options of XTRIM.
     pub(super) fn parse(
         cx: &Context<'_>,
-        args: &mut Args<'_>,
+        args: &mut Args<'a>,
         adds: bool,
-    ) -> Result<Options, CommandError> {
+    ) -> Result<Options<'a>, CommandError> {
         let mut options = Options::default();
         let mut limit = None;
         while let Some(word) = args.peek() {
@@ -146,8 +133,8 @@ impl Options {
                 limit = Some(u64::try_from(args.integer()?).map_err(|_| negative())?);
             } else if adds && args.take_token("NOMKSTREAM") {
                 options.no_create = true;
-            } else if adds && cx.session.is_replaying && takes_producer(args)? {
-                options.has_producer = true;
+            } else if adds && let Some(sender) = Sender::take(args, options.sender.is_some())? {
+                options.sender = Some(sender);
             } else if let Some(condition) = Condition::take(args) {
                 if options.condition_at.is_some() {
                     return Err(CommandError::Syntax);
@@ -221,7 +208,7 @@ pub(super) struct TrimResult {
     released: Vec<(Box<[u8]>, Vec<StreamId>)>,
 }
 
-impl Options {
+impl Options<'_> {
     /// Trims `stream` if requested, and rewrites `words` to the equivalent exact trim.
     pub(super) fn trim(&self, stream: &mut Stream, words: &mut [Cow<'_, [u8]>]) -> TrimResult {
         let mut trimmed = TrimResult::default();
@@ -250,7 +237,9 @@ impl Options {
             (_, Some(at)) => at..at + 1,
             (_, None) => 0..0,
         };
-        let kept = words.iter().enumerate().filter(|(at, _)| !left_out.contains(at));
+        let sender = self.sender.map_or(0..0, |sender| sender.span.0..sender.span.1);
+        let is_kept = |at: &usize| !left_out.contains(at) || sender.contains(at);
+        let kept = words.iter().enumerate().filter(|(at, _)| is_kept(at));
         kept.map(|(_, word)| &**word).collect()
     }
 }

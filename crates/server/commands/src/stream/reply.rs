@@ -48,3 +48,11 @@ pub(super) fn write_known(reply: &mut Writer<'_>, count: Option<u64>) {
         None => reply.null(),
     }
 }
+
+/// Writes the milliseconds since an entry was delivered, or -1 if it is released.
+pub(super) fn write_idle(reply: &mut Writer<'_>, pending: &values::stream::Pending, now_ms: u64) {
+    match pending.released {
+        Some(_) => reply.integer(-1),
+        None => write_count(reply, now_ms.saturating_sub(pending.delivered_at_ms)),
+    }
+}

@@ -219,7 +219,10 @@ fn a_primary_sets_a_last_id_below_what_was_deleted() {
 #[test]
 fn messages_of_producers_come_from_a_primary() {
     let mut server = Server::new();
-    server.check("xadd s idmp p 1 1-0 a 1", BAD_ID);
+    server.check(
+        "xadd s idmp p 1 1-0 a 1",
+        "-ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs\r\n",
+    );
     server.follow("127.0.0.1", 1);
     let mut link = server.session_of_primary();
     server.apply(&mut link, "xadd s idmp p 1 1-0 a 1");

@@ -1,15 +1,17 @@
 //! XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [MAXLEN | MINID [= | ~] threshold [LIMIT count]]
-//! * | id field value ...
+//! [IDMP producer message | IDMPAUTO producer] * | id field value ...
 //!
-//! Replicated in the syntax of Redis 7.0, with the entry's actual ID and the exact trim that was performed.
+//! Replicated in the syntax of Redis 7.0, with the entry's actual ID and the exact trim that was performed. Only
+//! the producer needs a newer replica. A repeated message is not replicated.
 
+use super::idempotence::{SENDER, default_window};
 use super::options::{CONDITION, Options, RequestedId, TRIM};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use smallvec::SmallVec;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::borrow::Cow;
-use values::stream::{AddError, Stream, StreamId};
+use values::stream::{AddError, Stream, StreamId, message_name};
 
 /// XADD.
 pub const XADD: Command = Command {
@@ -25,6 +27,7 @@ pub const XADD: Command = Command {
             Arg::key("key"),
             Arg::word("nomkstream", "NOMKSTREAM").optional(),
             CONDITION,
+            SENDER,
             Arg::block("trim", TRIM).optional(),
             Arg::one_of("id_or_auto", &[Arg::word("auto_id", "*"), Arg::bytes("id")]),
             Arg::block("field_value", &[Arg::bytes("field"), Arg::bytes("value")]).multiple(),
@@ -41,6 +44,7 @@ pub const XADD: Command = Command {
             ),
             ("7.0.0", "Added support for the `<ms>-*` explicit ID form."),
             ("8.2.0", "Added the `KEEPREF`, `DELREF` and `ACKED` options."),
+            ("8.6.0", "Added the `IDMP` and `IDMPAUTO` options."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -83,6 +87,14 @@ fn refused(error: AddError) -> CommandError {
 fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let options = Options::parse(cx, args, true)?;
+    if options.sender.is_some()
+        && options.id.is_some_and(|id| id != RequestedId::Any)
+        && !cx.session.is_replaying
+    {
+        return Err(CommandError::text(
+            "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+        ));
+    }
     let words = args.request().arguments();
     let fields = words.get(words.len() - args.left()..).unwrap_or_default();
     let Some(requested) = options.id.filter(|_| fields.len() >= 2 && fields.len() % 2 == 0) else {
@@ -91,9 +103,23 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if requested == RequestedId::Explicit(StreamId::MIN) {
         return Err(CommandError::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let last_id = cx.keys.peek_at::<Stream>(key)?.map(|stream| stream.last_id);
-    // The primary assigns an ID to each new message, so a message without one is a duplicate that it rejected.
-    let is_repeated = options.has_producer && requested == RequestedId::Any;
+    let derived = options.sender.filter(|one| one.message.is_none()).map(|_| message_name(fields));
+    let derived = derived.unwrap_or_default();
+    let sent = options.sender.map(|one| (one.producer, one.message.unwrap_or(&derived)));
+    let (now_ms, window) = (cx.now.0, default_window(cx));
+    let stream = cx.keys.peek_at::<Stream>(key)?;
+    let last_id = stream.map(|stream| stream.last_id);
+    let may_repeat = sent.filter(|_| requested == RequestedId::Any);
+    if let Some((producer, message)) = may_repeat
+        && let Some(state) = stream.and_then(|stream| stream.producers.as_deref())
+        && let Some(id) = state.find(producer, message, now_ms)
+    {
+        state.count_duplicate();
+        cx.reply.bulk(id.to_bytes());
+        return Ok(());
+    }
+    // A Redis primary assigns an ID to each new message, so one without an ID is a duplicate that it rejected.
+    let is_repeated = may_repeat.is_some() && cx.session.is_replaying;
     if is_repeated || (last_id.is_none() && options.no_create) {
         cx.reply.null();
         return Ok(());
@@ -110,6 +136,9 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let edited = cx.keys.edit_or_create::<Stream, _>(key, |stream| {
         stream.add(id, fields, limits).map_err(refused)?;
+        if let Some((producer, message)) = sent {
+            stream.producers_mut(window).record(producer, message, id, now_ms);
+        }
         Ok(options.trim(stream, &mut rewritten))
     })?;
     cx.effects.changed(db, key, Event::StreamAdd);

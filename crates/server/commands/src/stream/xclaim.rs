@@ -177,7 +177,12 @@ impl ClaimResult<'_> {
         }
         for one in &self.claimed {
             cx.effects.changed_silently();
-            self.log.claim(cx.effects, &[one.id], &one.pending, last_id);
+            let mut pending = one.pending.clone();
+            if pending.released.is_some() {
+                // XCLAIM creates the consumer that it names, and a released entry has none.
+                pending.consumer = self.consumer.into();
+            }
+            self.log.claim(cx.effects, &[one.id], &pending, last_id);
         }
         !self.claimed.is_empty()
     }

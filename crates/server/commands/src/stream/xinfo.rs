@@ -101,9 +101,10 @@ fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 0 {
         return Err(subcommand_arity_error(args));
     }
+    let (window, now_ms) = (super::idempotence::default_window(cx), cx.now.0);
     let stream = cx.keys.read::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let reply = &mut cx.reply;
-    reply.map(if full { 9 } else { 10 });
+    reply.map(if full { 15 } else { 16 });
     reply.bulk("length");
     write_count(reply, stream.len());
     reply.bulk("radix-tree-keys");
@@ -118,6 +119,7 @@ fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     write_count(reply, stream.entries_added);
     reply.bulk("recorded-first-entry-id");
     write_id(reply, stream.first_id());
+    super::idempotence::describe(reply, stream, window, now_ms);
     if full {
         reply.bulk("entries");
         write_entries(reply, stream.range(StreamId::MIN, StreamId::MAX).take(count));
@@ -148,12 +150,15 @@ fn full_group(
     group: &Consumers,
     count: usize,
 ) {
-    reply.map(7);
+    reply.map(8);
     reply.bulk("name");
     reply.bulk(name);
     position(reply, stream, group);
     reply.bulk("pel-count");
     write_count(reply, group.pending().len());
+    reply.bulk("nacked-count");
+    let owned: usize = group.consumers().values().map(|consumer| consumer.pending().len()).sum();
+    write_count(reply, group.pending().len().saturating_sub(owned));
     reply.bulk("pending");
     reply.array(group.pending().len().min(count));
     for (&id, pending) in group.pending().iter().take(count) {

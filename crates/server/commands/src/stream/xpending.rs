@@ -122,11 +122,12 @@ fn list(reply: &mut Writer<'_>, group: &Consumers, filter: Filter<'_>, now_ms: u
         reply.array(4);
         write_id(reply, id);
         reply.bulk(&pending.consumer);
-        write_count(reply, idle_ms(pending));
+        super::reply::write_idle(reply, pending, now_ms);
         write_count(reply, pending.deliveries);
         written += 1;
     };
-    let is_idle = |pending: &Pending| idle_ms(pending) >= filter.min_idle_ms;
+    let is_idle =
+        |pending: &Pending| pending.released.is_some() || idle_ms(pending) >= filter.min_idle_ms;
     if let Some(name) = filter.consumer {
         let held =
             group.consumer(name).into_iter().flat_map(|one| one.pending().range(start..=end));

@@ -37,6 +37,7 @@ pub const XREADGROUP: Command = Command {
             Arg::integer("maxcount").token("MAXCOUNT").optional(),
             Arg::integer("maxsize").token("MAXSIZE").optional(),
             Arg::integer("milliseconds").token("BLOCK").optional(),
+            Arg::integer("min-idle-time").token("CLAIM").optional(),
             Arg::word("noack", "NOACK").optional(),
             STREAMS,
         ],
@@ -198,7 +199,7 @@ impl StreamRead<'_> {
             let held = group.pending().iter().filter(|(_, one)| idle(one) >= min_idle_ms);
             let held = held.filter(|(id, _)| stream.get(**id).is_some());
             claimed.extend(held.map(|(&id, pending)| (id, pending.clone())));
-            claimed.sort_by_key(|(id, pending)| (pending.delivered_at_ms, *id));
+            claimed.sort_by_key(|(id, pending)| (pending.delivered_at_ms, pending.released, *id));
             claimed.truncate(self.limit);
             claimed.retain(|(id, _)| budget.admit(stream.get(*id).as_ref()));
         }

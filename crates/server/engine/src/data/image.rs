@@ -55,9 +55,8 @@ pub enum Repair {
     /// The pending entries of a group and those of its consumers did not match.
     #[error("inconsistent pending entries")]
     Pending,
-    /// The value was valid, but the stream's producer deduplication state was dropped, so a repeated message is
-    /// accepted again.
-    #[error("producer deduplication state, which was dropped")]
+    /// The deduplication window of a stream was out of range.
+    #[error("an invalid deduplication window")]
     Producers,
 }
 

@@ -190,9 +190,13 @@ pub(crate) fn named<'a>(
     command: &CommandEntry,
     request: Request<'a>,
 ) -> impl Iterator<Item = (&'a [u8], bool)> + use<'a> {
+    let reads = command.flags.has(Flag::ReadOnly);
     command.command.spec.keys.iter().flat_map(move |spec| {
         let found = spec.positions(request.len(), |at| request.argument(at));
-        found.into_iter().flatten().map(move |at| (request.argument(at), spec.is_no_key()))
+        let names =
+            found.into_iter().flatten().map(move |at| (request.argument(at), spec.is_no_key()));
+        // Every node accepts the cursor that starts a CLUSTERSCAN.
+        names.filter(move |&(name, is_no_key)| !(is_no_key && reads && name == b"0"))
     })
 }
 

@@ -127,7 +127,7 @@ impl SharedRecord {
                 }
             }
             Value::Stream(blocks, rest) => {
-                encoder.begin_stream(&mut out, &self.key, blocks.len(), &self.attributes);
+                encoder.begin_stream(&mut out, &self.key, blocks.len(), rest, &self.attributes);
                 for (id, block) in blocks {
                     encoder.push_block(&mut out, (id.ms, id.seq), block.as_bytes());
                     flush_from(&mut out, PART_BYTES)?;

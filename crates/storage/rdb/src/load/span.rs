@@ -227,12 +227,8 @@ impl Loader<'_> {
         Ok(Span::Complete)
     }
 
-    /// Skips the idempotent producer state of a stream, and returns the number of producers.
-    ///
-    /// ```text
-    /// kept_s  kept_max   producers (name  messages (name ms seq)*)*   added  refused
-    /// ```
-    pub(super) fn skip_producers(&mut self) -> Result<u64, LoadError> {
+    /// Skips the idempotent producer state of a stream.
+    fn skip_producers(&mut self) -> Result<(), LoadError> {
         self.walk_times(2, &[Number])?;
         let producers = self.source.length()?;
         for _ in 0..producers {
@@ -240,6 +236,6 @@ impl Loader<'_> {
             self.walk_elements(&[Text, Number, Number], Reach::All)?;
         }
         self.walk_times(2, &[Number])?;
-        Ok(producers)
+        Ok(())
     }
 }

@@ -8,14 +8,17 @@
 //!           pending    (id: 16 bytes  delivered: i64  deliveries)*
 //!           consumers  (name  seen: i64  [from type 21 on: active: i64]  pending (id: 16 bytes)*)*
 //!           from type 27 on   released (id: 16 bytes)*)*
-//! from type 26 on   producer state, see `span.rs`
+//! from type 26 on   duration_s  messages_max  producers (name  messages (name ms seq)*)*  added  duplicates
 //! ```
 //!
 //! Numbers without a type use the length encoding. Each list starts with its count.
 
 use super::{LoadError, LoadedValue, Loader};
 use crate::format::value_type;
-use crate::stream::{StreamConsumer, StreamGroup, StreamId, StreamImage, StreamPending};
+use crate::stream::{
+    StreamConsumer, StreamGroup, StreamId, StreamImage, StreamPending, StreamProducer,
+    StreamProducers,
+};
 use base::Millis;
 
 /// The value of `entries_read` that means unknown.
@@ -47,7 +50,8 @@ impl Loader<'_> {
         }
         stream.groups = groups;
         if kind >= value_type::STREAM_4 {
-            stream.producers = self.skip_producers()?;
+            stream.producers =
+                Some(self.producers()?).filter(|state| *state != StreamProducers::default());
         }
         Ok(LoadedValue::Stream(Box::new(stream)))
     }
@@ -79,12 +83,28 @@ impl Loader<'_> {
         for _ in 0..count {
             consumers.push(self.consumer(kind)?);
         }
+        let mut released = Vec::new();
         if kind >= value_type::STREAM_5 {
-            // The released entries are the pending entries that no consumer owns, so the list is redundant.
-            let released = self.source.length()?;
-            (0..released).try_for_each(|_| self.source.skip(16))?;
+            for _ in 0..self.source.length()? {
+                released.push(id_of(self.source.array()?));
+            }
         }
-        Ok(StreamGroup { name, last_id, entries_read, pending, consumers })
+        Ok(StreamGroup { name, last_id, entries_read, pending, consumers, released })
+    }
+
+    fn producers(&mut self) -> Result<StreamProducers, LoadError> {
+        let (duration_s, messages_max) = (self.source.length()?, self.source.length()?);
+        let (count, mut producers) = self.count()?;
+        for _ in 0..count {
+            let name = self.bytes()?;
+            let (count, mut messages) = self.count()?;
+            for _ in 0..count {
+                messages.push((self.bytes()?, self.id_lengths()?));
+            }
+            producers.push(StreamProducer { name, messages });
+        }
+        let (added, duplicates) = (self.source.length()?, self.source.length()?);
+        Ok(StreamProducers { duration_s, messages_max, producers, added, duplicates })
     }
 
     fn consumer(&mut self, kind: u8) -> Result<StreamConsumer, LoadError> {

@@ -93,7 +93,7 @@ impl SavedValue<'_> {
             SavedValue::Hash(..) => value_type::HASH,
             SavedValue::ExpiringPack(_) => value_type::HASH_LISTPACK_EX,
             SavedValue::ExpiringHash(_) => value_type::HASH_METADATA,
-            SavedValue::Stream(_) => dialect.stream(),
+            SavedValue::Stream(stream) => stream.kind(dialect),
             SavedValue::Array(_) => value_type::ARRAY,
             SavedValue::Opaque(kind, _) => *kind,
             SavedValue::Extension(_) => value_type::MODULE,

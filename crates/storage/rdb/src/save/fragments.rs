@@ -94,9 +94,10 @@ impl Encoder {
         out: &mut Vec<u8>,
         key: &[u8],
         blocks: usize,
+        stream: &crate::StreamImage,
         attributes: &Attributes,
     ) {
-        self.begin_key(out, self.dialect.stream(), key, attributes);
+        self.begin_key(out, stream.kind(self.dialect), key, attributes);
         push_count(out, blocks);
     }
 

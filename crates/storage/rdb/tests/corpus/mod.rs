@@ -411,7 +411,7 @@ fn streams() -> Vec<Sample> {
             14,
             27,
             returned.concat(),
-            &[("xrange k - +", "1-1 a x 2-0 a y"), ("xpending k g", "2 1-1 2-0  1 c 1")],
+            &[("xrange k - +", "1-1 a x 2-0 a y"), ("xpending k g", "2 1-1 2-0 c 1")],
         ),
     ]
 }

@@ -161,7 +161,7 @@ const FIELDS: Checks = &[
 const PRODUCED: Checks = &[("xrange produced - +", "1-0 f v")];
 
 const RELEASED: Checks = &[
-    ("xpending given-back g", "1 1-0 1-0  1"),
+    ("xpending given-back g", "1 1-0 1-0"),
     ("xautoclaim given-back g bob 0 0", "0-0 1-0 f v"),
     ("type array", "array"),
 ];

@@ -8,9 +8,11 @@
 //! Source: Redis documentation, "Geospatial"; G. Niemeyer's geohash; haversine formula; behavior observed with Redis
 //! 7.0.15.
 
+mod polygon;
 mod position;
 mod search;
 
+pub use polygon::Polygon;
 pub use position::{LATITUDE_MAX, LONGITUDE_MAX, Position};
 pub use search::{Search, Shape};
 

@@ -160,7 +160,7 @@ impl Cell {
     }
 
     /// Returns the range of scores that the cell covers.
-    fn scores(self) -> Range<u64> {
+    pub(super) fn scores(self) -> Range<u64> {
         let shift = 2 * (STEPS_MAX - self.steps);
         self.hash() << shift..(self.hash() + 1) << shift
     }

@@ -1,10 +1,11 @@
 //! Consumer groups, which track the entries that were delivered but not yet acknowledged.
 //!
 //! A pending entry of a group is owned by exactly one consumer: the group's pending entries list names the consumer,
-//! and the consumer's list contains the ID.
+//! and the consumer's list contains the ID. The exception is an entry released by XNACK, which has no owner.
 
 use super::StreamId;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,17 +21,21 @@ pub struct Group {
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
     consumers: BTreeMap<Arc<[u8]>, Consumer>,
+    /// The number of releases so far.
+    releases: u64,
 }
 
 /// An entry that was delivered but not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// The consumer that owns the entry.
+    /// The consumer that owns the entry. Empty if the entry is released.
     pub consumer: Arc<[u8]>,
     /// The time of the last delivery, as Unix time in milliseconds.
     pub delivered_at_ms: u64,
     /// The number of deliveries. Saturates at `i64::MAX`.
     pub deliveries: u64,
+    /// For a released entry, its position in the order of releases. Its delivery time is 0.
+    pub released: Option<NonZeroU64>,
 }
 
 /// A consumer.
@@ -135,7 +140,8 @@ impl Group {
     pub fn assign(&mut self, id: StreamId, consumer: &[u8], delivered_at_ms: u64, deliveries: u64) {
         let Some((name, _)) = self.consumers.get_key_value(consumer) else { return };
         let deliveries = deliveries.min(COUNT_MAX);
-        let new = Pending { consumer: Arc::clone(name), delivered_at_ms, deliveries };
+        let new =
+            Pending { consumer: Arc::clone(name), delivered_at_ms, deliveries, released: None };
         let old = self.pending.insert(id, new);
         let old = old.filter(|old| *old.consumer != *consumer);
         if let Some(holder) = old.and_then(|old| self.consumers.get_mut(&old.consumer)) {
@@ -144,6 +150,27 @@ impl Group {
         if let Some(consumer) = self.consumers.get_mut(consumer) {
             consumer.pending.insert(id);
         }
+    }
+
+    /// Makes an entry pending without an owner, after all other released entries.
+    pub fn release(&mut self, id: StreamId, deliveries: u64) {
+        self.acknowledge(id);
+        self.releases = self.releases.saturating_add(1);
+        let pending = Pending {
+            consumer: Arc::default(),
+            delivered_at_ms: 0,
+            deliveries: deliveries.min(COUNT_MAX),
+            released: NonZeroU64::new(self.releases),
+        };
+        self.pending.insert(id, pending);
+    }
+
+    /// Returns the IDs of the released entries, in the order of their release. O(pending entries).
+    pub fn released(&self) -> Vec<StreamId> {
+        let all = self.pending.iter().filter_map(|(&id, pending)| Some((pending.released?, id)));
+        let mut all: Vec<_> = all.collect();
+        all.sort_unstable();
+        all.into_iter().map(|(_, id)| id).collect()
     }
 
     /// Removes an entry from the pending lists. Returns false if it was not pending.

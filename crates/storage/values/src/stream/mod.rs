@@ -7,12 +7,14 @@
 pub mod block;
 mod group;
 mod id;
+mod producers;
 mod trim;
 
 pub use block::{Block, Entry};
 use group::COUNT_MAX;
 pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
+pub use producers::{Producers, Window, message_name};
 pub use trim::{Trim, TrimTo};
 
 use crate::relocate::NODE_ELEMENTS;
@@ -61,6 +63,8 @@ pub struct Stream {
     /// The number of entries ever added.
     pub entries_added: u64,
     groups: BTreeMap<Box<[u8]>, Group>,
+    /// The deduplication state, once the stream has had an idempotent producer or its own window.
+    pub producers: Option<Box<Producers>>,
 }
 
 #[allow(clippy::len_without_is_empty, reason = "`Collection::is_empty` decides key deletion")]
@@ -256,6 +260,11 @@ impl Stream {
         self.first_id = first.map_or(StreamId::MIN, |entry| entry.id);
     }
 
+    /// Returns the deduplication state for modification, creating it with `window` if necessary.
+    pub fn producers_mut(&mut self, window: Window) -> &mut Producers {
+        self.producers.get_or_insert_with(|| Box::new(Producers::new(window)))
+    }
+
     /// Returns the groups by name.
     pub fn groups(&self) -> &BTreeMap<Box<[u8]>, Group> {
         &self.groups
@@ -347,11 +356,13 @@ impl Stream {
         }
     }
 
-    /// Returns the heap usage of the consumer groups, in bytes. O(groups).
+    /// Returns the heap usage of the consumer groups and producers, in bytes. O(groups).
     pub fn groups_bytes(&self) -> usize {
         let groups: usize =
             self.groups.iter().map(|(name, one)| name.len() + one.heap_bytes()).sum();
-        self.groups.len() * size_of::<(Box<[u8]>, Group)>() + groups
+        self.groups.len() * size_of::<(Box<[u8]>, Group)>()
+            + groups
+            + self.producers.as_deref().map_or(0, Producers::heap_bytes)
     }
 }
 

@@ -74,7 +74,11 @@ impl Pair {
         let redoubt =
             self.redoubt.call(&arguments).during(|| format!("{place}: {}", arguments.join(" ")))?;
         let equal = match mark {
-            CompareMode::Exact => redoubt == redis,
+            CompareMode::Exact => crate::doubles::are_alike(
+                arguments.first().map_or(&[], |name| name.as_bytes()),
+                &redoubt,
+                &redis,
+            ),
             CompareMode::Failed => redoubt.is_error() == redis.is_error(),
             CompareMode::Unordered => sorted(&redoubt) == sorted(&redis),
             CompareMode::Names => names(&redoubt) == names(&redis),

@@ -59,7 +59,7 @@ fn details_are_returned_with_members() {
     server.check(
         "georadius nyc -73.9798091 40.7598464 10 km WITHCOORD WITHHASH WITHDIST COUNT 1",
         "*1\r\n*4\r\n$4\r\npark\r\n$6\r\n0.7750\r\n:1791875761332224\r\n*2\r\n\
-         $21\r\n-73.97334784269332886\r\n$20\r\n40.76480639569881959\r\n",
+         $18\r\n-73.97334784269333\r\n$17\r\n40.76480639569882\r\n",
     );
 }
 
@@ -151,4 +151,20 @@ fn results_are_stored() {
     server.check_log(line, &[line]);
     server.check_log(line, &[]);
     server.check_log("georadius s 13 38 500 km", &[]);
+}
+
+/// The expected replies come from Valkey 9.1.
+#[test]
+fn members_within_a_polygon() {
+    let mut server = crate::harness::Server::new();
+    server.line("geoadd g 13.361389 38.115556 P 15.087269 37.502669 C 17.241510 38.788135 e");
+    for (tail, expected) in [
+        ("3 12 37 16 37 14 40 withdist asc", "*2 *2 $1 P $10 57112.6019 *2 $1 C $11 111096.0599 "),
+        ("5 12 37 16 37 16 39 14 37.2 12 39", "*1 $1 C "),
+        ("4 12 37 16 37 14 40", "-ERR GEOSEARCH BYPOLYGON must have at least 3 vertices "),
+        ("3 12 37 16 37 14 40 frommember P", "-ERR syntax error "),
+    ] {
+        let reply = server.line(&format!("geosearch g bypolygon {tail}"));
+        assert_eq!(reply.replace("\r\n", " "), expected);
+    }
 }

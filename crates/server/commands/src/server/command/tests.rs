@@ -148,9 +148,10 @@ fn documents() {
          Saves the data set in the background.\r\n";
     let reply = server.line("command docs nosuch bgsave");
     assert!(reply.starts_with(expected), "{reply}");
-    let rest = "$9\r\narguments\r\n*1\r\n*8\r\n$4\r\nname\r\n$8\r\nschedule\r\n$4\r\ntype\r\n$10\r\n\
-         pure-token\r\n$5\r\ntoken\r\n$8\r\nSCHEDULE\r\n$5\r\nflags\r\n*1\r\n+optional\r\n";
-    assert!(reply.ends_with(rest), "{reply}");
+    assert!(reply.contains("$5\r\nflags\r\n*1\r\n+optional\r\n"), "{reply}");
+    let rest = "$4\r\nname\r\n$6\r\ncancel\r\n$4\r\ntype\r\n$10\r\n\
+         pure-token\r\n$5\r\ntoken\r\n$6\r\nCANCEL\r\n";
+    assert!(reply.contains(rest), "{reply}");
     let old = server.line("command docs slaveof");
     assert!(old.contains("$11\r\nreplaced_by\r\n$11\r\n`REPLICAOF`\r\n"), "{old}");
     server.line("hello 3");

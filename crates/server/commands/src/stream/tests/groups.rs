@@ -162,12 +162,14 @@ fn xinfo_describes_a_stream() {
     };
     let stream = "$6\r\nlength\r\n:3\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\nradix-tree-nodes\r\n\
          :2\r\n$17\r\nlast-generated-id\r\n$3\r\n2-0\r\n$20\r\nmax-deleted-entry-id\r\n$3\r\n0-0\r\n\
-         $13\r\nentries-added\r\n:3\r\n$23\r\nrecorded-first-entry-id\r\n$3\r\n1-1\r\n";
+         $13\r\nentries-added\r\n:3\r\n$23\r\nrecorded-first-entry-id\r\n$3\r\n1-1\r\n\
+         $13\r\nidmp-duration\r\n:100\r\n$12\r\nidmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n\
+         $12\r\niids-tracked\r\n:0\r\n$10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n";
     let (first, last) = (entry("1-1", "1"), entry("2-0", "3"));
     server.check(
         "xinfo stream s",
         &format!(
-            "%10\r\n{stream}$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n{first}$10\r\nlast-entry\r\n{last}"
+            "%16\r\n{stream}$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n{first}$10\r\nlast-entry\r\n{last}"
         ),
     );
     let read =
@@ -178,8 +180,8 @@ fn xinfo_describes_a_stream() {
     );
     let full = server.line("xinfo stream s full count 1");
     let head = format!(
-        "%9\r\n{stream}$7\r\nentries\r\n*1\r\n{first}$6\r\ngroups\r\n*1\r\n%7\r\n$4\r\nname\r\n$1\r\ng\r\n{read}\
-         $9\r\npel-count\r\n:1\r\n$7\r\npending\r\n*1\r\n*4\r\n$3\r\n1-1\r\n$1\r\nc\r\n:"
+        "%15\r\n{stream}$7\r\nentries\r\n*1\r\n{first}$6\r\ngroups\r\n*1\r\n%8\r\n$4\r\nname\r\n$1\r\ng\r\n{read}\
+         $9\r\npel-count\r\n:1\r\n$12\r\nnacked-count\r\n:0\r\n$7\r\npending\r\n*1\r\n*4\r\n$3\r\n1-1\r\n$1\r\nc\r\n:"
     );
     assert!(full.starts_with(&head), "{full}");
     let consumers = server.line("xinfo consumers s g");

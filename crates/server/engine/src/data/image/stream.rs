@@ -5,14 +5,18 @@
 
 use super::{BadValue, Image, Repair, WithRepair};
 use base::Millis;
-use rdb::{SavedValue, StreamConsumer, StreamGroup, StreamImage, StreamPending};
+use rdb::{
+    SavedValue, StreamConsumer, StreamGroup, StreamImage, StreamPending, StreamProducer,
+    StreamProducers,
+};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use values::digest::ValueDigest;
 use values::import;
-use values::stream::{Group, Stream, StreamId};
+use values::stream::{Group, Producers, Stream, StreamId, Window};
 
-/// The name of the consumer that receives unowned pending entries.
+/// The name of the consumer that receives unowned pending entries. Valkey's format requires an
+/// owner for each, so it stores released entries under this name, with a delivery time of 0.
 const UNNAMED_CONSUMER: &[u8] = b"";
 
 const fn pair(id: StreamId) -> (u64, u64) {
@@ -45,7 +49,38 @@ pub(super) fn build(image: StreamImage) -> Result<WithRepair<Stream>, BadValue> 
         let is_new = stream.add_group(&group.name, built);
         repaired = repaired.or(wrong).or((!is_new).then_some(Repair::Pending));
     }
-    Ok((stream, repaired.or((image.producers > 0).then_some(Repair::Producers))))
+    if let Some(state) = &image.producers {
+        let (built, wrong) = build_producers(state);
+        (stream.producers, repaired) = (Some(Box::new(built)), repaired.or(wrong));
+    }
+    Ok((stream, repaired))
+}
+
+fn build_producers(image: &StreamProducers) -> WithRepair<Producers> {
+    let window = Window {
+        duration_s: image.duration_s.clamp(1, Window::MAX.duration_s),
+        messages_max: image.messages_max.clamp(1, Window::MAX.messages_max),
+    };
+    let mut built = Producers::new(window);
+    for producer in &image.producers {
+        for (message, id) in &producer.messages {
+            built.record(&producer.name, message, id_of(*id), 0);
+        }
+    }
+    built.set_totals(image.added, image.duplicates);
+    let saved = Window { duration_s: image.duration_s, messages_max: image.messages_max };
+    (built, (window != saved).then_some(Repair::Producers))
+}
+
+fn producers_image(state: &Producers) -> StreamProducers {
+    let producers = state.iter(0).map(|(name, messages)| StreamProducer {
+        name: name.to_vec(),
+        messages: messages.map(|(message, id)| (message.to_vec(), pair(id))).collect(),
+    });
+    let producers = producers.filter(|producer| !producer.messages.is_empty()).collect();
+    let (Window { duration_s, messages_max }, (added, duplicates)) =
+        (state.window(), state.totals());
+    StreamProducers { duration_s, messages_max, producers, added, duplicates }
 }
 
 /// Builds a stream that contains only `blocks`. Valid blocks are used unchanged.
@@ -65,8 +100,8 @@ fn entries(blocks: Vec<((u64, u64), Vec<u8>)>) -> Result<WithRepair<Stream>, Bad
     Ok((stream, None))
 }
 
-/// Builds a group and reports any repair. Pending entries without a consumer, such as released ones, are assigned to an
-/// unnamed consumer, from which others can claim them immediately.
+/// Builds a group and reports any repair. Pending entries that have no consumer and were not released are assigned to
+/// an unnamed consumer.
 fn build_group(group: &StreamGroup) -> WithRepair<Group> {
     let mut built = Group::new(id_of(group.last_id), group.entries_read);
     let mut unheld: BTreeMap<_, _> =
@@ -91,15 +126,44 @@ fn build_group(group: &StreamGroup) -> WithRepair<Group> {
             built.assign(id_of(id), &consumer.name, delivered_at.0, deliveries);
         }
     }
+    for id in &group.released {
+        match unheld.remove(id) {
+            Some(pending) => built.release(id_of(*id), pending.deliveries),
+            None => agrees = false,
+        }
+    }
     if !unheld.is_empty() {
         built.create_consumer(UNNAMED_CONSUMER, 0);
     }
     for (id, StreamPending { delivered_at, deliveries, .. }) in unheld {
         built.assign(id_of(id), UNNAMED_CONSUMER, delivered_at.0, *deliveries);
     }
+    restore_released(&mut built, group);
     let wrong =
         if is_twice { Some(Repair::Consumers) } else { (!agrees).then_some(Repair::Pending) };
     (built, wrong)
+}
+
+/// Releases the unnamed consumer's entries that have no delivery time, and removes it if it only stood in for them.
+fn restore_released(built: &mut Group, image: &StreamGroup) {
+    let Some(unnamed) = built.consumer(UNNAMED_CONSUMER) else { return };
+    let saved = image.consumers.iter().filter(|consumer| consumer.name == UNNAMED_CONSUMER);
+    let saved = saved.flat_map(|consumer| &consumer.pending).copied().map(id_of);
+    let ids: Vec<StreamId> = saved.chain(unnamed.pending().iter().copied()).collect();
+    let mut has_released = false;
+    for id in ids {
+        let Some(pending) = built.pending().get(&id) else { continue };
+        if pending.consumer.is_empty() && pending.delivered_at_ms == 0 && pending.released.is_none()
+        {
+            built.release(id, pending.deliveries);
+            has_released = true;
+        }
+    }
+    let unnamed = built.consumer(UNNAMED_CONSUMER);
+    if has_released && unnamed.is_some_and(|one| one.seen_at_ms() == 0 && one.pending().is_empty())
+    {
+        built.remove_consumer(UNNAMED_CONSUMER);
+    }
 }
 
 fn group_image((name, group): (&[u8], &Group)) -> StreamGroup {
@@ -120,6 +184,7 @@ fn group_image((name, group): (&[u8], &Group)) -> StreamGroup {
         entries_read: group.entries_read,
         pending: pending.collect(),
         consumers: consumers.collect(),
+        released: group.released().into_iter().map(pair).collect(),
     }
 }
 
@@ -135,7 +200,7 @@ pub fn rest(stream: &Stream) -> StreamImage {
         entries_added: stream.entries_added,
         is_counted: true,
         groups: groups.map(group_image).collect(),
-        producers: 0,
+        producers: stream.producers.as_deref().map(producers_image),
     }
 }
 

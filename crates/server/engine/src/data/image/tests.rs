@@ -194,7 +194,9 @@ fn inconsistent_stream_is_repaired() {
             image.groups[0].consumers.extend(again);
         }),
         (Repair::Pending, |image| image.groups.extend(image.groups.clone())),
-        (Repair::Producers, |image| image.producers = 1),
+        (Repair::Producers, |image| {
+            image.producers = Some(rdb::StreamProducers { duration_s: 0, ..Default::default() })
+        }),
     ];
     let sound = super::stream::build(streamed()).unwrap();
     assert_eq!(sound.1, None);

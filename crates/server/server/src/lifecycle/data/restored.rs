@@ -22,6 +22,9 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+/// The Redis versions that this and earlier releases write to snapshots.
+const REPORTED_VERSIONS: [&str; 2] = [REDIS_VERSION, "7.4.0"];
+
 /// The timestamps of a file.
 #[derive(Clone, Copy, Debug)]
 struct Times {
@@ -85,7 +88,8 @@ pub(super) fn is_restored(
 fn is_of_another(fields: &Fields) -> bool {
     let is_our_format =
         [Dialect::Redis, Dialect::Valkey].map(Dialect::version).contains(&fields.format);
-    !is_our_format || fields.redis_version.as_deref() != Some(REDIS_VERSION)
+    let version = fields.redis_version.as_deref();
+    !is_our_format || !version.is_some_and(|version| REPORTED_VERSIONS.contains(&version))
 }
 
 /// Returns whether this server saved the snapshot after it last wrote the append-only file in `directory`.
@@ -108,6 +112,7 @@ mod tests {
         for (head, version, expected) in [
             ("REDIS0010", REDIS_VERSION, false),
             ("VALKEY080", REDIS_VERSION, false),
+            ("REDIS0010", "7.4.0", false),
             ("REDIS0010", "7.0.15", true),
             // The Redis version that Redoubt reports to clients.
             ("REDIS0012", REDIS_VERSION, true),
