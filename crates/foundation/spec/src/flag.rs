@@ -82,6 +82,12 @@ pub enum Flag {
     WaitsOutsideScripts,
     /// Names a database other than the connection's selected one.
     NamesDatabase,
+    /// Also accesses the keys that the values of its keys are linked to.
+    FollowsLinks,
+    /// Links its keys to each other.
+    LinksKeys,
+    /// May create a missing key together with keys that are linked to it.
+    CreatesLinkedKeys,
     /// Runs in constant time, although Redis does not flag it as fast.
     Quick,
 }
@@ -133,6 +139,9 @@ impl Flag {
             Flag::MayReplicate
             | Flag::WholeKeyspace
             | Flag::EntersShards
+            | Flag::FollowsLinks
+            | Flag::LinksKeys
+            | Flag::CreatesLinkedKeys
             | Flag::NotQueued
             | Flag::EndsMulti
             | Flag::RunsQueued

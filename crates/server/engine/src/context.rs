@@ -2,6 +2,7 @@
 
 use crate::args::Request;
 use crate::command::CommandEntry;
+use crate::connections::acl_request::KeyRead;
 use crate::connections::blocking::{Wait, Waiter};
 use crate::connections::session::{Blocked, Session};
 use crate::connections::tracking;
@@ -70,6 +71,13 @@ impl Context<'_> {
             *self.outcome = Outcome::Parked;
         }
         is_locked
+    }
+
+    /// Returns whether the user may read `key`, which the request does not name.
+    pub fn may_read(&self, request: Request<'_>, key: &[u8]) -> bool {
+        let request = self.command.acl_request(request, self.node, self.session.db);
+        self.session.info.login.is_free()
+            || self.session.ask_user(|user| user.check(KeyRead { request, key })).is_ok()
     }
 
     /// Declares `changes` changes of `key` with the notification `event`, followed by a deletion event if `has_gone`.

@@ -7,6 +7,7 @@ pub(crate) mod fail;
 pub mod failure;
 pub mod image;
 pub mod key_location;
+pub mod links;
 pub mod loading;
 pub mod migration;
 pub(crate) mod own_keys;

@@ -19,6 +19,8 @@ pub enum Event {
     Expired,
     /// An event of an extension, in the class of module events. The double reference keeps the enum small.
     Extension(&'static &'static str),
+    /// An event of an extension, in the class of generic events.
+    ExtensionGeneric(&'static &'static str),
     GeoRadiusStore,
     GeoSearchStore,
     HashDelete,
@@ -98,6 +100,7 @@ impl Event {
             Event::Expire => ("expire", b'g'),
             Event::Expired => ("expired", b'x'),
             Event::Extension(name) => (name, b'd'),
+            Event::ExtensionGeneric(name) => (name, b'g'),
             Event::GeoRadiusStore => ("georadiusstore", b'z'),
             Event::GeoSearchStore => ("geosearchstore", b'z'),
             Event::HashDelete => ("hdel", b'h'),

@@ -17,7 +17,12 @@ pub trait ExtensionState: Any + Send + Sync {
         None
     }
 
-    /// Replaces that data, after a load has replaced the keys. No command is running, and no shard is locked.
+    /// Returns the keys that a command with `Flag::CreatesLinkedKeys` may create together with `key`.
+    fn companion_keys(&self, _settings: &conf::Settings, _key: &[u8]) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    /// Replaces the auxiliary data, after a load has replaced the keys. No command is running, and no shard is locked.
     fn set_aux_data(&self, _keyspace: &Keyspace, _data: Option<&ExtensionRef>) {}
 }
 

@@ -55,7 +55,7 @@ struct ExpiredFields {
 pub struct Change<'a> {
     entry: &'a mut Entry,
     expiry_bound: &'a mut ExpiryBound,
-    observers: &'a Observers,
+    observers: Option<&'a Observers>,
     db: u32,
 }
 
@@ -63,7 +63,9 @@ impl Drop for Change<'_> {
     #[inline]
     fn drop(&mut self) {
         self.expiry_bound.note(next_field_expiry(self.entry));
-        self.observers.changed(self.db, None, Some(self.entry));
+        if let Some(observers) = self.observers {
+            observers.changed(self.db, None, Some(self.entry));
+        }
     }
 }
 
@@ -143,6 +145,22 @@ impl Shard {
 
     /// Returns the entry of `key` for modification.
     pub fn change(&mut self, db: u32, hash: u64, key: &[u8]) -> Option<Change<'_>> {
+        self.begin_change(db, hash, key, true)
+    }
+
+    /// Like [`Shard::change`], for a modification that affects no index. Observers are not notified.
+    pub fn change_unobserved(&mut self, db: u32, hash: u64, key: &[u8]) -> Option<Change<'_>> {
+        self.begin_change(db, hash, key, false)
+    }
+
+    #[inline]
+    fn begin_change(
+        &mut self,
+        db: u32,
+        hash: u64,
+        key: &[u8],
+        is_observed: bool,
+    ) -> Option<Change<'_>> {
         if self.undo_log.is_some() {
             self.log_for_undo(db, hash, key, false);
         }
@@ -150,8 +168,11 @@ impl Shard {
         let entry = table.find_mut(hash, key)?;
         raise(&self.scans, db, entry);
         self.watchers.changed(db, key);
-        self.observers.changed(db, Some(entry), None);
-        Some(Change { entry, expiry_bound, observers: &self.observers, db })
+        let observers = is_observed.then_some(&self.observers);
+        if let Some(observers) = observers {
+            observers.changed(db, Some(entry), None);
+        }
+        Some(Change { entry, expiry_bound, observers, db })
     }
 
     /// Inserts `entry` and returns the entry that it replaced.

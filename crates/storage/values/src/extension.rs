@@ -89,6 +89,24 @@ pub enum Field<'a> {
     Chunks(&'a [Arc<[u8]>]),
 }
 
+/// An event that affects the key names that a value stores: its own, and those of its linked keys.
+#[derive(Clone, Copy, Debug)]
+pub enum Relink<'a> {
+    /// The value has moved to this key, and retains its links.
+    Renamed(&'a [u8]),
+    /// The value is restored at this key. Its links are valid only if it was saved from the same key.
+    Restored(&'a [u8]),
+    /// The value is a copy, which has no links.
+    Detached,
+    /// A linked key was renamed.
+    PeerRenamed {
+        /// The old name.
+        from: &'a [u8],
+        /// The new name.
+        to: &'a [u8],
+    },
+}
+
 /// A value of a type that an extension defines.
 ///
 /// A type that commands modify in place also implements `Clone`. A value is cloned under its shard lock when it is
@@ -102,6 +120,17 @@ pub trait ExtensionValue: Any + fmt::Debug + Send + Sync {
 
     /// Returns the heap usage in bytes, without the size of the value itself. Must be O(1).
     fn heap_bytes(&self) -> usize;
+
+    /// Returns the other keys that commands access together with this value.
+    fn linked_keys(&self) -> Vec<&[u8]> {
+        Vec::new()
+    }
+
+    /// Returns the value after `change`, or `None` if that leaves it the same. Only a value that stores key names
+    /// implements this.
+    fn relinked(&self, _change: Relink<'_>) -> Option<ExtensionRef> {
+        None
+    }
 }
 
 /// A shared, copy-on-write reference to an [`ExtensionValue`].

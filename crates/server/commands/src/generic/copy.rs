@@ -3,12 +3,14 @@
 
 use crate::database::{db_index, refuse_with_one_database};
 use engine::data::image;
+use engine::data::links::relink;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Entry;
 use persist::snapshot;
 use rdb::{Encoder, payload};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
+use values::Relink;
 
 /// COPY.
 pub const COPY: Command = Command {
@@ -87,7 +89,7 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             if engine::keys::type_name(&entry) == "vectorset" {
                 log_as_restore(cx, db, to, &entry);
             }
-            cx.keys.put_entry(db, entry);
+            cx.keys.put_entry(db, relink(relink(entry, Relink::Detached), Relink::Renamed(to)));
             cx.effects.changed(db, to, Event::CopyTo);
             true
         }

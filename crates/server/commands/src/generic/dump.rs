@@ -7,14 +7,17 @@
 use crate::expire_time::{PX, PXAT, millis};
 use base::Millis;
 use engine::data::image::{self, BadValue, Limits, Repair};
+use engine::data::links::relink;
 use engine::effects::Event;
+use engine::keys::extension_value;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Entry;
 use persist::snapshot;
-use rdb::{Attributes, Encoder, RestoreError, payload};
+use rdb::{Attributes, Encoder, RestoreError, SavedValue, payload};
 use smallvec::SmallVec;
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::sync::atomic::Ordering;
+use values::Relink;
 
 /// DUMP.
 pub const DUMP: Command = Command {
@@ -90,15 +93,19 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     let mut encoder = encoder.with_dialect(snapshot::dialect(cx.node.settings()));
-    match cx
-        .keys
-        .find_entire_value(key)
-        .map(|entry| payload::dump(&mut encoder, image::saved(entry)))
-    {
+    match cx.keys.find_entire_value(key).map(|entry| detached_payload(&mut encoder, entry)) {
         Some(bytes) => cx.reply.bulk(&bytes),
         None => cx.reply.null(),
     }
     Ok(())
+}
+
+/// Serializes the value of `entry` without its links to other keys.
+pub(super) fn detached_payload(encoder: &mut Encoder, entry: &Entry) -> Vec<u8> {
+    match extension_value(entry).and_then(|value| value.relinked(Relink::Detached)) {
+        Some(value) => payload::dump(encoder, SavedValue::Extension(&value)),
+        None => payload::dump(encoder, image::saved(entry)),
+    }
 }
 
 #[derive(Debug)]
@@ -193,7 +200,7 @@ fn deserialize_entry(
             tracing::warn!("The key \"{name}\" was restored in spite of {repaired}");
         }
     }
-    Ok(built.entry)
+    Ok(relink(built.entry, Relink::Restored(key)))
 }
 
 fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -5,16 +5,19 @@
 //!
 //! Source: Redis documentation, "MIGRATE"; error messages and their order observed with Redis 7.0.15.
 
+use super::dump::detached_payload;
 use base::Millis;
-use engine::data::image;
 use engine::data::migration::{Delivery, SerializedKey, Target};
+use engine::data::{image, links};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use keyspace::Slot;
 use rdb::{Encoder, payload};
 use spec::{
     Arg, BeginSearch, Category, CommandSpec, FindKeys, Flag, Group, KeyFlag, KeySpec, KeyWord,
     ReplyShape, Secrets,
 };
+use std::collections::BTreeSet;
 
 /// The timeout used if the given one is zero or negative.
 const TIMEOUT_DEFAULT: Millis = Millis(1000);
@@ -92,12 +95,25 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (target, keys) = parse(args)?;
     let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     let mut serialized_keys = Vec::with_capacity(keys.len());
-    for key in keys {
+    let mut linked = BTreeSet::new();
+    if !target.copy {
+        for key in &keys {
+            if !linked.contains(*key) {
+                linked.extend(unit_of(cx, key));
+            }
+        }
+    }
+    let unlinked = keys.iter().copied().filter(|key| !linked.contains(*key));
+    for key in unlinked.chain(linked.iter().map(|key| &**key)) {
         let now = cx.now;
         if let Some(entry) = cx.keys.find_entire_value(key) {
             // A TTL of 0 would mean no expiry.
             let ttl_ms = entry.expire_at().map_or(0, |at| at.since(now).0.max(1));
-            let payload = payload::dump(&mut encoder, image::saved(entry));
+            let payload = if linked.contains(key) {
+                payload::dump(&mut encoder, image::saved(entry))
+            } else {
+                detached_payload(&mut encoder, entry)
+            };
             serialized_keys.push(SerializedKey { key: key.into(), ttl_ms, payload });
         }
     }
@@ -110,6 +126,18 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     cx.hand_off(args.request(), target, serialized_keys);
     Ok(())
+}
+
+/// Returns `key` and its linked keys if they must migrate as a unit, which is the case while their slot is migrating.
+/// Otherwise returns no keys.
+fn unit_of(cx: &mut Context<'_>, key: &[u8]) -> BTreeSet<Box<[u8]>> {
+    let (db, slot, slots) = (cx.keys.db, Slot::of(key), &cx.node.data().slots);
+    let has_links = cx.keys.peek(key).is_some_and(|entry| !links::linked_keys(entry).is_empty());
+    if !has_links || !slots.is_on() || !slots.routes().open.contains_key(&slot.0) {
+        return BTreeSet::new();
+    }
+    let group = cx.keys.shard_at(slot.shard()).map(|shard| links::group(shard, db, key));
+    group.into_iter().flatten().filter(|member| Slot::of(member) == slot).collect()
 }
 
 /// Parses the target and the keys, reporting errors in the same order as Redis.
@@ -154,7 +182,13 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<(Target, Vec<&'a [u8]>), CommandErro
 fn conclude(cx: &mut Context<'_>, args: &mut Args<'_>, delivery: Delivery) -> CommandResult {
     let (target, _) = parse(args)?;
     let mut words: Vec<&[u8]> = vec![b"DEL"];
-    for key in delivery.taken.iter().filter(|_| !target.copy) {
+    let mut taken: Vec<_> = delivery.taken.iter().filter(|_| !target.copy).collect();
+    if delivery.error.is_some() {
+        // A unit stays on this node unless the target has accepted all of its keys.
+        let accepted: BTreeSet<_> = delivery.taken.iter().cloned().collect();
+        taken.retain(|key| unit_of(cx, key).is_subset(&accepted));
+    }
+    for key in taken {
         if let Some(entry) = cx.keys.remove(key) {
             cx.node
                 .memory()

@@ -11,7 +11,7 @@ pub const RENAME: Command = Command {
         since: "1.0.0",
         group: Group::Generic,
         summary: "Renames a key, replacing any key with the new name.",
-        flags: &[Flag::Write],
+        flags: &[Flag::Write, Flag::FollowsLinks],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete]),
             KeySpec::one(2, &[KeyFlag::Overwrite, KeyFlag::Update]),
@@ -29,7 +29,7 @@ pub const RENAMENX: Command = Command {
     spec: CommandSpec {
         name: "renamenx",
         summary: "Renames a key unless the new name already exists.",
-        flags: &[Flag::Write, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast, Flag::FollowsLinks],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete]),
             KeySpec::one(2, &[KeyFlag::Overwrite, KeyFlag::Insert]),
@@ -51,6 +51,7 @@ fn move_value(cx: &mut Context<'_>, from: &[u8], to: &[u8]) -> CommandResult {
     let entry = cx.keys.remove(from).ok_or(CommandError::NoSuchKey)?;
     let db = cx.keys.db;
     cx.keys.put_entry(db, entry.renamed(to));
+    cx.keys.rename_links(from, to);
     cx.effects.changed(db, from, Event::RenameFrom);
     cx.effects.notify(db, to, Event::RenameTo);
     Ok(())

@@ -56,6 +56,24 @@ impl Keys<'_> {
         }
     }
 
+    /// Like [`Keys::edit_extension`], for an edit of parts that no index covers: key observers are not notified. The
+    /// caller has already checked the type; a value of another type yields `None`.
+    pub fn edit_extension_unobserved<T: ExtensionValue + Clone, R>(
+        &mut self,
+        key: &[u8],
+        edit: impl FnOnce(&mut T) -> R,
+    ) -> Option<R> {
+        let (db, clock) = (self.db, self.node.access_clock());
+        self.note_change(key);
+        let (shard, hash) = self.shard(db, key)?;
+        let mut change = shard.change_unobserved(db, hash, key)?;
+        change.entry().set_access(clock.touched(change.entry().access()));
+        match change.value_mut() {
+            ValueMut::Boxed(Object::Extension(value)) => value.make_mut().map(edit),
+            _ => None,
+        }
+    }
+
     /// Stores `value` at `key`, without an expiration. Returns whether it replaced an existing value.
     pub fn put_extension(&mut self, key: &[u8], value: impl ExtensionValue) -> bool {
         let value = Object::Extension(ExtensionRef::new(value));

@@ -16,6 +16,7 @@ use crate::args::{OwnedRequest, Request};
 use crate::command::Scope;
 use crate::connections::session::Session;
 use crate::connections::transaction;
+use crate::data::links::LinkError;
 use crate::error::CommandError;
 use crate::keys::KeyLocation;
 use crate::scripts::functions::ChangeError;
@@ -216,10 +217,20 @@ impl Worker<'_> {
         }
         loop {
             let locks = LockSet::keys(keyspace, &mut shards);
-            let is_reserved =
+            let mut is_reserved =
                 shards.iter().any(|&shard| self.node.data().reservations.holds(shard));
             if let Some(mut locks) = locks.filter(|_| !is_reserved) {
-                return self.call(session, &mut locks, None, reply).apply(requests, raw);
+                let db = (requests.len() == 1).then_some(session.db);
+                let commands = requests
+                    .iter()
+                    .filter_map(|(request, prepared)| Some((prepared.command?, *request)))
+                    .filter(|(command, _)| command.flags.has(Flag::FollowsLinks));
+                match self.node.lock_links(&mut locks, db, commands) {
+                    Ok(()) => {
+                        return self.call(session, &mut locks, None, reply).apply(requests, raw);
+                    }
+                    Err(error) => is_reserved = error == LinkError::Reserved,
+                }
             }
             self.leave();
             if is_reserved {

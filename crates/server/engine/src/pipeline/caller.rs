@@ -97,6 +97,13 @@ impl Caller<'_, '_> {
                 }
             }
         }
+        if command.flags.has(Flag::FollowsLinks) {
+            let Call { worker, session, locks, .. } = &mut self.call;
+            // The undo log covers only the keys that commands name.
+            if !worker.node.linked_shards(locks, Some(session.db), (command, request)).is_empty() {
+                return Err(AbortReason::Irreversible);
+            }
+        }
         let worker = &*self.call.worker;
         let keys = command.keys(request).map(|(_, key)| key);
         if worker.node.data().slots.hold_any(keys) || worker.reserved_by(command, request).is_some()

@@ -68,6 +68,12 @@ impl Worker<'_> {
         if let Some(reserved_by) = self.reservation_of_queued(session) {
             return self.hold_back(reserved_by, session, command, out);
         }
+        let requests = session.queue.iter().flat_map(|queue| &queue.requests).filter_map(|owned| {
+            Some((self.node.table().resolve(owned.request())?, owned.request()))
+        });
+        if let Err(error) = self.node.lock_links(&mut locks, None, requests) {
+            return self.wait_for_links(error, session, command, out);
+        }
         self.call(session, &mut locks, None, out).exec(command)
     }
 

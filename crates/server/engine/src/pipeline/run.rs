@@ -9,6 +9,7 @@ use crate::command::{CommandEntry, Scope};
 use crate::connections::session::{ReplyMode, Session};
 use crate::connections::transaction;
 use crate::context::Outcome;
+use crate::data::links::LinkError;
 use crate::error::CommandError;
 use crate::gates::{self, Admission, Verdict};
 use crate::keys::KeyLocation;
@@ -178,8 +179,29 @@ impl Worker<'_> {
         {
             return outcome;
         }
+        if command.flags.has(Flag::FollowsLinks)
+            && let Err(error) =
+                self.node.lock_links(&mut locks, Some(session.db), [(command, request)])
+        {
+            return self.wait_for_links(error, session, command, out);
+        }
         let mut call = self.call(session, &mut locks, None, out);
         call.run_and_finish(command, request, prepared.first(request))
+    }
+
+    /// Handles a command that cannot lock one of its linked keys.
+    #[cold]
+    pub(super) fn wait_for_links(
+        &mut self,
+        error: LinkError,
+        session: &mut Session,
+        command: &'static CommandEntry,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        match error {
+            LinkError::Contended => Outcome::Parked,
+            LinkError::Reserved => self.hold_back(ReservedBy::Script, session, command, out),
+        }
     }
 
     /// Runs a command under the exclusive keyspace lock.

@@ -370,6 +370,14 @@ impl Call<'_, '_> {
         let keys = || command.keys(request).map(|(_, key)| key);
         let shards = keys().map(|key| KeyLocation::of(key).shard()).collect();
         self.take(shards, || reservations.moves_any(keys()));
+        let db = Some(self.session.db);
+        let mut linked = self.worker.node.linked_shards(self.locks, db, (command, request));
+        if !linked.is_empty() {
+            // The reservations prevent changes of the links while the shards are unlocked.
+            linked.extend(keys().map(|key| KeyLocation::of(key).shard()));
+            self.unlock_shards();
+            self.take(linked, || false);
+        }
     }
 
     /// Unlocks the script's shards, which stay reserved.

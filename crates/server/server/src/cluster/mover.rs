@@ -5,6 +5,7 @@
 //! forwarded if they affect keys that have already been copied (`CopyProgress`). When little remains, clients of the slots
 //! are paused until the rest has been sent and the target has confirmed that it owns the slots.
 
+mod linked;
 mod progress;
 mod tail;
 mod target;
@@ -14,8 +15,9 @@ use super::pace::Pace;
 use ::cluster::{MigrationTask, Phase};
 use base::{Millis, Offset, RunId, clock};
 use engine::args::Request;
-use engine::data::slots::KeyBatch;
+use engine::data::slots::{KeyBatch, SerializedKey};
 use keyspace::Slot;
+use linked::LinkHistory;
 use progress::CopyProgress;
 use rdb::Encoder;
 use spec::Flag;
@@ -90,8 +92,8 @@ fn migrate_slots(shared: &Shared, task: MigrationTask) -> Result<(), String> {
     begin(shared, &task, &mut target)?;
     let tail = Tail::new(&shared.node.role().log);
     let encoder = Encoder::new(shared.node.settings().rdbcompression.get());
-    let mut mover =
-        Mover { shared, task, target, tail, copied: CopyProgress::default(), encoder, held: None };
+    let (copied, links) = (CopyProgress::default(), LinkHistory::default());
+    let mut mover = Mover { shared, task, target, tail, copied, links, encoder, held: None };
     mover.copy()?;
     mover.follow()?;
     mover.hold()?;
@@ -180,6 +182,7 @@ struct Mover<'s> {
     target: Target,
     tail: Tail,
     copied: CopyProgress,
+    links: LinkHistory,
     encoder: Encoder,
     /// When clients were paused.
     held: Option<Millis>,
@@ -201,9 +204,8 @@ impl Mover<'_> {
                     continue;
                 };
                 self.copied.note(slot.0, through, at);
-                for serialized in &keys {
-                    self.target.restore(serialized)?;
-                }
+                let Mover { shared, task, target, copied, links, encoder, .. } = self;
+                Relay { shared, task, target, copied, links, encoder }.send_batch(&keys)?;
                 self.target.let_catch_up()?;
                 pace.after(keys.len());
                 after = Some(through);
@@ -297,8 +299,8 @@ impl Mover<'_> {
     fn forward_writes(&mut self) -> Result<(), String> {
         let end = self.shared.node.role().log.end();
         while self.tail.position() < end {
-            let Mover { shared, task, target, tail, copied, encoder, .. } = self;
-            let mut relay = Relay { shared, task, target, copied, encoder };
+            let Mover { shared, task, target, tail, copied, links, encoder, .. } = self;
+            let mut relay = Relay { shared, task, target, copied, links, encoder };
             if tail.read(|at, db, request| relay.pass(at, db, request))? == 0 {
                 break;
             }
@@ -316,6 +318,7 @@ struct Relay<'a, 's> {
     task: &'a MigrationTask,
     target: &'a mut Target,
     copied: &'a mut CopyProgress,
+    links: &'a mut LinkHistory,
     encoder: &'a mut Encoder,
 }
 
@@ -335,20 +338,50 @@ impl Relay<'_, '_> {
             keys.iter().copied().filter(|key| self.copied.needs_forwarding(key, at)).collect();
         // A database that a command names has a different number on the target.
         if outdated.len() == keys.len() && !command.flags.has(Flag::NamesDatabase) {
+            let renames_linked = ["rename", "renamenx"].contains(&command.full_name.as_str())
+                && keys.iter().any(|key| self.links.contains(key));
+            if renames_linked || command.flags.has(Flag::LinksKeys) {
+                self.links.join(keys);
+            }
             return self.target.send(db, &request.arguments());
         }
         // The target has a later state of the other keys, so replaying the command would give a different result.
         outdated.into_iter().try_for_each(|key| self.copy_again(key))
     }
 
+    /// Sends the keys of a chunk.
+    fn send_batch(&mut self, keys: &[SerializedKey]) -> Result<(), String> {
+        for serialized in keys {
+            match (self.copied.has_one(&serialized.key), serialized.has_links) {
+                (true, _) => {}
+                (false, true) => self.copy_again(&serialized.key)?,
+                (false, false) => self.target.restore(serialized)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the current state of `key`, and of the keys that are or were linked to it.
     fn copy_again(&mut self, key: &[u8]) -> Result<(), String> {
-        let (serialized_keys, at) = loop {
-            if let Some(packed) = self.shared.node.serialize_key_again(key, self.encoder) {
+        let (node, mut group) = (&self.shared.node, self.links.group(key));
+        let (mut serialized_keys, at) = loop {
+            let Some(packed) = node.serialize_keys(Slot::of(key), &mut group, self.encoder) else {
+                thread::sleep(POLL_INTERVAL);
+                continue;
+            };
+            // A key that has just joined the group brings its own history.
+            self.links.join(group.iter().map(|member| &**member));
+            let complete = self.links.group(key);
+            if complete == group {
                 break packed;
             }
-            thread::sleep(POLL_INTERVAL);
+            group = complete;
         };
-        self.copied.note_one(key, at);
-        self.target.replace(key, &serialized_keys)
+        for member in &group {
+            let own: Vec<_> = serialized_keys.extract_if(.., |one| one.key == *member).collect();
+            self.copied.note_one(member, at);
+            self.target.replace(member, &own)?;
+        }
+        Ok(())
     }
 }

@@ -3,12 +3,13 @@
 //! Keys are serialized in batches under their shard's lock. Each batch reflects one log offset, and later changes to
 //! its keys follow that offset in the log.
 
-use crate::data::image;
 use crate::data::key_location::KeyLocation;
+use crate::data::{image, links};
 use crate::node::Node;
 use base::{Millis, Offset};
 use keyspace::{Shard, Slot};
 use rdb::{Encoder, payload};
+use std::collections::BTreeSet;
 
 /// Keys serialized per lock acquisition, unless they are large.
 const KEYS_MAX: usize = 64;
@@ -26,6 +27,8 @@ pub struct SerializedKey {
     pub expire_at: Option<Millis>,
     /// The value as a `DUMP` payload.
     pub payload: Vec<u8>,
+    /// Whether the value names other keys.
+    pub has_links: bool,
 }
 
 /// A batch of a slot's keys.
@@ -82,21 +85,31 @@ impl Node {
         Some(KeyBatch { keys, through, at: self.role().log.end() })
     }
 
-    /// Serializes `key` again, in every database in which it exists, and returns the end of the log at that time.
-    /// Returns `None` while a script has reserved the shard.
-    pub fn serialize_key_again(
+    /// Serializes `keys`, which are in `slot`, in every database in which they exist, and returns the end of the log at
+    /// that time. Keys that are linked to them are added to `keys` and serialized too. Returns `None` while a script
+    /// has reserved the shard.
+    pub fn serialize_keys(
         &self,
-        key: &[u8],
+        slot: Slot,
+        keys: &mut BTreeSet<Box<[u8]>>,
         encoder: &mut Encoder,
     ) -> Option<(Vec<SerializedKey>, Offset)> {
-        let index = KeyLocation::of(key).shard();
-        let shard = self.data().keyspace.lock(index);
-        if self.data().reservations.holds(index) {
+        let shard = self.data().keyspace.lock(slot.shard());
+        if self.data().reservations.holds(slot.shard()) {
             return None;
         }
-        let serialized_keys =
-            self.visible_databases(&shard).filter_map(|db| serialize_key(&shard, db, key, encoder));
-        Some((serialized_keys.collect(), self.role().log.end()))
+        let (mut pending, mut serialized_keys) = (Vec::from_iter(keys.clone()), Vec::new());
+        while let Some(key) = pending.pop() {
+            for db in self.visible_databases(&shard) {
+                serialized_keys.extend(serialize_key(&shard, db, &key, encoder));
+                for other in links::group(&shard, db, &key) {
+                    if Slot::of(&other) == slot && keys.insert(other.clone()) {
+                        pending.push(other);
+                    }
+                }
+            }
+        }
+        Some((serialized_keys, self.role().log.end()))
     }
 
     /// Returns the shard's databases that are visible to clients.
@@ -118,6 +131,7 @@ fn serialize_key(
         db,
         key: key.into(),
         expire_at,
+        has_links: !links::linked_keys(entry).is_empty(),
         payload: payload::dump(encoder, image::saved(entry)),
     })
 }

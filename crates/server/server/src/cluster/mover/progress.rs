@@ -13,7 +13,7 @@ use std::collections::HashMap;
 pub(super) struct CopyProgress {
     /// The chunks of each slot in ascending order: the last hash and the log offset.
     portions: HashMap<u16, Vec<(u64, Offset)>>,
-    /// Keys that were copied again.
+    /// Keys that were copied individually: again, or ahead of their chunk because of a link.
     recopied: HashMap<Box<[u8]>, Offset>,
 }
 
@@ -28,6 +28,11 @@ impl CopyProgress {
         self.recopied.insert(key.into(), at);
     }
 
+    /// Returns whether `key` was copied individually. Its chunk must then omit it.
+    pub(super) fn has_one(&self, key: &[u8]) -> bool {
+        self.recopied.contains_key(key)
+    }
+
     /// Returns whether `key` was copied before the log offset `at`, so that a change at that offset must be forwarded.
     /// A key that has not been copied yet will be copied with all its changes.
     pub(super) fn needs_forwarding(&self, key: &[u8], at: Offset) -> bool {
@@ -36,7 +41,7 @@ impl CopyProgress {
         let portion = portions.get(portions.partition_point(|(through, _)| *through < hash));
         let copied = portion.map(|(_, copied)| *copied);
         let recopied = self.recopied.get(key).copied();
-        copied.max(recopied).is_some_and(|copied| copied <= at)
+        recopied.or(copied).is_some_and(|copied| copied <= at)
     }
 }
 

@@ -1,0 +1,39 @@
+//! The `TS.*` commands.
+
+mod add;
+mod create;
+mod delete;
+mod info;
+mod multi;
+mod partial;
+mod read;
+mod reply;
+mod rows;
+mod rules;
+mod selection;
+
+use engine::Command;
+
+/// All commands of the extension.
+pub(crate) const ALL: &[&Command] = &[
+    &add::ADD,
+    &create::ALTER,
+    &create::CREATE,
+    &rules::CREATERULE,
+    &add::DECRBY,
+    &delete::DEL,
+    &rules::DELETERULE,
+    &read::GET,
+    &add::INCRBY,
+    &info::INFO,
+    &add::MADD,
+    &multi::MGET,
+    &multi::MRANGE,
+    &multi::MREVRANGE,
+    &multi::QUERYINDEX,
+    &read::RANGE,
+    &read::REVRANGE,
+];
+
+#[cfg(test)]
+mod tests;
