@@ -105,7 +105,7 @@ impl Keyspace {
     pub fn array_keys(&self) -> u64 {
         let mut total = 0;
         self.each_shard(|_, shard| {
-            total += shard.dbs().map(|(_, db)| db.opaque.arrays).sum::<u64>()
+            total += shard.dbs().map(|(_, db)| db.opaque.arrays).sum::<u64>();
         });
         total
     }
