@@ -3,7 +3,7 @@
 use crate::facts::MEMORY_LIMIT_COMMENT;
 use crate::instance::files::MountedFiles;
 use conf::table;
-use conf::{LoadError, LoadRequest, Settings};
+use conf::{LoadError, LoadRequest, Origin, Settings, Warning};
 use std::collections::BTreeMap;
 
 /// The settings that the agent manages. The user's values for them are ignored.
@@ -66,7 +66,8 @@ impl ValidSettings {
         // Each line has already been validated.
         let settings = load(&valid.text).unwrap_or_default();
         // Query by name, because patterns do not match settings that Redis does not have.
-        let names = table::ROWS.iter().map(|row| row.name).filter(|name| !MANAGED.contains(name));
+        let rows = table::ROWS.iter().chain(bundle::registry().settings());
+        let names = rows.map(|row| row.name).filter(|name| !MANAGED.contains(name));
         let values = settings.get(&names.collect::<Vec<_>>()).into_iter();
         let text = |value: Vec<u8>| String::from_utf8_lossy(&value).into_owned();
         valid.values = values.map(|(name, value)| (name, text(value))).collect();
@@ -110,8 +111,17 @@ fn defaults(mounted: &MountedFiles) -> String {
 }
 
 fn load(text: &str) -> Result<Settings, LoadError> {
-    let request = LoadRequest { stdin: Some(text.to_owned()), ..LoadRequest::default() };
-    Settings::load(&request).map(|loaded| loaded.settings)
+    let (stdin, extension_settings) = (Some(text.to_owned()), bundle::registry().settings());
+    let loaded =
+        Settings::load(&LoadRequest { stdin, extension_settings, ..LoadRequest::default() })?;
+    // The server would ignore an invalid value of an extension's setting, which the status must report.
+    for warning in loaded.warnings {
+        if let Warning::Invalid { error, line_number, .. } = warning {
+            let (origin, line) = (Origin::Stdin, text.to_owned());
+            return Err(LoadError::Line { origin, line_number, line, reason: error.into() });
+        }
+    }
+    Ok(loaded.settings)
 }
 
 fn is_managed(line: &str) -> bool {

@@ -13,6 +13,9 @@ use kube::core::DynamicObject;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// The names in `modulesList` whose data types every server has.
+const BUILT_IN_MODULES: [&str; 6] = ["ReJSON", "json", "timeseries", "bf", "bloom", "vectorset"];
+
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
 /// Unsupported fields that cause a rejection, because clients would rely on a feature that the database does not have.
@@ -80,7 +83,12 @@ pub(super) fn read(
     fields.agrees("dataInternodeEncryption", group.tls.is_some());
     for module in fields.part::<Vec<BTreeMap<String, Value>>>("modulesList")?.unwrap_or_default() {
         let name = module.get("name").and_then(Value::as_str).unwrap_or_default();
-        fields.unserved(&format!("modulesList.{name}"));
+        if !BUILT_IN_MODULES.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            fields.unserved(&format!("modulesList.{name}"));
+        } else if module.get("config").and_then(Value::as_str).is_some_and(|text| !text.is_empty())
+        {
+            fields.unserved(&format!("modulesList.{name}.config"));
+        }
     }
     of_cluster(&cluster, &mut group, memory)?;
     Ok(group)
