@@ -1,0 +1,7 @@
+//! Count-min sketches: the CMS.* commands.
+
+mod commands;
+mod value;
+
+pub(crate) use commands::COMMANDS;
+pub(crate) use value::TYPE;

@@ -1,0 +1,120 @@
+//! What Bloom and cuckoo filters share: errors, the SCANDUMP cursor and the replication of insertions.
+//!
+//! A dump is a header followed by the bytes of all tables in order. A cursor is 1 plus the number of bytes dumped so
+//! far, so the cursor that accompanies a chunk marks its end.
+
+use crate::chunks::Chunks;
+use engine::{CommandError, Context};
+use rdb::DecodeError;
+use values::ExtensionValue;
+
+/// The longest chunk that SCANDUMP returns.
+const DUMP_BYTES_MAX: usize = 16 << 20;
+
+/// The errors of both filter types.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FilterError {
+    #[error("ERR not found")]
+    NotFound,
+    #[error("ERR item exists")]
+    Exists,
+    #[error("ERR Insufficient memory to create filter")]
+    Memory,
+    #[error("Unknown argument received")]
+    UnknownOption,
+    #[error("Bad capacity")]
+    Capacity,
+}
+
+impl From<FilterError> for CommandError {
+    fn from(error: FilterError) -> CommandError {
+        CommandError::text(error.to_string())
+    }
+}
+
+/// A type of filter.
+pub(crate) trait Filter: ExtensionValue + Clone {
+    /// The command that loads a dump.
+    const LOAD_COMMAND: &'static [u8];
+    /// The command that inserts the items after `ITEMS`.
+    const INSERT_COMMAND: &'static [u8];
+
+    /// Returns the first chunk of a dump.
+    fn header(&self) -> Vec<u8>;
+
+    /// Iterates over the tables, oldest first.
+    fn tables(&self) -> impl Iterator<Item = &Chunks>;
+
+    /// Returns the index of the table and the offset in it that `cursor` refers to.
+    fn locate(&self, cursor: i64) -> Option<(usize, usize)> {
+        let mut offset = usize::try_from(cursor).ok()?.checked_sub(1)?;
+        for (index, table) in self.tables().enumerate() {
+            match offset.checked_sub(table.len()) {
+                Some(rest) => offset = rest,
+                None => return Some((index, offset)),
+            }
+        }
+        None
+    }
+
+    /// Returns the next cursor and the chunk at `cursor`, or `None` at the end of the dump.
+    fn dump_chunk(&self, cursor: i64) -> Option<(i64, Vec<u8>)> {
+        let (index, offset) = self.locate(cursor)?;
+        let table = self.tables().nth(index)?;
+        let bytes = table.read(offset..table.len().min(offset + DUMP_BYTES_MAX));
+        Some((cursor + i64::try_from(bytes.len()).ok()?, bytes))
+    }
+
+    /// Returns the index of the table and the offset in it at which a chunk with the given `cursor` starts.
+    fn locate_chunk(&self, cursor: i64, chunk: &[u8]) -> Option<(usize, usize)> {
+        self.locate(cursor.checked_sub_unsigned(chunk.len() as u64)?)
+    }
+
+    /// Returns whether `chunk` fits at a position from [`Filter::locate_chunk`].
+    fn fits(&self, (index, offset): (usize, usize), chunk: &[u8]) -> bool {
+        self.tables().nth(index).is_some_and(|table| chunk.len() <= table.len() - offset)
+    }
+}
+
+/// Returns the filter at `key` for a command that may change it, without counting a hit or miss.
+pub(crate) fn peek<'a, T: ExtensionValue>(
+    cx: &'a mut Context<'_>,
+    key: &[u8],
+) -> Result<Option<&'a T>, CommandError> {
+    let typed = |entry| engine::keys::extension_value(entry)?.get();
+    cx.keys.peek(key).map(|entry| typed(entry).ok_or(CommandError::WrongType)).transpose()
+}
+
+/// Stores a new filter. Its parameters may come from settings, so it is logged as the header of its dump.
+pub(crate) fn create<T: Filter>(cx: &mut Context<'_>, key: &[u8], filter: T) {
+    cx.effects.log_instead(cx.keys.db, &[T::LOAD_COMMAND, key, b"1", &filter.header()]);
+    cx.effects.changed_silently();
+    cx.keys.put_extension(key, filter);
+}
+
+/// Logs the insertion of `items` instead of the command. This is necessary after [`create`], and if an item was
+/// rejected for lack of memory, which a replica would accept.
+pub(crate) fn log_insertion<'a, T: Filter>(
+    cx: &mut Context<'_>,
+    key: &'a [u8],
+    items: impl Iterator<Item = &'a [u8]>,
+) {
+    let start = [T::INSERT_COMMAND, key, b"ITEMS"];
+    let command: Vec<&[u8]> = start.into_iter().chain(items).collect();
+    if command.len() > start.len() {
+        cx.effects.log_instead(cx.keys.db, &command);
+        cx.effects.changed_silently();
+    }
+}
+
+/// Removes `N` bytes from the front of a header.
+pub(crate) fn take<const N: usize>(header: &mut &[u8]) -> Option<[u8; N]> {
+    let (field, rest) = header.split_first_chunk()?;
+    *header = rest;
+    Some(*field)
+}
+
+/// Converts an integer field of RDB data to a narrower type.
+pub(crate) fn narrow<T: TryFrom<u64>>(field: Result<u64, DecodeError>) -> Result<T, DecodeError> {
+    field?.try_into().map_err(|_| DecodeError("filter or sketch with a parameter out of range"))
+}
