@@ -19,6 +19,8 @@ pub struct Extension {
     pub commands: &'static [&'static Command],
     /// The types of values.
     pub types: &'static [DataType],
+    /// The one type whose small values are stored in their entries.
+    pub inline_type: Option<crate::keys::InlineType>,
     /// The settings, which are read with [`conf::Settings::extension_value`].
     pub settings: &'static [conf::Row],
     /// The type of the value that [`ExtensionState::aux_data`] returns.
@@ -34,6 +36,7 @@ impl Extension {
         version: 0,
         commands: &[],
         types: &[],
+        inline_type: None,
         settings: &[],
         aux_type: None,
         start: |_| Box::new(Stateless),
@@ -59,6 +62,7 @@ impl Registry {
             items.collect::<Vec<_>>().leak()
         }
         let all = || extensions.iter();
+        all().filter_map(|one| one.inline_type).for_each(crate::keys::InlineType::register);
         Registry {
             extensions,
             modules: Modules {

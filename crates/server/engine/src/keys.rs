@@ -6,6 +6,7 @@
 
 mod collection;
 mod extension;
+mod inline;
 #[cfg(debug_assertions)]
 pub mod lookups;
 mod string;
@@ -14,6 +15,7 @@ pub(crate) use collection::edit;
 pub use collection::{EditResult, new_entry, view};
 pub use extension::extension_value;
 pub(crate) use extension::module_entry;
+pub use inline::{InlineType, inline_value};
 pub(crate) use string::new_value as new_text;
 pub use string::{INLINE_BYTES_MAX, StringChange, Text};
 
@@ -52,7 +54,10 @@ pub fn type_name(entry: &Entry) -> Cow<'static, str> {
     match entry.value() {
         ValueRef::Boxed(Object::Module(value)) => value.type_name().into(),
         ValueRef::Boxed(Object::Extension(value)) => value.module_type().name().into(),
-        _ => kind_of(entry).name().into(),
+        _ => match inline_value(entry) {
+            Some((inline, _)) => inline.id.name().into(),
+            None => kind_of(entry).name().into(),
+        },
     }
 }
 

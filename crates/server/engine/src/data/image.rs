@@ -131,7 +131,10 @@ pub fn saved(entry: &Entry) -> SavedValue<'_> {
                 SavedValue::Opaque(value.kind(), value.bytes())
             }
             ValueRef::Boxed(Object::Extension(value)) => SavedValue::Extension(value),
-            _ => SavedValue::String(StringRef::Bytes(b"")),
+            _ => match crate::keys::inline_value(entry) {
+                Some((inline, bytes)) => SavedValue::OwnedExtension((inline.boxed)(bytes)),
+                None => SavedValue::String(StringRef::Bytes(b"")),
+            },
         },
         Kind::String => saved_text(entry),
     }
@@ -207,15 +210,19 @@ pub fn digest(begun: ValueDigest, entry: &Entry) -> ValueDigest {
         Kind::Array => digest_as::<Array>(begun, entry),
         Kind::Module => match entry.value() {
             ValueRef::Boxed(Object::Module(value)) => begun.part(value.bytes()),
-            ValueRef::Boxed(Object::Extension(value)) => {
-                let mut digest = begun;
-                value.each_field_bytes(|bytes| digest = digest.part(bytes));
-                digest
-            }
-            _ => begun,
+            ValueRef::Boxed(Object::Extension(value)) => digest_fields(begun, value),
+            _ => match crate::keys::inline_value(entry) {
+                Some((inline, bytes)) => digest_fields(begun, &(inline.boxed)(bytes)),
+                None => begun,
+            },
         },
         Kind::String => Text::of(entry).map_or(begun, |text| begun.part(&text.to_vec())),
     }
+}
+
+fn digest_fields(mut digest: ValueDigest, value: &values::ExtensionRef) -> ValueDigest {
+    value.each_field_bytes(|bytes| digest = digest.part(bytes));
+    digest
 }
 
 fn digest_as<C: Image>(begun: ValueDigest, entry: &Entry) -> ValueDigest {

@@ -17,7 +17,10 @@ pub fn extension_value(entry: &Entry) -> Option<&ExtensionRef> {
 
 /// Creates an entry for a module value: that of an extension, or an opaque one.
 pub(crate) fn module_entry(key: &[u8], value: Object, expire_at: Option<Millis>) -> Entry {
-    let mut entry = Entry::new(key, NewValue::Boxed(value), expire_at);
+    let mut entry = match super::inline::inline_form(&value) {
+        Some(bytes) => Entry::new(key, NewValue::Bytes(bytes), expire_at),
+        None => Entry::new(key, NewValue::Boxed(value), expire_at),
+    };
     entry.set_tag(Kind::Module.tag(0));
     entry
 }

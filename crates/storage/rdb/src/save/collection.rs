@@ -46,6 +46,8 @@ pub enum SavedValue<'a> {
     Opaque(u8, &'a [u8]),
     /// A value of an extension.
     Extension(&'a ExtensionRef),
+    /// A value of an extension that was built from its inline form.
+    OwnedExtension(ExtensionRef),
 }
 
 /// A node of a list.
@@ -96,7 +98,7 @@ impl SavedValue<'_> {
             SavedValue::Stream(stream) => stream.kind(dialect),
             SavedValue::Array(_) => value_type::ARRAY,
             SavedValue::Opaque(kind, _) => *kind,
-            SavedValue::Extension(_) => value_type::MODULE,
+            SavedValue::Extension(_) | SavedValue::OwnedExtension(_) => value_type::MODULE,
         }
     }
 }
@@ -174,6 +176,7 @@ impl Encoder {
             SavedValue::Array(array) => self.push_array(out, array, &mut |_| {}),
             SavedValue::Opaque(_, bytes) => out.extend_from_slice(bytes),
             SavedValue::Extension(value) => self.push_extension(out, value, &mut |_| {}),
+            SavedValue::OwnedExtension(value) => self.push_extension(out, &value, &mut |_| {}),
         }
     }
 

@@ -1,0 +1,188 @@
+//! `JSON.GET`, `JSON.MGET` and `JSON.RESP`: return values.
+
+use super::reply::{self, Format, Limit};
+use super::{KEY, PATH, READ, optional_path, text};
+use crate::error::JsonError;
+use crate::path::{Budget, Path};
+use crate::print::Style;
+use crate::store;
+use crate::value::Value;
+use engine::reply_size::ReplySizeLimit;
+use engine::{Args, Command, CommandResult, Context};
+use resp::reply::Writer;
+use smallvec::SmallVec;
+use spec::{Arg, CommandSpec, KeyFlag, KeySpec, ReplyShape};
+
+const COMPLEXITY: &str = "O(N), where N is the size of the values that the path visits or returns.";
+
+pub(super) const GET: Command = Command {
+    spec: CommandSpec {
+        name: "json.get",
+        summary: "Returns the values at one or more paths as JSON text.",
+        complexity: COMPLEXITY,
+        args: &[
+            KEY,
+            Arg::bytes("indent").token("INDENT").optional(),
+            Arg::bytes("newline").token("NEWLINE").optional(),
+            Arg::bytes("space").token("SPACE").optional(),
+            Arg::bytes("format").token("FORMAT").optional(),
+            PATH.optional().multiple(),
+        ],
+        reply: &[
+            ReplyShape::Bulk("The JSON text."),
+            ReplyShape::Array("With FORMAT EXPAND or EXPAND1, the matches of each path."),
+            ReplyShape::Null("The key does not exist."),
+        ],
+        ..READ
+    },
+    run: get,
+    subcommands: &[],
+};
+
+pub(super) const MGET: Command = Command {
+    spec: CommandSpec {
+        name: "json.mget",
+        summary: "Returns the values at a path in several keys.",
+        complexity: COMPLEXITY,
+        keys: &[KeySpec::range(1, -2, 1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
+        args: &[KEY.multiple(), PATH],
+        reply: &[ReplyShape::Array("The JSON text or null for each key.")],
+        ..READ
+    },
+    run: mget,
+    subcommands: &[],
+};
+
+pub(super) const RESP: Command = Command {
+    spec: CommandSpec {
+        name: "json.resp",
+        summary: "Returns the values at a path as nested RESP arrays.",
+        complexity: COMPLEXITY,
+        ..READ
+    },
+    run: resp,
+    subcommands: &[],
+};
+
+fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (key, is_resp3) = (args.key()?, cx.reply.is_resp3());
+    let (mut style, mut format) = (Style::default(), Format::String);
+    let mut paths = SmallVec::<[&str; 4]>::new();
+    while args.left() > 0 {
+        if args.take_token("INDENT") {
+            style.indent = text(args)?.as_bytes();
+        } else if args.take_token("NEWLINE") {
+            style.newline = text(args)?.as_bytes();
+        } else if args.take_token("SPACE") {
+            style.space = text(args)?.as_bytes();
+        } else if args.take_token("FORMAT") {
+            if !is_resp3 && paths.is_empty() {
+                return Err(JsonError::FormatInResp2.into());
+            }
+            format = match Format::parse(text(args)?)? {
+                Format::Strings => return Err(JsonError::ReplyFormat.into()),
+                format => format,
+            };
+        } else if !args.take_token("NOESCAPE") {
+            paths.push(text(args)?);
+        }
+    }
+    if paths.is_empty() {
+        paths.push(".");
+    }
+    let Some(root) = store::read(&mut cx.keys, key)? else {
+        cx.reply.null();
+        return Ok(());
+    };
+    let (reply, budget) = (&mut cx.reply, &mut Budget::for_document(root));
+    let limit = Limit::new(reply, root);
+    if is_resp3 && format != Format::String {
+        reply.array(paths.len());
+        for path in paths {
+            // In Redis, an invalid path has no matches in this format.
+            let matches = Path::parse(path).ok().map(|path| path.select(root, budget));
+            let matches = matches.transpose()?.unwrap_or_default();
+            reply.array(matches.len());
+            matches.into_iter().try_for_each(|value| limit.value(reply, value, format, style))?;
+        }
+        Ok(())
+    } else if let [path] = *paths {
+        let matches = Path::parse(path)?.select(root, budget)?;
+        if Path::is_legacy(path) {
+            let first = *matches.first().ok_or(JsonError::NoPath)?;
+            limit.text(reply, style, |printer| printer.value(first))
+        } else {
+            limit.text(reply, style, |printer| printer.array(matches.into_iter()))
+        }
+    } else {
+        several_paths(reply, root, &paths, style)
+    }
+}
+
+/// Writes an object with a member for each distinct valid path.
+fn several_paths(
+    reply: &mut Writer<'_>,
+    root: Value<'_>,
+    paths: &[&str],
+    style: Style<'_>,
+) -> CommandResult {
+    let is_legacy = paths.iter().all(|path| Path::is_legacy(path));
+    let (mut seen, mut members) = (ahash::AHashSet::new(), Vec::new());
+    let budget = &mut Budget::for_document(root);
+    for &text in paths.iter().filter(|&&text| seen.insert(text)) {
+        if let Ok(path) = Path::parse(text) {
+            let matches = path.select(root, budget)?;
+            if is_legacy && matches.is_empty() {
+                return Err(JsonError::NoPath.into());
+            }
+            members.push((text.as_bytes(), matches));
+        }
+    }
+    Limit::new(reply, root).text(reply, style, |printer| {
+        printer.object(members.into_iter(), |printer, matches| match matches.first() {
+            Some(&first) if is_legacy => printer.value(first),
+            _ => printer.array(matches.into_iter()),
+        });
+    })
+}
+
+fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let text = args.arguments().last().unwrap_or_default();
+    let text = str::from_utf8(text).map_err(|_| JsonError::Utf8)?;
+    let (path, mut growth) = (Path::parse(text), ReplySizeLimit::from(cx.reply.position()));
+    cx.reply.array(args.left() - 1);
+    while args.left() > 1 {
+        growth.check(cx.node, &cx.session.info, cx.reply.position())?;
+        let (Ok(Some(root)), Ok(path)) = (store::read(&mut cx.keys, args.key()?), &path) else {
+            cx.reply.null();
+            continue;
+        };
+        let matches = path.select(root, &mut Budget::for_document(root))?;
+        let (limit, style) = (Limit::new(&cx.reply, root), Style::default());
+        match (Path::is_legacy(text), matches.first().copied()) {
+            (false, _) => limit.text(&mut cx.reply, style, |out| out.array(matches.into_iter()))?,
+            (true, Some(first)) => limit.text(&mut cx.reply, style, |out| out.value(first))?,
+            (true, None) => cx.reply.null(),
+        }
+    }
+    Ok(())
+}
+
+fn resp(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (key, path) = (args.key()?, optional_path(args)?);
+    let Some(root) = store::read(&mut cx.keys, key)? else {
+        cx.reply.null();
+        return Ok(());
+    };
+    let matches = Path::parse(path)?.select(root, &mut Budget::for_document(root))?;
+    if Path::is_legacy(path) {
+        reply::bracketed(&mut cx.reply, *matches.first().ok_or(JsonError::NoPath)?);
+        return Ok(());
+    }
+    let limit = Limit::new(&cx.reply, root);
+    cx.reply.array(matches.len());
+    matches.into_iter().try_for_each(|value| {
+        reply::bracketed(&mut cx.reply, value);
+        limit.check(&cx.reply)
+    })
+}

@@ -1,0 +1,102 @@
+//! `JSON.DEL`, `JSON.FORGET` and `JSON.CLEAR`: remove values or their contents.
+
+use super::{WRITE, arity, locate, optional_path, signed};
+use crate::document::{Document, Edit};
+use crate::location::retain_outermost;
+use crate::number::Number;
+use crate::packed::{self, Shape};
+use crate::path::Path;
+use crate::store;
+use crate::value::{Container, Value};
+use engine::effects::Event;
+use engine::{Args, Command, CommandResult, Context};
+use spec::{CommandSpec, ReplyShape};
+
+const ROW: CommandSpec = CommandSpec {
+    complexity: "O(N), where N is the size of the values that the path visits or removes.",
+    reply: &[ReplyShape::Integer("The number of values that were affected.")],
+    ..WRITE
+};
+
+pub(super) const DEL: Command = Command {
+    spec: CommandSpec {
+        name: "json.del",
+        summary: "Deletes the values at a path, and the key if its root becomes empty.",
+        ..ROW
+    },
+    run: del,
+    subcommands: &[],
+};
+
+pub(super) const FORGET: Command = Command {
+    spec: CommandSpec { name: "json.forget", summary: "An alias of JSON.DEL.", ..ROW },
+    run: del,
+    subcommands: &[],
+};
+
+pub(super) const CLEAR: Command = Command {
+    spec: CommandSpec {
+        name: "json.clear",
+        since: "2.0.0",
+        summary: "Empties the arrays and objects at a path, and sets its numbers to 0.",
+        ..ROW
+    },
+    run: clear,
+    subcommands: &[],
+};
+
+fn del(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (key, path) = (args.key()?, optional_path(args)?);
+    let exists = store::peek(&mut cx.keys, key)?.is_some();
+    let mut count = usize::from(exists && Path::is_root(path));
+    if exists && !Path::is_root(path) {
+        let mut locations = locate(cx, key, path)?;
+        retain_outermost(&mut locations);
+        store::update(&mut cx.keys, key, &locations, |target, plan| {
+            if let Some((last, parent)) = target.location.split_last() {
+                plan.push(parent, Edit::Remove(last.clone()));
+                count += 1;
+            }
+            Ok(())
+        })?;
+    }
+    if count > 0 {
+        let root = store::peek(&mut cx.keys, key)?.and_then(Value::container);
+        if (Path::is_root(path) || root.is_some_and(Container::is_empty))
+            && let Some(entry) = cx.keys.remove(key)
+        {
+            let is_lazy = cx.node.settings().lazyfree_lazy_server_del.get();
+            cx.node.memory().lazyfree.entry(entry, is_lazy);
+        }
+        cx.effects.changed(cx.keys.db, key, Event::Extension(&"json.del"));
+    }
+    cx.reply.integer(signed(count));
+    Ok(())
+}
+
+fn clear(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    if args.left() > 2 {
+        return Err(arity(args));
+    }
+    let (key, path) = (args.key()?, optional_path(args)?);
+    let (locations, mut count) = (locate(cx, key, path)?, 0);
+    let is_edited = store::update(&mut cx.keys, key, &locations, |target, plan| {
+        let mut empty = Vec::new();
+        match target.value {
+            Value::Number(number) if number.to_f64() != 0.0 => {
+                packed::push_number(&mut empty, Number::Integer(0));
+            }
+            Value::Array(all) if !all.is_empty() => packed::push_header(&mut empty, Shape::Array, 0, 0),
+            Value::Object(all) if !all.is_empty() => packed::push_header(&mut empty, Shape::Object, 0, 0),
+            _ => return Ok(()),
+        }
+        plan.store(target.location, None, Document::from_packed(empty));
+        count += 1;
+        Ok(())
+    })?;
+    if is_edited {
+        cx.effects.changed(cx.keys.db, key, Event::Extension(&"json.clear"));
+    }
+    cx.reply.integer(count);
+    Ok(())
+}

@@ -1,0 +1,307 @@
+//! `JSON.SET`, `JSON.MSET` and `JSON.MERGE`: store values.
+
+use super::{GROW, KEY, PATH, arity, budget, text};
+use crate::document::{Document, Edit};
+use crate::error::JsonError;
+use crate::location::{Location, Step, retain_outermost};
+use crate::number::Precision;
+use crate::packed::{self, Shape};
+use crate::path::{Budget, Path};
+use crate::store::{self, Plan};
+use crate::value::{DEPTH_LIMIT, Value};
+use engine::effects::Event;
+use engine::{Args, Command, CommandError, CommandResult, Context, Keys};
+use spec::{Arg, CommandSpec, KeyFlag, KeySpec, ReplyShape};
+
+const VALUE: Arg = Arg::bytes("json");
+const FORMAT: Arg = Arg::bytes("format").token("FORMAT").optional();
+const PRECISIONS: &[Arg] = &[
+    Arg::word("bf16", "BF16"),
+    Arg::word("fp16", "FP16"),
+    Arg::word("fp32", "FP32"),
+    Arg::word("fp64", "FP64"),
+];
+
+const ROW: CommandSpec = CommandSpec {
+    complexity: "O(M+N), where M is the size of the values that are visited or replaced and N that of the new values.",
+    reply: &[ReplyShape::Status("OK"), ReplyShape::Null("Nothing was stored.")],
+    ..GROW
+};
+
+pub(super) const SET: Command = Command {
+    spec: CommandSpec {
+        name: "json.set",
+        summary: "Sets the values at a path, or adds a member to an object.",
+        args: &[
+            KEY,
+            PATH,
+            VALUE,
+            Arg::one_of("condition", &[Arg::word("nx", "NX"), Arg::word("xx", "XX")]).optional(),
+            Arg::one_of("fpha", PRECISIONS).token("FPHA").optional(),
+            FORMAT,
+        ],
+        ..ROW
+    },
+    run: set,
+    subcommands: &[],
+};
+
+pub(super) const MSET: Command = Command {
+    spec: CommandSpec {
+        name: "json.mset",
+        since: "2.6.0",
+        summary: "Atomically sets values in one or more keys.",
+        keys: &[KeySpec::range(1, -1, 3, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
+        args: &[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()],
+        reply: &[ReplyShape::Status("OK")],
+        ..ROW
+    },
+    run: mset,
+    subcommands: &[],
+};
+
+pub(super) const MERGE: Command = Command {
+    spec: CommandSpec {
+        name: "json.merge",
+        since: "2.6.0",
+        summary: "Applies a JSON merge patch (RFC 7396) to the values at a path.",
+        args: &[KEY, PATH, VALUE, FORMAT],
+        ..ROW
+    },
+    run: merge,
+    subcommands: &[],
+};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Always,
+    IfAbsent,
+    IfPresent,
+}
+
+/// The values to replace or, if there is a name, the objects to add that member to.
+#[derive(Default)]
+struct Destinations {
+    locations: Vec<Location>,
+    name: Option<Vec<u8>>,
+}
+
+impl Destinations {
+    fn find(
+        root: Value<'_>,
+        path: &str,
+        condition: Condition,
+        mut budget: Budget,
+    ) -> Result<Destinations, CommandError> {
+        let mut path = Path::parse(path)?;
+        if condition == Condition::IfAbsent && !path.is_static() {
+            return Err(JsonError::NotStatic.into());
+        }
+        let locations = path.locate(root, &mut budget)?;
+        match (condition, locations.is_empty()) {
+            (Condition::IfAbsent, false) => Ok(Destinations::default()),
+            (Condition::IfPresent, _) | (_, false) => Ok(Destinations { locations, name: None }),
+            _ if !path.is_static() => Err(JsonError::NotStatic.into()),
+            _ => {
+                let name = Some(path.pop_name().ok_or(JsonError::PathIndex)?.to_vec());
+                Ok(Destinations { locations: path.locate(root, &mut budget)?, name })
+            }
+        }
+    }
+
+    /// Stores `value`, except where it would nest too deeply. Returns whether it was stored anywhere.
+    fn store(mut self, keys: &mut Keys<'_>, key: &[u8], value: Value<'_>) -> Result<bool, CommandError> {
+        retain_outermost(&mut self.locations);
+        let depth = value.depth() + usize::from(self.name.is_some());
+        store::update(keys, key, &self.locations, |target, plan| {
+            match &self.name {
+                _ if target.location.len() + depth >= DEPTH_LIMIT => {}
+                None => plan.push(target.location, Edit::Replace(value)),
+                Some(name) if target.value.object().is_some_and(|all| all.member(name).is_none()) => {
+                    plan.push(target.location, Edit::Add(name, value));
+                }
+                Some(_) => {}
+            }
+            Ok(())
+        })
+    }
+}
+
+fn is_bson(args: &mut Args<'_>) -> Result<bool, CommandError> {
+    match text(args)? {
+        "STRING" | "JSON" => Ok(false),
+        "BSON" => Ok(true),
+        _ => Err(JsonError::InputFormat.into()),
+    }
+}
+
+fn parse(value: &str, is_bson: bool, precision: Option<Precision>) -> Result<Document, CommandError> {
+    if !is_bson {
+        return Ok(Document::parse(value, precision)?);
+    }
+    let json = Document::from_bson(value.as_bytes()).ok_or(JsonError::Bson)?.root().to_json();
+    Ok(Document::parse(&String::from_utf8_lossy(&json), precision)?)
+}
+
+fn finish(cx: &mut Context<'_>, key: &[u8], is_stored: bool, event: &'static &'static str) {
+    if is_stored {
+        cx.effects.changed(cx.keys.db, key, Event::Extension(event));
+        cx.reply.ok();
+    } else {
+        cx.reply.null();
+    }
+}
+
+fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (key, path, value) = (args.key()?, text(args)?, text(args)?);
+    let (mut condition, mut bson, mut precision) = (Condition::Always, false, None);
+    while args.left() > 0 {
+        if condition == Condition::Always && args.take_token("NX") {
+            condition = Condition::IfAbsent;
+        } else if condition == Condition::Always && args.take_token("XX") {
+            condition = Condition::IfPresent;
+        } else if args.take_token("FORMAT") {
+            bson = is_bson(args)?;
+        } else if args.take_token("FPHA") {
+            precision = Some(match text(args)?.to_ascii_uppercase().as_str() {
+                "FP16" => Precision::F16,
+                "BF16" => Precision::Bf16,
+                "FP32" => Precision::F32,
+                "FP64" => Precision::F64,
+                _ => return Err(JsonError::Precision.into()),
+            });
+        } else {
+            return Err(CommandError::Syntax);
+        }
+    }
+    let root = store::peek(&mut cx.keys, key)?;
+    let value = parse(value, bson, precision)?;
+    let is_stored = match (root, condition, Path::is_root(path)) {
+        (None, Condition::IfPresent, _) | (Some(_), Condition::IfAbsent, true) => false,
+        (_, _, true) => {
+            store::put(&mut cx.keys, key, value);
+            true
+        }
+        (None, ..) => return Err(JsonError::NotRoot.into()),
+        (Some(root), ..) => {
+            let budget = budget(cx.session.is_replaying, root);
+            Destinations::find(root, path, condition, budget)?.store(&mut cx.keys, key, value.root())?
+        }
+    };
+    finish(cx, key, is_stored, &"json.set");
+    Ok(())
+}
+
+/// Every path is evaluated before the first value is stored.
+fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    if !args.left().is_multiple_of(3) {
+        return Err(arity(args));
+    }
+    let (mut writes, mut growth) = (Vec::with_capacity(args.left() / 3), 0_usize);
+    while let Some(key) = args.next() {
+        let (root, path) = (store::peek(&mut cx.keys, key)?, text(args)?);
+        let destinations = if Path::is_root(path) {
+            None
+        } else {
+            let root = root.ok_or(JsonError::NotRoot)?;
+            let budget = budget(cx.session.is_replaying, root);
+            Some(Destinations::find(root, path, Condition::Always, budget)?)
+        };
+        let value = Document::parse(text(args)?, None)?;
+        // Checked with a margin for the overhead of a tree, so that no write fails after another has succeeded.
+        let copies = destinations.as_ref().map_or(0, |all| all.locations.len());
+        if copies > 1 {
+            growth = growth.max(copies.saturating_mul(2 * value.size() + 128));
+        }
+        writes.push((key, destinations, value));
+    }
+    if growth > cx.keys.string_bytes_max() {
+        return Err(JsonError::Growth.into());
+    }
+    for (key, destinations, value) in writes {
+        if let Some(destinations) = destinations {
+            if !destinations.store(&mut cx.keys, key, value.root())? {
+                continue;
+            }
+        } else {
+            store::put(&mut cx.keys, key, value);
+        }
+        cx.effects.changed(cx.keys.db, key, Event::Extension(&"json.mset"));
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (key, path, value) = (args.key()?, text(args)?, text(args)?);
+    let mut bson = false;
+    while args.take_token("FORMAT") {
+        bson = is_bson(args)?;
+    }
+    args.end()?;
+    let root = store::peek(&mut cx.keys, key)?;
+    let document = parse(value, bson, None)?;
+    let Some(root) = root else {
+        if !Path::is_root(path) {
+            return Err(JsonError::NotRoot.into());
+        }
+        store::put(&mut cx.keys, key, document);
+        finish(cx, key, true, &"json.merge");
+        return Ok(());
+    };
+    let (patch, budget) = (document.root(), budget(cx.session.is_replaying, root));
+    let destinations = Destinations::find(root, path, Condition::Always, budget)?;
+    let (depth, mut is_merged) = (patch.depth(), false);
+    if destinations.name.is_some() {
+        if destinations.locations.iter().any(|parent| parent.len() + 1 + depth >= DEPTH_LIMIT) {
+            return Err(JsonError::Depth.into());
+        }
+        is_merged = destinations.store(&mut cx.keys, key, patch)?;
+    } else {
+        store::update(&mut cx.keys, key, &destinations.locations, |target, plan| {
+            if target.location.len() + depth < DEPTH_LIMIT {
+                plan_merge(plan, &mut target.location.to_vec(), target.value, patch);
+                is_merged = true;
+            }
+            Ok(())
+        })?;
+    }
+    finish(cx, key, is_merged, &"json.merge");
+    Ok(())
+}
+
+/// Plans an edit for each member of `patch`, so that a merge does not cost the size of `old`.
+fn plan_merge<'a>(plan: &mut Plan<'a>, location: &mut Location, old: Value<'_>, patch: Value<'a>) {
+    let (Value::Object(old), Value::Object(patch)) = (old, patch) else {
+        return plan.store(location, None, without_nulls(patch));
+    };
+    for (name, value) in patch.items() {
+        match (old.member(name), value) {
+            (None, Value::Null) => {}
+            (Some(_), Value::Null) => plan.push(location, Edit::Remove(Step::Name(name.into()))),
+            (None, _) => plan.store(location, Some(name), without_nulls(value)),
+            (Some(member), _) => {
+                location.push(Step::Name(name.into()));
+                plan_merge(plan, location, member, value);
+                location.pop();
+            }
+        }
+    }
+}
+
+/// Returns the result of merging `patch` into a value that is not an object.
+fn without_nulls(patch: Value<'_>) -> Document {
+    fn push(out: &mut Vec<u8>, patch: Value<'_>) {
+        let Value::Object(object) = patch else { return packed::push_value(out, patch) };
+        let (start, mut count) = (packed::open(out), 0);
+        for (name, value) in object.items().filter(|(_, value)| *value != Value::Null) {
+            packed::push_name(out, name);
+            push(out, value);
+            count += 1;
+        }
+        packed::close(out, start, Shape::Object, count);
+    }
+    let mut out = Vec::new();
+    push(&mut out, patch);
+    Document::from_packed(out)
+}
