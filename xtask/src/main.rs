@@ -66,7 +66,8 @@ cargo xtask manual [--program PATH] [--only PAGE]
 cargo xtask interop [--program PATH] [--kind redoubt|stock] [--only NAME] [--list]
                   [--peer redis7|redis8|valkey9] [--jobs 4]
                                  interoperability with Redis 7.0, Redis 8.8 and Valkey 9.1: replication,
-                                 Sentinel, cluster, files and replies
+                                 Sentinel, cluster, files and replies. Redis 8.8 loads the colon-separated
+                                 module files in REDIS8_MODULES for the cases of --only types
 cargo xtask kubernetes [--only NAME,...] [--quick] [--list] [--image ARCHIVE] [--previous-image ARCHIVE]
                   [--program PATH] [--no-build] [--shell]
                                  scenarios on a three-node Kubernetes cluster on this host; requires root.
@@ -92,6 +93,9 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
     --idle [--connections 10000] with many idle connections
     --turns [--keys 20000000]    the longest event loop iteration during inserts, expiry and deletion
     --memory                     bytes per key for each data type
+    --types [--only json|ts|bf|vadd]
+                                 memory and CPU time of JSON, time series, Bloom filters and vector sets,
+                                 next to Redis 8.8 with the modules in REDIS8_MODULES
     --persistence                the duration of SAVE and of loading
     --saving [--only NAME]       latency and memory growth during a background save
     --syncing                    full sync time and replication lag

@@ -30,6 +30,7 @@ mod server;
 mod syncing;
 pub mod training;
 mod turns;
+mod types;
 mod workload;
 
 use harness::arguments::Arguments;
@@ -94,7 +95,7 @@ struct Benchmark {
 }
 
 /// All benchmarks. The first is the default.
-const BENCHMARKS: [Benchmark; 19] = [
+const BENCHMARKS: [Benchmark; 20] = [
     Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
     Benchmark { name: "commands", keys: 1_000_000, run: comparisons::commands },
     Benchmark { name: "scripts", keys: 1_000_000, run: comparisons::scripts },
@@ -108,6 +109,7 @@ const BENCHMARKS: [Benchmark; 19] = [
     Benchmark { name: "idle", keys: 1_000_000, run: idle::measure },
     Benchmark { name: "turns", keys: 20_000_000, run: turns::measure },
     Benchmark { name: "memory", keys: 0, run: memory::measure },
+    Benchmark { name: "types", keys: 200_000, run: types::measure },
     Benchmark { name: "persistence", keys: 2_000_000, run: persistence::measure },
     Benchmark { name: "saving", keys: 2_000_000, run: saving::measure },
     Benchmark { name: "syncing", keys: 2_000_000, run: syncing::measure },

@@ -31,6 +31,7 @@ mod snapshot;
 mod switchover;
 mod tables;
 mod tls;
+mod types;
 mod up;
 mod usage;
 
@@ -104,6 +105,9 @@ const WITH_EACH_PEER: &[(&str, CaseFn)] = &[
     ("keys-migrate-from-stock", migrate::from_redis),
 ];
 
+/// Cases that run only with Redis 8.8.
+const WITH_REDIS8: &[(&str, CaseFn)] = &[("types-move-to-redoubt-and-back", types::there_and_back)];
+
 /// Cases that need no peer, or compare replies with those of Redis 7.0.
 const FOR_ALL: &[(&str, CaseFn)] = &[
     ("replies-listed", replies::listed),
@@ -143,7 +147,7 @@ const FOR_ALL: &[(&str, CaseFn)] = &[
 const BY_NAME: &[(&str, CaseFn)] =
     &[("cluster-manager-lines", cluster::lines), ("traps-of-clusters", pitfalls::all)];
 
-/// Cases for subcommands that only Redoubt has.
+/// Cases for subcommands and guarantees that only Redoubt has.
 const FOR_UP: &[(&str, CaseFn)] = &[
     ("client-on-a-terminal", client::prompt),
     ("up-port-in-use", up::port_in_use),
@@ -157,6 +161,8 @@ const FOR_UP: &[(&str, CaseFn)] = &[
     ("doctor-mends-redoubt", doctor::fixes_redoubt),
     ("doctor-mends-stock", doctor::fixes_redis),
     ("clients-fail-over-with-tls-and-users", tls::clients),
+    ("types-survive-a-failover", types::failover),
+    ("types-survive-resharding", types::resharding::under_writes),
 ];
 
 /// The default number of concurrent cases. Cases mostly wait for servers.
@@ -175,7 +181,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let list = arguments.flag("--list");
     arguments.finish()?;
     if list {
-        let tables = [WITH_EACH_PEER, FOR_ALL, FOR_UP, BY_NAME];
+        let tables = [WITH_EACH_PEER, WITH_REDIS8, FOR_ALL, FOR_UP, BY_NAME];
         tables.concat().iter().for_each(|(name, _)| println!("{name}"));
         return Ok(());
     }
@@ -205,7 +211,10 @@ fn select(
     });
     let others = by_name.iter().chain(up).chain(FOR_ALL);
     let others = others.map(|&(name, execute)| (name.to_owned(), execute, Peer::Redis7));
+    let with_redis8 = WITH_REDIS8.iter();
+    let with_redis8 = with_redis8.map(|&(name, execute)| (name.to_owned(), execute, Peer::Redis8));
     others
+        .chain(with_redis8)
         .chain(with_peers)
         .filter(|(name, _, peer)| name.contains(only) && only_peer.is_none_or(|only| only == *peer))
         .map(|(name, execute, peer)| {

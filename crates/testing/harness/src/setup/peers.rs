@@ -3,7 +3,9 @@
 use super::conda;
 use crate::failure::{Failure, Outcome, ensure};
 use crate::program::{Kind, Program};
+use crate::wire::{ValueExt, Wire};
 use crate::{run, workspace};
+use std::env;
 use std::path::Path;
 use std::process::Command;
 
@@ -61,6 +63,29 @@ impl Peer {
         }
         Program::at(Kind::Redis, &server)
     }
+}
+
+/// Returns a `loadmodule` line for each file in the environment variable `REDIS8_MODULES`, a colon-separated list.
+///
+/// The Redis 8.8 package has vector sets and arrays, but not the JSON, time series and Bloom modules.
+///
+/// # Errors
+/// Returns an error if a file does not exist.
+pub fn redis8_modules() -> Outcome<Vec<String>> {
+    let list = env::var("REDIS8_MODULES").unwrap_or_default();
+    let line = |path: &str| {
+        ensure(Path::new(path).is_file(), || format!("REDIS8_MODULES: {path} does not exist"))?;
+        Ok(format!("loadmodule \"{}\"", std::path::absolute(path)?.display()))
+    };
+    list.split(':').filter(|path| !path.is_empty()).map(line).collect()
+}
+
+/// Returns whether a server has the command `name`.
+///
+/// # Errors
+/// Returns an error if the server does not reply.
+pub fn has_command(wire: &mut Wire, name: &str) -> Outcome<bool> {
+    Ok(wire.ok(&["COMMAND", "INFO", name])?.items().iter().any(|row| !row.items().is_empty()))
 }
 
 /// Returns whether `server --version` prints a patch release of `version`, as in `Valkey server v=9.1.0 sha=...`.
