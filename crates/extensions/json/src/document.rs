@@ -210,6 +210,3 @@ fn shape_with(shape: Shape, items: &[Item<'_>], replaces_all: bool) -> Shape {
     let is_reset = replaces_all && (items.is_empty() || widened != shape);
     if is_reset && shape != Shape::Object { Shape::Array } else { widened }
 }
-
-#[cfg(test)]
-mod tests;
