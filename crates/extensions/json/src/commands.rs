@@ -154,7 +154,12 @@ impl<T> Results<T> {
 }
 
 impl Results<usize> {
-    fn reply(&self, cx: &mut Context<'_>, path: &str, problem: &'static str) -> engine::CommandResult {
+    fn reply(
+        &self,
+        cx: &mut Context<'_>,
+        path: &str,
+        problem: &'static str,
+    ) -> engine::CommandResult {
         if Path::is_legacy(path) {
             cx.reply.integer(signed(*self.legacy(problem)?));
         } else {

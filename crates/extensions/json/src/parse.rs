@@ -262,7 +262,8 @@ impl<'a> Parser<'a> {
         let digits = self.rest().get(..4);
         self.at += 4;
         let mut digits = digits.ok_or(Problem::End("a string"))?.iter();
-        let code = digits.try_fold(0, |code, &digit| Some(code << 4 | char::from(digit).to_digit(16)?));
+        let code =
+            digits.try_fold(0, |code, &digit| Some(code << 4 | char::from(digit).to_digit(16)?));
         code.ok_or(Problem::Invalid("escape"))
     }
 
@@ -304,7 +305,8 @@ impl<'a> Parser<'a> {
         let mut number = Some(u64::from(first - b'0'));
         while let Some(digit @ b'0'..=b'9') = self.peek() {
             self.at += 1;
-            number = number.and_then(|high| high.checked_mul(10)?.checked_add((digit - b'0').into()));
+            number =
+                number.and_then(|high| high.checked_mul(10)?.checked_add((digit - b'0').into()));
         }
         Ok(number)
     }

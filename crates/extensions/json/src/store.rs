@@ -70,7 +70,9 @@ impl<'a> Plan<'a> {
             match operation {
                 Operation::Edit(edit) => document.apply(&location, &edit),
                 Operation::Replace(new) => document.apply(&location, &Edit::Replace(new.root())),
-                Operation::Add(name, new) => document.apply(&location, &Edit::Add(name, new.root())),
+                Operation::Add(name, new) => {
+                    document.apply(&location, &Edit::Add(name, new.root()))
+                }
             }
         }
     }
@@ -104,7 +106,11 @@ pub(crate) fn update<'a>(
         if let Some(value) = resolve(root, location) {
             prepare(Target { index: 0, location, value, root }, &mut plan)?;
         }
-        return if plan.edits.is_empty() { Ok(false) } else { apply(keys, key, plan).map(|()| true) };
+        return if plan.edits.is_empty() {
+            Ok(false)
+        } else {
+            apply(keys, key, plan).map(|()| true)
+        };
     }
     let (mut document, mut is_edited) = (Document::from(root), false);
     let size_max = document.size().saturating_add(growth_max);

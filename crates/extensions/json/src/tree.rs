@@ -103,7 +103,8 @@ impl Tree {
 
     /// Returns the leaf that contains `position`, the chunks after it, and the number of items to skip in the leaf.
     pub(crate) fn seek(&self, position: usize) -> (&[u8], &[Chunk], usize) {
-        let chunks = if position < self.len { &self.chunks[self.chunk_at(position)..] } else { &[] };
+        let chunks =
+            if position < self.len { &self.chunks[self.chunk_at(position)..] } else { &[] };
         match chunks {
             [Chunk { start, content: Content::Leaf(bytes) }, rest @ ..] => {
                 (bytes, rest, position - start)
@@ -141,7 +142,11 @@ impl Tree {
 
     /// Replaces the items in `range`. In an object, the positions of the other members must not change, and the caller
     /// passes the names that disappear to [`Tree::unindex`].
-    pub(crate) fn splice<'a>(&mut self, range: Range<usize>, items: impl Iterator<Item = Item<'a>>) {
+    pub(crate) fn splice<'a>(
+        &mut self,
+        range: Range<usize>,
+        items: impl Iterator<Item = Item<'a>>,
+    ) {
         // The adjacent chunks are included so that small leaves are merged.
         let first = self.chunk_at(range.start).saturating_sub(1);
         let window = first..self.chunks.len().min(self.chunk_at(range.end) + 2);

@@ -13,7 +13,8 @@ use spec::{Arg, CommandSpec};
 
 const VALUES: Arg = Arg::bytes("json").multiple();
 const NOT_AN_ARRAY: &str = "not an array";
-const LINEAR: &str = "O(N), where N is the size of the arrays and of the values that the path visits.";
+const LINEAR: &str =
+    "O(N), where N is the size of the arrays and of the values that the path visits.";
 
 pub(super) const APPEND: Command = Command {
     spec: CommandSpec {
@@ -81,7 +82,8 @@ pub(super) const INDEX: Command = Command {
             KEY,
             PATH,
             Arg::bytes("json-value"),
-            Arg::block("range", &[Arg::integer("start"), Arg::integer("stop").optional()]).optional(),
+            Arg::block("range", &[Arg::integer("start"), Arg::integer("stop").optional()])
+                .optional(),
         ],
         ..READ
     },
@@ -158,7 +160,12 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     for element in elements {
         match element.map(Document::root) {
             Some(value) => {
-                Limit::new(&cx.reply, value).value(&mut cx.reply, value, format, Style::default())?;
+                Limit::new(&cx.reply, value).value(
+                    &mut cx.reply,
+                    value,
+                    format,
+                    Style::default(),
+                )?;
             }
             None => cx.reply.null(),
         }

@@ -112,12 +112,18 @@ fn lengths(
 }
 
 fn strlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let len = |value: Value<'_>| if let Value::String(text) = value { Some(text.len()) } else { None };
+    let len =
+        |value: Value<'_>| if let Value::String(text) = value { Some(text.len()) } else { None };
     lengths(cx, args, len, JsonError::ValueType("string"))
 }
 
 fn arrlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    lengths(cx, args, |value| value.array().map(Container::len), JsonError::NoPathOr("not an array"))
+    lengths(
+        cx,
+        args,
+        |value| value.array().map(Container::len),
+        JsonError::NoPathOr("not an array"),
+    )
 }
 
 fn objlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -86,8 +86,12 @@ fn clear(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             Value::Number(number) if number.to_f64() != 0.0 => {
                 packed::push_number(&mut empty, Number::Integer(0));
             }
-            Value::Array(all) if !all.is_empty() => packed::push_header(&mut empty, Shape::Array, 0, 0),
-            Value::Object(all) if !all.is_empty() => packed::push_header(&mut empty, Shape::Object, 0, 0),
+            Value::Array(all) if !all.is_empty() => {
+                packed::push_header(&mut empty, Shape::Array, 0, 0)
+            }
+            Value::Object(all) if !all.is_empty() => {
+                packed::push_header(&mut empty, Shape::Object, 0, 0)
+            }
             _ => return Ok(()),
         }
         plan.store(target.location, None, Document::from_packed(empty));

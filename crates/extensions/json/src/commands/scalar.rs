@@ -22,19 +22,31 @@ const ARITHMETIC: CommandSpec = CommandSpec {
 };
 
 pub(super) const NUMINCRBY: Command = Command {
-    spec: CommandSpec { name: "json.numincrby", summary: "Adds to the numbers at a path.", ..ARITHMETIC },
+    spec: CommandSpec {
+        name: "json.numincrby",
+        summary: "Adds to the numbers at a path.",
+        ..ARITHMETIC
+    },
     run: |cx, args| calculate(cx, args, &"json.numincrby", (i128::checked_add, |a, b| a + b)),
     subcommands: &[],
 };
 
 pub(super) const NUMMULTBY: Command = Command {
-    spec: CommandSpec { name: "json.nummultby", summary: "Multiplies the numbers at a path.", ..ARITHMETIC },
+    spec: CommandSpec {
+        name: "json.nummultby",
+        summary: "Multiplies the numbers at a path.",
+        ..ARITHMETIC
+    },
     run: |cx, args| calculate(cx, args, &"json.nummultby", (i128::checked_mul, |a, b| a * b)),
     subcommands: &[],
 };
 
 pub(super) const NUMPOWBY: Command = Command {
-    spec: CommandSpec { name: "json.numpowby", summary: "Raises the numbers at a path to a power.", ..ARITHMETIC },
+    spec: CommandSpec {
+        name: "json.numpowby",
+        summary: "Raises the numbers at a path to a power.",
+        ..ARITHMETIC
+    },
     run: |cx, args| {
         calculate(cx, args, &"json.numpowby", (|a, b| a.checked_pow(b.try_into().ok()?), f64::powf))
     },
@@ -108,7 +120,8 @@ fn result(
 ) -> Result<Number, JsonError> {
     let array = || resolve(target.root, target.location.split_last()?.1)?.array();
     // In Redis, only the elements of an array of integers have exact arithmetic above `i64::MAX`.
-    let is_integer = |value: Value<'_>| matches!(value, Value::Number(one) if one.to_i128().is_some());
+    let is_integer =
+        |value: Value<'_>| matches!(value, Value::Number(one) if one.to_i128().is_some());
     let has_wide_range = || array().is_some_and(|array| array.values().all(is_integer));
     if let (Some(left), Some(right)) = (old.to_i128(), operand.to_i128())
         && (matches!((old, operand), (Number::Integer(_), Number::Integer(_))) || has_wide_range())

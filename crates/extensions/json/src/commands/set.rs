@@ -110,14 +110,21 @@ impl Destinations {
     }
 
     /// Stores `value`, except where it would nest too deeply. Returns whether it was stored anywhere.
-    fn store(mut self, keys: &mut Keys<'_>, key: &[u8], value: Value<'_>) -> Result<bool, CommandError> {
+    fn store(
+        mut self,
+        keys: &mut Keys<'_>,
+        key: &[u8],
+        value: Value<'_>,
+    ) -> Result<bool, CommandError> {
         retain_outermost(&mut self.locations);
         let depth = value.depth() + usize::from(self.name.is_some());
         store::update(keys, key, &self.locations, |target, plan| {
             match &self.name {
                 _ if target.location.len() + depth >= DEPTH_LIMIT => {}
                 None => plan.push(target.location, Edit::Replace(value)),
-                Some(name) if target.value.object().is_some_and(|all| all.member(name).is_none()) => {
+                Some(name)
+                    if target.value.object().is_some_and(|all| all.member(name).is_none()) =>
+                {
                     plan.push(target.location, Edit::Add(name, value));
                 }
                 Some(_) => {}
@@ -135,7 +142,11 @@ fn is_bson(args: &mut Args<'_>) -> Result<bool, CommandError> {
     }
 }
 
-fn parse(value: &str, is_bson: bool, precision: Option<Precision>) -> Result<Document, CommandError> {
+fn parse(
+    value: &str,
+    is_bson: bool,
+    precision: Option<Precision>,
+) -> Result<Document, CommandError> {
     if !is_bson {
         return Ok(Document::parse(value, precision)?);
     }
@@ -185,7 +196,11 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         (None, ..) => return Err(JsonError::NotRoot.into()),
         (Some(root), ..) => {
             let budget = budget(cx.session.is_replaying, root);
-            Destinations::find(root, path, condition, budget)?.store(&mut cx.keys, key, value.root())?
+            Destinations::find(root, path, condition, budget)?.store(
+                &mut cx.keys,
+                key,
+                value.root(),
+            )?
         }
     };
     finish(cx, key, is_stored, &"json.set");

@@ -139,7 +139,8 @@ fn compare(left: Value<'_>, right: Value<'_>) -> Option<Ordering> {
 fn is_equal(left: Value<'_>, right: Value<'_>) -> bool {
     match (left, right) {
         (Value::Array(left), Value::Array(right)) => {
-            left.len() == right.len() && left.values().zip(right.values()).all(|(a, b)| is_equal(a, b))
+            left.len() == right.len()
+                && left.values().zip(right.values()).all(|(a, b)| is_equal(a, b))
         }
         (Value::Object(left), Value::Object(right)) => {
             left.len() == right.len()

@@ -180,7 +180,8 @@ impl<'a> Parser<'a> {
     /// Parses an integer without leading zeros. It saturates.
     fn integer(&mut self) -> Option<i64> {
         let is_negative = self.peek()? == b'-';
-        let first = *self.rest().get(usize::from(is_negative)).filter(|byte| byte.is_ascii_digit())?;
+        let first =
+            *self.rest().get(usize::from(is_negative)).filter(|byte| byte.is_ascii_digit())?;
         self.at += usize::from(is_negative) + usize::from(first == b'0');
         let digits = self.take_while(|byte| first != b'0' && byte.is_ascii_digit()).iter();
         let size = digits.fold(0_i64, |high, digit| {
@@ -242,7 +243,8 @@ impl<'a> Parser<'a> {
             ("!=", Operator::NotEqual),
             ("=~", Operator::Matches(OnceLock::new())),
         ];
-        let Some((_, operator)) = operators.into_iter().find(|(token, _)| self.accept(token)) else {
+        let Some((_, operator)) = operators.into_iter().find(|(token, _)| self.accept(token))
+        else {
             return Ok(Filter::Exists(left));
         };
         if let Operator::Matches(_) = operator {
@@ -266,7 +268,8 @@ impl<'a> Parser<'a> {
         if let Some(number) = self.decimal() {
             return literal(Value::Number(number));
         }
-        let keywords = [("true", Value::Bool(true)), ("false", Value::Bool(false)), ("null", Value::Null)];
+        let keywords =
+            [("true", Value::Bool(true)), ("false", Value::Bool(false)), ("null", Value::Null)];
         let keyword = keywords.into_iter().find(|(token, _)| self.accept(token));
         keyword.map_or(Ok(None), |(_, value)| literal(value))
     }
