@@ -7,7 +7,7 @@ use crate::error::JsonError;
 use crate::path::{Budget, Path};
 use crate::print::Style;
 use crate::store;
-use crate::value::{Container, DEPTH_LIMIT, Value};
+use crate::value::{Container, DEPTH_LIMIT};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec};
 

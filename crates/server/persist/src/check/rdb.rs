@@ -234,7 +234,10 @@ mod tests {
     #[test]
     fn usage_is_printed_without_a_file() {
         let mut out = Vec::new();
-        assert_eq!(main("redis-check-rdb", &[], &mut out, &Bar::default()), 1);
+        assert_eq!(
+            main("redis-check-rdb", &[], ModulePolicy::default(), &mut out, &Bar::default()),
+            1
+        );
         assert!(out.starts_with(b"Usage: redis-check-rdb <"));
     }
 }
