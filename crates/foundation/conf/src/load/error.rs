@@ -96,15 +96,6 @@ pub enum Warning {
         /// The line number.
         line_number: usize,
     },
-    /// The value of an extension's setting is invalid, and is ignored.
-    Invalid {
-        /// The name of the setting.
-        directive: &'static str,
-        /// The reason why the value is invalid.
-        error: ValueError,
-        /// The line number.
-        line_number: usize,
-    },
     /// An argument of a built-in module has no corresponding setting.
     ModuleArgument {
         /// The name of the argument.
@@ -127,9 +118,7 @@ impl Warning {
     /// Returns the directive that caused the warning.
     pub fn directive(&self) -> &'static str {
         match self {
-            Warning::NotBuilt { directive, .. }
-            | Warning::Invalid { directive, .. }
-            | Warning::Retired { directive, .. } => directive,
+            Warning::NotBuilt { directive, .. } | Warning::Retired { directive, .. } => directive,
             Warning::ModuleArgument { .. } => "loadmodule",
         }
     }
@@ -141,9 +130,6 @@ impl fmt::Display for Warning {
             Warning::NotBuilt { directive, part, line_number } => {
                 write!(f, "Configuration line {line_number}: '{directive}' has no effect: ")?;
                 write!(f, "not implemented ({part})")
-            }
-            Warning::Invalid { directive, error, line_number } => {
-                write!(f, "Configuration line {line_number}: '{directive}' is ignored: {error}")
             }
             Warning::ModuleArgument { name, line_number } => {
                 write!(f, "Configuration line {line_number}: module argument '{name}' is ignored")

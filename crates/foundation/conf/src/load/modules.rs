@@ -49,13 +49,12 @@ pub(super) fn setting_of(argument: &[u8]) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
-    use crate::{LoadRequest, Loaded, Row, Settings, Warning};
+    use crate::{LoadError, LoadRequest, Loaded, Row, Settings, Warning};
 
-    fn load(lines: &str) -> Loaded {
+    fn load(lines: &str) -> Result<Loaded, LoadError> {
         const ROWS: &[Row] = &[Row::number("bf-initial-size", 100, 1, 1000)];
         let stdin = Some(lines.to_owned());
         Settings::load(&LoadRequest { stdin, extension_settings: ROWS, ..LoadRequest::default() })
-            .unwrap()
     }
 
     #[test]
@@ -69,23 +68,36 @@ mod tests {
             ("/opt/redis-stack/lib/redisearch.so", 1),
             ("/rejson/other.so", 1),
         ] {
-            assert_eq!(load(&format!("loadmodule {path}")).warnings.len(), warnings, "{path}");
+            assert_eq!(
+                load(&format!("loadmodule {path}")).unwrap().warnings.len(),
+                warnings,
+                "{path}"
+            );
         }
     }
 
     #[test]
-    fn arguments_become_settings_and_invalid_values_do_not_prevent_startup() {
+    fn invalid_values_are_refused() {
+        for lines in [
+            "bf-initial-size many",
+            "bf-initial-size 0",
+            "loadmodule redisbloom.so INITIAL_SIZE 0",
+            "loadmodule redisbloom.so INITIAL_SIZE",
+        ] {
+            assert!(matches!(load(lines), Err(LoadError::Line { .. })), "{lines}");
+        }
+    }
+
+    #[test]
+    fn arguments_become_settings() {
         for (lines, size, warnings) in [
             ("loadmodule redisbloom.so initial_size 400", 400, &[][..]),
             ("loadmodule redisbloom.so bf-initial-size 400", 400, &[]),
             ("bf-initial-size 7\nloadmodule redisbloom.so INITIAL_SIZE 400", 7, &[]),
             ("loadmodule redisbloom.so INITIAL_SIZE 400\nbf-initial-size 7", 7, &[]),
-            ("loadmodule redisbloom.so INITIAL_SIZE 0", 100, &["bf-initial-size"]),
-            ("loadmodule redisbloom.so INITIAL_SIZE", 100, &["bf-initial-size"]),
             ("loadmodule redisbloom.so port 1 INITIAL_SIZE 5", 5, &["loadmodule"]),
-            ("bf-initial-size many", 100, &["bf-initial-size"]),
         ] {
-            let loaded = load(lines);
+            let loaded = load(lines).unwrap();
             assert_eq!(loaded.settings.extension_number("bf-initial-size"), size, "{lines}");
             let found: Vec<_> = loaded.warnings.iter().map(Warning::directive).collect();
             assert_eq!(found, warnings, "{lines}");

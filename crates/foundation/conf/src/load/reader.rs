@@ -184,15 +184,7 @@ impl Reader {
         line_number: usize,
     ) -> Result<(), LineError> {
         if let Some(found) = self.loaded.settings.find(name) {
-            return match self.setting(found, arguments, line_number) {
-                // Versions without the extension ignored its settings, so an invalid value must not prevent startup.
-                Err(LineError::Value(error)) if retired::advice(found.1.name).is_some() => {
-                    let directive = found.1.name;
-                    self.loaded.warnings.push(Warning::Invalid { directive, error, line_number });
-                    Ok(())
-                }
-                result => result,
-            };
+            return self.setting(found, arguments, line_number);
         }
         let lower = String::from_utf8_lossy(name).to_ascii_lowercase();
         let raw = || {
@@ -206,7 +198,9 @@ impl Reader {
             ("loadmodule", [path, arguments @ ..]) => {
                 self.loaded.modules.push(raw());
                 if modules::is_built_in(path) {
-                    arguments.chunks(2).for_each(|pair| self.module_argument(pair, line_number));
+                    for pair in arguments.chunks(2) {
+                        self.module_argument(pair, line_number)?;
+                    }
                 } else {
                     self.not_built("loadmodule", Part::Modules, line_number);
                 }
@@ -249,22 +243,21 @@ impl Reader {
 
     /// Applies a name and a value of a `loadmodule` line. A directive for the same setting takes precedence, wherever it
     /// is, so that the result of CONFIG REWRITE does.
-    fn module_argument(&mut self, pair: &[Vec<u8>], line_number: usize) {
-        let Some((name, value)) = pair.split_first() else { return };
+    fn module_argument(&mut self, pair: &[Vec<u8>], line_number: usize) -> Result<(), LineError> {
+        let Some((name, value)) = pair.split_first() else { return Ok(()) };
         let Loaded { settings, warnings, explicit, .. } = &mut self.loaded;
         let found = settings.find(modules::setting_of(name)).filter(|(at, _)| *at >= ROWS.len());
         let cells = settings.cells();
         let Some((row, cell)) = found.and_then(|(at, row)| Some((row, cells.get(at)?))) else {
             let name = String::from_utf8_lossy(name).into_owned();
-            return warnings.push(Warning::ModuleArgument { name, line_number });
+            warnings.push(Warning::ModuleArgument { name, line_number });
+            return Ok(());
         };
-        match parse::value(row, value, &cell.plain()) {
-            Ok(_) if explicit.contains(&row.name) => {}
-            Ok(value) => cell.store(value),
-            Err(error) => {
-                warnings.push(Warning::Invalid { directive: row.name, error, line_number })
-            }
+        let value = parse::value(row, value, &cell.plain())?;
+        if !explicit.contains(&row.name) {
+            cell.store(value);
         }
+        Ok(())
     }
 
     /// Warns about an unimplemented feature, once per directive.

@@ -3,7 +3,7 @@
 use crate::facts::MEMORY_LIMIT_COMMENT;
 use crate::instance::files::MountedFiles;
 use conf::table;
-use conf::{LoadError, LoadRequest, Origin, Settings, Warning};
+use conf::{LoadError, LoadRequest, Settings};
 use std::collections::BTreeMap;
 
 /// The settings that the agent manages. The user's values for them are ignored.
@@ -114,13 +114,6 @@ fn load(text: &str) -> Result<Settings, LoadError> {
     let (stdin, extension_settings) = (Some(text.to_owned()), bundle::registry().settings());
     let loaded =
         Settings::load(&LoadRequest { stdin, extension_settings, ..LoadRequest::default() })?;
-    // The server would ignore an invalid value of an extension's setting, which the status must report.
-    for warning in loaded.warnings {
-        if let Warning::Invalid { error, line_number, .. } = warning {
-            let (origin, line) = (Origin::Stdin, text.to_owned());
-            return Err(LoadError::Line { origin, line_number, line, reason: error.into() });
-        }
-    }
     Ok(loaded.settings)
 }
 
