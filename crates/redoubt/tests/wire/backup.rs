@@ -253,6 +253,23 @@ fn a_restore_into_a_running_group_reaches_its_replicas() {
 }
 
 #[test]
+fn a_restore_into_a_running_server_retains_compaction_rules() {
+    let (source, target) =
+        (Server::start(&["--repl-diskless-sync-delay", "0"]), Server::start(&[]));
+    let mut client = source.connect();
+    client.call(&["ts.create", "raw"]);
+    client.call(&["ts.create", "sums"]);
+    client.call(&["ts.createrule", "raw", "sums", "aggregation", "sum", "10"]);
+    client.call(&["ts.add", "raw", "1", "5"]);
+    let store = tempfile::tempdir().unwrap();
+    backup(&["run", &format!("127.0.0.1:{}", source.port), "--once"], store.path());
+    backup(&["restore", &format!("127.0.0.1:{}", target.port)], store.path());
+    let mut client = target.connect();
+    client.call(&["ts.add", "raw", "10", "1"]);
+    assert_eq!(client.call(&["ts.get", "sums"]).as_array().unwrap()[1].as_text().unwrap(), "5");
+}
+
+#[test]
 fn shard_backups_are_restored_into_a_cluster_of_another_size() {
     let shards = ["a", "b"].map(|name| {
         let server = Server::start(&["--repl-diskless-sync-delay", "0"]);

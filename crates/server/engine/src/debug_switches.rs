@@ -13,6 +13,8 @@ pub struct DebugSwitches {
     pub list_long_bytes_min: AtomicUsize,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS.
     pub allows_all_in_scripts: AtomicBool,
+    /// DEBUG SET-DUMP-LINKS.
+    pub dumps_links: AtomicBool,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION.
     pub skip_checksums: AtomicBool,
 }
@@ -24,6 +26,7 @@ impl Default for DebugSwitches {
             cron_paused: AtomicBool::new(false),
             list_long_bytes_min: AtomicUsize::new(0),
             allows_all_in_scripts: AtomicBool::new(false),
+            dumps_links: AtomicBool::new(false),
             skip_checksums: AtomicBool::new(false),
         }
     }

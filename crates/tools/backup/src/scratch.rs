@@ -198,7 +198,10 @@ impl ScratchServer {
         };
         let mut process = spawn().map_err(|error| format!("cannot start a server: {error}"))?;
         if let Some(client) = connect(&mut process, path) {
-            return ScratchServer { process, client, first_stage, directory }.if_complete();
+            let mut server = ScratchServer { process, client, first_stage, directory };
+            // Keys are restored under their own names, so their compaction rules stay valid.
+            server.call(&["DEBUG", "SET-DUMP-LINKS", "1"])?;
+            return server.if_complete();
         }
         let _ = process.kill();
         let _ = process.wait();

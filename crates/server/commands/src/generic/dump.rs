@@ -93,7 +93,15 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     let mut encoder = encoder.with_dialect(snapshot::dialect(cx.node.settings()));
-    match cx.keys.find_entire_value(key).map(|entry| detached_payload(&mut encoder, entry)) {
+    let includes_links = cx.node.debug().dumps_links.load(std::sync::atomic::Ordering::Relaxed);
+    let serialize = |entry: &Entry| {
+        if includes_links {
+            payload::dump(&mut encoder, image::saved(entry))
+        } else {
+            detached_payload(&mut encoder, entry)
+        }
+    };
+    match cx.keys.find_entire_value(key).map(serialize) {
         Some(bytes) => cx.reply.bulk(&bytes),
         None => cx.reply.null(),
     }

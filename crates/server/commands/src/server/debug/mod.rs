@@ -250,6 +250,14 @@ const SUBCOMMANDS: &[Subcommand] = &[
         run: allow_all_in_scripts,
     },
     Subcommand {
+        name: "set-dump-links",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets whether DUMP includes the links to other keys, such as compaction rules.",
+        run: dump_links,
+    },
+    Subcommand {
         name: "sleep",
         syntax: "<seconds>",
         args_min: 1,
@@ -382,6 +390,12 @@ fn skip_checksums(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn allow_all_in_scripts(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let allows = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
     cx.node.debug().allows_all_in_scripts.store(allows, Ordering::Relaxed);
+    cx.reply.ok();
+    Ok(())
+}
+
+fn dump_links(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    cx.node.debug().dumps_links.store(args.integer()? != 0, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
