@@ -33,6 +33,7 @@ pub(crate) fn wait(
     match at_once {
         TimeoutReply::NullArray => cx.reply.null_array(),
         TimeoutReply::Null => cx.reply.null(),
+        TimeoutReply::EmptyArray => cx.reply.array(0),
     }
 }
 

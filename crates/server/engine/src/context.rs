@@ -8,6 +8,7 @@ use crate::connections::session::{Blocked, Session};
 use crate::connections::tracking;
 use crate::data::migration::{Migration, SerializedKey, Target};
 use crate::effects::{Effects, Event};
+use crate::error::CommandError;
 use crate::keys::Keys;
 use crate::node::Node;
 pub use crate::outcome::Outcome;
@@ -15,6 +16,7 @@ use base::Millis;
 use keyspace::Exclusive;
 use resp::reply::Writer;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The context of one running command.
 ///
@@ -71,6 +73,35 @@ impl Context<'_> {
             *self.outcome = Outcome::Parked;
         }
         is_locked
+    }
+
+    /// Locks `shards`, which must be in ascending order, for a read-only command with `Flag::EntersShards`. They replace
+    /// the locks of an earlier call. Returns false if a script has reserved one of them: the request is then parked and
+    /// runs again from the start, so the handler must return without a reply.
+    ///
+    /// # Errors
+    /// Returns BUSY if that script has run for too long.
+    pub fn lock_shards(&mut self, shards: &[u16]) -> Result<bool, CommandError> {
+        self.keys.replace_locks(shards);
+        let reservations = &self.node.data().reservations;
+        let is_reserved = || shards.iter().any(|&shard| reservations.holds(shard));
+        // A transaction has exclusive access, and a script has reserved all shards itself.
+        if !self.may_block() || !reservations.holds_back(is_reserved) {
+            return Ok(true);
+        }
+        self.unlock_shards();
+        if let Some(busy) = self.node.scripts().long_scripts.refusal() {
+            return Err(busy);
+        }
+        self.session.postponed = true;
+        self.session.info.blocked.store(true, Ordering::Relaxed);
+        *self.outcome = Outcome::Parked;
+        Ok(false)
+    }
+
+    /// Releases the locks of [`Context::lock_shards`].
+    pub fn unlock_shards(&mut self) {
+        self.keys.replace_locks(&[]);
     }
 
     /// Returns whether the user may read `key`, which the request does not name.

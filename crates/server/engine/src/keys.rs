@@ -67,6 +67,7 @@ pub(crate) trait LockedShards {
     fn release(&mut self);
     fn release_one(&mut self);
     fn try_lock(&mut self, index: u16) -> bool;
+    fn replace(&mut self, shards: &[u16]);
 }
 
 impl LockedShards for LockSet<'_> {
@@ -85,6 +86,10 @@ impl LockedShards for LockSet<'_> {
 
     fn try_lock(&mut self, index: u16) -> bool {
         self.extend(&[index])
+    }
+
+    fn replace(&mut self, shards: &[u16]) {
+        LockSet::replace(self, shards);
     }
 }
 
@@ -490,6 +495,13 @@ impl<'a> Keys<'a> {
     /// Locks the shard of `key` again after [`Keys::release_one`], if it is free.
     pub(crate) fn try_relock(&mut self, key: &[u8]) -> bool {
         self.locks.try_lock(KeyLocation::of(key).shard())
+    }
+
+    /// Replaces the locks with those of `shards`. Lookups then only skip expired keys, because a removal has to be
+    /// logged under its lock.
+    pub(crate) fn replace_locks(&mut self, shards: &[u16]) {
+        self.expires = false;
+        self.locks.replace(shards);
     }
 
     /// Unlocks shards that were only scanned.

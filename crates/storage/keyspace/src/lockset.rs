@@ -109,6 +109,17 @@ impl<'a> LockSet<'a> {
             })
     }
 
+    /// Unlocks all shards, and then waits for `shards`, which must be in ascending order. Under `all`, they are locked
+    /// on demand instead.
+    pub fn replace(&mut self, shards: &[u16]) {
+        self.one = None;
+        self.held.clear();
+        if !self.all {
+            let keyspace = self.keyspace;
+            self.held.extend(shards.iter().map(|&shard| (shard, keyspace.lock(shard))));
+        }
+    }
+
     /// Unlocks the shard of a single-key command.
     pub fn release_one(&mut self) {
         self.one = None;

@@ -30,6 +30,8 @@ pub enum TimeoutReply {
     NullArray,
     /// A null bulk string.
     Null,
+    /// An empty array.
+    EmptyArray,
 }
 
 /// The state of one blocked connection.
@@ -165,6 +167,7 @@ impl Waiter {
         match self.on_timeout {
             TimeoutReply::NullArray => reply.null_array(),
             TimeoutReply::Null => reply.null(),
+            TimeoutReply::EmptyArray => reply.array(0),
         }
         out
     }

@@ -38,11 +38,19 @@ impl Context<'_> {
         if let Some(own) = &coverage.slots {
             fan_out::check_ownership(&routes, own)?;
             query(self, &coverage)?;
+            if matches!(self.outcome, Outcome::Parked) {
+                // The request runs again, for the same slots.
+                self.session.fan_out = coverage.slots;
+                return Ok(());
+            }
             return fan_out::check_ownership(&slots.routes(), own);
         }
         let all = SlotSet::all();
         if fan_out::check_ownership(&routes, &all).is_ok() {
             query(self, &coverage)?;
+            if matches!(self.outcome, Outcome::Parked) {
+                return Ok(());
+            }
             return fan_out::check_ownership(&slots.routes(), &all);
         }
         if !self.may_block() {
