@@ -23,6 +23,13 @@ impl Default for EmptyBudget {
     }
 }
 
+impl EmptyBudget {
+    pub(crate) fn spend(&mut self, values: usize) -> Result<(), Error> {
+        self.0 = self.0.checked_sub(values).ok_or(Error::TooManyEmptyBuckets)?;
+        Ok(())
+    }
+}
+
 /// The result of a query: timestamps, each with the same number of values.
 #[derive(Debug, Default)]
 pub(crate) struct Rows {
@@ -70,12 +77,22 @@ struct Column {
     has_samples: bool,
 }
 
+/// The two nearest samples on each side of a timestamp whose values are not NaN, nearest first.
+#[derive(Clone, Copy)]
+struct Neighbors {
+    before: [Option<Sample>; 2],
+    /// These include a sample at the timestamp itself.
+    after: [Option<Sample>; 2],
+}
+
 /// An aggregation in progress.
 struct Run<'a> {
     aggregation: &'a Aggregation,
     scope: Scope<'a>,
     columns: Vec<Column>,
     is_time_weighted: bool,
+    /// The last result of [`Run::around`], so that a run of NaN values is not read again for each of its buckets.
+    neighbors: Option<Neighbors>,
     rows: Rows,
 }
 
@@ -96,8 +113,14 @@ impl Aggregation {
             self.aggregators.iter().map(column).collect(),
             self.aggregators.contains(&Aggregator::Twa),
         );
-        let mut run =
-            Run { aggregation: self, scope, columns, is_time_weighted, rows: Rows::default() };
+        let mut run = Run {
+            aggregation: self,
+            scope,
+            columns,
+            is_time_weighted,
+            neighbors: None,
+            rows: Rows::default(),
+        };
         let (mut samples, mut previous) = (samples.peekable(), None);
         let mut predecessor =
             samples.peek().and_then(|first| run.neighbor(first.at, run.backwards()));
@@ -160,6 +183,22 @@ impl Run<'_> {
         self.is_time_weighted.then(|| self.neighbors(at, direction).next()).flatten()
     }
 
+    fn around(&mut self, at: Timestamp) -> Neighbors {
+        let is_valid = |known: &Neighbors| {
+            known.before[0].is_none_or(|before| before.at < at)
+                && known.after[0].is_none_or(|after| at <= after.at)
+        };
+        let nearest = |at, direction| {
+            let mut samples = self.neighbors(at, direction).fuse();
+            [samples.next(), samples.next()]
+        };
+        let found = self.neighbors.filter(is_valid).unwrap_or_else(|| Neighbors {
+            before: nearest(at, Direction::Reverse),
+            after: nearest(at - 1, Direction::Forward),
+        });
+        *self.neighbors.insert(found)
+    }
+
     /// Reports a bucket that has samples, although possibly none that an aggregator accepts.
     fn close(&mut self, bucket: Bucket, successor: Option<Sample>) {
         if let Some(successor) = successor {
@@ -190,14 +229,12 @@ impl Run<'_> {
 
     /// Estimates the time-weighted average of a bucket that has only NaN values. Before the first sample and after the
     /// last one, the value of that sample extends for half of the adjacent interval.
-    fn estimate(&self, bucket: Bucket) -> f64 {
+    fn estimate(&mut self, bucket: Bucket) -> f64 {
         let (start, end) = self.clip(bucket);
-        let before: Vec<_> = self.neighbors(start, Direction::Reverse).take(2).collect();
-        let after: Vec<_> = self.neighbors(end - 1, Direction::Forward).take(2).collect();
-        match (&before[..], &after[..]) {
-            ([before, ..], [after, ..]) => mean_on_line((*before, *after), (start, end)),
-            ([near, far], []) if start - near.at < (near.at - far.at) / 2 => near.value,
-            ([], [near, far]) if near.at - end < (far.at - near.at) / 2 => near.value,
+        match (self.around(start).before, self.around(end).after) {
+            ([Some(before), _], [Some(after), _]) => mean_on_line((before, after), (start, end)),
+            ([Some(near), Some(far)], _) if start - near.at < (near.at - far.at) / 2 => near.value,
+            (_, [Some(near), Some(far)]) if near.at - end < (far.at - near.at) / 2 => near.value,
             _ => f64::NAN,
         }
     }
@@ -224,17 +261,15 @@ impl Run<'_> {
         let (low, high) = (grid.bucket(first), grid.bucket(last));
         let mut bucket = if is_forward { low } else { high };
         let (start, _) = self.clip(bucket);
-        let line = self
-            .neighbor(start, Direction::Reverse)
-            .zip(self.neighbor(start - 1, Direction::Forward));
+        let neighbors = self.is_time_weighted.then(|| self.around(start));
+        let line = neighbors.and_then(|Neighbors { before, after }| before[0].zip(after[0]));
         if self.is_time_weighted && line.is_none() {
             return Ok(());
         }
         let steps =
             (high.first - low.first).cast_unsigned().div_ceil(grid.duration.cast_unsigned());
         let count = usize::try_from(steps + 1).unwrap_or(usize::MAX).min(self.room());
-        let rest = budget.0.checked_sub(count.saturating_mul(self.columns.len()));
-        budget.0 = rest.ok_or(Error::TooManyEmptyBuckets)?;
+        budget.spend(count.saturating_mul(self.columns.len()))?;
         for _ in 0..count {
             self.report(
                 bucket,

@@ -105,6 +105,30 @@ pub(crate) enum Error {
     Reducer,
     #[error("ERR TSDB: GROUPBY is not allowed when multiple aggregators are specified")]
     GroupOfSeveralAggregators,
+    #[error("ERR TSDB: EXCLUDEEMPTY is not allowed with GROUPBY")]
+    GroupOfNonEmpty,
+    #[error("ERR TSDB: unknown subtype, must be one of LABELS|VALUES")]
+    Subtype,
+    #[error("ERR TSDB: unknown argument, expected FILTER")]
+    ExpectedFilter,
+    #[error("ERR TSDB: FILTER given with no filter expressions")]
+    NoPredicates,
+    #[error("ERR TSDB: numkeys must be a positive integer")]
+    KeyCount,
+    #[error("ERR TSDB: the number of AGGREGATION arguments must be equal to numkeys")]
+    AggregatorCount,
+    #[error("TSDB: invalid timestamp")]
+    Cursor,
+    #[error("TSDB: BLOCK milliseconds must be a non-negative integer")]
+    Timeout,
+    #[error("TSDB: {0} must be a positive integer")]
+    NotPositive(&'static str),
+    #[error("TSDB: BLOCK min_count must be <= MAX_COUNT")]
+    MinAboveMax,
+    #[error(
+        "TSDB: blocking TS.READ (with BLOCK) is not allowed inside MULTI, EVAL, or a deny-blocking context"
+    )]
+    CannotBlock,
     #[error(
         "NOPERM TSDB: current user doesn't have read permission to one or more keys that match the specified filter"
     )]

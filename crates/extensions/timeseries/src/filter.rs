@@ -22,7 +22,8 @@ struct Predicate<'a> {
     is_required: bool,
 }
 
-/// Predicates that must all hold.
+/// Predicates that must all hold. The default has none.
+#[derive(Default)]
 pub(crate) struct Filter<'a>(Vec<Predicate<'a>>);
 
 impl<'a> Predicate<'a> {

@@ -144,3 +144,49 @@ fn low_bits(field: u64, width: u32) -> u64 {
 fn sign_extend(field: u64, width: u32) -> i64 {
     field.unbounded_shl(u64::BITS - width).cast_signed().unbounded_shr(u64::BITS - width)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::random::Random;
+
+    #[test]
+    fn a_change_of_the_interval_takes_the_shortest_code() {
+        let cases = [
+            (0, 1),
+            (15, 7),
+            (-16, 7),
+            (16, 11),
+            (127, 11),
+            (128, 15),
+            (1024, 20),
+            (1 << 14, 38),
+            (1 << 31, 70),
+        ];
+        for (change, bits) in cases {
+            let code =
+                Cursor::at_first(Sample::default()).encode(Sample { at: change, value: 0.0 });
+            assert_eq!(code[0].1 + code[1].1, bits, "{change}");
+        }
+    }
+
+    #[test]
+    fn all_bit_patterns_survive_a_round_trip() {
+        let mut random = Random::from_seed(1);
+        let mut bits = || random.next_u64() >> random.below(64) << random.below(64);
+        let samples: Vec<_> = (0..5000)
+            .map(|_| Sample { at: bits().cast_signed(), value: f64::from_bits(bits()) })
+            .collect();
+        let (mut words, mut position) = (Vec::new(), 0);
+        let [mut encoder, mut decoder] = [Cursor::at_first(Sample::default()); 2];
+        for field in samples.iter().flat_map(|sample| encoder.encode(*sample)) {
+            write_bits(&mut words, position, field);
+            position += field.1 as usize;
+        }
+        let mut reader = BitReader::new(&words);
+        for sample in samples {
+            let found = decoder.decode(&mut reader).unwrap();
+            assert_eq!((found.at, found.value.to_bits()), (sample.at, sample.value.to_bits()));
+        }
+    }
+}

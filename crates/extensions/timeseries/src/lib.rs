@@ -4,7 +4,7 @@
 //! rules (`rule`) write to other keys, which the engine locks as linked keys (`links`). Queries read one series
 //! (`range`), or all series whose labels match a filter (`filter`, `index`).
 //!
-//! Source: Redis documentation, "Time series"; behavior and formats of Redis 8.8.
+//! Source: Redis documentation, "Time series"; behavior and formats of Redis 8.8, and the commands that 8.10 added.
 
 mod accumulator;
 mod aggregator;

@@ -120,6 +120,8 @@ pub(crate) fn store(cx: &mut Context<'_>, key: &[u8], sample: Sample) -> Result<
         });
         if is_latest {
             cx.effects.notify(cx.keys.db, &destination, Event::Extension(&"ts.add:dest"));
+        } else {
+            cx.effects.waited_for(cx.keys.db, &destination);
         }
     }
     Ok(())

@@ -19,6 +19,13 @@ pub(crate) enum Direction {
     Reverse,
 }
 
+impl Direction {
+    /// Returns a number that ascends in the order in which timestamps are read.
+    pub(crate) fn sort_key(self, at: Timestamp) -> i64 {
+        if self == Direction::Forward { at } else { !at }
+    }
+}
+
 /// What a write does if a sample with its timestamp exists. The discriminants are the codes in RDB data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DuplicatePolicy {

@@ -132,7 +132,15 @@ impl Samples {
     /// Deletes the samples in `range` and returns their number.
     pub(crate) fn delete(&mut self, range: &RangeInclusive<Timestamp>) -> usize {
         let before = self.len();
-        for index in (self.locate(*range.start())..=self.locate(*range.end())).rev() {
+        let (low, high) = (self.locate(*range.start()), self.locate(*range.end()));
+        if low < high {
+            for chunk in self.closed.drain(low + 1..high) {
+                self.closed_len -= chunk.len;
+                self.closed_bytes -= chunk.heap_bytes();
+            }
+        }
+        // Only the chunks at the ends of the range are left.
+        for index in (low..=high.min(low + 1)).rev() {
             let chunk = self.chunk(index);
             let is_covered = range.contains(&chunk.first.at) && range.contains(&chunk.last().at);
             if is_covered && !self.closed.is_empty() {

@@ -8,6 +8,7 @@ use super::rows::{
 };
 use crate::error::Error;
 use crate::keywords::Keywords;
+use crate::labels::Labels;
 use crate::options::Options;
 use crate::rule::Rule;
 use crate::series::{Ignore, Parameters, Series};
@@ -100,7 +101,7 @@ pub(super) fn create_implicitly(
     let settings = cx.node.settings();
     let series = Options::parse(keywords)?.create(key, settings);
     let policy = settings::compaction_policy(settings);
-    let labels = (!policy.is_empty()).then(|| series.labels.clone()).unwrap_or_default();
+    let labels = if policy.is_empty() { Labels::default() } else { series.labels.clone() };
     insert(cx, series);
     for rule in policy {
         let destination = rule.destination(key);

@@ -4,13 +4,16 @@ mod add;
 mod create;
 mod delete;
 mod info;
+mod join;
 mod multi;
+mod multi_reply;
 mod partial;
 mod read;
 mod reply;
 mod rows;
 mod rules;
 mod selection;
+mod tail;
 
 use engine::Command;
 
@@ -30,8 +33,12 @@ pub(crate) const ALL: &[&Command] = &[
     &multi::MGET,
     &multi::MRANGE,
     &multi::MREVRANGE,
+    &join::NRANGE,
+    &join::NREVRANGE,
     &multi::QUERYINDEX,
+    &multi::QUERYLABELS,
     &read::RANGE,
+    &tail::READ,
     &read::REVRANGE,
 ];
 

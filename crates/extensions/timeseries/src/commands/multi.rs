@@ -1,30 +1,28 @@
-//! TS.QUERYINDEX, TS.MGET, TS.MRANGE and TS.MREVRANGE: read all series whose labels match a filter.
+//! TS.QUERYINDEX, TS.QUERYLABELS, TS.MGET, TS.MRANGE and TS.MREVRANGE: read all series whose labels match a filter.
 //!
-//! The commands run with exclusive access, so they see the result of a write either completely or not at all.
+//! A command takes references to its series at one point in time, and then reads them without locks.
 
+use super::multi_reply::write;
 use super::partial::{self, Match};
 use super::read::latest;
-use super::reply;
 use super::rows::{AGGREGATION, BY_TIMESTAMP, BY_VALUE, COUNT, FROM, LATEST, ROW, TO, command};
-use super::selection::{self, Grouping, LabelChoice, Projection, Selection};
-use crate::accumulator::Accumulator;
+use super::selection::{self, LabelChoice, Projection, Selection};
 use crate::buckets::{EmptyBudget, Rows};
 use crate::error::Error;
-use crate::index::State;
+use crate::index::{self, Key};
 use crate::labels::Labels;
 use crate::links::Shared;
-use crate::range::Query;
-use crate::sample::{Direction, Sample};
-use engine::connections::fan_out::Merge;
+use crate::sample::Sample;
+use engine::connections::fan_out::{Coverage, Merge};
 use engine::{Args, Command, CommandError, CommandResult, Context, Request};
 use resp::Value;
 use resp::reply::Writer;
 use spec::{Arg, CommandSpec, Flag, ReplyShape};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 type Parser = for<'a> fn(&Args<'a>) -> Result<Selection<'a>, Error>;
 
-const FLAGS: &[Flag] = &[Flag::ReadOnly, Flag::WholeKeyspace];
+const FLAGS: &[Flag] = &[Flag::ReadOnly, Flag::EntersShards];
 const FILTER: Arg = Arg::bytes("filterExpr").multiple();
 const LABEL_CHOICE: Arg = Arg::one_of(
     "labels",
@@ -53,6 +51,29 @@ pub(super) const QUERYINDEX: Command = command(
     |cx, args| {
         run(cx, args, selection::keys, |parts, request, out| {
             merge(selection::keys, &parts, request, out)
+        })
+    },
+);
+
+pub(super) const QUERYLABELS: Command = command(
+    CommandSpec {
+        name: "ts.querylabels",
+        since: "8.10.0",
+        summary: "Returns the label names, or the values of one label, of the time series that match a filter.",
+        complexity: "That of TS.QUERYINDEX. Without a filter, O(N) in the number of labels of all series.",
+        args: &[
+            Arg::one_of(
+                "subtype",
+                &[Arg::word("labels", "LABELS"), Arg::bytes("label").token("VALUES")],
+            ),
+            FILTER.token("FILTER").optional(),
+        ],
+        reply: &[ReplyShape::Array("The distinct names or values.")],
+        ..QUERYINDEX.spec
+    },
+    |cx, args| {
+        run(cx, args, selection::labels, |parts, request, out| {
+            merge(selection::labels, &parts, request, out)
         })
     },
 );
@@ -92,6 +113,7 @@ pub(super) const MRANGE: Command = command(
             AGGREGATION,
             FILTER.token("FILTER"),
             GROUPBY,
+            Arg::word("excludeempty", "EXCLUDEEMPTY").optional(),
         ],
         reply: &[
             ReplyShape::Array("In RESP2, for each series or group: its name, labels and samples."),
@@ -120,10 +142,19 @@ pub(super) const MREVRANGE: Command = command(
     },
 );
 
+/// A series at the time of a query.
+struct Snapshot {
+    key: Key,
+    series: Shared,
+    /// The open bucket of the rule that writes to the series, if LATEST applies.
+    latest: Option<Sample>,
+}
+
 fn run(cx: &mut Context<'_>, args: &Args<'_>, parse: Parser, merge: Merge) -> CommandResult {
     let selection = parse(args)?;
     cx.fan_out(args.request(), merge, |cx, coverage| {
-        let matches = collect(cx, args, &selection, |key| coverage.contains(key))?;
+        let Some(snapshots) = snapshots(cx, &selection, coverage)? else { return Ok(()) };
+        let matches = project(cx, args.request(), &selection, snapshots)?;
         if coverage.is_partial() {
             partial::encode(&mut cx.reply, &matches);
         } else {
@@ -145,43 +176,63 @@ fn merge(
     Ok(())
 }
 
-/// Returns the results of the local series whose keys `is_included` accepts, in the order of their keys.
-fn collect(
+/// Returns the local series that match, in the order of their keys, or `None` if the request is parked.
+fn snapshots(
     cx: &mut Context<'_>,
-    args: &Args<'_>,
+    Selection { filter, projection, .. }: &Selection<'_>,
+    coverage: &Coverage,
+) -> Result<Option<Vec<Snapshot>>, CommandError> {
+    // The source of a compaction can be in any shard.
+    let includes_latest = projection.includes_latest();
+    let Some(keys) = index::lock_candidates(cx, filter, includes_latest)? else { return Ok(None) };
+    let reads_samples = !matches!(projection, Projection::Key | Projection::Labels(_));
+    let take = |key: Key| {
+        let series =
+            Shared::of(cx.keys.peek(&key)?).filter(|series| filter.matches(&series.labels))?;
+        if reads_samples {
+            // This counts a hit and updates the access clock.
+            cx.keys.find(&key);
+        }
+        Some(Snapshot { latest: latest(&mut cx.keys, &key, &series, includes_latest), key, series })
+    };
+    let snapshots =
+        keys.into_iter().filter(|key| coverage.contains(key)).filter_map(take).collect();
+    cx.unlock_shards();
+    Ok(Some(snapshots))
+}
+
+/// Returns the result for each series that the reply includes.
+fn project(
+    cx: &Context<'_>,
+    request: Request<'_>,
     selection: &Selection<'_>,
-    is_included: impl Fn(&[u8]) -> bool,
-) -> Result<Vec<Match>, CommandError> {
-    let data = cx.node.data();
-    let state = data.extensions.state::<State>().ok_or(CommandError::Internal)?;
-    cx.keys.release();
+    mut snapshots: Vec<Snapshot>,
+) -> Result<Vec<Match>, Error> {
+    let is_readable = |one: &Snapshot| cx.may_read(request, &one.key);
+    match selection.projection {
+        // Like KEYS, TS.QUERYINDEX returns names regardless of key permissions.
+        Projection::Key => {}
+        Projection::Labels(label) => {
+            snapshots.retain(is_readable);
+            return Ok(distinct(&snapshots, label));
+        }
+        _ if snapshots.iter().all(is_readable) => {}
+        _ => return Err(Error::Permission),
+    }
     let needs_labels = selection.grouping.is_some()
         || !matches!(&selection.labels, LabelChoice::Selected(names) if names.is_empty());
     let (mut matches, mut budget) = (Vec::new(), EmptyBudget::default());
-    for key in state.candidates(&data.keyspace, cx.keys.db, &selection.filter) {
-        cx.keys.release();
-        let is_read = !matches!(selection.projection, Projection::Key);
-        let entry = if is_read { cx.keys.find(&key) } else { cx.keys.peek(&key) };
-        let series =
-            entry.and_then(Shared::of).filter(|series| selection.filter.matches(&series.labels));
-        let Some(series) = series.filter(|_| is_included(&key)) else { continue };
-        // Like KEYS, TS.QUERYINDEX returns names regardless of key permissions.
-        if is_read && !cx.may_read(args.request(), &key) {
-            return Err(Error::Permission.into());
-        }
+    for Snapshot { key, series, latest } in snapshots {
         let rows = match &selection.projection {
-            Projection::Key => Rows::default(),
-            Projection::Last { includes_latest } => {
-                latest(&mut cx.keys, &key, &series, *includes_latest)
-                    .or(series.samples.last())
-                    .into_iter()
-                    .collect()
+            Projection::Key | Projection::Labels(_) => Rows::default(),
+            Projection::Last { .. } => latest.or(series.samples.last()).into_iter().collect(),
+            Projection::Range { query, excludes_empty } => {
+                let rows = query.run(&series, latest, &mut budget)?;
+                if *excludes_empty && rows.timestamps.is_empty() {
+                    continue;
+                }
+                rows
             }
-            Projection::Range(query) => query.run(
-                &series,
-                latest(&mut cx.keys, &key, &series, query.includes_latest),
-                &mut budget,
-            )?,
         };
         let labels = if needs_labels { series.labels.clone() } else { Labels::default() };
         matches.push(Match { key: (*key).into(), labels, rows });
@@ -189,118 +240,14 @@ fn collect(
     Ok(matches)
 }
 
-/// Writes the reply from the results of all series, which are in the order of their keys.
-fn write(out: &mut Writer<'_>, selection: &Selection<'_>, matches: &[Match]) {
-    match (&selection.projection, selection.grouping) {
-        (Projection::Key, _) => {
-            out.set(matches.len());
-            matches.iter().for_each(|one| out.bulk(&one.key));
-        }
-        (Projection::Last { .. }, _) => {
-            reply::items(out, matches.len());
-            for one in matches {
-                reply::item(out, &one.key, 2);
-                write_labels(out, &selection.labels, &one.labels);
-                reply::row(out, one.rows.iter().next());
-            }
-        }
-        (Projection::Range(query), None) => {
-            reply::items(out, matches.len());
-            for one in matches {
-                reply::item(out, &one.key, 2 + usize::from(out.is_resp3()));
-                write_labels(out, &selection.labels, &one.labels);
-                write_metadata(
-                    out,
-                    "aggregators",
-                    query.aggregators().iter().map(|one| one.name().as_bytes()),
-                );
-                reply::rows(out, &one.rows);
-            }
-        }
-        (Projection::Range(query), Some(grouping)) => {
-            write_groups(out, &selection.labels, query, grouping, matches)
-        }
-    }
-}
-
-fn write_groups(
-    out: &mut Writer<'_>,
-    choice: &LabelChoice<'_>,
-    query: &Query,
-    grouping: Grouping<'_>,
-    matches: &[Match],
-) {
-    let mut groups = BTreeMap::<&[u8], Vec<&Match>>::new();
-    for one in matches {
-        if let Some(value) = one.labels.get(grouping.label) {
-            groups.entry(value).or_default().push(one);
-        }
-    }
-    reply::items(out, groups.len());
-    for (value, members) in groups {
-        let keys: Vec<&[u8]> = members.iter().map(|one| &*one.key).collect();
-        let (reducer, sources) = (grouping.reducer.name().as_bytes(), keys.join(&b','));
-        let labels =
-            [(grouping.label, value), (b"__reducer__", reducer), (b"__source__", &sources)];
-        // In RESP3, the metadata replaces the last two labels.
-        let count =
-            if out.is_resp3() && matches!(choice, LabelChoice::All) { 1 } else { labels.len() };
-        reply::item(
-            out,
-            &[grouping.label, b"=", value].concat(),
-            if out.is_resp3() { 4 } else { 2 },
-        );
-        write_labels(out, choice, &labels.into_iter().take(count).collect());
-        write_metadata(out, "reducers", [reducer].into_iter());
-        write_metadata(out, "sources", keys.into_iter());
-        reply::rows(out, &reduce(&members, grouping, query));
-    }
-}
-
-/// Combines the values that have the same timestamp.
-fn reduce(members: &[&Match], Grouping { reducer, .. }: Grouping<'_>, query: &Query) -> Rows {
-    let rows = members.iter().flat_map(|one| one.rows.timestamps.iter().zip(&one.rows.values));
-    let mut samples: Vec<_> = rows.map(|(&at, &value)| Sample { at, value }).collect();
-    samples.sort_by_key(
-        |sample| if query.direction == Direction::Forward { sample.at } else { !sample.at },
-    );
-    let combine = |same: &[Sample]| {
-        let (mut accumulator, mut has_result) = (Accumulator::new(reducer), reducer.is_count());
-        for sample in same.iter().filter(|sample| reducer.accepts(sample.value)) {
-            accumulator.add(reducer, *sample);
-            has_result = true;
-        }
-        Sample {
-            at: same[0].at,
-            value: if has_result { accumulator.result(reducer) } else { f64::NAN },
-        }
-    };
-    samples.chunk_by(|one, other| one.at == other.at).take(query.count).map(combine).collect()
-}
-
-fn write_labels(out: &mut Writer<'_>, choice: &LabelChoice<'_>, labels: &Labels) {
-    let all = || labels.iter().map(|(name, value)| (name, Some(value)));
-    match choice {
-        LabelChoice::All => reply::labels(out, all()),
-        LabelChoice::Selected(names) => {
-            let find = |name| {
-                all().find(|(other, _)| other.eq_ignore_ascii_case(name)).unwrap_or((name, None))
-            };
-            reply::labels(out, names.iter().copied().map(find));
-        }
-    }
-}
-
-/// Writes a named list, which only RESP3 replies have.
-fn write_metadata<'a>(
-    out: &mut Writer<'_>,
-    name: &str,
-    list: impl ExactSizeIterator<Item = &'a [u8]>,
-) {
-    if out.is_resp3() {
-        out.map(1);
-        out.bulk(name);
-        out.array(list.len());
-        list.for_each(|item| out.bulk(item));
-    }
+/// Returns the distinct values of `label`, or else the distinct names of all labels, as the keys of matches.
+fn distinct(snapshots: &[Snapshot], label: Option<&[u8]>) -> Vec<Match> {
+    let pairs = snapshots.iter().flat_map(|one| one.series.labels.iter());
+    let texts = pairs.filter_map(|(name, value)| match label {
+        Some(label) => (name == label).then_some(value),
+        None => Some(name),
+    });
+    let named =
+        |text: &[u8]| Match { key: text.into(), labels: Labels::default(), rows: Rows::default() };
+    texts.collect::<BTreeSet<_>>().into_iter().map(named).collect()
 }

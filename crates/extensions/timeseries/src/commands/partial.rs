@@ -8,7 +8,7 @@ use crate::labels::Labels;
 use resp::Value;
 use resp::reply::Writer;
 
-/// The result for one series.
+/// The result for one series. For TS.QUERYLABELS, `key` is the name or value of a label.
 pub(super) struct Match {
     pub(super) key: Box<[u8]>,
     pub(super) labels: Labels,
@@ -49,5 +49,7 @@ pub(super) fn decode(parts: &[Value]) -> Option<Vec<Match>> {
         }
     }
     matches.sort_by(|one, other| one.key.cmp(&other.key));
+    // Several shards can return the same label to TS.QUERYLABELS.
+    matches.dedup_by(|one, other| one.key == other.key);
     Some(matches)
 }

@@ -14,6 +14,9 @@ use crate::series::Series;
 use engine::{Args, Command, CommandResult, Context, Keys};
 use spec::{Category, CommandSpec, Flag, ReplyShape};
 
+/// The length above which a series is read without the lock of its shard. A concurrent write then copies one chunk.
+const LOCKED_SAMPLES_MAX: usize = 50_000;
+
 pub(super) const GET: Command = command(
     CommandSpec {
         name: "ts.get",
@@ -84,6 +87,10 @@ fn range(cx: &mut Context<'_>, args: &mut Args<'_>, direction: Direction) -> Com
     let series = links::read(&mut cx.keys, key)?;
     let query = Query::parse(&Keywords::new(cx, args), direction)?;
     let latest = latest(&mut cx.keys, key, &series, query.includes_latest);
+    // The lookup of the source can delete an expired key, which has to be logged under the lock.
+    if !query.includes_latest && series.samples.len() > LOCKED_SAMPLES_MAX {
+        cx.unlock_key();
+    }
     reply::rows(&mut cx.reply, &query.run(&series, latest, &mut EmptyBudget::default())?);
     Ok(())
 }

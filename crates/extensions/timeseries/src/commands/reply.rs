@@ -45,7 +45,9 @@ pub(super) fn row(reply: &mut Writer<'_>, row: Option<(Timestamp, &[f64])>) {
     let Some((at, values)) = row else { return reply.array(0) };
     reply.array(1 + values.len());
     reply.integer(at);
-    values.iter().for_each(|value| write_value(reply, *value));
+    for value in values {
+        write_value(reply, *value);
+    }
 }
 
 pub(super) fn rows(reply: &mut Writer<'_>, rows: &Rows) {

@@ -103,7 +103,7 @@ fn delete_rule(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(Error::NoRule.into());
     }
     links::edit(&mut cx.keys, source, |series| {
-        series.rules.retain(|rule| *rule.destination != *destination)
+        series.rules.retain(|rule| *rule.destination != *destination);
     });
     links::edit(&mut cx.keys, destination, |series| series.source = None);
     cx.effects.changed(cx.keys.db, source, Event::Extension(&"ts.deleterule:src"));

@@ -12,7 +12,8 @@ use engine::Args;
 const SELECTED_LABELS_MAX: usize = 50;
 
 /// The keywords that end the names after `SELECTED_LABELS`.
-const AFTER_SELECTED_LABELS: [&str; 9] = [
+const AFTER_SELECTED_LABELS: [&str; 10] = [
+    "EXCLUDEEMPTY",
     "WITHLABELS",
     "AGGREGATION",
     "LIMIT",
@@ -35,22 +36,43 @@ pub(super) enum LabelChoice<'a> {
 pub(super) struct Grouping<'a> {
     pub(super) label: &'a [u8],
     pub(super) reducer: Aggregator,
+    /// The order of the rows of a group.
+    pub(super) direction: Direction,
+    /// The maximum number of rows of a group.
+    pub(super) count: usize,
 }
 
 /// What a command reads from each series.
-pub(super) enum Projection {
+pub(super) enum Projection<'a> {
     /// Only the key.
     Key,
+    /// The values of the given label, or else the names of all labels.
+    Labels(Option<&'a [u8]>),
     Last {
         includes_latest: bool,
     },
-    Range(Query),
+    Range {
+        query: Query,
+        /// Whether series without rows are omitted.
+        excludes_empty: bool,
+    },
+}
+
+impl Projection<'_> {
+    /// Returns whether the request has the LATEST option.
+    pub(super) fn includes_latest(&self) -> bool {
+        match self {
+            Projection::Key | Projection::Labels(_) => false,
+            Projection::Last { includes_latest } => *includes_latest,
+            Projection::Range { query, .. } => query.includes_latest,
+        }
+    }
 }
 
 /// A parsed request.
 pub(super) struct Selection<'a> {
     pub(super) filter: Filter<'a>,
-    pub(super) projection: Projection,
+    pub(super) projection: Projection<'a>,
     pub(super) labels: LabelChoice<'a>,
     pub(super) grouping: Option<Grouping<'a>>,
 }
@@ -60,6 +82,24 @@ impl<'a> Selection<'a> {
     pub(super) fn of_keys(keywords: &Keywords<'a>) -> Result<Selection<'a>, Error> {
         let (filter, labels) = (Filter::parse(&keywords.words)?, LabelChoice::Selected(Vec::new()));
         Ok(Selection { filter, projection: Projection::Key, labels, grouping: None })
+    }
+
+    /// Parses the arguments of TS.QUERYLABELS.
+    pub(super) fn of_labels(keywords: &Keywords<'a>) -> Result<Selection<'a>, Error> {
+        let (label, rest) = match &keywords.words[..] {
+            [subtype, rest @ ..] if is(subtype, "LABELS") => (None, rest),
+            [subtype, label, rest @ ..] if is(subtype, "VALUES") => (Some(*label), rest),
+            [subtype] if is(subtype, "VALUES") => return Err(keywords.arity()),
+            _ => return Err(Error::Subtype),
+        };
+        let filter = match rest {
+            [] => Filter::default(),
+            [keyword, ..] if !is(keyword, "FILTER") => return Err(Error::ExpectedFilter),
+            [_] => return Err(Error::NoPredicates),
+            [_, predicates @ ..] => Filter::parse(predicates)?,
+        };
+        let (projection, labels) = (Projection::Labels(label), LabelChoice::Selected(Vec::new()));
+        Ok(Selection { filter, projection, labels, grouping: None })
     }
 
     /// Parses the arguments of TS.MGET.
@@ -75,11 +115,17 @@ impl<'a> Selection<'a> {
         keywords: &Keywords<'a>,
         direction: Direction,
     ) -> Result<Selection<'a>, Error> {
-        let query = Query::parse(keywords, direction)?;
+        let mut query = Query::parse(keywords, direction)?;
         let start = keywords.find("FILTER").ok_or(Error::MissingFilter)? + 1;
         let labels = label_choice(keywords)?;
         let end = keywords.find("GROUPBY").unwrap_or(keywords.words.len());
-        let filter = match keywords.words.get(start..end) {
+        // The option can precede or follow the predicates. After GROUPBY, it is the name of a label.
+        let exclusion = keywords.find("EXCLUDEEMPTY").filter(|at| *at != end + 1);
+        if exclusion.is_some() && end < keywords.words.len() {
+            return Err(Error::GroupOfNonEmpty);
+        }
+        let predicates_end = if exclusion == Some(end - 1) { end - 1 } else { end };
+        let filter = match keywords.words.get(start..predicates_end) {
             None => return Err(Error::GroupBeforeFilter),
             Some([]) => return Err(Error::EmptyFilter),
             Some(predicates) => Filter::parse(predicates)?,
@@ -95,16 +141,26 @@ impl<'a> Selection<'a> {
                 if query.aggregators().len() > 1 {
                     return Err(Error::GroupOfSeveralAggregators);
                 }
-                Some(Grouping { label, reducer })
+                let grouping = Grouping { label, reducer, direction, count: query.count };
+                // As in Redis, the members of a group are always aggregated in ascending order.
+                if direction == Direction::Reverse && query.aggregation.is_some() {
+                    (query.direction, query.count) = (Direction::Forward, usize::MAX);
+                }
+                Some(grouping)
             }
             _ => return Err(keywords.arity()),
         };
-        Ok(Selection { filter, projection: Projection::Range(query), labels, grouping })
+        let projection = Projection::Range { query, excludes_empty: exclusion.is_some() };
+        Ok(Selection { filter, projection, labels, grouping })
     }
 }
 
 pub(super) fn keys<'a>(args: &Args<'a>) -> Result<Selection<'a>, Error> {
     Selection::of_keys(&Keywords::of("ts.queryindex", args))
+}
+
+pub(super) fn labels<'a>(args: &Args<'a>) -> Result<Selection<'a>, Error> {
+    Selection::of_labels(&Keywords::of("ts.querylabels", args))
 }
 
 pub(super) fn last<'a>(args: &Args<'a>) -> Result<Selection<'a>, Error> {
