@@ -9,6 +9,8 @@ mod remove;
 mod reply;
 mod scalar;
 mod set;
+#[cfg(test)]
+mod tests;
 
 use crate::error::JsonError;
 use crate::location::{Location, edit_order};

@@ -3,6 +3,9 @@
 //! A value of up to 8 KB is packed bytes, which an edit rewrites. A larger container is a [`Tree`] and a larger string
 //! has its own buffer; both are shared copy-on-write, so that `Clone` is O(1). They become packed again below 4 KB.
 
+#[cfg(test)]
+mod tests;
+
 use crate::location::Step;
 use crate::number::Number;
 use crate::packed::{self, Shape};

@@ -21,7 +21,7 @@ mod value;
 pub use document::Document;
 pub use number::{Number, Precision};
 pub use parse::SyntaxError;
-pub use path::{Budget, BudgetExceeded, Path, PathError};
+pub use path::{Budget, BudgetExceeded, Path, PathError, Query};
 pub use store::root_of;
 pub use value::{Container, Items, Value};
 

@@ -71,7 +71,7 @@ impl<'a> Plan<'a> {
                 Operation::Edit(edit) => document.apply(&location, &edit),
                 Operation::Replace(new) => document.apply(&location, &Edit::Replace(new.root())),
                 Operation::Add(name, new) => {
-                    document.apply(&location, &Edit::Add(name, new.root()))
+                    document.apply(&location, &Edit::Add(name, new.root()));
                 }
             }
         }

@@ -108,7 +108,7 @@ fn insert(
     let documents = (0..args.left()).map(|_| Ok(Document::parse(text(args)?, None)?));
     let documents = documents.collect::<Result<Vec<_>, CommandError>>()?;
     let values: Vec<_> = documents.iter().map(Document::root).collect();
-    let depth = values.iter().map(|value| value.depth()).max().unwrap_or(0);
+    let depth = documents.iter().map(|one| one.root().depth()).max().unwrap_or(0);
     let update = Update { event, moves_items: index.is_some() };
     let results = update.run(cx, (key, path), |target, plan| {
         let Some(len) = target.value.array().map(Container::len) else { return Ok(None) };
@@ -146,9 +146,9 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let results = update.run(cx, (key, path), |target, plan| {
         Ok(target.value.array().map(|array| {
             let at = position(index, array.len(), array.len().saturating_sub(1));
-            let element = array.get(at)?;
-            plan.push(target.location, Edit::Splice(at..at + 1, &[]));
-            Some(Document::from(element))
+            // As in Redis, popping an empty array counts as a change.
+            plan.push(target.location, Edit::Splice(at..array.len().min(at + 1), &[]));
+            array.get(at).map(Document::from)
         }))
     })?;
     let elements = if Path::is_legacy(path) {

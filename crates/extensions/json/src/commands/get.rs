@@ -3,8 +3,8 @@
 use super::reply::{self, Format, Limit};
 use super::{KEY, PATH, READ, optional_path, text};
 use crate::error::JsonError;
-use crate::path::{Budget, Path};
-use crate::print::Style;
+use crate::path::{Budget, Matches, Outcome, Path, Query};
+use crate::print::{Printer, Style};
 use crate::store;
 use crate::value::Value;
 use engine::reply_size::ReplySizeLimit;
@@ -100,22 +100,31 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         reply.array(paths.len());
         for path in paths {
             // In Redis, an invalid path has no matches in this format.
-            let matches = Path::parse(path).ok().map(|path| path.select(root, budget));
-            let matches = matches.transpose()?.unwrap_or_default();
+            let query = Query::parse(path).ok();
+            let outcome = query.as_ref().map(|query| query.evaluate(root, budget)).transpose()?;
+            let matches = outcome.as_ref().map(Outcome::values).unwrap_or_default();
             reply.array(matches.len());
             matches.into_iter().try_for_each(|value| limit.value(reply, value, format, style))?;
         }
         Ok(())
     } else if let [path] = *paths {
-        let matches = Path::parse(path)?.select(root, budget)?;
-        if Path::is_legacy(path) {
-            let first = *matches.first().ok_or(JsonError::NoPath)?;
-            limit.text(reply, style, |printer| printer.value(first))
-        } else {
-            limit.text(reply, style, |printer| printer.array(matches.into_iter()))
+        let query = Query::parse(path)?;
+        let outcome = query.evaluate(root, budget)?;
+        let matches = outcome.values();
+        if query.is_legacy() && matches.is_empty() {
+            return Err(JsonError::NoPath.into());
         }
+        limit.text(reply, style, |printer| print(printer, matches, query.is_legacy()))
     } else {
         several_paths(reply, root, &paths, style)
+    }
+}
+
+/// Prints the first match of a legacy path, or an array of all matches.
+fn print(printer: &mut Printer<'_>, matches: Matches<'_>, is_legacy: bool) {
+    match matches.first() {
+        Some(&first) if is_legacy => printer.value(first),
+        _ => printer.array(matches.into_iter()),
     }
 }
 
@@ -127,21 +136,21 @@ fn several_paths(
     style: Style<'_>,
 ) -> CommandResult {
     let is_legacy = paths.iter().all(|path| Path::is_legacy(path));
-    let (mut seen, mut members) = (ahash::AHashSet::new(), Vec::new());
-    let budget = &mut Budget::for_document(root);
-    for &text in paths.iter().filter(|&&text| seen.insert(text)) {
-        if let Ok(path) = Path::parse(text) {
-            let matches = path.select(root, budget)?;
-            if is_legacy && matches.is_empty() {
-                return Err(JsonError::NoPath.into());
-            }
-            members.push((text.as_bytes(), matches));
+    let mut seen = ahash::AHashSet::new();
+    let distinct = paths.iter().filter(|&&text| seen.insert(text));
+    let queries: Vec<_> =
+        distinct.filter_map(|text| Some((text, Query::parse(text).ok()?))).collect();
+    let (budget, mut members) = (&mut Budget::for_document(root), Vec::new());
+    for (text, query) in &queries {
+        let (outcome, is_legacy) = (query.evaluate(root, budget)?, is_legacy && query.is_legacy());
+        if is_legacy && outcome.values().is_empty() {
+            return Err(JsonError::NoPath.into());
         }
+        members.push((text.as_bytes(), (outcome, is_legacy)));
     }
     Limit::new(reply, root).text(reply, style, |printer| {
-        printer.object(members.into_iter(), |printer, matches| match matches.first() {
-            Some(&first) if is_legacy => printer.value(first),
-            _ => printer.array(matches.into_iter()),
+        printer.object(members.into_iter(), |printer, (outcome, is_legacy)| {
+            print(printer, outcome.values(), is_legacy);
         });
     })
 }
@@ -149,20 +158,22 @@ fn several_paths(
 fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let text = args.arguments().last().unwrap_or_default();
     let text = str::from_utf8(text).map_err(|_| JsonError::Utf8)?;
-    let (path, mut growth) = (Path::parse(text), ReplySizeLimit::from(cx.reply.position()));
+    let (query, mut growth) = (Query::parse(text), ReplySizeLimit::from(cx.reply.position()));
     cx.reply.array(args.left() - 1);
     while args.left() > 1 {
         growth.check(cx.node, &cx.session.info, cx.reply.position())?;
-        let (Ok(Some(root)), Ok(path)) = (store::read(&mut cx.keys, args.key()?), &path) else {
+        let (Ok(Some(root)), Ok(query)) = (store::read(&mut cx.keys, args.key()?), &query) else {
             cx.reply.null();
             continue;
         };
-        let matches = path.select(root, &mut Budget::for_document(root))?;
-        let (limit, style) = (Limit::new(&cx.reply, root), Style::default());
-        match (Path::is_legacy(text), matches.first().copied()) {
-            (false, _) => limit.text(&mut cx.reply, style, |out| out.array(matches.into_iter()))?,
-            (true, Some(first)) => limit.text(&mut cx.reply, style, |out| out.value(first))?,
-            (true, None) => cx.reply.null(),
+        let outcome = query.evaluate(root, &mut Budget::for_document(root))?;
+        let (matches, limit) = (outcome.values(), Limit::new(&cx.reply, root));
+        if query.is_legacy() && matches.is_empty() {
+            cx.reply.null();
+        } else {
+            limit.text(&mut cx.reply, Style::default(), |out| {
+                print(out, matches, query.is_legacy());
+            })?;
         }
     }
     Ok(())
@@ -174,8 +185,10 @@ fn resp(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.null();
         return Ok(());
     };
-    let matches = Path::parse(path)?.select(root, &mut Budget::for_document(root))?;
-    if Path::is_legacy(path) {
+    let query = Query::parse(path)?;
+    let outcome = query.evaluate(root, &mut Budget::for_document(root))?;
+    let matches = outcome.values();
+    if query.is_legacy() {
         reply::bracketed(&mut cx.reply, *matches.first().ok_or(JsonError::NoPath)?);
         return Ok(());
     }

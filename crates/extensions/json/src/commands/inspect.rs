@@ -5,12 +5,11 @@
 use super::reply::{self, Limit};
 use super::{KEY, PATH, READ, arity, optional_path, signed, text};
 use crate::error::JsonError;
-use crate::path::{Budget, Path};
+use crate::path::{Budget, Matches, Path, PathError};
 use crate::store;
 use crate::value::{Container, Value};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::reply::Writer;
-use smallvec::SmallVec;
 use spec::{Arg, BeginSearch, CommandSpec, FindKeys, KeyFlag, KeySpec, ReplyShape};
 
 const fn command(
@@ -56,16 +55,19 @@ pub(super) const DEBUG: Command = Command {
     subcommands: &[],
 };
 
-type Matches<'a> = SmallVec<[Value<'a>; 2]>;
-
 fn select<'a>(root: Value<'a>, path: &str) -> Result<Matches<'a>, CommandError> {
     Ok(Path::parse(path)?.select(root, &mut Budget::for_document(root))?)
 }
 
 /// Returns the first match of a legacy path, for the commands that treat an invalid path as a missing one.
 fn first<'a>(root: Option<Value<'a>>, path: &str) -> Result<Option<Value<'a>>, CommandError> {
-    let (Some(root), Ok(path)) = (root, Path::parse(path)) else { return Ok(None) };
-    Ok(path.select(root, &mut Budget::for_document(root))?.first().copied())
+    match (root, Path::parse(path)) {
+        (Some(root), Ok(path)) => {
+            Ok(path.select(root, &mut Budget::for_document(root))?.first().copied())
+        }
+        (Some(_), Err(error @ PathError::Projection)) => Err(error.into()),
+        _ => Ok(None),
+    }
 }
 
 fn type_of(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -87,10 +87,10 @@ fn clear(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                 packed::push_number(&mut empty, Number::Integer(0));
             }
             Value::Array(all) if !all.is_empty() => {
-                packed::push_header(&mut empty, Shape::Array, 0, 0)
+                packed::push_header(&mut empty, Shape::Array, 0, 0);
             }
             Value::Object(all) if !all.is_empty() => {
-                packed::push_header(&mut empty, Shape::Object, 0, 0)
+                packed::push_header(&mut empty, Shape::Object, 0, 0);
             }
             _ => return Ok(()),
         }

@@ -3,7 +3,7 @@
 use super::{GROW, KEY, PATH, Update, WRITE, reply, text};
 use crate::document::{Document, Edit};
 use crate::error::JsonError;
-use crate::location::resolve;
+use crate::location::{Location, resolve};
 use crate::number::{Number, Precision};
 use crate::path::Path;
 use crate::print::{Printer, Style};
@@ -92,9 +92,10 @@ fn calculate(
         Value::Number(number) => Ok(number),
         _ => Err(JsonError::Operand),
     });
+    let mut arrays = IntegerArrays::default();
     let results = Update { event, moves_items: false }.run(cx, (key, path), |target, plan| {
         let Value::Number(old) = target.value else { return Ok(None) };
-        let new = Value::Number(result(target, old, operand?, operation)?);
+        let new = Value::Number(result(target, old, operand?, operation, &mut arrays)?);
         plan.push(target.location, Edit::Replace(new));
         Ok(Some(new))
     })?;
@@ -112,17 +113,35 @@ fn calculate(
     Ok(())
 }
 
+/// Determines whether a number is in an array of integers, scanning the array once for consecutive matches.
+#[derive(Default)]
+struct IntegerArrays {
+    last: Option<(Location, bool)>,
+}
+
+impl IntegerArrays {
+    fn contain(&mut self, target: Target<'_>) -> bool {
+        let Some((_, parent)) = target.location.split_last() else { return false };
+        self.last.take_if(|(last, _)| last != parent);
+        let scan = || {
+            let is_integer = |value| matches!(value, Value::Number(one) if one.to_i128().is_some());
+            let array = resolve(target.root, parent).and_then(Value::array);
+            (parent.to_vec(), array.is_some_and(|array| array.values().all(is_integer)))
+        };
+        self.last.get_or_insert_with(scan).1
+    }
+}
+
 fn result(
     target: Target<'_>,
     old: Number,
     operand: Number,
     (integers, floats): Operation,
+    arrays: &mut IntegerArrays,
 ) -> Result<Number, JsonError> {
     let array = || resolve(target.root, target.location.split_last()?.1)?.array();
     // In Redis, only the elements of an array of integers have exact arithmetic above `i64::MAX`.
-    let is_integer =
-        |value: Value<'_>| matches!(value, Value::Number(one) if one.to_i128().is_some());
-    let has_wide_range = || array().is_some_and(|array| array.values().all(is_integer));
+    let mut has_wide_range = || arrays.contain(target);
     if let (Some(left), Some(right)) = (old.to_i128(), operand.to_i128())
         && (matches!((old, operand), (Number::Integer(_), Number::Integer(_))) || has_wide_range())
     {

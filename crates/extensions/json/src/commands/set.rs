@@ -24,6 +24,7 @@ const PRECISIONS: &[Arg] = &[
 
 const ROW: CommandSpec = CommandSpec {
     complexity: "O(M+N), where M is the size of the values that are visited or replaced and N that of the new values.",
+    keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
     reply: &[ReplyShape::Status("OK"), ReplyShape::Null("Nothing was stored.")],
     ..GROW
 };
@@ -51,7 +52,7 @@ pub(super) const MSET: Command = Command {
         name: "json.mset",
         since: "2.6.0",
         summary: "Atomically sets values in one or more keys.",
-        keys: &[KeySpec::range(1, -1, 3, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
+        keys: &[KeySpec::range(1, -1, 3, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()],
         reply: &[ReplyShape::Status("OK")],
         ..ROW

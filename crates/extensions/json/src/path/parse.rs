@@ -4,26 +4,21 @@
 
 #![deny(clippy::indexing_slicing)]
 
-use super::filter::{Filter, Operand, Operator};
+mod operators;
+
+use super::expression::Expression;
+use super::relation::Relation;
 use super::{Name, Segment};
-use crate::document::Document;
-use crate::number::Number;
-use crate::value::Value;
-use std::sync::OnceLock;
+use operators::AFTER_OPERAND;
 
 /// The maximum number of segments, in a path and all of its filters together. Bounds the recursion of an evaluation.
 const SEGMENTS_MAX: usize = 256;
-/// The maximum nesting of filters and parentheses.
-const NESTING_MAX: usize = 32;
-/// The maximum number of regular expressions in a path.
-const PATTERNS_MAX: usize = 32;
 
 const NAME: &str = "<string>, '*'";
 const AFTER_SEGMENT: &str = "EOI, '..'";
-const SELECTOR: &str = "'<string>[,<string>,...]', '<number>', right_range, all_range, '*'";
+const SELECTOR: &str = "'<string>[,<string>,...]', '<number>', ['start:end:steps'], '*'";
 const OPERAND: &str = "decimal, from_current, from_root, boolean_true, boolean_false, null";
-const CONDITION: &str = "'[?(filter_expression)]'";
-const AFTER_OPERAND: &str = "ge, gt, le, lt, eq, ne, re, and, or";
+const RANGE: &str = "['start:end:steps']";
 const NUMBER: &str = "'<number>'";
 
 /// The reason why a path is rejected.
@@ -42,21 +37,31 @@ pub enum PathError {
     /// The path exceeds a limit.
     #[error("ERR path is too complex: it has more than {0} {1}")]
     TooComplex(usize, &'static str),
+    /// The path computes a value, so it has no location in the document.
+    #[error("ERR projection expressions are supported only by JSON.GET, JSON.MGET and JSON.RESP")]
+    Projection,
 }
 
 /// Parses a path that starts with `$`.
-pub(super) fn parse(text: &str) -> Result<Vec<Segment>, PathError> {
-    let mut parser = Parser { text, at: 1, segments: 0, nesting: 0, patterns: 0 };
-    let segments = parser.segments()?;
-    if parser.peek().is_some() { Err(parser.expected(AFTER_SEGMENT)) } else { Ok(segments) }
+pub(super) fn path(text: &str) -> Result<Vec<Segment>, PathError> {
+    let mut parser = Parser { text, at: 1, ..Parser::default() };
+    parser.segments().and_then(|segments| parser.finish(segments))
 }
 
+/// Parses a projection, which can also be a path in parentheses.
+pub(super) fn projection(text: &str) -> Result<Expression, PathError> {
+    let mut parser = Parser { text, ..Parser::default() };
+    parser.sum(OPERAND).and_then(|expression| parser.finish(expression))
+}
+
+#[derive(Clone, Copy, Default)]
 struct Parser<'a> {
     text: &'a str,
     at: usize,
     segments: usize,
     nesting: usize,
     patterns: usize,
+    operations: usize,
 }
 
 fn is_name_byte(byte: u8) -> bool {
@@ -87,6 +92,21 @@ impl<'a> Parser<'a> {
         self.rest().first().copied()
     }
 
+    /// Skips spaces and returns the bytes after them for which `holds` is true, without consuming those.
+    fn peek_while(&mut self, holds: impl Fn(u8) -> bool) -> &'a [u8] {
+        self.peek();
+        let mut ahead = *self;
+        ahead.take_while(holds)
+    }
+
+    fn require(&mut self, token: &str, expected: &'static str) -> Result<(), PathError> {
+        if self.accept(token) { Ok(()) } else { Err(self.expected(expected)) }
+    }
+
+    fn finish<T>(&mut self, parsed: T) -> Result<T, PathError> {
+        if self.peek().is_some() { Err(self.expected(AFTER_SEGMENT)) } else { Ok(parsed) }
+    }
+
     fn accept(&mut self, token: &str) -> bool {
         let is_next = self.peek().is_some() && self.rest().starts_with(token.as_bytes());
         self.at += if is_next { token.len() } else { 0 };
@@ -97,22 +117,28 @@ impl<'a> Parser<'a> {
         PathError::Syntax { at: self.at, expected }
     }
 
-    /// Parses the segments after `$` or `@`. The first name needs no dot.
+    /// Parses the segments after `$` or `@`, up to a method. The first name needs no dot.
     fn segments(&mut self) -> Result<Vec<Segment>, PathError> {
         let mut segments = Vec::new();
         loop {
+            let start = self.at;
             let segment = match self.peek() {
-                Some(b'.') => {
-                    if self.accept("..") {
-                        count(&mut self.segments, SEGMENTS_MAX, "segments")?;
-                        segments.push(Segment::Descendants);
-                    } else {
-                        self.at += 1;
-                    }
+                Some(b'.') if self.accept("..") => {
+                    count(&mut self.segments, SEGMENTS_MAX, "segments")?;
+                    segments.push(Segment::Descendants);
                     self.segment()?
                 }
+                Some(b'.') => {
+                    self.at += 1;
+                    let segment = self.segment()?;
+                    if self.peek() == Some(b'(') {
+                        self.at = start;
+                        return Ok(segments);
+                    }
+                    segment
+                }
                 Some(b'[') => self.segment()?,
-                Some(byte) if segments.is_empty() && (byte == b'*' || is_name_byte(byte)) => {
+                Some(_) if segments.is_empty() && self.is_at_bare_name(self.at > start) => {
                     self.segment()?
                 }
                 _ => return Ok(segments),
@@ -122,15 +148,29 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Returns whether a name or `*` follows `$` or `@`. After a space, operators take precedence.
+    fn is_at_bare_name(&mut self, is_after_space: bool) -> bool {
+        match self.peek_while(is_name_byte) {
+            b"" => !is_after_space && self.peek() == Some(b'*'),
+            b"+" | b"-" | b"/" | b"%" => !is_after_space,
+            name => !is_after_space || Relation::named(name).is_none(),
+        }
+    }
+
     fn segment(&mut self) -> Result<Segment, PathError> {
         if self.peek().is_some_and(is_name_byte) {
             Ok(Segment::Name(Name::from_slice(self.take_while(is_name_byte))))
         } else if self.accept("*") {
             Ok(Segment::Wildcard)
         } else if self.accept("[") {
-            let segment = self.selector()?;
-            let expected = if let Segment::Filter(_) = segment { AFTER_OPERAND } else { "']'" };
-            if self.accept("]") { Ok(segment) } else { Err(self.expected(expected)) }
+            self.peek();
+            let (before, segment) = (*self, self.selector()?);
+            match segment {
+                _ if self.accept("]") => Ok(segment),
+                Segment::Filter(_) => Err(self.expected(AFTER_OPERAND)),
+                Segment::Index(_) => Err(before.expected(RANGE)),
+                _ => Err(self.expected("']'")),
+            }
         } else {
             Err(self.expected(NAME))
         }
@@ -142,11 +182,11 @@ impl<'a> Parser<'a> {
             return Ok(Segment::Wildcard);
         }
         if self.accept("?") {
-            return Ok(Segment::Filter(Box::new(self.filter()?)));
+            return Ok(Segment::Filter(Box::new(self.expression()?)));
         }
-        if let Some(name) = self.string()? {
+        if let Some(name) = self.string() {
             return self.union(Segment::Name(name), |parser| {
-                parser.string()?.map(Segment::Name).ok_or(parser.expected("<string>"))
+                parser.string().map(Segment::Name).ok_or(parser.expected("<string>"))
             });
         }
         let start = self.integer();
@@ -191,12 +231,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a quoted string, in which only the quote and the backslash can be escaped.
-    fn string(&mut self) -> Result<Option<Name>, PathError> {
-        let Some(quote @ (b'"' | b'\'')) = self.peek() else { return Ok(None) };
+    fn string(&mut self) -> Option<Name> {
+        let quote = self.peek().filter(|byte| matches!(byte, b'"' | b'\''))?;
+        let (start, mut name) = (self.at, Name::new());
         self.at += 1;
         // Redis drops the spaces that follow the opening quote.
         self.peek();
-        let mut name = Name::new();
         loop {
             name.extend_from_slice(self.take_while(|byte| byte != quote && byte != b'\\'));
             match *self.rest() {
@@ -204,84 +244,15 @@ impl<'a> Parser<'a> {
                     name.push(escaped);
                     self.at += 2;
                 }
-                [] | [b'\\', ..] => return Err(self.expected("<string>")),
+                [] | [b'\\', ..] => {
+                    self.at = start;
+                    return None;
+                }
                 _ => {
                     self.at += 1;
-                    return Ok(Some(name));
+                    return Some(name);
                 }
             }
         }
-    }
-
-    /// Parses conditions, of which `&&` binds more tightly than `||`.
-    fn filter(&mut self) -> Result<Filter, PathError> {
-        count(&mut self.nesting, NESTING_MAX, "levels of filters")?;
-        let mut alternatives = Vec::new();
-        while alternatives.is_empty() || self.accept("||") {
-            let mut conditions = vec![self.condition()?];
-            while self.accept("&&") {
-                conditions.push(self.condition()?);
-            }
-            alternatives.push(conditions);
-        }
-        self.nesting -= 1;
-        Ok(Filter::Any(alternatives))
-    }
-
-    fn condition(&mut self) -> Result<Filter, PathError> {
-        if self.accept("(") {
-            let filter = self.filter()?;
-            return if self.accept(")") { Ok(filter) } else { Err(self.expected(AFTER_OPERAND)) };
-        }
-        let left = self.operand()?.ok_or(self.expected(CONDITION))?;
-        let operators = [
-            (">=", Operator::GreaterOrEqual),
-            (">", Operator::Greater),
-            ("<=", Operator::LessOrEqual),
-            ("<", Operator::Less),
-            ("==", Operator::Equal),
-            ("!=", Operator::NotEqual),
-            ("=~", Operator::Matches(OnceLock::new())),
-        ];
-        let Some((_, operator)) = operators.into_iter().find(|(token, _)| self.accept(token))
-        else {
-            return Ok(Filter::Exists(left));
-        };
-        if let Operator::Matches(_) = operator {
-            count(&mut self.patterns, PATTERNS_MAX, "regular expressions")?;
-        }
-        let right = self.operand()?.ok_or(self.expected(OPERAND))?;
-        Ok(Filter::Compare(Box::new((left, operator, right))))
-    }
-
-    fn operand(&mut self) -> Result<Option<Operand>, PathError> {
-        let literal = |value: Value<'_>| Ok(Some(Operand::Literal(Document::from(value))));
-        if self.accept("@") {
-            return Ok(Some(Operand::Current(self.segments()?)));
-        }
-        if self.accept("$") {
-            return Ok(Some(Operand::Root(self.segments()?)));
-        }
-        if let Some(text) = self.string()? {
-            return literal(Value::String(&text));
-        }
-        if let Some(number) = self.decimal() {
-            return literal(Value::Number(number));
-        }
-        let keywords =
-            [("true", Value::Bool(true)), ("false", Value::Bool(false)), ("null", Value::Null)];
-        let keyword = keywords.into_iter().find(|(token, _)| self.accept(token));
-        keyword.map_or(Ok(None), |(_, value)| literal(value))
-    }
-
-    fn decimal(&mut self) -> Option<Number> {
-        let start = self.peek().map(|_| self.at)?;
-        self.integer()?;
-        if let [b'.', b'0'..=b'9', ..] = self.rest() {
-            self.at += 1;
-            self.take_while(|byte| byte.is_ascii_digit());
-        }
-        let text = self.text.get(start..self.at)?;
-        text.parse().map(Number::Integer).or_else(|_| text.parse().map(Number::Float)).ok()
     }
 }

@@ -1,45 +1,11 @@
 //! Evaluates a path. Matches are reported depth-first, in document order within each segment.
 
+use super::budget::{Budget, BudgetExceeded};
+use super::expression::Scope;
+use super::outcome::Matches;
 use super::{Path, Segment};
 use crate::location::{Location, Step};
 use crate::value::{Container, Value};
-use smallvec::SmallVec;
-
-/// The steps that every command may take, in addition to those for the size of its document.
-const STEPS_MIN: usize = 2_000_000;
-const STEPS_PER_BYTE: usize = 16;
-
-/// The values that a path selects.
-pub(crate) type Matches<'a> = SmallVec<[Value<'a>; 2]>;
-
-/// Bounds the time and memory of evaluations, which are otherwise exponential in the length of the path.
-#[derive(Debug)]
-pub struct Budget {
-    steps: usize,
-}
-
-/// An evaluation has used up its [`Budget`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("ERR path is too complex: its evaluation visits too many values")]
-pub struct BudgetExceeded;
-
-impl Budget {
-    /// Returns the budget of one command for the document `root`.
-    pub fn for_document(root: Value<'_>) -> Budget {
-        Budget { steps: STEPS_MIN.saturating_add(root.size().saturating_mul(STEPS_PER_BYTE)) }
-    }
-
-    /// Returns a budget without a limit, for paths that a primary has already evaluated.
-    pub fn unlimited() -> Budget {
-        Budget { steps: usize::MAX }
-    }
-
-    #[inline]
-    pub(super) fn spend(&mut self, steps: usize) -> Result<(), BudgetExceeded> {
-        self.steps = self.steps.checked_sub(steps).ok_or(BudgetExceeded)?;
-        Ok(())
-    }
-}
 
 impl Path {
     /// Returns the values that the path selects in the document `root`.
@@ -145,7 +111,7 @@ impl<'a> Evaluation<'a, '_> {
                 }
                 for (position, (name, item)) in container.items().enumerate() {
                     if let Segment::Filter(filter) = segment
-                        && !filter.holds(self.root, item, self.budget)?
+                        && !filter.holds(Scope { root: self.root, current: item }, self.budget)?
                     {
                         continue;
                     }

@@ -1,0 +1,159 @@
+//! Tests of the commands. The files in `samples/` were recorded from Redis 8.8.
+
+use crate::EXTENSION;
+use testnode::{Malformed, TestNode};
+
+/// Each sample has a DUMP payload and the reply of `JSON.GET`.
+const SAMPLES: [(&[u8], &str); 2] = [
+    (include_bytes!("../../samples/mixed.dump"), include_str!("../../samples/mixed.json")),
+    (include_bytes!("../../samples/fp16.dump"), include_str!("../../samples/fp16.json")),
+];
+
+fn node() -> TestNode {
+    TestNode::new(&commands::all(), &[&EXTENSION])
+}
+
+/// Returns a node with a packed document at `small` and a tree at `large`, both with the member `n`.
+fn with_both_forms() -> TestNode {
+    let mut node = node();
+    node.check(r#"json.set small $ '{"n":1}'"#, "+OK\r\n");
+    let padding = vec!["1000"; 5000].join(",");
+    node.check(&format!(r#"json.set large $ '{{"n":1,"padding":[{padding}]}}'"#), "+OK\r\n");
+    node
+}
+
+/// A line of the transcript has a command, its reply in RESP2 and, if it differs, its reply in RESP3.
+#[test]
+fn replies_are_those_of_redis() {
+    for is_resp3 in [false, true] {
+        let mut node = node();
+        if is_resp3 {
+            node.resp3();
+        }
+        for line in include_str!("../../samples/transcript.tsv").lines() {
+            let columns: Vec<_> = line.split('\t').collect();
+            node.table(&[(columns[0], columns[if is_resp3 { columns.len() - 1 } else { 1 }])]);
+        }
+        node.check_replica();
+    }
+}
+
+#[test]
+fn only_commands_that_return_values_accept_projections() {
+    let rejected =
+        "-ERR projection expressions are supported only by JSON.GET, JSON.MGET and JSON.RESP";
+    with_both_forms().table(&[
+        ("json.get small 'n + 1'", r#""[2]""#),
+        ("json.get small 'n + 1' n", r#""{"n + 1":[2],"n":1}""#),
+        ("json.mget small large none $.padding.sum()", r#"["[]", "[5000000.0]", nil]"#),
+        ("json.resp small $~", r#"["n"]"#),
+        ("json.set small '$.n + 1' 2", rejected),
+        ("json.type small 'n + 1'", rejected),
+        ("json.del large '$.padding[?@ in [1000]]'", "5000"),
+    ]);
+}
+
+#[test]
+fn payloads_of_redis_are_restored() {
+    let mut node = node();
+    for (payload, text) in SAMPLES {
+        assert_eq!(node.restore("k", payload), "OK");
+        let copy = node.dump("k");
+        assert_eq!(node.restore("copy", &copy), "OK");
+        for line in ["json.get k", "json.get copy"] {
+            assert_eq!(node.show(line), format!("\"{}\"", text.trim_end()));
+        }
+        node.check_corrupted_with("k", &["json.get KEY $..*", "json.clear KEY $.*"]);
+    }
+}
+
+#[test]
+fn only_changes_are_published_and_replicated() {
+    let mut node = with_both_forms();
+    node.check_events("json.numincrby small $.n 1", &["json.numincrby small"]);
+    node.check_events("json.mset a $ 1 large $.n 2", &["json.mset a", "json.mset large"]);
+    node.check_events("json.toggle small $.n", &[]);
+    node.check_log("json.set small $.n 5 nx", &[]);
+    node.check_log("json.del large $.missing", &[]);
+    node.check_log("json.del large $.n", &["json.del large $.n"]);
+    node.check_replica();
+}
+
+#[test]
+fn key_commands_apply_to_both_forms() {
+    let mut node = with_both_forms();
+    for key in ["small", "large"] {
+        for (line, reply) in [
+            ("type KEY", "ReJSON-RL"),
+            ("get KEY", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+            ("expireat KEY 9000000000", "1"),
+            ("copy KEY copy replace", "1"),
+            ("json.set KEY $.n 2", "OK"),
+            ("json.get copy n", r#""1""#),
+            ("rename KEY moved", "OK"),
+            ("json.get moved n", r#""2""#),
+            ("json.set moved $ 3", "OK"),
+            ("expiretime moved", "9000000000"),
+        ] {
+            node.table(&[(&line.replace("KEY", key), reply)]);
+        }
+    }
+}
+
+#[test]
+fn memory_usage_is_near_the_size_of_the_text() {
+    let mut node = with_both_forms();
+    for (key, range) in [("small", 7..100), ("large", 15_000..25_000)] {
+        let bytes: usize = node.show(&format!("memory usage {key}")).parse().unwrap();
+        assert!(range.contains(&bytes), "{key}: {bytes}");
+    }
+}
+
+#[test]
+fn a_restarted_script_applies_its_writes_once() {
+    let mut node = with_both_forms();
+    // The undeclared key makes the script roll back and restart.
+    let script = "local n = redis.call('json.numincrby', KEYS[1], 'n', 1) \
+        redis.call('publish', 'c', n) redis.call('incr', 'other') return n";
+    for key in ["small", "large"] {
+        node.table(&[(&format!("eval \"{script}\" 1 {key}"), r#""2""#)]);
+    }
+    node.check_replica();
+}
+
+#[test]
+fn an_error_in_a_later_match_changes_nothing() {
+    node().table(&[
+        ("json.set k $ [[1,2],[],[1,2]]", "OK"),
+        ("json.arrinsert k $[*] 2 0", "-ERR index out of bounds"),
+        ("json.mset k $[0] 0 k $ {", "-EOF while parsing an object at line 1 column 1"),
+        ("json.get k", r#""[[1,2],[],[1,2]]""#),
+    ]);
+}
+
+#[test]
+fn nesting_is_limited() {
+    let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+    let mut node = node();
+    node.table(&[
+        (
+            &format!("json.set k $ {}", nested(128)),
+            "-recursion limit exceeded at line 1 column 128",
+        ),
+        (&format!("json.set k $ {}", nested(127)), "OK"),
+        (&format!("json.arrappend k $ {}", nested(127)), "-ERR recursion limit exceeded"),
+        (&format!("json.set k $[0] {}", nested(127)), "nil"),
+    ]);
+    node.check_round_trip("k");
+}
+
+#[test]
+fn malformed_requests_cause_no_panic() {
+    let malformed = Malformed {
+        filling: &[r#"json.set j $ '{"a":[1,"x",true,[]],"b":{"a":2.5}}'"#, "set s x"],
+        keys: &["j", "j", "s", "none"],
+        words: &["$", "$..*", "$.a", ".a", "$.a[*]", "1", "[]", "{}", "null", "$~"],
+        requests: 20,
+    };
+    malformed.check(&mut node(), EXTENSION.commands);
+}
