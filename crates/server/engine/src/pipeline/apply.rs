@@ -326,7 +326,11 @@ impl Call<'_, '_> {
             ));
         }
         let command = admissible(prepared, request)?;
-        if !command.flags.has(Flag::Write) && !command.flags.has(Flag::MayReplicate) {
+        // An extension can log a read that reorganizes a value, such as the query that merges a t-digest's buffer.
+        let is_extension_read = command.flags.has(Flag::ReadOnly)
+            && matches!(command.command.spec.group, spec::Group::Extension(_));
+        let replicates = command.flags.has(Flag::Write) || command.flags.has(Flag::MayReplicate);
+        if !replicates && !is_extension_read {
             return Err(ApplyError::NotReplicated);
         }
         let runs_script = command.flags.has(Flag::RunsScript);
