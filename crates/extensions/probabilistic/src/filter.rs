@@ -1,11 +1,13 @@
-//! What Bloom and cuckoo filters share: errors, the SCANDUMP cursor and the replication of insertions.
+//! What Bloom and cuckoo filters share: errors, lookups, the SCANDUMP cursor and the replication of insertions.
 //!
 //! A dump is a header followed by the bytes of all tables in order. A cursor is 1 plus the number of bytes dumped so
 //! far, so the cursor that accompanies a chunk marks its end.
 
 use crate::chunks::Chunks;
-use engine::{CommandError, Context};
+use crate::row::{self, KEY};
+use engine::{Args, CommandError, CommandResult, Context};
 use rdb::DecodeError;
+use spec::{Arg, CommandSpec, ReplyShape};
 use values::ExtensionValue;
 
 /// The longest chunk that SCANDUMP returns.
@@ -38,12 +40,23 @@ pub(crate) trait Filter: ExtensionValue + Clone {
     const LOAD_COMMAND: &'static [u8];
     /// The command that inserts the items after `ITEMS`.
     const INSERT_COMMAND: &'static [u8];
+    /// What Redis adds to the size of the tables in its INFO command, for the filter and for each table.
+    const OVERHEAD_BYTES: (usize, usize);
+
+    /// Returns whether `item` may have been added.
+    fn may_contain(&self, item: &[u8]) -> bool;
 
     /// Returns the first chunk of a dump.
     fn header(&self) -> Vec<u8>;
 
     /// Iterates over the tables, oldest first.
     fn tables(&self) -> impl Iterator<Item = &Chunks>;
+
+    /// Returns the size that Redis reports.
+    fn reported_bytes(&self) -> u64 {
+        let (of_filter, of_table) = Self::OVERHEAD_BYTES;
+        (of_filter + self.tables().map(|table| table.len() + of_table).sum::<usize>()) as u64
+    }
 
     /// Returns the index of the table and the offset in it that `cursor` refers to.
     fn locate(&self, cursor: i64) -> Option<(usize, usize)> {
@@ -83,6 +96,43 @@ pub(crate) fn peek<'a, T: ExtensionValue>(
 ) -> Result<Option<&'a T>, CommandError> {
     let typed = |entry| engine::keys::extension_value(entry)?.get();
     cx.keys.peek(key).map(|entry| typed(entry).ok_or(CommandError::WrongType)).transpose()
+}
+
+/// EXISTS: writes one boolean for each item. A key of another type counts as an empty filter, as in Redis.
+pub(crate) fn exists<T: Filter>(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let filter = cx.keys.read_extension::<T>(args.key()?).unwrap_or_default();
+    for item in args.arguments() {
+        cx.reply.boolean(filter.is_some_and(|filter| filter.may_contain(item)));
+    }
+    Ok(())
+}
+
+/// MEXISTS.
+pub(crate) fn exists_many<T: Filter>(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    cx.reply.array(args.left() - 1);
+    exists::<T>(cx, args)
+}
+
+/// Returns the template of the row of SCANDUMP.
+pub(crate) const fn scan_dump_row(group: &'static str) -> CommandSpec {
+    const ARGS: &[Arg] = &[KEY, Arg::integer("iterator")];
+    CommandSpec {
+        complexity: "O(N), where N is the size of the chunk.",
+        flags: row::READ_FAST,
+        args: ARGS,
+        reply: &[ReplyShape::Array("The next iterator, which is 0 at the end, and the chunk.")],
+        ..row::reader(group, "1.0.0")
+    }
+}
+
+/// Returns the template of the row of LOADCHUNK.
+pub(crate) const fn load_chunk_row(group: &'static str) -> CommandSpec {
+    const ARGS: &[Arg] = &[KEY, Arg::integer("iterator"), Arg::bytes("data")];
+    CommandSpec {
+        complexity: "O(N), where N is the size of the chunk, or the capacity for the first chunk.",
+        args: ARGS,
+        ..row::writer(group, "1.0.0")
+    }
 }
 
 /// Stores a new filter. Its parameters may come from settings, so it is logged as the header of its dump.

@@ -19,7 +19,7 @@ const READ_KEY: &[KeySpec] = &[KeySpec::one(1, READS)];
 const WRITE_KEY: &[KeySpec] = &[KeySpec::one(1, WRITES)];
 
 /// A destination, followed by a number of sources and their keys.
-pub(crate) const MERGE_KEYS: &[KeySpec] = &[KeySpec::one(1, WRITES), KeySpec::counted(2, READS)];
+const MERGE_KEYS: &[KeySpec] = &[KeySpec::one(1, WRITES), KeySpec::counted(2, READS)];
 
 /// Returns the template of a row that reads one key.
 pub(crate) const fn reader(group: &'static str, since: &'static str) -> CommandSpec {
@@ -37,6 +37,12 @@ pub(crate) const fn reader(group: &'static str, since: &'static str) -> CommandS
 pub(crate) const fn writer(group: &'static str, since: &'static str) -> CommandSpec {
     let flags = &[Flag::Write, Flag::DenyOom];
     CommandSpec { flags, keys: WRITE_KEY, reply: OK, ..reader(group, since) }
+}
+
+/// Returns the template of a row that merges sources into a destination.
+pub(crate) const fn merger(group: &'static str, since: &'static str) -> CommandSpec {
+    let flags = &[Flag::Write, Flag::DenyOom, Flag::MovableKeys];
+    CommandSpec { flags, keys: MERGE_KEYS, ..writer(group, since) }
 }
 
 /// Combines a handler and its row.

@@ -49,6 +49,11 @@ impl ExtensionValue for Bloom {
 impl Filter for Bloom {
     const LOAD_COMMAND: &'static [u8] = b"BF.LOADCHUNK";
     const INSERT_COMMAND: &'static [u8] = b"BF.INSERT";
+    const OVERHEAD_BYTES: (usize, usize) = (32, 64);
+
+    fn may_contain(&self, item: &[u8]) -> bool {
+        self.contains(item)
+    }
 
     fn header(&self) -> Vec<u8> {
         let mut header = self.items().to_le_bytes().to_vec();

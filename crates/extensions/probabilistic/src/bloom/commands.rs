@@ -81,7 +81,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         },
     ),
     command(
-        exists,
+        filter::exists::<Bloom>,
         CommandSpec {
             name: "bf.exists",
             summary: "Tests whether an item may be in a Bloom filter.",
@@ -92,7 +92,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         },
     ),
     command(
-        exists_many,
+        filter::exists_many::<Bloom>,
         CommandSpec {
             name: "bf.mexists",
             summary: "Tests whether items may be in a Bloom filter.",
@@ -152,10 +152,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         CommandSpec {
             name: "bf.scandump",
             summary: "Returns the next chunk of the dump of a Bloom filter.",
-            complexity: "O(N), where N is the size of the chunk.",
-            args: &[KEY, Arg::integer("iterator")],
-            reply: &[ReplyShape::Array("The next iterator, which is 0 at the end, and the chunk.")],
-            ..READ
+            ..filter::scan_dump_row("bloom")
         },
     ),
     command(
@@ -163,9 +160,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         CommandSpec {
             name: "bf.loadchunk",
             summary: "Restores a chunk that BF.SCANDUMP returned.",
-            complexity: "O(N), where N is the size of the chunk, or the capacity for the first chunk.",
-            args: &[KEY, Arg::integer("iterator"), Arg::bytes("data")],
-            ..WRITE
+            ..filter::load_chunk_row("bloom")
         },
     ),
 ];
@@ -381,20 +376,6 @@ fn add_items(
     Ok(())
 }
 
-/// Writes one boolean for each item. A key of another type counts as an empty filter, as in Redis.
-fn exists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let bloom = cx.keys.read_extension::<Bloom>(args.key()?).unwrap_or_default();
-    for item in args.arguments() {
-        cx.reply.boolean(bloom.is_some_and(|bloom| bloom.contains(item)));
-    }
-    Ok(())
-}
-
-fn exists_many(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    cx.reply.array(args.left() - 1);
-    exists(cx, args)
-}
-
 fn cardinality(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let items = cx.keys.read_extension(args.key()?)?.map_or(0, Bloom::items);
     cx.reply.integer(items.cast_signed());
@@ -402,16 +383,13 @@ fn cardinality(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    /// What Redis adds to the size of the tables for the filter and for each layer.
-    const OVERHEAD_BYTES: (usize, usize) = (32, 64);
     if args.left() > 2 {
         return Err(arity_error(args));
     }
     let bloom: &Bloom = cx.keys.read_extension(args.key()?)?.ok_or(FilterError::NotFound)?;
-    let layer_bytes: usize = bloom.tables().map(|table| table.len() + OVERHEAD_BYTES.1).sum();
     let all = [
         ("CAPACITY", "Capacity", Some(bloom.capacity())),
-        ("SIZE", "Size", Some((OVERHEAD_BYTES.0 + layer_bytes) as u64)),
+        ("SIZE", "Size", Some(bloom.reported_bytes())),
         ("FILTERS", "Number of filters", Some(bloom.layers.len() as u64)),
         ("ITEMS", "Number of items inserted", Some(bloom.items())),
         ("EXPANSION", "Expansion rate", bloom.is_scaling().then_some(bloom.expansion.into())),

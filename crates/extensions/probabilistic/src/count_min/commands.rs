@@ -4,9 +4,7 @@ use super::value::CountMin;
 use crate::arguments::{after, arity_error, double, integer, positive};
 use crate::budget::Budget;
 use crate::filter::peek;
-use crate::row::{
-    self, KEY, KEY_INCREMENTS, KEY_ITEMS, MERGE_KEYS, READ_FAST, WRITE_FAST, command,
-};
+use crate::row::{self, KEY, KEY_INCREMENTS, KEY_ITEMS, READ_FAST, WRITE_FAST, command};
 use crate::settings::is_probability;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, ReplyShape};
@@ -69,14 +67,13 @@ pub(crate) const COMMANDS: &[Command] = &[
             name: "cms.merge",
             summary: "Replaces the counters of a count-min sketch with the weighted sums of those of others.",
             complexity: "O(N * K), where N is the number of counters and K is the number of sources.",
-            keys: MERGE_KEYS,
             args: &[
                 Arg::key("destination"),
                 Arg::integer("numkeys"),
                 Arg::key("source").multiple(),
                 Arg::integer("weight").token("WEIGHTS").multiple().optional(),
             ],
-            ..WRITE
+            ..row::merger("cms", "2.0.0")
         },
     ),
     command(

@@ -48,6 +48,11 @@ impl ExtensionValue for Cuckoo {
 impl Filter for Cuckoo {
     const LOAD_COMMAND: &'static [u8] = b"CF.LOADCHUNK";
     const INSERT_COMMAND: &'static [u8] = b"CF.INSERT";
+    const OVERHEAD_BYTES: (usize, usize) = (40, 16);
+
+    fn may_contain(&self, item: &[u8]) -> bool {
+        self.contains(item)
+    }
 
     fn header(&self) -> Vec<u8> {
         let Shape { buckets, bucket_size, moves_max, expansion } = self.shape;

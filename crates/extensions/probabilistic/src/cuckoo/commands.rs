@@ -88,7 +88,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         },
     ),
     command(
-        exists,
+        filter::exists::<Cuckoo>,
         CommandSpec {
             name: "cf.exists",
             summary: "Tests whether an item may be in a cuckoo filter.",
@@ -99,7 +99,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         },
     ),
     command(
-        exists_many,
+        filter::exists_many::<Cuckoo>,
         CommandSpec {
             name: "cf.mexists",
             summary: "Tests whether items may be in a cuckoo filter.",
@@ -165,10 +165,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         CommandSpec {
             name: "cf.scandump",
             summary: "Returns the next chunk of the dump of a cuckoo filter.",
-            complexity: "O(N), where N is the size of the chunk.",
-            args: &[KEY, Arg::integer("iterator")],
-            reply: &[ReplyShape::Array("The next iterator, which is 0 at the end, and the chunk.")],
-            ..READ
+            ..filter::scan_dump_row("cuckoo")
         },
     ),
     command(
@@ -176,9 +173,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         CommandSpec {
             name: "cf.loadchunk",
             summary: "Restores a chunk that CF.SCANDUMP returned.",
-            complexity: "O(N), where N is the size of the chunk, or the capacity for the first chunk.",
-            args: &[KEY, Arg::integer("iterator"), Arg::bytes("data")],
-            ..WRITE
+            ..filter::load_chunk_row("cuckoo")
         },
     ),
 ];
@@ -356,20 +351,6 @@ fn add_items(
     Ok(results)
 }
 
-/// Writes one boolean for each item. A key of another type counts as an empty filter, as in Redis.
-fn exists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let cuckoo = cx.keys.read_extension::<Cuckoo>(args.key()?).unwrap_or_default();
-    for item in args.arguments() {
-        cx.reply.boolean(cuckoo.is_some_and(|cuckoo| cuckoo.contains(item)));
-    }
-    Ok(())
-}
-
-fn exists_many(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    cx.reply.array(args.left() - 1);
-    exists(cx, args)
-}
-
 fn count(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, item) = (args.key()?, args.bytes()?);
     let cuckoo = cx.keys.read_extension::<Cuckoo>(key).unwrap_or_default();
@@ -393,12 +374,9 @@ fn compact(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    /// What Redis adds to the size of the tables for the filter and for each table.
-    const OVERHEAD_BYTES: (usize, usize) = (40, 16);
     let cuckoo: &Cuckoo = cx.keys.read_extension(args.key()?)?.ok_or(FilterError::NotFound)?;
-    let table_bytes: usize = cuckoo.tables().map(|table| table.len() + OVERHEAD_BYTES.1).sum();
     let fields = [
-        ("Size", (OVERHEAD_BYTES.0 + table_bytes) as u64),
+        ("Size", cuckoo.reported_bytes()),
         ("Number of buckets", cuckoo.shape.buckets),
         ("Number of filters", cuckoo.tables.len() as u64),
         ("Number of items inserted", cuckoo.items),

@@ -5,7 +5,7 @@ use super::value::{COMPRESSION_MAX, Digest};
 use crate::arguments::{after, arity_error, double, integer};
 use crate::budget::Budget;
 use crate::filter::peek;
-use crate::row::{self, KEY, MERGE_KEYS, READ_FAST, WRITE_FAST, command};
+use crate::row::{self, KEY, READ_FAST, WRITE_FAST, command};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, ReplyShape};
 
@@ -60,7 +60,6 @@ pub(crate) const COMMANDS: &[Command] = &[
             name: "tdigest.merge",
             summary: "Adds the observations of t-digests to another. Creates the key if it does not exist.",
             complexity: "O(K * C log C), where K is the number of sources and C is the compression.",
-            keys: MERGE_KEYS,
             args: &[
                 Arg::key("destination-key"),
                 Arg::integer("numkeys"),
@@ -68,7 +67,7 @@ pub(crate) const COMMANDS: &[Command] = &[
                 COMPRESSION,
                 Arg::word("override", "OVERRIDE").optional(),
             ],
-            ..WRITE
+            ..row::merger("tdigest", "2.4.0")
         },
     ),
     command(
