@@ -75,14 +75,14 @@ impl<T: Clone + Default> Pages<T> {
         self.row_mut(self.len - 1)
     }
 
-    /// Adds capacity. The first page grows by doubling, so that a small array stays small.
+    /// Adds capacity. It grows by at most an eighth, so that the last page of a small array is nearly full.
     fn grow(&mut self) {
         let (group, page, start) = self.locate(self.len);
         if group == self.groups.len() {
             self.groups.push(Arc::default());
         }
         let pages = Arc::make_mut(&mut self.groups[group]);
-        let rows = (self.capacity * 2).clamp(1, self.page_rows as usize);
+        let rows = (start / self.width + (self.capacity / 8).max(1)).min(self.page_rows as usize);
         let mut items = Vec::with_capacity(rows * self.width);
         items.extend_from_slice(pages.get(page).map_or(&[], |old| &old[..]));
         items.resize(rows * self.width, T::default());

@@ -111,9 +111,7 @@ pub(super) fn measure(
 fn measure_one(with: &BenchContext<'_>, program: &Program, vectors: &Vectors) -> Outcome<Results> {
     let count = vectors.elements.len();
     let (mut server, mut wire) = start(with, program, Some(SERVER_CPU))?;
-    let before = used_memory(&mut wire)?;
     let add = run(&mut server, &vectors.additions(""))?;
-    let bytes = (used_memory(&mut wire)? - before) / float(count as u64);
     let default_recall = vectors.recall(&mut wire, "")?;
     let mut ef = NEIGHBORS;
     let recall = loop {
@@ -130,6 +128,10 @@ fn measure_one(with: &BenchContext<'_>, program: &Program, vectors: &Vectors) ->
     let inline_search = run(&mut server, &repeated("NOTHREAD"))?;
     let searches = repeated("");
     let search = run(&mut server, &searches)?;
+    // Measuring what the deletion frees excludes the buffers that the server retains after the first requests.
+    let with_set = used_memory(&mut wire)?;
+    wire.ok(&["FLUSHALL", "SYNC"])?;
+    let bytes = (with_set - used_memory(&mut wire)?) / float(count as u64);
     drop(server);
 
     // Redis adds vectors on several threads only with CAS.
