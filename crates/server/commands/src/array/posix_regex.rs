@@ -1,7 +1,8 @@
 //! The regular expressions of ARGREP: POSIX extended syntax on bytes, with the escapes that Redis accepts.
 //!
 //! A pattern is translated to the syntax of `regex-lite`, which matches in linear time. That crate matches characters,
-//! and its classes and case folding cover only ASCII, so each byte is treated as the character with the same number.
+//! and its classes cover only ASCII, so each byte is treated as the character with the same number. Case is folded in
+//! the translation, because the crate folds a range that has letters of both cases incorrectly.
 //!
 //! Source: POSIX.1-2017, section 9.4; behavior and messages observed with Redis 8.8.0.
 
@@ -17,9 +18,22 @@ const COMPILED_BYTES_MAX: usize = 256 << 10;
 /// The deepest nesting of groups and repetitions.
 const NESTING_MAX: u32 = 100;
 
-const CLASSES: [&str; 12] = [
-    "alnum", "alpha", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
-    "upper", "xdigit",
+/// The first and last byte of each range in a set of bytes.
+type Ranges = [[u8; 2]];
+
+const CLASSES: [(&[u8], &Ranges); 12] = [
+    (b"[:alnum:]", &[*b"09", *b"AZ", *b"az"]),
+    (b"[:alpha:]", &[*b"AZ", *b"az"]),
+    (b"[:blank:]", &[*b"\t\t", *b"  "]),
+    (b"[:cntrl:]", &[[0, 0x1f], [0x7f, 0x7f]]),
+    (b"[:digit:]", &[*b"09"]),
+    (b"[:graph:]", &[*b"!~"]),
+    (b"[:lower:]", &[*b"az"]),
+    (b"[:print:]", &[*b" ~"]),
+    (b"[:punct:]", &[*b"!/", *b":@", *b"[`", *b"{~"]),
+    (b"[:space:]", &[*b"\t\r", *b"  "]),
+    (b"[:upper:]", &[*b"AZ"]),
+    (b"[:xdigit:]", &[*b"09", *b"AF", *b"af"]),
 ];
 
 /// The reason why a pattern is rejected.
@@ -48,9 +62,8 @@ impl PosixRegex {
         if pattern.is_empty() {
             return Err(RegexError::Empty);
         }
-        let translator = Translator { rest: pattern, ..Translator::default() };
+        let translator = Translator { rest: pattern, ignores_case, ..Translator::default() };
         let regex = RegexBuilder::new(&translator.translate()?)
-            .case_insensitive(ignores_case)
             .dot_matches_new_line(true)
             .size_limit(COMPILED_BYTES_MAX)
             .nest_limit(NESTING_MAX)
@@ -67,6 +80,17 @@ impl PosixRegex {
     }
 }
 
+/// A group whose `)` has not been read yet.
+#[derive(Debug)]
+struct OpenGroup {
+    /// The position of the group in the output.
+    start: usize,
+    /// Whether the group closes with the enclosing one, like `(?i)`.
+    is_implicit: bool,
+    /// Whether case is ignored outside the group.
+    ignored_case: bool,
+}
+
 #[derive(Debug, Default)]
 struct Translator<'a> {
     /// The part of the pattern that has not been read.
@@ -74,8 +98,8 @@ struct Translator<'a> {
     out: String,
     /// The position in `out` of the item that a repetition would apply to.
     item: usize,
-    /// The position in `out` of each open group, and whether it closes with the enclosing one, like `(?i)`.
-    open: Vec<(usize, bool)>,
+    ignores_case: bool,
+    open: Vec<OpenGroup>,
     groups: usize,
     highest_backreference: Option<usize>,
 }
@@ -91,7 +115,7 @@ impl<'a> Translator<'a> {
                     self.repeat(&bound)?;
                 }
                 b'(' => self.open_group()?,
-                b')' if self.open.iter().any(|(_, is_implicit)| !is_implicit) => self.close_group(),
+                b')' if self.open.iter().any(|group| !group.is_implicit) => self.close_group(),
                 b'|' => {
                     self.out.push('|');
                     self.item = self.out.len();
@@ -107,7 +131,7 @@ impl<'a> Translator<'a> {
                 }
             }
         }
-        if self.open.iter().any(|(_, is_implicit)| !is_implicit) {
+        if self.open.iter().any(|group| !group.is_implicit) {
             return Err(Invalid("Missing ')'"));
         }
         match self.highest_backreference {
@@ -139,12 +163,36 @@ impl<'a> Translator<'a> {
     }
 
     fn literal(&mut self, code: u32) {
-        // An escaped letter cannot be the end of a range if case is ignored.
-        if let Some(letter) = char::from_u32(code).filter(char::is_ascii_alphabetic) {
-            return self.out.push(letter);
+        match u8::try_from(code) {
+            Ok(byte) if self.ignores_case && byte.is_ascii_alphabetic() => {
+                self.byte_set(&[[byte, byte]], false);
+            }
+            // All codes above 255 are equivalent, because they match no byte.
+            _ => self.character(code.min(256)),
         }
-        // All codes above 255 are equivalent, because they match no byte. Writing to a string cannot fail.
-        let _ = write!(self.out, "\\x{{{:x}}}", code.min(256));
+    }
+
+    fn character(&mut self, code: u32) {
+        // Writing to a string cannot fail.
+        let _ = write!(self.out, "\\x{{{code:x}}}");
+    }
+
+    /// Writes a class of the bytes in `ranges`, or of all other bytes.
+    fn byte_set(&mut self, ranges: &Ranges, is_negated: bool) {
+        const CASE_BIT: u8 = b'a' - b'A';
+        self.out.push_str(if is_negated { "[^" } else { "[" });
+        for &[low, high] in ranges {
+            let cases: &Ranges = if self.ignores_case { &[*b"AZ", *b"az"] } else { &[] };
+            let letters = cases.iter().map(|&[first, last]| [low.max(first), high.min(last)]);
+            let folded = letters.filter(|[low, high]| low <= high);
+            let folded = folded.map(|range| range.map(|letter| letter ^ CASE_BIT));
+            for [low, high] in folded.chain([[low, high]]) {
+                self.character(low.into());
+                self.out.push('-');
+                self.character(high.into());
+            }
+        }
+        self.out.push(']');
     }
 
     /// Applies a repetition operator to the last item, which may be empty.
@@ -182,7 +230,7 @@ impl<'a> Translator<'a> {
     }
 
     fn open_group(&mut self) -> Result<(), RegexError> {
-        let (start, mut is_implicit) = (self.out.len(), false);
+        let (start, ignored_case, mut is_implicit) = (self.out.len(), self.ignores_case, false);
         if self.take(b"?#") {
             self.take_while(usize::MAX, |&byte| byte != b')');
             self.item = start;
@@ -194,7 +242,7 @@ impl<'a> Translator<'a> {
             loop {
                 match self.next() {
                     Some(b'-') => is_on = false,
-                    Some(b'i') => self.out.push_str(if is_on { "(?i)" } else { "(?-i)" }),
+                    Some(b'i') => self.ignores_case = is_on,
                     // The newline mode affects only the dot.
                     Some(b'n') => self.out.push_str(if is_on { "(?-s)" } else { "(?s)" }),
                     // Associativity and greediness do not change whether an element matches.
@@ -209,15 +257,15 @@ impl<'a> Translator<'a> {
         } else {
             self.groups += 1;
         }
-        self.open.push((start, is_implicit));
+        self.open.push(OpenGroup { start, is_implicit, ignored_case });
         self.item = self.out.len();
         Ok(())
     }
 
     fn close_group(&mut self) {
-        while let Some((start, is_implicit)) = self.open.pop() {
+        while let Some(OpenGroup { start, is_implicit, ignored_case }) = self.open.pop() {
             self.out.push(')');
-            self.item = start;
+            (self.item, self.ignores_case) = (start, ignored_case);
             if !is_implicit {
                 break;
             }
@@ -226,10 +274,9 @@ impl<'a> Translator<'a> {
 
     /// Translates a bracket expression after its `[`. A backslash is an ordinary character in it.
     fn bracket(&mut self) -> Result<(), RegexError> {
-        let opening = if self.take(b"^") { "[^" } else { "[" };
-        self.out.push_str(opening);
-        let mut is_first = true;
+        let (is_negated, mut ranges) = (self.take(b"^"), Vec::new());
         loop {
+            let is_first = ranges.is_empty();
             match *self.rest {
                 [] => return Err(Invalid("Missing ']'")),
                 [b']', ..] if !is_first => break,
@@ -237,29 +284,25 @@ impl<'a> Translator<'a> {
                     if low > high {
                         return Err(Invalid("Invalid character range"));
                     }
-                    self.literal(low.into());
-                    self.out.push('-');
-                    self.literal(high.into());
+                    ranges.push([low, high]);
                     self.take(&[low, b'-', high]);
                 }
                 [b'[', b'.' | b'=', ..] => return Err(Invalid("Unknown collating element")),
                 [b'[', b':', ..] => {
-                    let mut classes = CLASSES.into_iter().map(|name| format!("[:{name}:]"));
-                    let class = classes.find(|class| self.take(class.as_bytes()));
-                    self.out.push_str(&class.ok_or(Invalid("Unknown character class name"))?);
+                    let class = CLASSES.into_iter().find(|(name, _)| self.take(name));
+                    ranges.extend(class.ok_or(Invalid("Unknown character class name"))?.1);
                 }
                 [b'-', after, ..] if !is_first && after != b']' => {
                     return Err(Invalid("Invalid character range"));
                 }
                 [byte, ..] => {
-                    self.literal(byte.into());
+                    ranges.push([byte, byte]);
                     self.next();
                 }
             }
-            is_first = false;
         }
         self.next();
-        self.out.push(']');
+        self.byte_set(&ranges, is_negated);
         Ok(())
     }
 

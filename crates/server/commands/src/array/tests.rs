@@ -83,6 +83,11 @@ fn searches_combine_predicates() {
         ("argrep a - + re '[b-a]'", "-ERR invalid regular expression: Invalid character range"),
         ("argrep a - + re '(a)\\1'", "-ERR regular expression backreferences are not supported"),
         ("argrep a - + re '^[a-c]+$' nocase", "[0, 2]"),
+        ("arset c 0 @ A K X _ b k x", "8"),
+        ("argrep c - + re '[X-c]' nocase", "[1, 3, 4, 5, 7]"),
+        ("argrep c - + re '[^X-c]' nocase", "[0, 2, 6]"),
+        ("argrep c - + re '[^[:upper:]]' nocase", "[0, 4]"),
+        ("argrep c - + re '(?-i:k)|\\x61' nocase", "[1, 6]"),
         ("argrep a - + nocase and", "-ERR syntax error"),
     ]);
 }
