@@ -236,6 +236,8 @@ impl SnapshotPoint {
             return Err(io::ErrorKind::Interrupted.into());
         }
         sink.finish()?;
+        let reduced_streams = sink.compressor.reduced_streams() + self.records.reduced_streams();
+        report_reduced_streams("The snapshot", reduced_streams);
         self.aux_data.write_after_keys(writer)?;
         Ok(self.records.keys())
     }
@@ -308,7 +310,7 @@ impl<W: io::Write> Sink<'_, W> {
     }
 
     /// Writes all records that are pending at the end of the scan.
-    fn finish(mut self) -> io::Result<()> {
+    fn finish(&mut self) -> io::Result<()> {
         self.write_shared()?;
         let spool = &self.cut.records.spool;
         spool.take_rest(|piece| self.write_piece(piece))?;
@@ -360,6 +362,18 @@ impl<W: io::Write> Sink<'_, W> {
         let known = self.cut.counts.iter().find(|(number, ..)| *number == db);
         let (keys, expires) = known.map_or((0, 0), |&(_, keys, expires)| (keys, expires));
         self.writer.select(db, keys, expires)
+    }
+}
+
+/// Logs that `output` is in Valkey's format and lacks state of `count` streams, unless `count` is 0.
+pub fn report_reduced_streams(output: &str, count: u64) {
+    if count > 0 {
+        tracing::warn!(
+            "{output} lacks the idempotent producers (IDMP) or released entries (XNACK) of {count} \
+             stream(s), because Valkey's format cannot represent them. A server that loads it adds a \
+             retried message again. To retain this state, use 'rdb-format redis' and a Redis or \
+             Redoubt target."
+        );
     }
 }
 

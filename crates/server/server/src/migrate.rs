@@ -233,15 +233,18 @@ impl Connections {
         if cached.is_valkey.is_none() && migration.serialized_keys.iter().any(differs) {
             cached.is_valkey = Some(is_valkey(client)?);
         }
+        let mut encoder = rdb::Encoder::new(true).with_dialect(rdb::Dialect::Valkey);
         for serialized in &migration.serialized_keys {
             let ttl = serialized.ttl_ms.to_string();
             let is_theirs = cached.is_valkey == Some(true) && differs(serialized);
-            let converted = is_theirs.then(|| payload::for_valkey(&serialized.payload)).flatten();
+            let converted =
+                is_theirs.then(|| payload::for_valkey(&mut encoder, &serialized.payload)).flatten();
             let payload = converted.as_ref().unwrap_or(&serialized.payload);
             let mut arguments = vec![verb, &*serialized.key, ttl.as_bytes(), payload];
             arguments.extend(target.replace.then_some(&b"REPLACE"[..]));
             client.send(&arguments).map_err(|error| writing(&error))?;
         }
+        persist::snapshot::report_reduced_streams("A MIGRATE request", encoder.reduced_streams());
         client.flush().map_err(|error| writing(&error))?;
         for serialized in &migration.serialized_keys {
             let reply = client.receive().map_err(|error| reading(&error))?;

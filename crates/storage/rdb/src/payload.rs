@@ -71,14 +71,14 @@ pub fn differs_for_valkey(payload: &[u8]) -> bool {
     )
 }
 
-/// Converts the payload of a hash or a stream to Valkey's encoding. Returns `None` if that is not possible.
-pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
-    let mut encoder = Encoder::new(true).with_dialect(Dialect::Valkey);
+/// Encodes the payload of a hash or a stream again with `encoder`, which has Valkey's dialect. Returns `None` if that
+/// is not possible.
+pub fn for_valkey(encoder: &mut Encoder, payload: &[u8]) -> Option<Vec<u8>> {
     let fields = match restore(payload, false, false).ok()? {
         LoadedValue::Hash(fields) => fields,
         LoadedValue::Stream(stream) if differs_for_valkey(payload) => {
             let stream = std::borrow::Cow::Owned(*stream);
-            return Some(dump(&mut encoder, SavedValue::Stream(stream)));
+            return Some(dump(encoder, SavedValue::Stream(stream)));
         }
         _ => return None,
     };
@@ -87,7 +87,7 @@ pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
         value: Element::Bytes(value),
         expire_at: *expire_at,
     });
-    Some(dump(&mut encoder, SavedValue::ExpiringHash(saved.collect())))
+    Some(dump(encoder, SavedValue::ExpiringHash(saved.collect())))
 }
 
 /// Decodes the value in `payload`. Checks the checksum if `verify` is set, and accepts the module values that `modules`
@@ -149,6 +149,18 @@ mod tests {
 
     /// Matches the dump by Valkey 9.1.2 of a hash with the fields f and g, where g expires. Only the order may differ.
     #[test]
+    fn streams_that_lose_their_producers_are_counted() {
+        for (dialect, expected) in [(Dialect::Redis, 0), (Dialect::Valkey, 1)] {
+            let mut encoder = Encoder::new(true).with_dialect(dialect);
+            for producers in [None, Some(crate::StreamProducers::default())] {
+                let stream = crate::StreamImage { producers, ..Default::default() };
+                dump(&mut encoder, SavedValue::Stream(std::borrow::Cow::Owned(stream)));
+            }
+            assert_eq!(encoder.reduced_streams(), expected);
+        }
+    }
+
+    #[test]
     fn a_hash_whose_fields_expire_has_a_form_for_valkey() {
         let at = Some(Millis(4_102_444_800_000));
         let field = |field, value, expire_at| SavedField {
@@ -159,7 +171,8 @@ mod tests {
         let fields = vec![field(b"f", b"v", None), field(b"g", b"w", at)];
         let ours = dump(&mut Encoder::new(true), SavedValue::ExpiringHash(fields));
         assert!(differs_for_valkey(&ours));
-        let theirs = for_valkey(&ours).unwrap();
+        let mut encoder = Encoder::new(true).with_dialect(Dialect::Valkey);
+        let theirs = for_valkey(&mut encoder, &ours).unwrap();
         let expected =
             b"\x16\x02\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff\x01g\x01w\0\xd8\xc3\x2c\xbb\x03\0\0\x50\0";
         assert_eq!(&theirs[..theirs.len() - 8], expected);

@@ -105,6 +105,7 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(bytes) => cx.reply.bulk(&bytes),
         None => cx.reply.null(),
     }
+    snapshot::report_reduced_streams("A DUMP payload", encoder.reduced_streams());
     Ok(())
 }
 

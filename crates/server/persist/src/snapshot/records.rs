@@ -105,6 +105,12 @@ impl Records {
         self.shared.lock().push_back(shared);
     }
 
+    /// See [`Encoder::reduced_streams`].
+    pub(super) fn reduced_streams(&self) -> u64 {
+        let drafted = self.drafting.lock().reduced_streams();
+        drafted + self.compressor.lock().reduced_streams()
+    }
+
     /// Returns the number of keys recorded.
     pub(super) fn keys(&self) -> u64 {
         self.keys.load(Ordering::Acquire)

@@ -75,6 +75,7 @@ pub struct Info<'a> {
 pub struct Encoder {
     packing: Compression,
     dialect: Dialect,
+    reduced_streams: u64,
 }
 
 /// The compression mode for long strings.
@@ -93,19 +94,25 @@ impl Encoder {
     /// Creates an encoder that compresses long strings if `compression` is set.
     pub fn new(compression: bool) -> Encoder {
         let packing = if compression { Compression::Immediate } else { Compression::Never };
-        Encoder { packing, dialect: Dialect::default() }
+        Encoder { packing, ..Encoder::default() }
     }
 
     /// Creates an encoder for drafts, whose long strings are compressed later if `compression` is set.
     pub fn drafting(compression: bool) -> Encoder {
         let packing =
             if compression { Compression::Deferred(Vec::new()) } else { Compression::Never };
-        Encoder { packing, dialect: Dialect::default() }
+        Encoder { packing, ..Encoder::default() }
     }
 
     /// Returns the RDB dialect that the encoder writes.
     pub fn dialect(&self) -> Dialect {
         self.dialect
+    }
+
+    /// Returns the number of streams that were encoded without their idempotent producers or the released state of
+    /// their entries, because the dialect cannot represent those.
+    pub fn reduced_streams(&self) -> u64 {
+        self.reduced_streams
     }
 
     /// Sets the RDB dialect.

@@ -4,7 +4,7 @@
 
 use super::collection::{push_count, push_time_if_any};
 use super::{Encoder, push_length};
-use crate::format::value_type;
+use crate::format::{Dialect, value_type};
 use crate::stream::{StreamConsumer, StreamGroup, StreamId, StreamImage, StreamProducers};
 use base::Millis;
 use std::borrow::Cow;
@@ -33,6 +33,8 @@ impl Encoder {
         push_length(out, stream.entries_added);
         push_count(out, stream.groups.len());
         let kind = stream.kind(self.dialect);
+        let is_extended = stream.kind(Dialect::Redis) >= value_type::STREAM_4;
+        self.reduced_streams += u64::from(is_extended && kind < value_type::STREAM_4);
         for group in &stream.groups {
             self.push_group(out, group, kind);
         }
