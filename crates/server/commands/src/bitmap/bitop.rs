@@ -8,6 +8,17 @@ use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::bitmap::{Combination, Operation};
 
+const OPERATIONS: &[Arg] = &[
+    Arg::word("and", "AND"),
+    Arg::word("or", "OR"),
+    Arg::word("xor", "XOR"),
+    Arg::word("not", "NOT"),
+    Arg::word("diff", "DIFF"),
+    Arg::word("diff1", "DIFF1"),
+    Arg::word("andor", "ANDOR"),
+    Arg::word("one", "ONE"),
+];
+
 /// BITOP.
 pub const BITOP: Command = Command {
     spec: CommandSpec {
@@ -21,7 +32,11 @@ pub const BITOP: Command = Command {
             KeySpec::one(2, &[KeyFlag::Overwrite, KeyFlag::Update]),
             KeySpec::range(3, -1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access]),
         ],
-        args: &[Arg::bytes("operation"), Arg::key("destkey"), Arg::key("key").multiple()],
+        args: &[
+            Arg::one_of("operation", OPERATIONS),
+            Arg::key("destkey"),
+            Arg::key("key").multiple(),
+        ],
         reply: &[ReplyShape::Integer("The length of the result.")],
         ..CommandSpec::EMPTY
     },

@@ -37,7 +37,7 @@ pub const HEXPIRE: Command = Command {
         group: Group::Hash,
         summary: "Sets the time to live of hash fields in seconds.",
         complexity: "O(N) in the fields.",
-        flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("seconds"), CONDITION, FIELDS],
         reply: &[ReplyShape::Array(

@@ -82,7 +82,7 @@ const PREPARE: Command = Command {
 const SET: Command = Command {
     spec: CommandSpec {
         name: "set",
-        summary: "Replaces a key with a hash that has the fields of a fieldset and the given values.",
+        summary: "Creates or replaces a hash with the fields of a fieldset and the given values.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(2, &[KeyFlag::Overwrite, KeyFlag::Update])],
@@ -153,7 +153,7 @@ fn prepare(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, name, limits) = (args.key()?, args.bytes()?, limits(cx));
     // The lookup removes an expired key first.
-    let exists = cx.keys.peek(key).is_some();
+    let exists = cx.keys.peek_at::<Hash>(key)?.is_some();
     let fields =
         cx.session.fieldsets.get(name).ok_or_else(|| CommandError::text("ERR no such fieldset"))?;
     if fields.len() != args.left() {
@@ -184,10 +184,16 @@ mod tests {
         server.table(&[
             ("himport prepare u name age", "OK"),
             ("himport prepare u a a", "-ERR duplicate field name in fieldset"),
-            ("set k text ex 100", "OK"),
+            ("set text a", "OK"),
+            (
+                "himport set text u alice 30",
+                "-WRONGTYPE Operation against a key holding the wrong kind of value",
+            ),
+            ("hset k old 1", "1"),
+            ("expire k 100", "1"),
             ("himport set k u alice", "-ERR value count does not match fieldset field count"),
             ("himport set k u alice 30", "OK"),
-            ("hmget k age name", r#"["30", "alice"]"#),
+            ("hmget k age name old", r#"["30", "alice", nil]"#),
             ("ttl k", "-1"),
             ("himport prepare o id", "OK"),
             ("himport discard u", "1"),

@@ -193,10 +193,8 @@ impl<'a> Move<'a> {
 
 fn lmovem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = Move::parse(args)?.with_options(args)?;
-    match request.run(cx)? {
-        true => {}
-        false if request.is_exact => cx.reply.null_array(),
-        false => cx.reply.array(0),
+    if !request.run(cx)? {
+        cx.reply.null_array();
     }
     Ok(())
 }
@@ -224,6 +222,7 @@ mod tests {
             ("blmovem l m right left 0", r#"["4"]"#),
             ("lmovem l m left right count 9 bulk", r#"["3"]"#),
             ("exists l", "0"),
+            ("lmovem l m left right count 2 bulk", "nil"),
             ("lmovem m m left left exactly 2 obo", r#"["2", "4"]"#),
             ("lmovem m m right right count 3 obo", r#"["3", "6", "5"]"#),
             ("lmovem m m left right count 2 bulk", r#"["2", "4"]"#),

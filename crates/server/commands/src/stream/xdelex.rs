@@ -146,8 +146,12 @@ fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let (condition, ids) = parse(args)?;
     let releases = condition == Condition::DeleteReferences;
+    // As in Redis, ACKED reports a reference to an ID even if the entry does not exist.
+    let is_found = |stream: &Stream, id: StreamId| {
+        stream.get(id).is_some() || condition == Condition::Acknowledged && stream.is_referenced(id)
+    };
     let concerns = |stream: &Stream, id: StreamId| {
-        stream.get(id).is_some()
+        is_found(stream, id)
             || releases && stream.groups().values().any(|group| group.pending().contains_key(&id))
     };
     let stream = cx.keys.peek_at::<Stream>(key)?;
@@ -155,7 +159,7 @@ fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if stream.is_some_and(|stream| ids.iter().any(|&id| concerns(stream, id))) {
         cx.keys.edit::<Stream, _>(key, |stream| {
             for &id in &ids {
-                if stream.get(id).is_some() {
+                if is_found(stream, id) {
                     deletion.delete(stream, id, condition);
                 } else {
                     if releases {

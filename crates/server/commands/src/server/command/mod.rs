@@ -68,7 +68,7 @@ const GETKEYS: Command = Command {
         name: "getkeys",
         summary: "Returns the arguments of a command that are keys.",
         complexity: "O(N) in the arguments.",
-        args: &[Arg::bytes("command"), Arg::bytes("arg").multiple()],
+        args: &[Arg::bytes("command"), Arg::bytes("arg").optional().multiple()],
         reply: &[ReplyShape::Array("The keys.")],
         ..ROW
     },
@@ -82,7 +82,7 @@ const GETKEYSANDFLAGS: Command = Command {
         since: "7.0.0",
         summary: "Returns the arguments of a command that are keys, with their access flags.",
         complexity: "O(N) in the arguments.",
-        args: &[Arg::bytes("command"), Arg::bytes("arg").multiple()],
+        args: &[Arg::bytes("command"), Arg::bytes("arg").optional().multiple()],
         reply: &[ReplyShape::Array("Each key and its flags.")],
         ..ROW
     },

@@ -20,7 +20,7 @@ fn rows_describe_commands_as_redis_does() {
         ("wait", 3, "noscript", "@slow @connection"),
         ("info", -1, "loading stale", "@slow @dangerous"),
         ("command", -1, "loading stale", "@slow @connection"),
-        ("command|getkeys", -4, "loading stale", "@slow @connection"),
+        ("command|getkeys", -3, "loading stale", "@slow @connection"),
         ("command|help", 2, "loading stale", "@slow @connection"),
         ("command|list", -2, "loading stale", "@slow @connection"),
         ("config", -2, "", "@slow"),
@@ -95,6 +95,7 @@ fn keys_are_described() {
         ("command getkeys mset a 1 b 2", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
         ("command getkeys mset a 1 b", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
         ("command getkeys nosuch a", "-ERR Invalid command specified\r\n"),
+        ("command getkeys ping", no_keys),
         ("command getkeys config set a b", no_keys),
         ("command getkeysandflags set a b", "*1\r\n*2\r\n$1\r\na\r\n*2\r\n+OW\r\n+update\r\n"),
         (

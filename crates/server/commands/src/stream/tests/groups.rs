@@ -234,7 +234,7 @@ fn deletion_respects_pending_entries() {
     check_all(
         &mut server,
         &[
-            ("xdelex s acked ids 2 1-1 9-9", "*2\r\n:2\r\n:-1\r\n"),
+            ("xdelex s acked ids 3 1-1 9-9 0-0", "*3\r\n:2\r\n:2\r\n:-1\r\n"),
             ("xackdel s g acked ids 1 1-1", "*1\r\n:2\r\n"),
             ("xackdel s g acked ids 1 1-1", "*1\r\n:-1\r\n"),
             ("xgroup setid s h 1-1", "+OK\r\n"),
@@ -390,7 +390,7 @@ fn deletion_options_are_accepted_once_in_any_order() {
     check_all(
         &mut server,
         &[
-            ("xdelex s ids 2 1-1 9-9 acked", "*2\r\n:2\r\n:-1\r\n"),
+            ("xdelex s ids 2 1-1 9-9 acked", "*2\r\n:2\r\n:2\r\n"),
             ("xackdel s g ids 1 1-1 acked", "*1\r\n:1\r\n"),
             ("xdelex s ids 1 2-0 DelRef", "*1\r\n:1\r\n"),
             ("xpending s g - + 9 nobody", "*0\r\n"),
