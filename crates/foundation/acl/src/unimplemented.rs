@@ -8,7 +8,7 @@
 
 /// Commands and subcommands, separated by white space.
 const COMMANDS: &str = "\
-    client|import-source module|load module|loadex module|unload vadd vcard vdim vemb vgetattr vinfo vismember \
+    module|load module|loadex module|unload vadd vcard vdim vemb vgetattr vinfo vismember \
     vlinks vrandmember vrange vrem vsetattr vsim";
 
 /// Modules name their commands `PREFIX.NAME`, and the names vary with the module's version.

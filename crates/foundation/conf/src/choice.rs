@@ -149,11 +149,16 @@ pub struct ShutdownOn {
     pub now: bool,
     /// Exit even if saving fails.
     pub force: bool,
+    /// Do not exit while this node is a cluster primary that has slots.
+    pub safe: bool,
+    /// In a cluster, first switch over to a replica.
+    pub failover: bool,
 }
 
 impl ShutdownOn {
     /// The accepted keywords. `default` selects none of the options.
-    pub const KEYWORDS: &'static [&'static str] = &["default", "save", "nosave", "now", "force"];
+    pub const KEYWORDS: &'static [&'static str] =
+        &["default", "save", "nosave", "now", "force", "safe", "failover"];
 
     pub(crate) fn from_bits(bits: u8) -> ShutdownOn {
         ShutdownOn {
@@ -161,6 +166,8 @@ impl ShutdownOn {
             nosave: bits & 2 != 0,
             now: bits & 4 != 0,
             force: bits & 8 != 0,
+            safe: bits & 16 != 0,
+            failover: bits & 32 != 0,
         }
     }
 
@@ -169,5 +176,7 @@ impl ShutdownOn {
             | u8::from(self.nosave) << 1
             | u8::from(self.now) << 2
             | u8::from(self.force) << 3
+            | u8::from(self.safe) << 4
+            | u8::from(self.failover) << 5
     }
 }

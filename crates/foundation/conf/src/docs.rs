@@ -78,7 +78,7 @@ pub(crate) fn value_text(row: &Row) -> String {
         Kind::Flag { .. } => "yes, no".to_owned(),
         Kind::Number { min, max, unit, .. } => number_text(min, max, unit),
         Kind::Choice { words, .. } => words.join(", "),
-        Kind::Shutdown => "default, or any of save, nosave, now, force".to_owned(),
+        Kind::Shutdown => "default, or any of save, nosave, now, force, safe, failover".to_owned(),
         Kind::Text { .. } => "text".to_owned(),
         Kind::List { .. } => "space-separated list".to_owned(),
         Kind::OutputLimits => "class hard soft seconds, ...".to_owned(),

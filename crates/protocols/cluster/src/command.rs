@@ -10,6 +10,7 @@ mod slots;
 mod topology;
 mod transfers;
 
+use crate::confirmation::Confirmation;
 use crate::machine::Cluster;
 use crate::node::Node;
 use crate::settings::KeyCounts;
@@ -41,11 +42,13 @@ pub struct CommandOutput {
     pub reply: Value,
     /// Whether the server must flush all data, because it came from a primary that this node has left.
     pub drops_data: bool,
+    /// The confirmation from the replicas that the reply has to wait for.
+    pub confirmation: Option<Confirmation>,
 }
 
 impl From<Value> for CommandOutput {
     fn from(reply: Value) -> CommandOutput {
-        CommandOutput { reply, drops_data: false }
+        CommandOutput { reply, drops_data: false, confirmation: None }
     }
 }
 
@@ -100,7 +103,7 @@ impl Cluster {
             b"saveconfig" => Ok(self.save_config()),
             b"sendslots" => self.send_slots(&request),
             b"set-config-epoch" => self.set_config_epoch(&request),
-            b"setslot" => self.set_slot(&request),
+            b"setslot" => return self.set_slot_with_timeout(&request),
             b"shards" => Ok(self.show_shards(client)),
             b"slots" => Ok(self.show_slots(client)),
             b"takeslots" => Ok(self.take_slots(&request, client)),

@@ -11,6 +11,7 @@
 mod action;
 mod claims;
 mod command;
+mod confirmation;
 mod describe;
 mod desired_role;
 mod election;
@@ -42,6 +43,7 @@ pub mod wire;
 
 pub use action::{Action, Level, LinkId};
 pub use command::{Client, CommandOutput};
+pub use confirmation::Confirmation;
 pub use desired_role::DesiredRole;
 pub use file::{BUS_PORT_DISTANCE, FileError, LineError, SavedConfig};
 pub use machine::Cluster;

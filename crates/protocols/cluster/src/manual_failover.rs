@@ -5,10 +5,13 @@
 //!     replica   reaches that offset, requests votes at once with the FORCED flag; the old primary votes too
 //!     replica   is promoted and broadcasts it; the old primary becomes its replica and resumes writes
 //!
+//! A primary that shuts down starts these steps by sending MFSTART to a Redoubt replica.
+//!
 //! Either side aborts after `cluster-manual-failover-timeout`.
 
 use crate::action::Level;
 use crate::machine::Cluster;
+use crate::node::Node;
 use crate::wire::{Body, Heartbeat};
 use base::{Millis, NodeId};
 
@@ -79,6 +82,32 @@ impl Cluster {
         self.log(Level::Warning, text.to_owned());
     }
 
+    /// Requests a manual failover from the most up-to-date replica. Returns the time at which it is aborted, or `None`
+    /// if no replica is eligible.
+    pub fn request_switchover(&mut self, now: Millis) -> Option<Millis> {
+        let is_eligible = |peer: &&Node| !peer.no_failover && peer.offset > 0;
+        let replicas = self.connected_replicas().map(|(peer, _)| peer).filter(is_eligible);
+        let target = replicas.max_by_key(|peer| peer.offset).map(|peer| peer.id);
+        if let Some(id) = target {
+            self.send_to(id, self.header(), Body::ManualFailoverStart);
+            self.log(Level::Notice, format!("Requesting a manual failover from replica {id}."));
+        } else {
+            let text = "Cannot switch over: no synchronized Redoubt replica is connected.";
+            self.log(Level::Warning, text.to_owned());
+        }
+        self.finish();
+        target.map(|_| now + self.settings.manual_failover_timeout)
+    }
+
+    /// Handles MFSTART, from either a replica of this node or its primary.
+    pub(crate) fn process_failover_start(&mut self, now: Millis, from: NodeId) {
+        if !self.myself.follows(from) {
+            self.pause_for_failover(now, from);
+        } else if self.order.is_none() && !self.is_incomplete() {
+            self.start_manual_failover(now, FailoverMode::Coordinated);
+        }
+    }
+
     fn ask_primary(&mut self) {
         if let Some(primary) = self.myself.primary() {
             self.send_to(primary, self.header(), Body::ManualFailoverStart);
@@ -107,7 +136,7 @@ impl Cluster {
     }
 
     /// Handles a manual failover request from one of this node's replicas.
-    pub(crate) fn pause_for_failover(&mut self, now: Millis, id: NodeId) {
+    fn pause_for_failover(&mut self, now: Millis, id: NodeId) {
         let is_mine = self.peers.get(&id).is_some_and(|peer| peer.follows(self.myself.id));
         let is_repeated = self.failover_pause.is_some_and(|failover_pause| failover_pause.to == id);
         if is_mine && !is_repeated {

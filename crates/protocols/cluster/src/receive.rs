@@ -104,7 +104,7 @@ impl Cluster {
             Body::Update { node, epoch, slots } => {
                 self.process_update(now, node, epoch, &slots);
             }
-            Body::ManualFailoverStart => self.pause_for_failover(now, id),
+            Body::ManualFailoverStart => self.process_failover_start(now, id),
             Body::Module => {}
         }
     }

@@ -253,6 +253,37 @@ fn manual_failover_waits_for_the_last_write() {
 }
 
 #[test]
+fn a_primary_can_request_a_switchover() {
+    let mut net = Net::cluster(3, 1);
+    let now = net.now;
+    assert_eq!(net.machine(1).request_switchover(now), None, "the primary has no replica");
+    assert!(net.machine(0).request_switchover(now).is_some());
+    net.perform(0);
+    net.wait(1_000, |net| net.machine(0).followed().is_some());
+    assert!(net.machine(3).followed().is_none());
+}
+
+#[test]
+fn setslot_with_a_timeout_waits_for_the_replica() {
+    for is_reachable in [true, false] {
+        let mut net = Net::cluster(3, 3);
+        if !is_reachable {
+            net.cut.insert((0, 3));
+        }
+        let line = format!("setslot 0 migrating {} timeout 200", net.id(1));
+        let change = net.command(0, &line).confirmation.unwrap();
+        let result = |net: &mut Net| {
+            let now = net.now;
+            net.machine(0).is_confirmed(now, &change)
+        };
+        assert_eq!(result(&mut net), None);
+        net.wait(500, |net| result(net).is_some());
+        assert_eq!(result(&mut net), Some(is_reachable));
+        assert_eq!(net.machine(3).moves.contains_key(&0), is_reachable);
+    }
+}
+
+#[test]
 fn manual_failover_works_before_the_primary_knows_the_replica() {
     let mut net = Net::cluster(3, 3);
     let primary = net.id(1);

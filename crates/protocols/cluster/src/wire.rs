@@ -147,7 +147,8 @@ pub enum Body {
         /// All of the owner's slots.
         slots: SlotSet,
     },
-    /// MFSTART: a replica requests that its primary pause writes for a manual failover.
+    /// MFSTART: a replica requests that its primary pause writes for a manual failover. From the primary, it
+    /// requests that the replica start one, which is specific to Redoubt.
     ManualFailoverStart,
     /// A message between modules, which Redoubt does not support.
     Module,

@@ -16,7 +16,7 @@ mod trim;
 
 use crate::database::drop_data;
 use crate::help;
-use cluster::Client;
+use cluster::{Client, CommandOutput};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
@@ -68,22 +68,22 @@ const fn delegated_with_reply(reply: &'static [ReplyShape], spec: CommandSpec) -
 
 /// Delegates the command to the cluster state machine and writes its reply.
 pub(crate) fn delegate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let reply = cluster_reply(cx, args)?;
-    if let Some(exclusive) = cx.exclusive.filter(|_| !matches!(reply, Value::Error(_))) {
+    let output = cluster_output(cx, args)?;
+    if let Some(exclusive) = cx.exclusive.filter(|_| !matches!(output.reply, Value::Error(_))) {
         let service = cx.node.services().cluster().ok_or(CommandError::Internal)?;
         if cx.may_block() {
             // Saving can be slow, and other clients do not need to wait for it.
-            service.reply_when_saved(cx.answer_later(args.request()), reply);
+            service.reply_when_saved(cx.answer_later(args.request()), output);
             return Ok(());
         }
         service.save(exclusive)?;
     }
-    cx.reply.value(&reply);
+    cx.reply.value(&output.reply);
     Ok(())
 }
 
 /// Returns the cluster state machine's reply to the command.
-fn cluster_reply(cx: &mut Context<'_>, args: &Args<'_>) -> Result<Value, CommandError> {
+fn cluster_output(cx: &mut Context<'_>, args: &Args<'_>) -> Result<CommandOutput, CommandError> {
     require_cluster_mode(cx)?;
     let node = cx.node;
     if cx.exclusive.is_some() {
@@ -94,11 +94,11 @@ fn cluster_reply(cx: &mut Context<'_>, args: &Args<'_>) -> Result<Value, Command
     let service = node.services().cluster().ok_or(CommandError::Internal)?;
     let request = args.request();
     let arguments: Vec<&[u8]> = (1..request.len()).map(|at| request.argument(at)).collect();
-    let cluster_reply = service.execute(&arguments, &requesting_client(cx), cx.exclusive);
-    if cluster_reply.drops_data {
+    let output = service.execute(&arguments, &requesting_client(cx), cx.exclusive);
+    if output.drops_data {
         drop_data(cx);
     }
-    Ok(cluster_reply.reply)
+    Ok(output)
 }
 
 /// Returns the properties of the client that the reply depends on.

@@ -37,6 +37,7 @@ fn values_are_formatted_as_in_redis() {
         ("notify-keyspace-events", "g$lshzxetdaKm", "AKm"),
         ("notify-keyspace-events", "nmKElx", "lxnKEm"),
         ("shutdown-on-sigint", "nosave now", "nosave now"),
+        ("shutdown-on-sigint", "failover safe now", "now safe failover"),
         ("shutdown-on-sigint", "default", "default"),
         ("latency-tracking-info-percentiles", "50.0 99.90", "50 99.9"),
         ("latency-tracking-info-percentiles", "", ""),

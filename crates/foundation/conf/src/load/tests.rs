@@ -324,8 +324,6 @@ fn newer_values_that_cannot_be_honored_are_refused_with_a_reason() {
     for (line, expected) in [
         ("maxmemory-policy allkeys-lrm", "the closest policies are allkeys-lru"),
         ("maxmemory-policy VOLATILE-LRM", "the closest policies are allkeys-lru"),
-        ("shutdown-on-sigterm save safe", "run CLUSTER FAILOVER"),
-        ("shutdown-on-sigint failover", "run CLUSTER FAILOVER"),
         ("notify-keyspace-events KEo", "of Redis 8 are not supported"),
         ("notify-keyspace-events hS", "of Redis 8 are not supported"),
         ("import-mode yes", "protects data or access"),

@@ -16,17 +16,6 @@ pub(crate) fn eviction_policy(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueEr
     Ok(words.to_vec())
 }
 
-/// Refuses the shutdown options of Valkey 9, both of which protect the slots of a cluster primary.
-pub(crate) fn shutdown_options(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
-    if has(words, "safe") || has(words, "failover") {
-        return Err(ValueError::Rule(
-            "the shutdown options 'safe' and 'failover' are not supported; remove them, and run CLUSTER \
-             FAILOVER on a replica before stopping a cluster primary",
-        ));
-    }
-    Ok(words.to_vec())
-}
-
 /// Translates the per-slot statistics that Redis 8 selects individually (`cpu net mem`) to `yes`.
 #[allow(clippy::unnecessary_wraps, reason = "the signature is that of `Row::translation`")]
 pub(crate) fn slot_statistics(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {

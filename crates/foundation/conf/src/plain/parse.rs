@@ -138,15 +138,19 @@ fn choice(word: &[u8], known: &'static [&'static str]) -> Result<u8, ValueError>
 
 fn shutdown(words: &[Vec<u8>]) -> Result<ShutdownOn, ValueError> {
     let mut options = ShutdownOn::default();
+    // The error is that of Redis, which does not have Valkey's `safe` and `failover`.
+    let unknown = || ValueError::Choice(&ShutdownOn::KEYWORDS[..5]);
     if words.is_empty() {
-        return Err(ValueError::Choice(ShutdownOn::KEYWORDS));
+        return Err(unknown());
     }
     for word in words {
-        match choice(word, ShutdownOn::KEYWORDS)? {
+        match choice(word, ShutdownOn::KEYWORDS).map_err(|_| unknown())? {
             1 => options.save = true,
             2 => options.nosave = true,
             3 => options.now = true,
             4 => options.force = true,
+            5 => options.safe = true,
+            6 => options.failover = true,
             _ => {}
         }
     }

@@ -90,7 +90,8 @@ fn choice_text(row: &Row, at: u8) -> &'static str {
 }
 
 fn shutdown_text(options: ShutdownOn) -> String {
-    let flags = [options.save, options.nosave, options.now, options.force];
+    let flags =
+        [options.save, options.nosave, options.now, options.force, options.safe, options.failover];
     let words = flags.iter().zip(&ShutdownOn::KEYWORDS[1..]).filter(|(on, _)| **on);
     let words: Vec<&str> = words.map(|(_, word)| *word).collect();
     if words.is_empty() { "default".to_owned() } else { words.join(" ") }

@@ -30,10 +30,10 @@ macro_rules! lifecycle_settings {
             Row::number("shutdown-timeout", 10, 0, INT).unit(Unit::Seconds);
         /// SHUTDOWN options to use when the server receives SIGINT.
         shutdown_on_sigint: Shutdown =
-            Row::new("shutdown-on-sigint", Kind::Shutdown).translated(newer::shutdown_options);
+            Row::new("shutdown-on-sigint", Kind::Shutdown);
         /// SHUTDOWN options to use when the server receives SIGTERM.
         shutdown_on_sigterm: Shutdown =
-            Row::new("shutdown-on-sigterm", Kind::Shutdown).translated(newer::shutdown_options);
+            Row::new("shutdown-on-sigterm", Kind::Shutdown);
         /// How `oom-score-adj-values` is applied to the kernel's OOM score adjustment: not at all (`no`), added to the
         /// initial value (`yes` or `relative`), or as given (`absolute`).
         oom_score_adj: Choice<OomScoreAdj> =

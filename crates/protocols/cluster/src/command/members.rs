@@ -93,7 +93,7 @@ impl Cluster {
             self.lead(request.now);
             self.finish();
         }
-        CommandOutput { reply: ok(), drops_data: was_replica }
+        CommandOutput { drops_data: was_replica, ..ok().into() }
     }
 
     pub(super) fn fail_over(&mut self, request: &Request<'_>) -> Done {
@@ -154,6 +154,6 @@ impl Cluster {
         }
         self.changed(UnsavedChanges::Critical);
         self.finish();
-        Ok(CommandOutput { reply: ok(), drops_data: was_replica })
+        Ok(CommandOutput { drops_data: was_replica, ..ok().into() })
     }
 }

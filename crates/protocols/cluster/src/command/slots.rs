@@ -1,6 +1,6 @@
 //! Subcommands that assign slots to nodes.
 
-use super::{ErrorText, Request, ok, printable};
+use super::{CommandOutput, ErrorText, Request, ok, printable, refused};
 use crate::action::Level;
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::moves::Move;
@@ -15,19 +15,19 @@ pub(super) fn slot(arg: &[u8]) -> Result<u16, ErrorText> {
     slot.filter(|&slot| slot < SLOTS).ok_or_else(|| "Invalid or out of range slot".to_owned())
 }
 
-/// Validates and removes the `TIMEOUT` of SETSLOT. It limits a wait for replicas, which this node never performs.
-fn without_timeout<'a>(request: &Request<'a>) -> Result<Request<'a>, ErrorText> {
-    let args = match request.args {
+/// Splits the `TIMEOUT` off the arguments of SETSLOT.
+fn split_timeout<'a>(request: &Request<'a>) -> Result<(Request<'a>, Option<Millis>), ErrorText> {
+    let (args, timeout) = match request.args {
         [args @ .., word, timeout] if word.eq_ignore_ascii_case(b"timeout") && args.len() >= 2 => {
             match resp::number::parse_i64(timeout) {
                 None => return Err("timeout is not an integer or out of range".to_owned()),
                 Some(..0) => return Err("timeout is negative".to_owned()),
-                Some(_) => args,
+                Some(ms) => (args, Some(Millis(ms.unsigned_abs()))),
             }
         }
-        args => args,
+        args => (args, None),
     };
-    Ok(Request { args, ..*request })
+    Ok((Request { args, ..*request }, timeout))
 }
 
 impl Cluster {
@@ -117,9 +117,19 @@ impl Cluster {
         ok()
     }
 
+    /// SETSLOT. With `TIMEOUT ms`, the reply waits until the replicas have received the change.
+    pub(super) fn set_slot_with_timeout(&mut self, request: &Request<'_>) -> CommandOutput {
+        let output = split_timeout(request).and_then(|(request, timeout)| {
+            let reply = self.set_slot(&request)?;
+            let confirmation = timeout.map(|ms| self.request_confirmation(request.now, ms));
+            Ok(CommandOutput { confirmation, ..reply.into() })
+        });
+        self.finish();
+        output.unwrap_or_else(|text| refused(&text))
+    }
+
     /// `SETSLOT slot MIGRATING|IMPORTING|NODE id`, or `SETSLOT slot STABLE`.
-    pub(super) fn set_slot(&mut self, request: &Request<'_>) -> Done {
-        let request = &without_timeout(request)?;
+    fn set_slot(&mut self, request: &Request<'_>) -> Done {
         if !self.myself.is_primary() {
             return Err("Please use SETSLOT only with masters.".to_owned());
         }

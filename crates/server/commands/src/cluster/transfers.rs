@@ -2,7 +2,7 @@
 //! node sends the internal commands RECEIVESLOTS, GRANTSLOTS and TAKESLOTS to the target, and the target sends
 //! SENDSLOTS to the source.
 
-use super::{ADMIN, RANGES, cluster_reply, delegated, delegated_with_reply, row};
+use super::{ADMIN, RANGES, cluster_output, delegated, delegated_with_reply, row};
 use base::RunId;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
@@ -133,7 +133,7 @@ pub(super) const TAKESLOTS: Command = delegated(CommandSpec {
 });
 
 fn receive(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let reply = cluster_reply(cx, args)?;
+    let reply = cluster_output(cx, args)?.reply;
     if let (Value::Simple(_), Some(name)) = (&reply, RunId::parse(args.bytes()?)) {
         cx.node.begin_import(cx.session, name);
     }

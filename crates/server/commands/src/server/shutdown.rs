@@ -1,4 +1,4 @@
-//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [ABORT]: stops the server. Replies only if the shutdown fails.
+//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]: stops the server. Replies only on failure.
 
 use engine::connections::session::Blocked;
 use engine::context::Outcome;
@@ -29,6 +29,7 @@ pub const SHUTDOWN: Command = Command {
             Arg::word("now", "NOW").optional(),
             Arg::word("force", "FORCE").optional(),
             Arg::word("safe", "SAFE").optional(),
+            Arg::word("failover", "FAILOVER").optional(),
             Arg::word("abort", "ABORT").optional(),
         ],
         reply: &[ReplyShape::Status("OK, for ABORT only.")],
@@ -41,7 +42,7 @@ pub const SHUTDOWN: Command = Command {
 
 fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut request = ShutdownRequest::default();
-    let (mut abort, mut safe, mut options) = (false, false, 0);
+    let (mut abort, mut options) = (false, 0);
     while let Some(option) = args.next() {
         options += 1;
         match option.to_ascii_lowercase().as_slice() {
@@ -49,13 +50,17 @@ fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             b"save" if request.save != Some(false) => request.save = Some(true),
             b"now" => request.now = true,
             b"force" => request.force = true,
-            b"safe" => safe = true,
+            b"safe" => request.safe = true,
+            b"failover" => request.failover = true,
             b"abort" => abort = true,
             _ => return Err(CommandError::Syntax),
         }
     }
     if abort && options > 1 {
         return Err(CommandError::Syntax);
+    }
+    if request.failover && !cx.node.data().slots.is_on() {
+        return Err(CommandError::text("ERR SHUTDOWN FAILOVER is only supported in cluster mode."));
     }
     let process = cx.node.services().process();
     if abort {
@@ -70,13 +75,7 @@ fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     {
         return Err(busy);
     }
-    let is_unsafe = safe
-        && !request.force
-        && cx.node.data().slots.routes().owners.contains(&cluster::Owner::Me);
-    if is_unsafe {
-        tracing::warn!("Refusing SHUTDOWN SAFE: this node is a primary that serves slots.");
-    }
-    let Some(process) = process.filter(|_| !is_unsafe) else {
+    let Some(process) = process else {
         return Err(CommandError::text("ERR Errors trying to SHUTDOWN. Check logs."));
     };
     request.requested_by = Some((cx.session.info.id, cx.session.info.loop_index));
@@ -97,6 +96,7 @@ mod tests {
             ("shutdown foo", "-ERR syntax error\r\n"),
             ("shutdown abort", "-ERR No shutdown in progress.\r\n"),
             ("shutdown save nosave", "-ERR syntax error\r\n"),
+            ("shutdown failover", "-ERR SHUTDOWN FAILOVER is only supported in cluster mode.\r\n"),
             ("shutdown abort now", "-ERR syntax error\r\n"),
         ];
         for (line, expected) in rows {

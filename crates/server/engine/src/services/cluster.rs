@@ -6,7 +6,6 @@ use base::RunId;
 use cluster::wire::Publication;
 use cluster::{Client, CommandOutput, SlotSet};
 use keyspace::Exclusive;
-use resp::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +21,8 @@ pub trait ClusterService: Send + Sync {
         exclusive: Option<&Exclusive<'_>>,
     ) -> CommandOutput;
 
-    /// Sends `reply` to the client once its change is saved and applied. Does not block.
-    fn reply_when_saved(&self, waiting: Arc<Waiter>, reply: Value);
+    /// Sends the reply to the client once its change is saved, applied and, if requested, confirmed. Does not block.
+    fn reply_when_saved(&self, waiting: Arc<Waiter>, output: CommandOutput);
 
     /// Saves and applies pending changes immediately.
     ///

@@ -12,6 +12,7 @@ use transport::Socket;
 
 /// The options of `SHUTDOWN`.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "each flag is an option of the command")]
 pub struct ShutdownRequest {
     /// SAVE or NOSAVE; neither means "if there are save rules".
     pub save: Option<bool>,
@@ -19,6 +20,10 @@ pub struct ShutdownRequest {
     pub now: bool,
     /// Continue even if saving fails.
     pub force: bool,
+    /// Fail if this node is still a cluster primary that has slots, unless `force` is set.
+    pub safe: bool,
+    /// In a cluster, first switch over to a replica.
+    pub failover: bool,
     /// The requesting client and its event loop, which are notified on failure.
     pub requested_by: Option<(u64, usize)>,
 }

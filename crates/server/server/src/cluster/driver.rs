@@ -4,13 +4,12 @@ use super::links::Links;
 use super::movers::Movers;
 use super::slot_keys::SlotKeys;
 use super::{Counts, Shared, unsaved};
-use ::cluster::{Action, Level};
+use ::cluster::{Action, CommandOutput, Level};
 use base::{Millis, Offset, clock};
 use engine::connections::blocking::Waiter;
 use engine::connections::mailbox::Answer;
 use net::Listener;
 use net::wake::{self, Watch};
-use resp::Value;
 use resp::reply::Writer;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -20,6 +19,9 @@ use std::sync::atomic::Ordering;
 const SLEEP_MAX: Millis = Millis(100);
 /// Maximum sleep time while a change of role or routes is pending.
 const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
+
+/// The error for a change that the replicas did not confirm. The text is that of Valkey.
+const UNCONFIRMED: &str = "NOREPLICAS Not enough good replicas to write.";
 
 /// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>) {
@@ -70,17 +72,28 @@ impl Driver<'_> {
         self.wait();
     }
 
-    /// Replies to clients whose commands changed the cluster state. The resulting actions have been performed.
-    fn answer(&self, unanswered: Vec<(Arc<Waiter>, Value)>) {
+    /// Replies to clients whose commands changed the cluster state. The resulting actions have been performed. A reply
+    /// that waits for the replicas is queued again.
+    fn answer(&self, unanswered: Vec<(Arc<Waiter>, CommandOutput)>) {
         let saved = self.shared.save();
-        for (waiting, reply) in unanswered.into_iter().filter(|(waiting, _)| waiting.claim()) {
+        for (waiting, output) in unanswered {
+            let is_confirmed = output.confirmation.as_ref().map_or(Some(true), |change| {
+                self.shared.machine.lock().is_confirmed(clock::monotonic(), change)
+            });
             let mut bytes = Vec::new();
             let mut writer = Writer::new(&mut bytes, waiting.protocol);
-            match &saved {
-                Ok(()) => writer.value(&reply),
-                Err(reason) => writer.error(unsaved(reason)),
+            match (&saved, is_confirmed) {
+                (Err(reason), _) => writer.error(unsaved(reason)),
+                (Ok(()), Some(true)) => writer.value(&output.reply),
+                (Ok(()), Some(false)) => writer.error(UNCONFIRMED),
+                (Ok(()), None) => {
+                    self.shared.unanswered.lock().push((waiting, output));
+                    continue;
+                }
             }
-            self.shared.node.answer(waiting, Answer::Served(bytes), Offset(0));
+            if waiting.claim() {
+                self.shared.node.answer(waiting, Answer::Served(bytes), Offset(0));
+            }
         }
     }
 

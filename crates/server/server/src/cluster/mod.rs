@@ -23,9 +23,9 @@ mod settings;
 mod slot_keys;
 
 use ::cluster::wire::Publication;
-use ::cluster::{Client, Cluster, KeyCounts, SlotSet};
+use ::cluster::{Client, Cluster, CommandOutput, KeyCounts, SlotSet};
 use base::lock::{Mutex, Rank};
-use base::{HostPort, RunId};
+use base::{HostPort, Millis, RunId};
 use conf::Settings;
 use config_file::ConfigFile;
 use engine::connections::blocking::Waiter;
@@ -36,7 +36,6 @@ use keyspace::Exclusive;
 use keyspace::Slot;
 use net::Listener;
 use net::wake::Wake;
-use resp::Value;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -73,7 +72,7 @@ struct Shared {
     machine: Mutex<Cluster>,
     publications: Mutex<VecDeque<Publication>>,
     /// Clients whose commands changed the cluster state, with their pending replies.
-    unanswered: Mutex<Vec<(Arc<Waiter>, Value)>>,
+    unanswered: Mutex<Vec<(Arc<Waiter>, CommandOutput)>>,
     /// The replication ID at the last role change.
     history_before: Mutex<RunId>,
     wake: Wake,
@@ -175,7 +174,7 @@ impl ClusterService for Handle {
         arguments: &[&[u8]],
         client: &Client,
         exclusive: Option<&Exclusive<'_>>,
-    ) -> ::cluster::CommandOutput {
+    ) -> CommandOutput {
         let shared = &self.shared;
         let keys = Counts(&shared.node);
         let mut machine = shared.machine.lock();
@@ -189,8 +188,8 @@ impl ClusterService for Handle {
         output
     }
 
-    fn reply_when_saved(&self, waiting: Arc<Waiter>, reply: Value) {
-        self.shared.unanswered.lock().push((waiting, reply));
+    fn reply_when_saved(&self, waiting: Arc<Waiter>, output: CommandOutput) {
+        self.shared.unanswered.lock().push((waiting, output));
         self.shared.wake.wake();
     }
 
@@ -249,6 +248,16 @@ impl Handle {
     /// Returns the address of the cluster member that a redirection names.
     pub(crate) fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
         self.shared.machine.lock().server_announced_as(announced)
+    }
+
+    /// Requests a manual failover from a replica. Returns its deadline, or `None` if no replica is eligible.
+    pub(crate) fn request_switchover(&self) -> Option<Millis> {
+        let mut machine = self.shared.machine.lock();
+        let now = self.shared.learn(&mut machine);
+        let deadline = machine.request_switchover(now);
+        drop(machine);
+        self.shared.wake.wake();
+        deadline
     }
 
     /// Stops the bus thread.

@@ -1,6 +1,6 @@
 //! Graceful shutdown: wait for the replicas, save, and stop.
 
-use crate::sentinel;
+use crate::{cluster, sentinel};
 use base::Millis;
 use engine::Node;
 use engine::connections::mailbox::Message;
@@ -101,6 +101,33 @@ fn disconnect_forwarded_clients(node: &Node) {
     while are_there() && base::clock::monotonic().since(began) < DRAIN_TIMEOUT {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
+}
+
+/// Applies the options FAILOVER and SAFE on a cluster node. Returns whether the shutdown may continue.
+pub(crate) fn release_slots(
+    node: &Node,
+    cluster: Option<&cluster::Handle>,
+    request: &ShutdownRequest,
+    is_aborted: &dyn Fn() -> bool,
+) -> bool {
+    let Some(cluster) = cluster else { return true };
+    let has_slots = || node.data().slots.routes().owners.contains(&::cluster::Owner::Me);
+    if request.failover
+        && has_slots()
+        && let Some(deadline) = cluster.request_switchover()
+    {
+        while has_slots() && base::clock::monotonic() < deadline && !is_aborted() {
+            thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
+        }
+        if has_slots() {
+            tracing::warn!("Failed to switch over before shutdown: the replica was not promoted.");
+        }
+    }
+    let is_refused = request.safe && !request.force && has_slots();
+    if is_refused {
+        tracing::warn!("Refusing SHUTDOWN SAFE: this node is a primary that serves slots.");
+    }
+    !is_refused
 }
 
 /// Makes the data safe before shutdown. Returns whether the server may exit.

@@ -85,5 +85,6 @@ fn request_of(on: ShutdownOn) -> ShutdownRequest {
     } else {
         None
     };
-    ShutdownRequest { save, now: on.now, force: on.force, requested_by: None }
+    let ShutdownOn { now, force, safe, failover, .. } = on;
+    ShutdownRequest { save, now, force, safe, failover, requested_by: None }
 }

@@ -389,12 +389,15 @@ fn serve(running: &mut RunningServer) -> i32 {
             ControlMessage::Stop(number, request) => {
                 let is_aborted = || running.stops.is_aborted(number);
                 let busy = running.supervisor.busy("Saving data before shutdown");
-                let may_end = shutdown::prepare(
-                    &running.node,
-                    running.sentinel.as_ref(),
-                    &request,
-                    &is_aborted,
-                );
+                let cluster = running.cluster.get().map(Arc::as_ref);
+                let may_end =
+                    shutdown::release_slots(&running.node, cluster, &request, &is_aborted)
+                        && shutdown::prepare(
+                            &running.node,
+                            running.sentinel.as_ref(),
+                            &request,
+                            &is_aborted,
+                        );
                 drop(busy);
                 if may_end {
                     running.supervisor.stopping();

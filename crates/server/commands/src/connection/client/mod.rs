@@ -53,6 +53,7 @@ pub const CLIENT: Command = Command {
         &tracking::GETREDIR,
         &HELP,
         &ID,
+        &switches::IMPORT_SOURCE,
         &list::INFO,
         &kill::KILL,
         &list::LIST,

@@ -1,4 +1,4 @@
-//! CLIENT REPLY, NO-EVICT, NO-TOUCH and CAPA: per-connection options.
+//! CLIENT REPLY, NO-EVICT, NO-TOUCH, CAPA and IMPORT-SOURCE: per-connection options.
 
 use super::{OTHERS, OWN};
 use engine::connections::session::ReplyMode;
@@ -70,6 +70,26 @@ pub(super) const CAPA: Command = Command {
     run: capa,
     subcommands: &[],
 };
+
+pub(super) const IMPORT_SOURCE: Command = Command {
+    spec: CommandSpec {
+        name: "import-source",
+        since: "8.1.0",
+        summary: "Accepts OFF, and refuses ON because `import-mode` cannot be enabled.",
+        ..NO_TOUCH.spec
+    },
+    run: import_source,
+    subcommands: &[],
+};
+
+/// Replies as Valkey does with `import-mode no`.
+fn import_source(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    if !args.take_token("off") {
+        return Err(CommandError::text("ERR Server is not in import mode"));
+    }
+    cx.reply.ok();
+    Ok(())
+}
 
 fn reply(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.take_token("on") {

@@ -333,3 +333,12 @@ fn help_lists_the_subcommands() {
     assert!(lines.contains(&"+PAUSE <timeout> [WRITE | ALL]"), "{text}");
     assert_eq!(lines[lines.len() - 2..], ["+HELP", "+    Prints this help."]);
 }
+
+/// Matches Valkey 9.1 with `import-mode no`.
+#[test]
+fn a_client_cannot_become_an_import_source() {
+    crate::harness::Server::new().table(&[
+        ("client import-source on", "-ERR Server is not in import mode"),
+        ("client import-source off", "OK"),
+    ]);
+}
