@@ -258,8 +258,10 @@ fn corrupted_payloads_cause_no_panic() {
 #[test]
 fn malformed_arguments_cause_no_panic() {
     let mut node = empty();
-    node.check("config set maxmemory 20mb", "+OK\r\n");
-    let filling: Vec<&str> = SAMPLES.iter().flat_map(|(_, lines, _)| *lines).copied().collect();
+    // The limit bounds the size of new filters. Other tests count towards it, so it is lifted for the samples.
+    let mut filling = vec!["config set maxmemory 0"];
+    filling.extend(SAMPLES.iter().flat_map(|(_, lines, _)| *lines));
+    filling.push("config set maxmemory 64mb");
     let keys = &["bloom", "cuckoo", "cms", "topk", "digest", "none"];
     Malformed { filling: &filling, keys, words: &["0.5", "a"], requests: 30 }
         .check(&mut node, EXTENSION.commands);

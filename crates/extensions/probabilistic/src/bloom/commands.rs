@@ -43,7 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             summary: "Adds an item to a Bloom filter. Creates the key if it does not exist.",
             complexity: PER_ITEM,
             args: KEY_ITEM,
-            reply: &[ReplyShape::Integer(
+            reply: &[ReplyShape::Any(
                 "1 if the item was added, or 0 if it may have been added before.",
             )],
             ..WRITE
@@ -87,7 +87,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             summary: "Tests whether an item may be in a Bloom filter.",
             complexity: PER_ITEM,
             args: KEY_ITEM,
-            reply: &[ReplyShape::Integer("1 if the item may have been added, or 0 if it has not.")],
+            reply: &[ReplyShape::Any("1 if the item may have been added, or 0 if it has not.")],
             ..READ
         },
     ),

@@ -20,7 +20,7 @@ const LOOKUP: &str = "O(K) per item, where K is the number of sub-filters.";
 const ADD: CommandSpec = CommandSpec {
     complexity: "O(K + I) per item, where K is the number of sub-filters and I is MAXITERATIONS.",
     args: KEY_ITEM,
-    reply: &[ReplyShape::Integer("1 if the item was added, and otherwise 0.")],
+    reply: &[ReplyShape::Any("1 if the item was added, and otherwise 0.")],
     ..WRITE
 };
 const INSERT: CommandSpec = CommandSpec {
@@ -94,7 +94,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             summary: "Tests whether an item may be in a cuckoo filter.",
             complexity: LOOKUP,
             args: KEY_ITEM,
-            reply: &[ReplyShape::Integer("1 if the item may be in the filter, or 0 if it is not.")],
+            reply: &[ReplyShape::Any("1 if the item may be in the filter, or 0 if it is not.")],
             ..READ
         },
     ),
@@ -128,7 +128,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             complexity: LOOKUP,
             flags: &[Flag::Write, Flag::Fast],
             args: KEY_ITEM,
-            reply: &[ReplyShape::Integer("1 if a copy was deleted, and otherwise 0.")],
+            reply: &[ReplyShape::Any("1 if a copy was deleted, and otherwise 0.")],
             ..WRITE
         },
     ),

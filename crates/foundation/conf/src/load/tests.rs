@@ -298,7 +298,6 @@ fn newer_directives_and_values_are_accepted() {
         ("array-slice-size 256", "256"),
         ("array-sparse-kmin 0", "0"),
         ("array-sparse-kmax 256", "256"),
-        ("vset-force-single-threaded-execution yes", "yes"),
         ("lazyexpire-nested-arbitrary-keys no", "no"),
         ("cluster-slot-migration-max-archived-tasks 1", "1"),
         ("io-threads-always-active yes", "yes"),

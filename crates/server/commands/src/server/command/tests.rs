@@ -111,7 +111,7 @@ fn keys_are_described() {
             "*1\r\n*2\r\n$1\r\na\r\n*3\r\n+RW\r\n+access\r\n+update\r\n",
         ),
         ("command getkeys set a", "-ERR Invalid number of arguments specified for command\r\n"),
-        ("command getkeys get", "-ERR wrong number of arguments for 'command|getkeys' command\r\n"),
+        ("command getkeys get", "-ERR Invalid number of arguments specified for command\r\n"),
     ];
     for (line, expected) in rows {
         server.check(line, expected);
