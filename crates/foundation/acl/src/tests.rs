@@ -132,7 +132,7 @@ fn rules_allow_and_deny_requests() {
         ("+@all ~* &* resetdbs", &["publish c", "auth x"], &["get a", "select 0"]),
         ("+@all ~* resetdbs ALLDBS", &["get a", "select 9", "flushall"], &[]),
         ("+@all ~* db=1 (+get ~a db=0)", &["get a", "select 1"], &["get b", "set a", "select 0"]),
-        ("+@all ~* -vadd -@search -module|load", &["get a", "flushall"], &[]),
+        ("+@all ~* -vadd -@search", &["get a", "flushall"], &[]),
         ("~* +vadd +@json +json.get", &[], &["get a", "flushall"]),
     ] {
         let (users, commands) = users_with_rules(rules);
@@ -184,8 +184,8 @@ fn users_are_serialized_as_in_redis() {
         ),
         ("db=1 reset", "off sanitize-payload resetchannels -@all"),
         (
-            "+@all -VADD -@Search -module|load +vsim|k -FT.DROPINDEX +vadd",
-            "off sanitize-payload resetchannels +@all -@search -module|load +vsim|k -ft.dropindex +vadd",
+            "+@all -VADD -@Search +vsim|k -FT.DROPINDEX +vadd",
+            "off sanitize-payload resetchannels +@all -@search +vsim|k -ft.dropindex +vadd",
         ),
     ] {
         let (users, _) = users_with_rules(rules);

@@ -1,15 +1,15 @@
-//! Commands and categories that Redis or Valkey have and Redoubt does not implement.
+//! Commands and categories of the modules that ship with Redis 8 and the Valkey bundle, in any version.
 //!
-//! A rule that names one has no effect, but is retained and written back, so that an ACL file can move between the
-//! servers. Any other unknown name is an error: `-flushal` must not leave FLUSHALL allowed without notice.
+//! A rule that names one that the node does not have has no effect, but is retained and written back, so that an ACL
+//! file can move between the servers. Any other unknown name is an error: `-flushal` must not leave FLUSHALL allowed
+//! without notice.
 //!
-//! Source: COMMAND LIST and ACL CAT of Redis 7.0.15, Redis 8.8 and Valkey 9.1; the `saved-acl-files` interop case compares
-//! them with these tables. Module names are those of the modules that ship with Redis 8 and the Valkey bundle.
+//! The `saved-acl-files` interop case checks that every command and category of Redis 7.0.15, Redis 8.8 and Valkey 9.1
+//! is accepted.
 
-/// Commands and subcommands, separated by white space.
+/// The commands without a prefix, separated by white space.
 const COMMANDS: &str = "\
-    module|load module|loadex module|unload vadd vcard vdim vemb vgetattr vinfo vismember \
-    vlinks vrandmember vrange vrem vsetattr vsim";
+    vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
 
 /// Modules name their commands `PREFIX.NAME`, and the names vary with the module's version.
 const MODULE_PREFIXES: [&str; 11] =

@@ -37,6 +37,8 @@ const NEWER_SETTINGS: &[(&str, &str)] = &[
     ("server-cpulist", "Valkey 8's spelling of server_cpulist"),
     ("set-max-listpack-entries", "7.2"),
     ("set-max-listpack-value", "7.2"),
+    ("stream-idmp-duration", "8.6"),
+    ("stream-idmp-maxsize", "8.6"),
     ("unixsocketgroup", "Valkey 8"),
 ];
 

@@ -66,6 +66,8 @@ impl Generator {
                 self.names.push(self.words.len());
                 String::new()
             }
+            // This cursor selects a slot, like a key.
+            _ if arg.name == "cursor" && self.words[0] == "clusterscan" => "0-{foo}-0".to_owned(),
             _ if ["host", "ip"].contains(&arg.name) => "127.0.0.1".to_owned(),
             _ if arg.name.ends_with("port") => self.port.to_string(),
             ArgKind::Double if arg.name == "timeout" => "0.001".to_owned(),

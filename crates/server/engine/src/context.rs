@@ -2,7 +2,6 @@
 
 use crate::args::Request;
 use crate::command::CommandEntry;
-use crate::connections::acl_request::KeyRead;
 use crate::connections::blocking::{Wait, Waiter};
 use crate::connections::session::{Blocked, Session};
 use crate::connections::tracking;
@@ -55,14 +54,14 @@ impl Context<'_> {
     /// The lock is retained in transactions, scripts and replayed streams, whose later commands need it; for tracking
     /// clients, whose reads are recorded under it; and for writes that could not take it again.
     pub fn unlock_key(&mut self) -> bool {
-        let may_unlock = self.may_block()
-            && !self.session.is_replaying
-            && !self.session.info.tracks(tracking::flag::ON)
-            && !(self.command.may_change && self.node.data().reservations.any());
-        if may_unlock {
+        let needs_lock = !self.may_block()
+            || self.session.is_replaying
+            || self.session.info.tracks(tracking::flag::ON)
+            || self.command.may_change && self.node.data().reservations.any();
+        if !needs_lock {
             self.keys.release_one();
         }
-        may_unlock
+        !needs_lock
     }
 
     /// Locks `key` again after [`Context::unlock_key`]. Its value may have changed. If this returns false, the request
@@ -102,13 +101,6 @@ impl Context<'_> {
     /// Releases the locks of [`Context::lock_shards`].
     pub fn unlock_shards(&mut self) {
         self.keys.replace_locks(&[]);
-    }
-
-    /// Returns whether the user may read `key`, which the request does not name.
-    pub fn may_read(&self, request: Request<'_>, key: &[u8]) -> bool {
-        let request = self.command.acl_request(request, self.node, self.session.db);
-        self.session.info.login.is_free()
-            || self.session.ask_user(|user| user.check(KeyRead { request, key })).is_ok()
     }
 
     /// Declares `changes` changes of `key` with the notification `event`, followed by a deletion event if `has_gone`.

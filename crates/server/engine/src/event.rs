@@ -1,165 +1,103 @@
 //! Keyspace notification events.
 
-/// An event on a key, as named in keyspace notifications.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names come from Redis and are self-explanatory")]
-pub enum Event {
-    Append,
-    ArrayDelete,
-    ArrayDeleteRange,
-    ArrayInsert,
-    ArrayRing,
-    ArraySeek,
-    ArraySet,
-    ArraySetMany,
-    CopyTo,
-    Delete,
-    Evicted,
-    Expire,
-    Expired,
-    /// An event of an extension, in the class of module events. The double reference keeps the enum small.
-    Extension(&'static &'static str),
-    /// An event of an extension, in the class of generic events.
-    ExtensionGeneric(&'static &'static str),
-    GeoRadiusStore,
-    GeoSearchStore,
-    HashDelete,
-    HashExpire,
-    HashExpired,
-    HashIncrementBy,
-    HashIncrementByFloat,
-    HashPersist,
-    HashSet,
-    HyperLogLogAdd,
-    IncrementBy,
-    IncrementByFloat,
-    KeyMiss,
-    ListInsert,
-    ListPopLeft,
-    ListPopRight,
-    ListPushLeft,
-    ListPushRight,
-    ListRemove,
-    ListSet,
-    ListTrim,
-    MoveFrom,
-    MoveTo,
-    New,
-    Persist,
-    RenameFrom,
-    RenameTo,
-    Restore,
-    Set,
-    SetAdd,
-    SetBit,
-    SetDiffStore,
-    SetInterStore,
-    SetPop,
-    SetRange,
-    SetRemove,
-    SetUnionStore,
-    SortStore,
-    SortedSetAdd,
-    SortedSetDiffStore,
-    SortedSetIncrement,
-    SortedSetInterStore,
-    SortedSetPopMax,
-    SortedSetPopMin,
-    SortedSetRangeStore,
-    SortedSetRemove,
-    SortedSetRemoveByLex,
-    SortedSetRemoveByRank,
-    SortedSetRemoveByScore,
-    SortedSetUnionStore,
-    StreamAdd,
-    StreamDelete,
-    StreamGroupCreate,
-    StreamGroupCreateConsumer,
-    StreamGroupDeleteConsumer,
-    StreamGroupDestroy,
-    StreamGroupSetId,
-    StreamSetId,
-    StreamTrim,
+/// Defines [`Event`] from a table of variants, names and classes.
+macro_rules! events {
+    ($($variant:ident: $name:literal, $class:literal;)*) => {
+        /// An event on a key, as named in keyspace notifications.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[allow(missing_docs, reason = "the names come from Redis and are self-explanatory")]
+        pub enum Event {
+            $($variant,)*
+            /// An event of an extension, in the class of module events. The double reference keeps the enum small.
+            Extension(&'static &'static str),
+            /// An event of an extension, in the class of generic events.
+            ExtensionGeneric(&'static &'static str),
+        }
+
+        impl Event {
+            /// Returns the event's name and its class character in `notify-keyspace-events`.
+            pub const fn name(self) -> (&'static str, u8) {
+                match self {
+                    $(Event::$variant => ($name, $class),)*
+                    Event::Extension(name) => (name, b'd'),
+                    Event::ExtensionGeneric(name) => (name, b'g'),
+                }
+            }
+        }
+    };
 }
 
-impl Event {
-    /// Returns the event's name and its class character in `notify-keyspace-events`.
-    pub const fn name(self) -> (&'static str, u8) {
-        match self {
-            Event::Append => ("append", b'$'),
-            Event::ArrayDelete => ("ardel", b'a'),
-            Event::ArrayDeleteRange => ("ardelrange", b'a'),
-            Event::ArrayInsert => ("arinsert", b'a'),
-            Event::ArrayRing => ("arring", b'a'),
-            Event::ArraySeek => ("arseek", b'a'),
-            Event::ArraySet => ("arset", b'a'),
-            Event::ArraySetMany => ("armset", b'a'),
-            Event::CopyTo => ("copy_to", b'g'),
-            Event::Delete => ("del", b'g'),
-            Event::Evicted => ("evicted", b'e'),
-            Event::Expire => ("expire", b'g'),
-            Event::Expired => ("expired", b'x'),
-            Event::Extension(name) => (name, b'd'),
-            Event::ExtensionGeneric(name) => (name, b'g'),
-            Event::GeoRadiusStore => ("georadiusstore", b'z'),
-            Event::GeoSearchStore => ("geosearchstore", b'z'),
-            Event::HashDelete => ("hdel", b'h'),
-            Event::HashExpire => ("hexpire", b'h'),
-            Event::HashExpired => ("hexpired", b'h'),
-            Event::HashIncrementBy => ("hincrby", b'h'),
-            Event::HashIncrementByFloat => ("hincrbyfloat", b'h'),
-            Event::HashPersist => ("hpersist", b'h'),
-            Event::HashSet => ("hset", b'h'),
-            Event::HyperLogLogAdd => ("pfadd", b'$'),
-            Event::IncrementBy => ("incrby", b'$'),
-            Event::IncrementByFloat => ("incrbyfloat", b'$'),
-            Event::KeyMiss => ("keymiss", b'm'),
-            Event::ListInsert => ("linsert", b'l'),
-            Event::ListPopLeft => ("lpop", b'l'),
-            Event::ListPopRight => ("rpop", b'l'),
-            Event::ListPushLeft => ("lpush", b'l'),
-            Event::ListPushRight => ("rpush", b'l'),
-            Event::ListRemove => ("lrem", b'l'),
-            Event::ListSet => ("lset", b'l'),
-            Event::ListTrim => ("ltrim", b'l'),
-            Event::MoveFrom => ("move_from", b'g'),
-            Event::MoveTo => ("move_to", b'g'),
-            Event::New => ("new", b'n'),
-            Event::Persist => ("persist", b'g'),
-            Event::RenameFrom => ("rename_from", b'g'),
-            Event::RenameTo => ("rename_to", b'g'),
-            Event::Restore => ("restore", b'g'),
-            Event::Set => ("set", b'$'),
-            Event::SetAdd => ("sadd", b's'),
-            Event::SetBit => ("setbit", b'$'),
-            Event::SetDiffStore => ("sdiffstore", b's'),
-            Event::SetInterStore => ("sinterstore", b's'),
-            Event::SetPop => ("spop", b's'),
-            Event::SetRange => ("setrange", b'$'),
-            Event::SetRemove => ("srem", b's'),
-            Event::SetUnionStore => ("sunionstore", b's'),
-            Event::SortStore => ("sortstore", b'l'),
-            Event::SortedSetAdd => ("zadd", b'z'),
-            Event::SortedSetDiffStore => ("zdiffstore", b'z'),
-            Event::SortedSetIncrement => ("zincr", b'z'),
-            Event::SortedSetInterStore => ("zinterstore", b'z'),
-            Event::SortedSetPopMax => ("zpopmax", b'z'),
-            Event::SortedSetPopMin => ("zpopmin", b'z'),
-            Event::SortedSetRangeStore => ("zrangestore", b'z'),
-            Event::SortedSetRemove => ("zrem", b'z'),
-            Event::SortedSetRemoveByLex => ("zremrangebylex", b'z'),
-            Event::SortedSetRemoveByRank => ("zremrangebyrank", b'z'),
-            Event::SortedSetRemoveByScore => ("zremrangebyscore", b'z'),
-            Event::SortedSetUnionStore => ("zunionstore", b'z'),
-            Event::StreamAdd => ("xadd", b't'),
-            Event::StreamDelete => ("xdel", b't'),
-            Event::StreamGroupCreate => ("xgroup-create", b't'),
-            Event::StreamGroupCreateConsumer => ("xgroup-createconsumer", b't'),
-            Event::StreamGroupDeleteConsumer => ("xgroup-delconsumer", b't'),
-            Event::StreamGroupDestroy => ("xgroup-destroy", b't'),
-            Event::StreamGroupSetId => ("xgroup-setid", b't'),
-            Event::StreamSetId => ("xsetid", b't'),
-            Event::StreamTrim => ("xtrim", b't'),
-        }
-    }
+events! {
+    Append: "append", b'$';
+    ArrayDelete: "ardel", b'a';
+    ArrayDeleteRange: "ardelrange", b'a';
+    ArrayInsert: "arinsert", b'a';
+    ArrayRing: "arring", b'a';
+    ArraySeek: "arseek", b'a';
+    ArraySet: "arset", b'a';
+    ArraySetMany: "armset", b'a';
+    CopyTo: "copy_to", b'g';
+    Delete: "del", b'g';
+    Evicted: "evicted", b'e';
+    Expire: "expire", b'g';
+    Expired: "expired", b'x';
+    GeoRadiusStore: "georadiusstore", b'z';
+    GeoSearchStore: "geosearchstore", b'z';
+    HashDelete: "hdel", b'h';
+    HashExpire: "hexpire", b'h';
+    HashExpired: "hexpired", b'h';
+    HashIncrementBy: "hincrby", b'h';
+    HashIncrementByFloat: "hincrbyfloat", b'h';
+    HashPersist: "hpersist", b'h';
+    HashSet: "hset", b'h';
+    HyperLogLogAdd: "pfadd", b'$';
+    IncrementBy: "incrby", b'$';
+    IncrementByFloat: "incrbyfloat", b'$';
+    KeyMiss: "keymiss", b'm';
+    ListInsert: "linsert", b'l';
+    ListPopLeft: "lpop", b'l';
+    ListPopRight: "rpop", b'l';
+    ListPushLeft: "lpush", b'l';
+    ListPushRight: "rpush", b'l';
+    ListRemove: "lrem", b'l';
+    ListSet: "lset", b'l';
+    ListTrim: "ltrim", b'l';
+    MoveFrom: "move_from", b'g';
+    MoveTo: "move_to", b'g';
+    New: "new", b'n';
+    Persist: "persist", b'g';
+    RenameFrom: "rename_from", b'g';
+    RenameTo: "rename_to", b'g';
+    Restore: "restore", b'g';
+    Set: "set", b'$';
+    SetAdd: "sadd", b's';
+    SetBit: "setbit", b'$';
+    SetDiffStore: "sdiffstore", b's';
+    SetInterStore: "sinterstore", b's';
+    SetPop: "spop", b's';
+    SetRange: "setrange", b'$';
+    SetRemove: "srem", b's';
+    SetUnionStore: "sunionstore", b's';
+    SortStore: "sortstore", b'l';
+    SortedSetAdd: "zadd", b'z';
+    SortedSetDiffStore: "zdiffstore", b'z';
+    SortedSetIncrement: "zincr", b'z';
+    SortedSetInterStore: "zinterstore", b'z';
+    SortedSetPopMax: "zpopmax", b'z';
+    SortedSetPopMin: "zpopmin", b'z';
+    SortedSetRangeStore: "zrangestore", b'z';
+    SortedSetRemove: "zrem", b'z';
+    SortedSetRemoveByLex: "zremrangebylex", b'z';
+    SortedSetRemoveByRank: "zremrangebyrank", b'z';
+    SortedSetRemoveByScore: "zremrangebyscore", b'z';
+    SortedSetUnionStore: "zunionstore", b'z';
+    StreamAdd: "xadd", b't';
+    StreamDelete: "xdel", b't';
+    StreamGroupCreate: "xgroup-create", b't';
+    StreamGroupCreateConsumer: "xgroup-createconsumer", b't';
+    StreamGroupDeleteConsumer: "xgroup-delconsumer", b't';
+    StreamGroupDestroy: "xgroup-destroy", b't';
+    StreamGroupSetId: "xgroup-setid", b't';
+    StreamSetId: "xsetid", b't';
+    StreamTrim: "xtrim", b't';
 }

@@ -330,7 +330,7 @@ impl<'a> Query<'a> {
             return Ok(members);
         }
         each(cx, first, |member, score| {
-            members.push((member.to_vec(), number(self.aggregate.weigh(weight, score))))
+            members.push((member.to_vec(), number(self.aggregate.weigh(weight, score))));
         })?;
         for &(key, weight, _) in others {
             filter(cx, key, &mut members, |score, other| match (operation, other) {

@@ -132,39 +132,6 @@ impl<'a> AccessCheck<'a> for AclRequest<'a> {
     }
 }
 
-/// A request that reads a key that it does not name.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyRead<'a> {
-    pub(crate) request: AclRequest<'a>,
-    pub(crate) key: &'a [u8],
-}
-
-impl<'a> AccessCheck<'a> for KeyRead<'a> {
-    fn command(self) -> usize {
-        self.request.command()
-    }
-
-    fn is_allowed_without_auth(self) -> bool {
-        false
-    }
-
-    fn first_argument(self) -> Option<&'a [u8]> {
-        self.request.first_argument()
-    }
-
-    fn keys(self) -> impl Iterator<Item = (&'a [u8], Access)> {
-        std::iter::once((self.key, Access { reads: true, writes: false }))
-    }
-
-    fn channels(self) -> impl Iterator<Item = (&'a [u8], bool)> {
-        std::iter::empty()
-    }
-
-    fn databases(self) -> impl Iterator<Item = Database<'a>> {
-        self.request.databases()
-    }
-}
-
 /// An iterator over a request's keys, in order. It is empty if the arguments do not match the specification.
 struct RequestKeys<'a> {
     request: Request<'a>,

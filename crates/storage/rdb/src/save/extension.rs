@@ -39,7 +39,7 @@ impl Encoder {
         match field {
             // Redis writes and expects the code of unsigned integers for both.
             Field::Signed(number) => {
-                self.push_field(out, Field::Unsigned(number.cast_unsigned()), between)
+                self.push_field(out, Field::Unsigned(number.cast_unsigned()), between);
             }
             Field::Unsigned(number) => {
                 push_length(out, module_field::UNSIGNED);

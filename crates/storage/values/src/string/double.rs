@@ -50,15 +50,6 @@ fn scaled(mantissa: u64, exponent: i64) -> f64 {
     mantissa as f64 * 2f64.powi(exponent / 2) * 2f64.powi(exponent - exponent / 2)
 }
 
-/// Formats a coordinate as GEOPOS does: `%.17Lf` without trailing zeros.
-pub fn human_double(number: f64) -> String {
-    let mut text = format!("{number:.17}");
-    if text.contains('.') {
-        text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
-    }
-    if text == "-0" { "0".to_owned() } else { text }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,20 +84,6 @@ mod tests {
             ("--1", None),
         ] {
             assert_eq!(parse_double(text.as_bytes()), expected, "{text}");
-        }
-    }
-
-    /// The expected values come from GEOPOS in Redis.
-    #[test]
-    fn formatting_matches_redis() {
-        for (number, expected) in [
-            (180.0, "180"),
-            (-0.0, "0"),
-            (100.0, "100"),
-            (85.051_128_78, "85.0511287799999991"),
-            (0.000_001_267_360_580_93, "0.00000126736058093"),
-        ] {
-            assert_eq!(human_double(number), expected);
         }
     }
 }

@@ -195,7 +195,7 @@ fn inconsistent_stream_is_repaired() {
         }),
         (Repair::Pending, |image| image.groups.extend(image.groups.clone())),
         (Repair::Producers, |image| {
-            image.producers = Some(rdb::StreamProducers { duration_s: 0, ..Default::default() })
+            image.producers = Some(rdb::StreamProducers { duration_s: 0, ..Default::default() });
         }),
     ];
     let sound = super::stream::build(streamed()).unwrap();
