@@ -175,7 +175,8 @@ impl Case {
 
     /// Returns whether the manual or the command's flags exclude it from this execution path.
     fn may_be_unavailable(&self, wrapper: Wrapper, is_forwarded: bool) -> bool {
-        let is_local = self.name == "watch" || self.has(Flag::RepliesByPush);
+        let is_local =
+            ["watch", "clusterscan"].contains(&&*self.name) || self.has(Flag::RepliesByPush);
         match wrapper {
             Wrapper::None => is_forwarded && (is_local || self.has(Flag::Blocking)),
             Wrapper::Multi => self.has(Flag::NoMulti) || is_forwarded && is_local,
