@@ -26,13 +26,17 @@ pub fn write(out: &mut Vec<u8>, number: f64) {
         #[allow(clippy::cast_possible_truncation, reason = "it is an integer in range")]
         return append(out, format_args!("{}", number as i64));
     }
+    // Numbers with an exponent from -3 to 3 are positional, however many digits they have.
+    if (0.001..10_000.0).contains(&number) {
+        return append(out, format_args!("{number}"));
+    }
     let scientific = format!("{number:e}");
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
     // The power of ten of the last significant digit.
     let last = exponent - i32::try_from(fraction).unwrap_or(0);
-    if (-6..8).contains(&last) || (last < 0 && exponent.abs() < 4) {
+    if (-6..8).contains(&last) {
         append(out, format_args!("{number}"));
     } else {
         append(out, format_args!("{mantissa}e{exponent:+}"));

@@ -38,6 +38,13 @@ const GROUPBY: Arg = Arg::block(
 )
 .optional();
 
+/// Builds the handler of a query from its [`Parser`]. A [`Merge`] cannot capture the parser, so each query needs its own.
+macro_rules! handler {
+    ($parse:path) => {
+        |cx, args| run(cx, args, $parse, |parts, request, out| merge($parse, &parts, request, out))
+    };
+}
+
 pub(super) const QUERYINDEX: Command = command(
     CommandSpec {
         name: "ts.queryindex",
@@ -48,11 +55,7 @@ pub(super) const QUERYINDEX: Command = command(
         reply: &[ReplyShape::Array("The keys.")],
         ..ROW
     },
-    |cx, args| {
-        run(cx, args, selection::keys, |parts, request, out| {
-            merge(selection::keys, &parts, request, out)
-        })
-    },
+    handler!(selection::keys),
 );
 
 pub(super) const QUERYLABELS: Command = command(
@@ -71,11 +74,7 @@ pub(super) const QUERYLABELS: Command = command(
         reply: &[ReplyShape::Array("The distinct names or values.")],
         ..QUERYINDEX.spec
     },
-    |cx, args| {
-        run(cx, args, selection::labels, |parts, request, out| {
-            merge(selection::labels, &parts, request, out)
-        })
-    },
+    handler!(selection::labels),
 );
 
 pub(super) const MGET: Command = command(
@@ -89,11 +88,7 @@ pub(super) const MGET: Command = command(
         ],
         ..QUERYINDEX.spec
     },
-    |cx, args| {
-        run(cx, args, selection::last, |parts, request, out| {
-            merge(selection::last, &parts, request, out)
-        })
-    },
+    handler!(selection::last),
 );
 
 pub(super) const MRANGE: Command = command(
@@ -121,11 +116,7 @@ pub(super) const MRANGE: Command = command(
         ],
         ..ROW
     },
-    |cx, args| {
-        run(cx, args, selection::forward, |parts, request, out| {
-            merge(selection::forward, &parts, request, out)
-        })
-    },
+    handler!(selection::forward),
 );
 
 pub(super) const MREVRANGE: Command = command(
@@ -135,11 +126,7 @@ pub(super) const MREVRANGE: Command = command(
         summary: "Like TS.MRANGE, with the latest samples first.",
         ..MRANGE.spec
     },
-    |cx, args| {
-        run(cx, args, selection::reverse, |parts, request, out| {
-            merge(selection::reverse, &parts, request, out)
-        })
-    },
+    handler!(selection::reverse),
 );
 
 /// A series at the time of a query.

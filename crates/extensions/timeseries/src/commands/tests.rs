@@ -135,3 +135,12 @@ fn malformed_requests_cause_no_panic() {
     Malformed { filling: WITH_RULE, keys: &["a", "b", "none"], words, requests: 30 }
         .check(&mut node(), &commands);
 }
+
+#[test]
+fn a_transaction_locks_the_destination_of_a_rule() {
+    let mut node = node();
+    run_all(&mut node, &["ts.create source", "ts.create sums"]);
+    run_all(&mut node, &["ts.createrule source sums aggregation sum 10", "multi"]);
+    run_all(&mut node, &["ts.add source 1 2", "ts.add source 2 3", "ts.add source 10 1"]);
+    node.table(&[("exec", "[1, 2, 10]"), ("ts.range sums - +", "[[0, 5]]")]);
+}

@@ -67,23 +67,30 @@ pub fn unwatch(node: &Node, session: &mut Session) {
     session.info.watching.store(0, Ordering::Relaxed);
 }
 
-/// Returns whether `EXEC` needs exclusive access, and otherwise the shards to lock. A command that locks shards itself
-/// (`SCAN`, `DBSIZE`, `INFO`) cannot do so while `EXEC` holds some, so it requires exclusive access.
-pub(crate) fn shards(
-    node: &Node,
-    queue: &Queue,
-    watched: Option<&WatchedKeys>,
-) -> (bool, SmallVec<[u16; 8]>) {
+/// The locks that `EXEC` needs.
+pub(crate) struct LockPlan {
+    /// Exclusive access, instead of `shards`.
+    pub(crate) all: bool,
+    /// The shards of the named and watched keys.
+    pub(crate) shards: SmallVec<[u16; 8]>,
+    /// A command also accesses the keys that are linked to its own.
+    pub(crate) follows_links: bool,
+}
+
+/// Returns the locks that `EXEC` needs. A command that locks shards itself (`SCAN`, `DBSIZE`, `INFO`) cannot do so
+/// while `EXEC` holds some, so it requires exclusive access.
+pub(crate) fn lock_plan(node: &Node, queue: &Queue, watched: Option<&WatchedKeys>) -> LockPlan {
     let mut shards = SmallVec::new();
-    let mut all = false;
+    let (mut all, mut follows_links) = (false, false);
     for owned in &queue.requests {
         let request = owned.request();
         let Some(command) = node.table().resolve(request) else { continue };
         all |= command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards);
+        follows_links |= command.flags.has(Flag::FollowsLinks);
         shards.extend(command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()));
     }
     for (_, key) in watched.iter().flat_map(|watched| &watched.keys) {
         shards.push(KeyLocation::of(key).shard());
     }
-    (all, shards)
+    LockPlan { all, shards, follows_links }
 }

@@ -43,7 +43,8 @@ impl Worker<'_> {
             return self.send_to_script_thread(session, command, request, out);
         }
         let keyspace = &self.node.data().keyspace;
-        let (all, mut shards) = transaction::shards(self.node, queue, session.watched.as_deref());
+        let transaction::LockPlan { all, mut shards, follows_links } =
+            transaction::lock_plan(self.node, queue, session.watched.as_deref());
         if all {
             let ran = self.try_with_exclusive(|worker, exclusive| {
                 // The node's state may have changed during the wait for the lock.
@@ -68,10 +69,10 @@ impl Worker<'_> {
         if let Some(reserved_by) = self.reservation_of_queued(session) {
             return self.hold_back(reserved_by, session, command, out);
         }
-        let requests = session.queue.iter().flat_map(|queue| &queue.requests).filter_map(|owned| {
-            Some((self.node.table().resolve(owned.request())?, owned.request()))
-        });
-        if let Err(error) = self.node.lock_links(&mut locks, None, requests) {
+        if follows_links
+            && let Err(error) =
+                self.node.lock_links(&mut locks, None, self.node.queued_commands(session, command))
+        {
             return self.wait_for_links(error, session, command, out);
         }
         self.call(session, &mut locks, None, out).exec(command)
