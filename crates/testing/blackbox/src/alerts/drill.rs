@@ -15,6 +15,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
@@ -230,6 +231,7 @@ struct Causes {
     overloaded: Wire,
     /// Connections that exhaust `maxclients`.
     _crowd: Vec<Wire>,
+    overloaded_port: u16,
     /// The port of the primary of `lagging`.
     primary: u16,
     turns: u64,
@@ -256,6 +258,7 @@ impl Causes {
             split,
             overloaded: wire,
             _crowd: crowd,
+            overloaded_port: sites[4].port,
             primary: sites[5].port,
             turns: 0,
             lagging: sites[5].nodes.pop(),
@@ -280,6 +283,8 @@ impl Causes {
         if self.turns.is_multiple_of(20) {
             let _ = self.overloaded.ok(&["BGSAVE"]);
         }
+        // The alert needs the counter to grow between two scrapes, so rejections must continue.
+        let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.overloaded_port));
         self.sync_again();
     }
 
