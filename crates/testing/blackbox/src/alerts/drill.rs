@@ -15,7 +15,6 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
@@ -284,7 +283,7 @@ impl Causes {
             let _ = self.overloaded.ok(&["BGSAVE"]);
         }
         // The alert needs the counter to grow between two scrapes, so rejections must continue.
-        let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.overloaded_port));
+        let _ = Wire::open(self.overloaded_port, 1_000, None);
         self.sync_again();
     }
 
