@@ -1,11 +1,12 @@
 //! The `JSON.*` commands, and the argument handling that they share.
 //!
-//! Errors are reported in the order of Redis: arguments, the key, then the path. Every write is replicated verbatim.
+//! Errors are reported in the order of Redis: arguments, the key, then the path. [`replicate`] decides how a write is logged.
 
 mod array;
 mod get;
 mod inspect;
 mod remove;
+mod replicate;
 mod reply;
 mod scalar;
 mod set;
@@ -19,6 +20,7 @@ use crate::store::{self, Plan, Target};
 use crate::value::Value;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, Context};
+use replicate::Changes;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
 pub(crate) const ALL: &[&Command] = &[
@@ -107,11 +109,11 @@ fn locate(cx: &mut Context<'_>, key: &[u8], path: &str) -> Result<Vec<Location>,
 }
 
 /// A command that edits each match of one type.
-#[derive(Clone, Copy)]
-struct Update {
+struct Update<'r> {
     event: &'static &'static str,
     /// Whether an edit moves the values inside its match, so that the matches are edited in [`edit_order`].
     moves_items: bool,
+    changes: Changes<'r>,
 }
 
 /// The results of an [`Update`], in the order of the matches. A match of another type has none.
@@ -121,12 +123,23 @@ struct Results<T> {
     last: Option<usize>,
 }
 
-impl Update {
+impl Update<'_> {
     fn run<'a, T>(
         self,
         cx: &mut Context<'_>,
+        target: (&[u8], &str),
+        prepare: impl FnMut(Target<'_>, &mut Plan<'a>) -> Result<Option<T>, JsonError>,
+    ) -> Result<Results<T>, CommandError> {
+        self.run_with(cx, target, prepare, |changes, target, _| changes.record(target))
+    }
+
+    /// Like [`Update::run`], but `record` decides how the change that produced a result is replicated.
+    fn run_with<'a, T>(
+        mut self,
+        cx: &mut Context<'_>,
         (key, path): (&[u8], &str),
         mut prepare: impl FnMut(Target<'_>, &mut Plan<'a>) -> Result<Option<T>, JsonError>,
+        record: impl Fn(&mut Changes<'_>, Target<'_>, &T),
     ) -> Result<Results<T>, CommandError> {
         let mut matches: Vec<_> = locate(cx, key, path)?.into_iter().enumerate().collect();
         if self.moves_items {
@@ -136,6 +149,7 @@ impl Update {
         let mut results = Results { all: indexes.iter().map(|_| None).collect(), last: None };
         let is_edited = store::update(&mut cx.keys, key, &locations, |target, plan| {
             if let Some(result) = prepare(target, plan)? {
+                record(&mut self.changes, target, &result);
                 let index = indexes[target.index];
                 (results.all[index], results.last) = (Some(result), Some(index));
             }
@@ -143,6 +157,7 @@ impl Update {
         })?;
         if is_edited {
             cx.effects.changed(cx.keys.db, key, Event::Extension(self.event));
+            self.changes.log(cx, key, &locations, None);
         }
         Ok(results)
     }

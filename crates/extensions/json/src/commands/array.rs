@@ -1,5 +1,6 @@
 //! The commands that modify and search arrays.
 
+use super::replicate::Changes;
 use super::reply::{self, Format, Limit};
 use super::{GROW, KEY, PATH, READ, Update, WRITE, arity, integer, optional_path, signed, text};
 use crate::document::{Document, Edit};
@@ -109,7 +110,8 @@ fn insert(
     let documents = documents.collect::<Result<Vec<_>, CommandError>>()?;
     let values: Vec<_> = documents.iter().map(Document::root).collect();
     let depth = documents.iter().map(|one| one.root().depth()).max().unwrap_or(0);
-    let update = Update { event, moves_items: index.is_some() };
+    let changes = Changes::new(args.request(), path);
+    let update = Update { event, moves_items: index.is_some(), changes };
     let results = update.run(cx, (key, path), |target, plan| {
         let Some(len) = target.value.array().map(Container::len) else { return Ok(None) };
         let index = index.unwrap_or(signed(len));
@@ -128,12 +130,14 @@ fn insert(
 
 fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, mut format) = (args.key()?, Format::Strings);
-    if args.left() > 1 && args.take_token("FORMAT") {
+    let has_format = args.left() > 1 && args.take_token("FORMAT");
+    if has_format {
         format = Format::parse(text(args)?)?;
         if format == Format::String {
             return Err(JsonError::ReplyFormat.into());
         }
-        if !cx.reply.is_resp3() {
+        // Redis replicates the option, although the replication stream uses RESP2.
+        if !cx.reply.is_resp3() && !cx.session.is_replaying {
             return Err(JsonError::FormatInResp2.into());
         }
     }
@@ -142,7 +146,13 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if Path::is_legacy(path) && format != Format::Strings {
         return Err(JsonError::LegacyFormat.into());
     }
-    let update = Update { event: &"json.arrpop", moves_items: true };
+    let request = args.request();
+    let changes = if has_format {
+        Changes::of_part(request, request.argument(0), 5..request.len())
+    } else {
+        Changes::new(request, path)
+    };
+    let update = Update { event: &"json.arrpop", moves_items: true, changes };
     let results = update.run(cx, (key, path), |target, plan| {
         Ok(target.value.array().map(|array| {
             let at = position(index, array.len(), array.len().saturating_sub(1));
@@ -175,7 +185,8 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn trim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, path, start, stop) = (args.key()?, text(args)?, integer(args)?, integer(args)?);
-    let update = Update { event: &"json.arrtrim", moves_items: true };
+    let changes = Changes::new(args.request(), path);
+    let update = Update { event: &"json.arrtrim", moves_items: true, changes };
     let results = update.run(cx, (key, path), |target, plan| {
         let Some(len) = target.value.array().map(Container::len) else { return Ok(None) };
         let end = len.min(position(stop, len, len) + 1);

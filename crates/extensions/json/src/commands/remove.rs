@@ -1,5 +1,6 @@
 //! `JSON.DEL`, `JSON.FORGET` and `JSON.CLEAR`: remove values or their contents.
 
+use super::replicate::{Changes, is_numeric_element};
 use super::{WRITE, arity, locate, optional_path, signed};
 use crate::document::{Document, Edit};
 use crate::location::retain_outermost;
@@ -49,12 +50,14 @@ fn del(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, path) = (args.key()?, optional_path(args)?);
     let exists = store::peek(&mut cx.keys, key)?.is_some();
     let mut count = usize::from(exists && Path::is_root(path));
+    let (mut locations, mut changes) = (Vec::new(), Changes::new(args.request(), path));
     if exists && !Path::is_root(path) {
-        let mut locations = locate(cx, key, path)?;
+        locations = locate(cx, key, path)?;
         retain_outermost(&mut locations);
         store::update(&mut cx.keys, key, &locations, |target, plan| {
             if let Some((last, parent)) = target.location.split_last() {
                 plan.push(parent, Edit::Remove(last.clone()));
+                changes.record(target);
                 count += 1;
             }
             Ok(())
@@ -69,6 +72,7 @@ fn del(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             cx.node.memory().lazyfree.entry(entry, is_lazy);
         }
         cx.effects.changed(cx.keys.db, key, Event::Extension(&"json.del"));
+        changes.log(cx, key, &locations, None);
     }
     cx.reply.integer(signed(count));
     Ok(())
@@ -80,6 +84,7 @@ fn clear(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let (key, path) = (args.key()?, optional_path(args)?);
     let (locations, mut count) = (locate(cx, key, path)?, 0);
+    let mut changes = Changes::new(args.request(), path);
     let is_edited = store::update(&mut cx.keys, key, &locations, |target, plan| {
         let mut empty = Vec::new();
         match target.value {
@@ -94,12 +99,19 @@ fn clear(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             }
             _ => return Ok(()),
         }
-        plan.store(target.location, None, Document::from_packed(empty));
+        let empty = Document::from_packed(empty);
+        if is_numeric_element(target) {
+            changes.record_result(target, empty.root());
+        } else {
+            changes.record(target);
+        }
+        plan.store(target.location, None, empty);
         count += 1;
         Ok(())
     })?;
     if is_edited {
         cx.effects.changed(cx.keys.db, key, Event::Extension(&"json.clear"));
+        changes.log(cx, key, &locations, None);
     }
     cx.reply.integer(count);
     Ok(())

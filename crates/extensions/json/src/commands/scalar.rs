@@ -1,5 +1,6 @@
 //! The commands that modify numbers, booleans and strings.
 
+use super::replicate::{Changes, is_numeric_element};
 use super::{GROW, KEY, PATH, Update, WRITE, reply, text};
 use crate::document::{Document, Edit};
 use crate::error::JsonError;
@@ -7,7 +8,7 @@ use crate::location::{Location, resolve};
 use crate::number::{Number, Precision};
 use crate::path::Path;
 use crate::print::{Printer, Style};
-use crate::store::Target;
+use crate::store::{Plan, Target};
 use crate::value::{Container, Value};
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, ReplyShape};
@@ -93,11 +94,19 @@ fn calculate(
         _ => Err(JsonError::Operand),
     });
     let mut arrays = IntegerArrays::default();
-    let results = Update { event, moves_items: false }.run(cx, (key, path), |target, plan| {
+    let update = Update { event, moves_items: false, changes: Changes::new(args.request(), path) };
+    let prepare = |target: Target<'_>, plan: &mut Plan<'static>| {
         let Value::Number(old) = target.value else { return Ok(None) };
         let new = Value::Number(result(target, old, operand?, operation, &mut arrays)?);
         plan.push(target.location, Edit::Replace(new));
         Ok(Some(new))
+    };
+    let results = update.run_with(cx, (key, path), prepare, |changes, target, &new| match new {
+        // Redis would round the result to the narrowest format that held the array's previous elements.
+        Value::Number(Number::Float(_)) if is_numeric_element(target) => {
+            changes.record_result(target, new);
+        }
+        _ => changes.record(target),
     })?;
     let values = results.all.iter().map(|value| value.unwrap_or(Value::Null));
     if cx.reply.is_resp3() {
@@ -159,7 +168,8 @@ fn result(
 
 fn toggle(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, path) = (args.key()?, text(args)?);
-    let update = Update { event: &"json.toggle", moves_items: false };
+    let changes = Changes::new(args.request(), path);
+    let update = Update { event: &"json.toggle", moves_items: false, changes };
     let results = update.run(cx, (key, path), |target, plan| {
         let Value::Bool(old) = target.value else { return Ok(None) };
         plan.push(target.location, Edit::Replace(Value::Bool(!old)));
@@ -176,7 +186,8 @@ fn toggle(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn strappend(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, path) = (args.key()?, if args.left() > 1 { text(args)? } else { "." });
     let tail = Document::parse(text(args)?, None);
-    let update = Update { event: &"json.strappend", moves_items: false };
+    let changes = Changes::new(args.request(), path);
+    let update = Update { event: &"json.strappend", moves_items: false, changes };
     let results = update.run(cx, (key, path), |target, plan| {
         let Value::String(old) = target.value else { return Ok(None) };
         let tail = tail.as_ref().map_err(|error| JsonError::Argument(*error))?;

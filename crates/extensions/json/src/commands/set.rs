@@ -1,5 +1,6 @@
 //! `JSON.SET`, `JSON.MSET` and `JSON.MERGE`: store values.
 
+use super::replicate::{Changes, is_numeric_element, is_portable};
 use super::{GROW, KEY, PATH, arity, budget, text};
 use crate::document::{Document, Edit};
 use crate::error::JsonError;
@@ -10,7 +11,7 @@ use crate::path::{Budget, Path};
 use crate::store::{self, Plan};
 use crate::value::{DEPTH_LIMIT, Value};
 use engine::effects::Event;
-use engine::{Args, Command, CommandError, CommandResult, Context, Keys};
+use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, KeyFlag, KeySpec, ReplyShape};
 
 const VALUE: Arg = Arg::bytes("json");
@@ -113,25 +114,29 @@ impl Destinations {
     /// Stores `value`, except where it would nest too deeply. Returns whether it was stored anywhere.
     fn store(
         mut self,
-        keys: &mut Keys<'_>,
+        cx: &mut Context<'_>,
         key: &[u8],
         value: Value<'_>,
+        mut changes: Changes<'_>,
     ) -> Result<bool, CommandError> {
         retain_outermost(&mut self.locations);
         let depth = value.depth() + usize::from(self.name.is_some());
-        store::update(keys, key, &self.locations, |target, plan| {
+        let is_stored = store::update(&mut cx.keys, key, &self.locations, |target, plan| {
             match &self.name {
-                _ if target.location.len() + depth >= DEPTH_LIMIT => {}
+                _ if target.location.len() + depth >= DEPTH_LIMIT => return Ok(()),
                 None => plan.push(target.location, Edit::Replace(value)),
                 Some(name)
                     if target.value.object().is_some_and(|all| all.member(name).is_none()) =>
                 {
                     plan.push(target.location, Edit::Add(name, value));
                 }
-                Some(_) => {}
+                Some(_) => return Ok(()),
             }
+            changes.record(target);
             Ok(())
-        })
+        })?;
+        changes.log(cx, key, &self.locations, self.name.as_deref());
+        Ok(is_stored)
     }
 }
 
@@ -197,11 +202,8 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         (None, ..) => return Err(JsonError::NotRoot.into()),
         (Some(root), ..) => {
             let budget = budget(cx.session.is_replaying, root);
-            Destinations::find(root, path, condition, budget)?.store(
-                &mut cx.keys,
-                key,
-                value.root(),
-            )?
+            let destinations = Destinations::find(root, path, condition, budget)?;
+            destinations.store(cx, key, value.root(), Changes::new(args.request(), path))?
         }
     };
     finish(cx, key, is_stored, &"json.set");
@@ -214,8 +216,10 @@ fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(arity(args));
     }
     let (mut writes, mut growth) = (Vec::with_capacity(args.left() / 3), 0_usize);
+    let (request, mut is_verbatim) = (args.request(), true);
     while let Some(key) = args.next() {
         let (root, path) = (store::peek(&mut cx.keys, key)?, text(args)?);
+        is_verbatim &= is_portable(path);
         let destinations = if Path::is_root(path) {
             None
         } else {
@@ -234,13 +238,22 @@ fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if growth > cx.keys.string_bytes_max() {
         return Err(JsonError::Growth.into());
     }
-    for (key, destinations, value) in writes {
+    for ((key, destinations, value), value_at) in writes.into_iter().zip((3..).step_by(3)) {
         if let Some(destinations) = destinations {
-            if !destinations.store(&mut cx.keys, key, value.root())? {
+            let changes = if is_verbatim {
+                Changes::new(request, "$")
+            } else {
+                Changes::of_part(request, b"JSON.SET", value_at..value_at + 1)
+            };
+            if !destinations.store(cx, key, value.root(), changes)? {
                 continue;
             }
         } else {
             store::put(&mut cx.keys, key, value);
+            if !is_verbatim {
+                let command = [b"JSON.SET", key, b"$", request.argument(value_at)];
+                cx.effects.log_instead(cx.keys.db, &command);
+            }
         }
         cx.effects.changed(cx.keys.db, key, Event::Extension(&"json.mset"));
     }
@@ -268,19 +281,26 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (patch, budget) = (document.root(), budget(cx.session.is_replaying, root));
     let destinations = Destinations::find(root, path, Condition::Always, budget)?;
     let (depth, mut is_merged) = (patch.depth(), false);
+    let mut changes = Changes::new(args.request(), path);
     if destinations.name.is_some() {
         if destinations.locations.iter().any(|parent| parent.len() + 1 + depth >= DEPTH_LIMIT) {
             return Err(JsonError::Depth.into());
         }
-        is_merged = destinations.store(&mut cx.keys, key, patch)?;
+        is_merged = destinations.store(cx, key, patch, changes)?;
     } else {
         store::update(&mut cx.keys, key, &destinations.locations, |target, plan| {
             if target.location.len() + depth < DEPTH_LIMIT {
                 plan_merge(plan, &mut target.location.to_vec(), target.value, patch);
                 is_merged = true;
+                if is_numeric_element(target) {
+                    changes.record_result(target, without_nulls(patch).root());
+                } else {
+                    changes.record(target);
+                }
             }
             Ok(())
         })?;
+        changes.log(cx, key, &destinations.locations, None);
     }
     finish(cx, key, is_merged, &"json.merge");
     Ok(())

@@ -79,6 +79,81 @@ fn only_changes_are_published_and_replicated() {
     node.check_replica();
 }
 
+/// Returns the commands that `line` logs when the key `k` holds `document`, after checking that they rebuild it.
+fn logged(document: &str, line: &str) -> Vec<String> {
+    let mut node = node();
+    node.resp3();
+    node.table(&[(&format!("json.set k $ {document}"), "OK"), ("expireat k 9000000000", "1")]);
+    node.logged();
+    node.line(line);
+    let mut logged = node.logged();
+    logged.retain(|command| !["MULTI", "EXEC"].contains(&command.as_str()));
+    let mut replica = node.check_replica();
+    assert_eq!(replica.show("json.get k"), node.show("json.get k"), "{line}");
+    logged
+}
+
+#[test]
+fn a_pop_with_a_format_is_replicated_without_it() {
+    assert_eq!(logged("[[1,2]]", "json.arrpop k FORMAT EXPAND $[0] 0"), ["json.arrpop k $[0] 0"]);
+    assert_eq!(logged("[1,2]", "json.arrpop k FORMAT EXPAND1 $"), ["json.arrpop k $"]);
+}
+
+/// Redis sends the option to its replicas, and so did earlier builds.
+#[test]
+fn a_replica_applies_a_pop_with_a_format() {
+    let mut replica = node();
+    replica.follow("127.0.0.1", 1);
+    let mut link = replica.session_of_primary();
+    replica.apply(&mut link, "json.set k $ [1,2]");
+    replica.apply(&mut link, "json.arrpop k FORMAT EXPAND $");
+    replica.table(&[("json.get k", r#""[1]""#)]);
+}
+
+#[test]
+fn writes_that_redis_evaluates_differently_are_replicated_by_location() {
+    let object = r#"'{"a":[1],"b":"x","c":true,"d":2,"e\\\"":[3,4]}'"#;
+    let cases: &[(&str, &str, &[&str])] = &[
+        ("[1,2,3]", "json.del k '$[?@ in [1,3]]'", &["json.del k $[2]", "json.del k $[0]"]),
+        ("[1,2]", "json.forget k $[?@>0]", &["JSON.DEL k"]),
+        ("[1,2]", "json.set k $[?!(@>1)] [0.1] FPHA FP16", &["json.set k $[0] [0.1] FPHA FP16"]),
+        ("{}", "json.set k ($.a) 1 NX", &[r#"json.set k $["a"] 1 NX"#]),
+        ("{}", "json.merge k ($.a) 1", &[r#"json.merge k $["a"] 1"#]),
+        ("[1,2]", "json.mset n $ 5 k $[?@==2] 7", &["JSON.SET n $ 5", "JSON.SET k $[1] 7"]),
+        (object, "json.toggle k $[?@]", &[r#"json.toggle k $["c"]"#]),
+        (object, "json.numincrby k $[?@] 1", &[r#"json.numincrby k $["d"] 1"#]),
+        (object, r#"json.strappend k $[?@] '"y"'"#, &[r#"json.strappend k $["b"] "y""#]),
+        (object, "json.arrtrim k '$[?@ size 2]' 1 1", &[r#"json.arrtrim k $["e\\\""] 1 1"#]),
+        (object, "json.arrappend k '.[?@ size 1]' 5 6", &[r#"json.arrappend k $["a"] 5 6"#]),
+        (
+            "[[[1]]]",
+            "json.arrinsert k $..[?@] 0 9",
+            &["json.arrinsert k $[0][0] 0 9", "json.arrinsert k $[0] 0 9"],
+        ),
+        // Redis rounds or refuses these changes to the elements of an array of numbers.
+        ("[1.5,2.5]", "json.numincrby k $[0] 2047.25", &["JSON.SET k $[0] 2048.75"]),
+        ("[1,[2]]", "json.clear k $[*]", &["JSON.SET k $[0] 0", "json.clear k $[1]"]),
+        ("[1,2]", r#"json.merge k $[1] '{"a":null}'"#, &["JSON.SET k $[1] {}"]),
+        // Redis evaluates these in the same way.
+        ("[1,2]", "json.numincrby k $[*] 1", &["json.numincrby k $[*] 1"]),
+        (object, "json.clear k $.*", &["json.clear k $.*"]),
+        ("[1,2]", "json.mset k $[0] 3 k $[1:] 4", &["json.mset k $[0] 3 k $[1:] 4"]),
+        ("[1,2]", "json.del k $[?@>5]", &[]),
+    ];
+    for (document, line, expected) in cases {
+        assert_eq!(logged(document, line), *expected, "{line}");
+    }
+}
+
+#[test]
+fn the_document_is_replicated_if_its_locations_have_no_path_or_are_larger() {
+    let many = format!("[{}]", vec!["1"; 20_000].join(","));
+    for document in [r#"'{" a":1}'"#, &many] {
+        let logged = logged(document, "json.numincrby k $[?@==1] 1");
+        assert!(matches!(&logged[..], [one] if one.starts_with("RESTORE k 9000000000000 ")));
+    }
+}
+
 #[test]
 fn key_commands_apply_to_both_forms() {
     let mut node = with_both_forms();
