@@ -152,7 +152,6 @@ pub enum Part {
     Encodings,
     Eviction,
     Http,
-    ImportMode,
     Modules,
     Rdma,
     Repair,
@@ -176,7 +175,6 @@ impl Part {
             Part::Encodings => "collections and their compact encodings",
             Part::Eviction => "this eviction mode",
             Part::Http => "the HTTP interface",
-            Part::ImportMode => "import mode",
             Part::Modules => {
                 "modules that are not built in: their data is retained, but their commands are unknown"
             }

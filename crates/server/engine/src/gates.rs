@@ -75,6 +75,9 @@ pub const SLOTS: u32 = 1 << 17;
 /// This is a replica that redirects some clients, or forwards their writes, to its primary.
 pub const REDIRECT: u32 = 1 << 18;
 
+/// This primary is in import mode, so keys neither expire nor get evicted. Does not affect replies.
+pub const IMPORT_MODE: u32 = 1 << 19;
+
 /// The checks that apply to every write command.
 pub(crate) const WRITES: u32 = FEW_REPLICAS | READ_ONLY | FAILED | DISK | FILE;
 

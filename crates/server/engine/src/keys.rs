@@ -94,6 +94,7 @@ impl LockedShards for LockSet<'_> {
 }
 
 /// Access to the declared keys of one database.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
 pub struct Keys<'a> {
     node: &'a Node,
     locks: &'a mut (dyn LockedShards + 'a),
@@ -103,9 +104,11 @@ pub struct Keys<'a> {
     /// Expired keys are removed instead of only skipped.
     expires: bool,
     touches: bool,
-    /// Commands come from the replication stream or a file, which deletes expired keys explicitly, so lookups still
-    /// return them.
+    /// Commands come from the replication stream, a file or an import source, which deletes expired keys explicitly, so
+    /// lookups still return them.
     shows_expired: bool,
+    /// Commands have already run on another node, so the limits for clients do not apply.
+    is_replaying: bool,
     /// The active access flags ([`access_flags`]).
     access_flags: u8,
     first: Option<(&'a [u8], KeyLocation)>,
@@ -197,6 +200,7 @@ impl<'a> Keys<'a> {
             expires,
             touches,
             shows_expired,
+            is_replaying: false,
             access_flags,
             first,
             changes,
@@ -222,7 +226,19 @@ impl<'a> Keys<'a> {
         self.expires
     }
 
-    /// Makes expired keys visible, because only the replication stream deletes them.
+    /// Returns whether a key or field that is set to expire `at` must be deleted instead.
+    #[inline]
+    pub fn is_due(&self, at: Millis) -> bool {
+        at <= self.now && self.expires && !self.node.is_in_import_mode()
+    }
+
+    /// Applies commands as the node that first ran them did.
+    pub(crate) fn replaying(&mut self) {
+        self.is_replaying = true;
+        self.showing_expired();
+    }
+
+    /// Makes expired keys visible, because only the sender of the commands deletes them.
     pub(crate) fn showing_expired(&mut self) {
         (self.shows_expired, self.expires) = (true, false);
     }
@@ -476,7 +492,7 @@ impl<'a> Keys<'a> {
     /// Returns the maximum string length: `proto-max-bulk-len` for clients, and unlimited for the replication stream
     /// and the append-only file.
     pub fn string_bytes_max(&self) -> usize {
-        if self.shows_expired {
+        if self.is_replaying {
             return usize::MAX;
         }
         usize::try_from(self.node.settings().proto_max_bulk_len.get()).unwrap_or(0)
@@ -509,8 +525,8 @@ impl<'a> Keys<'a> {
         self.locks.release();
     }
 
-    /// Returns the time against which hash fields expire. It is 0 in the replication stream, which deletes expired
-    /// fields explicitly.
+    /// Returns the time against which hash fields and scanned keys expire. It is 0 for the replication stream and an
+    /// import source, which delete expired data explicitly.
     #[inline]
     pub fn fields_now(&self) -> Millis {
         if self.shows_expired { Millis(0) } else { self.now }

@@ -360,6 +360,7 @@ impl Node {
         let mut set = |gate, is_active: bool| active |= if is_active { gate } else { 0 };
         let is_mute = replica || self.is_staging;
         set(gates::MUTE, is_mute);
+        set(gates::IMPORT_MODE, settings.import_mode.get() && !is_mute);
         set(gates::SLOTS, self.data.slots.is_on());
         set(gates::LIMITED, settings.maxmemory.get() > 0 && !is_mute);
         set(gates::CLIENTS, self.clients_limit().is_some());

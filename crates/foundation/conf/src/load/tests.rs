@@ -325,7 +325,6 @@ fn newer_values_that_cannot_be_honored_are_refused_with_a_reason() {
         ("maxmemory-policy VOLATILE-LRM", "the closest policies are allkeys-lru"),
         ("notify-keyspace-events KEo", "of Redis 8 are not supported"),
         ("notify-keyspace-events hS", "of Redis 8 are not supported"),
-        ("import-mode yes", "protects data or access"),
         ("socket-mark-id 7", "protects data or access"),
         ("ldap.servers ldap://localhost", "the module 'ldap'"),
         ("cluster-slot-stats-enabled disk", "argument must be 'yes' or 'no'"),

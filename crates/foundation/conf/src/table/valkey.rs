@@ -7,8 +7,8 @@ macro_rules! valkey_settings {
         rdb_version_check: Choice<RdbVersionCheck> = Row::choice(
             "rdb-version-check", RdbVersionCheck::KEYWORDS, RdbVersionCheck::Strict.at(),
         ).hidden();
-        /// Suspends expiry and eviction while an external tool imports data.
-        import_mode: Flag = Row::flag("import-mode", false).hidden().refused(Part::ImportMode);
+        /// Suspends expiry and eviction on a primary while an external tool imports data. See `CLIENT IMPORT-SOURCE`.
+        import_mode: Flag = Row::flag("import-mode", false);
         /// Seed for hashing keys, so that servers with the same seed return keys in the same SCAN order.
         hash_seed: Text =
             Row::text("hash-seed", "").immutable().hidden().not_built(Part::ScanOrder);

@@ -221,7 +221,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let expire_at = expiry(cx, ttl, options.absolute)?;
     let entry = deserialize_entry(cx, key, bytes, expire_at)?;
     let db = cx.keys.db;
-    if expire_at.is_some_and(|at| at <= cx.now) && cx.keys.expires() {
+    if expire_at.is_some_and(|at| cx.keys.is_due(at)) {
         if cx.delete(key) {
             let unlinks = cx.node.settings().lazyfree_lazy_server_del.get();
             let verb: &[u8] = if unlinks { b"UNLINK" } else { b"DEL" };

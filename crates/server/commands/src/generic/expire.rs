@@ -175,7 +175,7 @@ fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResul
 /// Sets the existing `key` to expire at `at`, or deletes it if that time has passed.
 pub(crate) fn expire_key(cx: &mut Context<'_>, key: &[u8], at: Millis) {
     let db = cx.keys.db;
-    if at <= cx.now && cx.keys.expires() {
+    if cx.keys.is_due(at) {
         let lazy = cx.node.settings().lazyfree_lazy_expire.get();
         if let Some(entry) = cx.keys.remove(key) {
             cx.node.memory().lazyfree.entry(entry, lazy);

@@ -160,7 +160,7 @@ fn expire_in<C: ExpiringMembers>(
         return Ok(false);
     }
     let (db, at) = (cx.keys.db, millis(instant));
-    if at <= cx.now && cx.keys.expires() {
+    if cx.keys.is_due(at) {
         let edited = cx.keys.edit::<C, _>(key, |set| {
             set.remove_member(member);
             Ok(())

@@ -27,7 +27,7 @@ pub const KEYS: Command = Command {
 
 fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let pattern = args.bytes()?;
-    let (db, now, reply) = (cx.keys.db, cx.now, &mut cx.reply);
+    let (db, now, reply) = (cx.keys.db, cx.keys.fields_now(), &mut cx.reply);
     let header = reply.deferred();
     let mut found = 0;
     cx.keys.release();

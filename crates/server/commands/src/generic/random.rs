@@ -43,7 +43,7 @@ fn randomkey(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 /// Returns the entry's key, as `Err` if it has expired.
 fn key_of(cx: &Context<'_>, entry: &Entry) -> Result<Box<[u8]>, Box<[u8]>> {
-    let is_live = entry.expire_at().is_none_or(|at| at > cx.now);
+    let is_live = entry.expire_at().is_none_or(|at| at > cx.keys.fields_now());
     if is_live { Ok(entry.key().into()) } else { Err(entry.key().into()) }
 }
 

@@ -171,7 +171,7 @@ fn gather(
     position: &mut ScanPosition,
     found: &mut Vec<u8>,
 ) -> usize {
-    let (db, now) = (cx.keys.db, cx.now);
+    let (db, now) = (cx.keys.db, cx.keys.fields_now());
     let mut writer = Writer::new(found, cx.reply.protocol());
     let (mut written, mut examined, mut buckets) = (0, 0, 0);
     let (count, buckets_max) = (options.scan.count, options.scan.steps_max());

@@ -173,7 +173,7 @@ pub(super) fn expire_fields(
 ) -> Result<Vec<i64>, CommandError> {
     remove_expired(cx, key, fields.iter().copied())?;
     let (now, at) = (cx.keys.fields_now(), millis(instant));
-    let passed = at <= cx.now && cx.keys.expires();
+    let passed = cx.keys.is_due(at);
     let code = |hash: HashRef<'_>, field: &[u8]| match hash.expire_at(field, now) {
         None => NO_FIELD,
         Some(before) if !condition.holds(before, instant) => UNMET,

@@ -301,7 +301,7 @@ fn hsetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key_exists, any) = (hash.is_some(), parsed_args.fields().any(has));
     if holds {
         match parsed_args.expiry {
-            Expiry::At(at) if millis(at) <= cx.now && cx.keys.expires() => {
+            Expiry::At(at) if cx.keys.is_due(millis(at)) => {
                 cx.effects.notify(cx.keys.db, key, Event::HashSet);
                 if any {
                     let fields: Vec<&[u8]> = parsed_args.fields().collect();

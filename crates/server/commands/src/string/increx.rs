@@ -238,7 +238,7 @@ fn add_float(
 
 /// Deletes `key` if `expire_at` has passed. Returns whether it has.
 fn expire_now(cx: &mut Context<'_>, key: &[u8], expire_at: Option<Millis>) -> bool {
-    let Some(at) = expire_at.filter(|&at| at <= cx.now && cx.keys.expires()) else { return false };
+    let Some(at) = expire_at.filter(|&at| cx.keys.is_due(at)) else { return false };
     if cx.keys.peek(key).is_some() {
         expire_key(cx, key, at);
     }

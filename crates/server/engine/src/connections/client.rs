@@ -76,6 +76,8 @@ pub struct ClientInfo {
     pub leaves: AtomicBool,
     pub no_evict: AtomicBool,
     pub no_touch: AtomicBool,
+    /// The client sees expired keys while the node is in import mode (`CLIENT IMPORT-SOURCE`).
+    pub is_import_source: AtomicBool,
     /// `READONLY`: the client may read from cluster replicas.
     pub reads_replicas: AtomicBool,
     /// The current request would be rejected in cluster mode.
@@ -219,6 +221,7 @@ impl Clients {
             leaves: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
+            is_import_source: AtomicBool::new(false),
             reads_replicas: AtomicBool::new(false),
             is_incompatible: AtomicBool::new(false),
             follows_primary: AtomicBool::new(false),

@@ -91,6 +91,7 @@ pub fn flags(client: &ClientInfo) -> String {
         (holds(&client.reads_replicas), 'r'),
         (holds(&client.no_evict), 'e'),
         (holds(&client.no_touch), 'T'),
+        (holds(&client.is_import_source), 'I'),
     ];
     let letters: String = rows.iter().filter(|(set, _)| *set).map(|(_, letter)| *letter).collect();
     if letters.is_empty() { "N".to_owned() } else { letters }

@@ -273,14 +273,17 @@ impl Worker<'_> {
         if limit <= 0 || node.memory().usage.publish() <= limit {
             return EvictionResult::Enough;
         }
-        if !node.expires() {
+        let is_in_import_mode = node.is_in_import_mode();
+        if !node.expires() && !is_in_import_mode {
             return EvictionResult::Enough;
         }
         let over = excess(node, limit);
         if over == 0 {
             return EvictionResult::Enough;
         }
-        if node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction {
+        if is_in_import_mode
+            || node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction
+        {
             return EvictionResult::None;
         }
         let began = base::clock::monotonic_us();

@@ -18,7 +18,7 @@ use crate::telemetry::stats::add;
 use keyspace::{Exclusive, LockSet, Reservation};
 use resp::reply::Writer;
 use spec::Flag;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The context in which commands are called.
 pub(super) struct Call<'a, 'n> {
@@ -84,6 +84,8 @@ impl Call<'_, '_> {
             }
         }
         if session.is_replaying {
+            keys.replaying();
+        } else if node.is_in_import_mode() && session.info.is_import_source.load(Relaxed) {
             keys.showing_expired();
         }
         let (db, protocol) = (session.db, session.protocol);
@@ -162,7 +164,7 @@ impl Call<'_, '_> {
         // CLIENT CACHING applies to the next command or transaction.
         let ends = session.queue.is_none() && !session.executing;
         if ends && !command.flags.has(Flag::KeepsCaching) {
-            session.info.tracking.fetch_and(!tracking::flag::CACHING, Ordering::Relaxed);
+            session.info.tracking.fetch_and(!tracking::flag::CACHING, Relaxed);
         }
     }
 

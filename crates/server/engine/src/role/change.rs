@@ -39,7 +39,7 @@ impl Node {
     }
 
     /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
-    /// paused or rejected, data is loading, or the primary is fenced. Costs one load.
+    /// paused or rejected, data is loading, or the primary is fenced. Nor does it in import mode. Costs one load.
     #[inline]
     pub fn expires(&self) -> bool {
         const LOG_FROZEN: u32 = gates::MUTE
@@ -48,7 +48,13 @@ impl Node {
             | gates::LOADING
             | gates::FAILED
             | gates::FENCED;
-        self.active_gates() & LOG_FROZEN == 0
+        self.active_gates() & (LOG_FROZEN | gates::IMPORT_MODE) == 0
+    }
+
+    /// Returns whether this is a primary with `import-mode yes`. Costs one load.
+    #[inline]
+    pub fn is_in_import_mode(&self) -> bool {
+        self.active_gates() & gates::IMPORT_MODE != 0
     }
 
     /// Makes this node a replica of `primary`, or a primary with `None`. Requires the exclusive keyspace lock.

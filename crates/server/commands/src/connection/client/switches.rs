@@ -75,18 +75,19 @@ pub(super) const IMPORT_SOURCE: Command = Command {
     spec: CommandSpec {
         name: "import-source",
         since: "8.1.0",
-        summary: "Accepts OFF, and refuses ON because `import-mode` cannot be enabled.",
+        summary: "Sets whether the connection sees expired keys while the server is in `import-mode`.",
         ..NO_TOUCH.spec
     },
     run: import_source,
     subcommands: &[],
 };
 
-/// Replies as Valkey does with `import-mode no`.
 fn import_source(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    if !args.take_token("off") {
+    let is_on = on_off(args);
+    if !matches!(is_on, Ok(false)) && !cx.node.settings().import_mode.get() {
         return Err(CommandError::text("ERR Server is not in import mode"));
     }
+    cx.session.info.is_import_source.store(is_on?, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }

@@ -336,9 +336,57 @@ fn help_lists_the_subcommands() {
 
 /// Matches Valkey 9.1 with `import-mode no`.
 #[test]
-fn a_client_cannot_become_an_import_source() {
+fn an_import_source_requires_import_mode() {
     crate::harness::Server::new().table(&[
         ("client import-source on", "-ERR Server is not in import mode"),
         ("client import-source off", "OK"),
+    ]);
+}
+
+/// Matches Valkey 9.1.
+#[test]
+fn import_mode_retains_expired_keys_for_the_import_source() {
+    let mut server = crate::harness::Server::new();
+    server.table(&[
+        ("config set import-mode yes", "OK"),
+        ("client import-source foo", "-ERR syntax error"),
+        ("mset n 5 c 5", "OK"),
+        ("pexpireat n 1", "1"),
+        ("expire c -1", "1"),
+        ("hset h f 1 g 2", "2"),
+        ("hpexpireat h 1 fields 1 f", "[1]"),
+        ("get n", "nil"),
+        ("keys n", "[]"),
+        ("scan 0 match n count 100", r#"["0", []]"#),
+        ("hgetall h", r#"["g", "2"]"#),
+    ]);
+    server.expire();
+    server.table(&[
+        ("dbsize", "3"),
+        ("incr c", "1"),
+        ("client import-source on", "OK"),
+        ("incr n", "6"),
+        ("ttl n", "0"),
+        ("pexpiretime n", "1"),
+        ("keys n", r#"["n"]"#),
+        ("scan 0 match n count 100", r#"["0", ["n"]]"#),
+        ("hget h f", r#""1""#),
+        ("httl h fields 1 f", "[0]"),
+        ("eval \"return redis.call('get', KEYS[1])\" 1 n", r#""6""#),
+        ("setrange n 536870912 x", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
+    ]);
+    assert!(server.show("client list flags I").contains(" flags=I "));
+    server.check_replica();
+    server.table(&[("config set import-mode no", "OK"), ("get n", "nil"), ("dbsize", "2")]);
+}
+
+/// Matches Valkey 9.1.
+#[test]
+fn import_mode_refuses_writes_instead_of_evicting() {
+    crate::harness::Server::new().table(&[
+        ("set k v", "OK"),
+        ("config set import-mode yes maxmemory-policy allkeys-lru maxmemory 1", "OK"),
+        ("set other v", "-OOM command not allowed when used memory > 'maxmemory'."),
+        ("dbsize", "1"),
     ]);
 }
