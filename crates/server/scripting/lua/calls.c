@@ -3,7 +3,8 @@
 ** script.
 **
 ** Arguments are passed to Rust as one string, which Rust copies: their number, the end offset of each, and then their
-** bytes. Numbers are native-endian 32-bit integers, and offsets count from the first byte of the string. A short
+** bytes. Numbers are native-endian 32-bit integers, and offsets count from the first byte of the string. An argument
+** that Rust has to format is a native double, and the indexes of those arguments follow the last one. A short
 ** string is not interned by Lua; it is rewritten for each command in a scratch buffer that no other code sees.
 **
 ** Rust passes bytes as a pointer in a light userdata. The memory stays valid while it is read:
@@ -76,15 +77,19 @@ static Scratch *getscratch (lua_State *L) {
   return scratch;
 }
 
-/* Formats a number like C's `%.17g' and returns the length. */
+/* Returns whether Rust formats a number: it is finite, and not an integer of up to 17 digits. */
+static int isdeferred (lua_Number number) {
+  return isfinite(number) &&
+         (!(number > -1e17 && number < 1e17) || number != (lua_Number)(int64_t)number);
+}
+
+/* Formats a number that is not deferred and returns the length. */
 static size_t writenumber (char *out, lua_Number number) {
   char digits[NUMBER_SIZE];
   char *at = digits + NUMBER_SIZE;
   uint64_t rest;
   size_t len;
-  if (!(number > -1e17 && number < 1e17) || number != (lua_Number)(int64_t)number ||
-      (number == 0 && signbit(number)))
-    return (size_t)snprintf(out, NUMBER_SIZE, "%.17g", number);
+  if (!isfinite(number)) return (size_t)snprintf(out, NUMBER_SIZE, "%g", number);
   rest = (uint64_t)(number < 0 ? -(int64_t)number : (int64_t)number);
   do *--at = (char)('0' + rest % 10); while ((rest /= 10) != 0);
   if (number < 0) *--at = '-';
@@ -95,7 +100,7 @@ static size_t writenumber (char *out, lua_Number number) {
 
 /* Pushes the packed arguments of a command, or nil, and returns the error code. */
 static int pushwords (lua_State *L) {
-  int count = lua_gettop(L), i;
+  int count = lua_gettop(L), hasdeferred = 0, i;
   size_t head = sizeof(uint32_t) * ((size_t)count + 1), size = head;
   uint32_t number = (uint32_t)count;
   Scratch *scratch = NULL;
@@ -121,9 +126,23 @@ static int pushwords (lua_State *L) {
       memcpy(at, text, len);
       at += len;
     }
-    else at += writenumber(at, lua_tonumber(L, i));
+    else {
+      lua_Number value = lua_tonumber(L, i);
+      if (isdeferred(value)) {
+        memcpy(at, &value, sizeof(value));
+        at += sizeof(value);
+        hasdeferred = 1;
+      }
+      else at += writenumber(at, value);
+    }
     end = (uint32_t)(at - start);
     memcpy(start + sizeof(end) * (size_t)i, &end, sizeof(end));
+  }
+  for (i = 1; hasdeferred && i <= count; i++) {
+    if (lua_type(L, i) != LUA_TNUMBER || !isdeferred(lua_tonumber(L, i))) continue;
+    number = (uint32_t)(i - 1);
+    memcpy(at, &number, sizeof(number));
+    at += sizeof(number);
   }
   if (scratch != NULL) {
     scratch->head.tsv.len = (size_t)(at - start);

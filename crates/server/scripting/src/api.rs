@@ -82,6 +82,8 @@ pub enum RequestResult {
 /// Buffers that all calls of a Lua state share.
 #[derive(Debug, Default)]
 pub struct Buffers {
+    /// The arguments of a command, if some of them had to be formatted.
+    formatted: Vec<u8>,
     ranges: Vec<(u32, u32)>,
     reply: Vec<u8>,
 }
@@ -100,6 +102,7 @@ impl Buffers {
     /// Frees unusually large buffers.
     pub fn trim(&mut self) {
         trim(&mut self.reply);
+        trim(&mut self.formatted);
     }
 
     /// Unpacks the arguments of a command.
@@ -107,17 +110,45 @@ impl Buffers {
         let PackedArgs::CommandArgs(bytes) = passed else {
             return Err(refusal(lua, passed.fault().unwrap_or_default()));
         };
-        let mut numbers = bytes
-            .chunks_exact(size_of::<u32>())
-            .map(|bytes| bytes.try_into().map_or(0, u32::from_ne_bytes));
+        let mut numbers = integers(bytes);
         let count = numbers.next().unwrap_or(0);
         let mut start = (count + 1) * 4;
         self.ranges.clear();
         self.ranges.extend(
             numbers.take(count as usize).map(|end| (std::mem::replace(&mut start, end), end)),
         );
-        Ok(CommandArgs { bytes, ranges: &self.ranges })
+        let deferred = bytes.get(start as usize..).unwrap_or_default();
+        if deferred.is_empty() {
+            return Ok(CommandArgs { bytes, ranges: &self.ranges });
+        }
+        self.format_doubles(bytes, deferred);
+        Ok(CommandArgs { bytes: &self.formatted, ranges: &self.ranges })
     }
+
+    /// Copies the arguments, and formats those that are doubles. `deferred` contains their indexes.
+    #[cold]
+    fn format_doubles(&mut self, bytes: &[u8], deferred: &[u8]) {
+        let mut deferred = integers(deferred).peekable();
+        // The text is no longer than the space that `calls.c` has reserved, which fits in 32 bits.
+        let offset = |text: &[u8]| u32::try_from(text.len()).unwrap_or(u32::MAX);
+        self.formatted.clear();
+        for (index, range) in (0..).zip(&mut self.ranges) {
+            let argument = bytes.get(range.0 as usize..range.1 as usize).unwrap_or_default();
+            let start = offset(&self.formatted);
+            match deferred.next_if_eq(&index).and(argument.try_into().ok()) {
+                Some(double) => {
+                    resp::double::write(&mut self.formatted, f64::from_ne_bytes(double));
+                }
+                None => self.formatted.extend_from_slice(argument),
+            }
+            *range = (start, offset(&self.formatted));
+        }
+    }
+}
+
+/// Decodes native-endian 32-bit integers.
+fn integers(bytes: &[u8]) -> impl Iterator<Item = u32> {
+    bytes.chunks_exact(size_of::<u32>()).map(|bytes| bytes.try_into().map_or(0, u32::from_ne_bytes))
 }
 
 /// Creates an error as the functions of the `redis` table raise it.

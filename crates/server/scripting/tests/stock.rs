@@ -81,6 +81,28 @@ fn check(name: &str, text: &str, mut answer: impl FnMut(&Case, Protocol) -> Vec<
     assert!(wrong.is_empty(), "{name}: {} differ\n{}", wrong.len(), wrong.join("\n"));
 }
 
+/// The expected texts are those of Redis 8.8 and Valkey 9.1.
+#[test]
+fn numbers_become_arguments_in_their_shortest_form() {
+    let mut scripts = Scripts::new(OPTIONS).unwrap();
+    for (number, text) in [
+        ("0.1", "0.1"),
+        ("1/3", "0.3333333333333333"),
+        ("1e17", "100000000000000000"),
+        ("2^62", "4611686018427387904"),
+        ("5e18", "5e+18"),
+        ("-2^63", "-9223372036854776000"),
+        ("1e-5", "0.00001"),
+        ("5e-324", "5e-324"),
+        ("-0", "0"),
+        ("-1/0", "-inf"),
+    ] {
+        let program = format!("redis.call('SET', 0.5, {number}) return redis.call('GET', '0.5')");
+        let reply = script(&mut scripts, &Case { program, ..Case::default() }, Protocol::Resp2);
+        assert_eq!(reply, [written(Protocol::Resp2, |out| out.bulk(text))], "{number}");
+    }
+}
+
 macro_rules! tables {
     ($($name:ident)*) => {$(
         #[test]
