@@ -165,9 +165,11 @@ impl<'a> Writer<'a> {
 
     /// Writes a floating-point number.
     pub fn double(&mut self, number: f64) {
-        let mut text = Vec::with_capacity(32);
-        crate::double::write(&mut text, number);
-        self.line_or_bulk(b',', &text);
+        // The text is formatted at the end of the buffer and then moved, which avoids an allocation.
+        let (start, mut text) = (self.out.len(), [0; crate::double::BYTES_MAX]);
+        crate::double::write(self.out, number);
+        let len = text.iter_mut().zip(self.out.drain(start..)).map(|(to, from)| *to = from).count();
+        self.line_or_bulk(b',', text.get(..len).unwrap_or_default());
     }
 
     /// Writes a boolean.

@@ -46,6 +46,11 @@ impl<'a> Intset<'a> {
         self.0
     }
 
+    /// Returns the number of bytes per member, and the little-endian members in ascending order.
+    pub fn members(self) -> (usize, &'a [u8]) {
+        (self.width(), &self.0[HEADER_LEN..])
+    }
+
     /// Returns the number of members.
     pub fn len(self) -> usize {
         (self.0.len() - HEADER_LEN) / self.width()

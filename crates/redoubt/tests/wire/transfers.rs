@@ -210,7 +210,7 @@ fn a_running_script_finishes_before_the_slot_of_its_undeclared_key_moves() {
         let (id, Slot(slot)) = (nodes[2].ask("cluster myid"), Slot::of(key.as_bytes()));
         let mut client = nodes[1].server.connect();
         client.send(&requests);
-        nodes[1].wait("keys *", |text| text.starts_with("BUSY"));
+        nodes[1].wait("config set maxmemory-samples 5", |text| text.starts_with("BUSY"));
         nodes[1].start_migration(&format!("{slot} {slot}"), &id);
         nodes[1].wait_for_transfer("replicating");
         let mut release = nodes[1].server.connect();

@@ -108,3 +108,29 @@ fn library_changes_are_replicated() {
     assert_eq!(server.logged_args(), stream);
     server.check("get k", "$1\r\nv\r\n");
 }
+
+#[test]
+fn a_change_affects_only_its_own_library() {
+    let mut server = Server::new();
+    let load = |name: &str, function: &str| {
+        let body = "function() n = n + 1 return n end";
+        format!(
+            "function load replace \"#!lua name={name}\\nlocal n = 0 redis.register_function('{function}', {body})\""
+        )
+    };
+    server.check(&load("a", "f"), "$1\r\na\r\n");
+    server.check("fcall f 0", ":1\r\n");
+    server.check(&load("b", "F"), "-ERR Function F already exists\r\n");
+    server.check(&load("b", "g"), "$1\r\nb\r\n");
+    server.check("fcall G 0", ":1\r\n");
+    server.check(&load("b", "h"), "$1\r\nb\r\n");
+    server.check("fcall g 0", "-ERR Function not found\r\n");
+    server.check("fcall h 0", ":1\r\n");
+    server.check("function delete b", "+OK\r\n");
+    server.check(&load("c", "h"), "$1\r\nc\r\n");
+    server.check("fcall h 0", ":1\r\n");
+    server.check("fcall f 0", ":2\r\n");
+    assert!(server.line("info memory").contains("number_of_functions:2\r\n"));
+    server.check("function flush", "+OK\r\n");
+    server.check("fcall f 0", "-ERR Function not found\r\n");
+}

@@ -5,6 +5,7 @@ pub mod acl_request;
 pub mod blocking;
 pub mod client;
 pub mod client_line;
+pub mod client_totals;
 pub mod copies;
 pub(crate) mod database_use;
 pub mod fan_out;

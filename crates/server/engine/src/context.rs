@@ -15,7 +15,6 @@ use base::Millis;
 use keyspace::Exclusive;
 use resp::reply::Writer;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The context of one running command.
 ///
@@ -93,7 +92,7 @@ impl Context<'_> {
             return Err(busy);
         }
         self.session.postponed = true;
-        self.session.info.blocked.store(true, Ordering::Relaxed);
+        self.session.info.set_blocked(true);
         *self.outcome = Outcome::Parked;
         Ok(false)
     }
@@ -113,7 +112,7 @@ impl Context<'_> {
 
     /// Deletes `key`, for example because the result to store there is empty. Returns whether it existed.
     pub fn delete(&mut self, key: &[u8]) -> bool {
-        let Some(entry) = self.keys.remove(key) else { return false };
+        let Some(entry) = self.keys.discard(key) else { return false };
         self.node
             .memory()
             .lazyfree

@@ -20,6 +20,7 @@ pub fn tick(node: &Arc<Node>) {
     let now = base::clock::monotonic();
     node.role().fence.report(now, !node.role().replication.is_replica());
     node.telemetry().stats.sample(now);
+    node.connections().clients.totals().tick(now);
     let used = node.memory().usage.confirm();
     node.telemetry().stats.peak_memory.fetch_max(used.unsigned_abs(), Ordering::Relaxed);
     defrag::pass::tick(node);

@@ -6,8 +6,10 @@
 //! default, a write is logged verbatim; a handler whose effect depends on time, randomness or state logs a
 //! deterministic command instead.
 
+mod message;
 mod propagation;
 
+pub use self::message::Message;
 use self::propagation::Propagation;
 use crate::args::Request;
 use crate::connections::blocking::DbKey;
@@ -16,6 +18,7 @@ pub use crate::event::Event;
 use crate::node::{Node, PanicGuard};
 use crate::telemetry::access_flags;
 use base::Offset;
+use cluster::wire::Publication;
 use oplog::{Batch, Framing};
 use scripting::Targets;
 use std::collections::VecDeque;
@@ -91,6 +94,9 @@ pub struct Effects {
     events: Vec<(u32, Event, Box<[u8]>)>,
     /// The index of the running command's first event.
     events_begin: usize,
+    /// The messages of a speculative execution, each with the number of events that precede it.
+    messages: Vec<(usize, Publication)>,
+    is_speculative: bool,
     in_transaction: bool,
     propagation: Propagation,
     /// A connection was blocked on a key when the command started.
@@ -229,14 +235,20 @@ impl Effects {
         self.in_transaction = true;
     }
 
+    /// Starts a transaction that may be rolled back.
+    pub(crate) fn begin_speculation(&mut self) {
+        (self.in_transaction, self.is_speculative) = (true, true);
+    }
+
     /// Discards the effects declared since the last [`Effects::perform`]. Invalidation messages are still sent, because
     /// their keys have already been removed from the tracking table.
     pub(crate) fn roll_back(&mut self, node: &Node) {
         self.batch.begin();
         self.batched = 0;
-        self.in_transaction = false;
+        (self.in_transaction, self.is_speculative) = (false, false);
         self.propagation = Propagation::default();
         self.events.clear();
+        self.messages.clear();
         self.ready.clear();
         self.all_ready = false;
         self.send_invalidations(node);
@@ -472,16 +484,23 @@ impl Effects {
             self.batch.begin();
             self.batched = 0;
         }
-        self.in_transaction = false;
-        if !self.events.is_empty() {
+        (self.in_transaction, self.is_speculative) = (false, false);
+        if !self.events.is_empty() || !self.messages.is_empty() {
             self.publish(node);
         }
         end
     }
 
     fn publish(&mut self, node: &Node) {
-        for (db, event, key) in self.events.drain(..) {
+        let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
+        for (at, (db, event, key)) in self.events.drain(..).enumerate() {
+            while let Some((_, message)) = messages.next_if(|(events, _)| *events <= at) {
+                Message::of(&message).send(node);
+            }
             node.notify_keyspace(db, event, &key);
+        }
+        for (_, message) in messages {
+            Message::of(&message).send(node);
         }
         self.events.shrink_to(EVENTS_RETAINED);
     }

@@ -289,7 +289,7 @@ impl<'a> Keys<'a> {
         if at.is_some_and(|at| at <= self.now) && !self.shows_expired {
             if self.expires {
                 self.changes.set(true);
-                if let Some(entry) = shard.remove(db, hash, key) {
+                if let Some(entry) = shard.discard(db, hash, key) {
                     let is_lazy = self.node.settings().lazyfree_lazy_expire.get();
                     self.node.memory().lazyfree.entry(entry, is_lazy);
                 }
@@ -417,7 +417,15 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Removes `key` and returns its entry.
+    /// Removes `key` and returns its entry, for the caller to free. In a script, the entry may lack its value.
+    pub fn discard(&mut self, key: &[u8]) -> Option<Entry> {
+        let db = self.db;
+        self.note_change(key);
+        let (shard, hash) = self.shard(db, key)?;
+        shard.discard(db, hash, key)
+    }
+
+    /// Removes `key` and returns its entry. In a script, this may copy the value; see [`Keys::discard`].
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let db = self.db;
         self.note_change(key);
@@ -462,6 +470,14 @@ impl<'a> Keys<'a> {
         entry.set_access(access_of_new(shard, clock, db, location, key));
         let old = shard.insert(db, location.hash, entry);
         old.is_some_and(|old| self.overwritten(db, old))
+    }
+
+    /// Like [`Keys::put_string`], but a long string is stored without a copy.
+    pub fn put_owned_string(&mut self, key: &[u8], text: Vec<u8>) -> bool {
+        if text.len() <= INLINE_BYTES_MAX {
+            return self.put_string(key, &text, None);
+        }
+        self.put(key, NewValue::Boxed(Object::Text(text.into())), None)
     }
 
     /// Returns the string at `key` for modification, and creates an empty one if needed. The expiration is preserved.

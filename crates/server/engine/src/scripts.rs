@@ -1,6 +1,7 @@
 //! The scripts and functions of a node. The `scripting` crate runs them.
 
 pub mod cache;
+mod catalog;
 pub mod debug_session;
 pub mod functions;
 pub(crate) mod handle;

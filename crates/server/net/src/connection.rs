@@ -410,10 +410,14 @@ impl Connection {
         // In Redis, the query buffer contains only the large argument.
         let large = self.parser.awaited().filter(|&(_, length)| length >= LARGE_BYTES);
         let front = large.map_or(self.consumed, |(at, _)| self.parsed + at);
-        info.query_buffer.store(self.input.len().saturating_sub(front), Ordering::Relaxed);
+        let input_bytes = self.input.len().saturating_sub(front);
+        info.query_buffer.store(input_bytes, Ordering::Relaxed);
+        clients.totals().input_peak.record(input_bytes);
         info.query_buffer_free.store(self.input.capacity() - self.input.len(), Ordering::Relaxed);
         let gone = if self.in_flight <= REPLY_BUFFER_BYTES { self.in_flight } else { 0 };
-        info.output_bytes.store(self.unsent() - gone, Ordering::Relaxed);
+        let output_bytes = self.unsent() - gone;
+        info.output_bytes.store(output_bytes, Ordering::Relaxed);
+        clients.totals().output_peak.record(output_bytes);
         info.output_room.store(self.output.capacity(), Ordering::Relaxed);
     }
 }

@@ -31,7 +31,7 @@ mod structs;
 mod watchdog;
 
 pub use host::{CommandArgs, DebuggerInput, Host, Level, Targets};
-pub use libraries::{Function, Libraries, Library, LibraryError, library_name};
+pub use libraries::{Function, Libraries, Library, LibraryError, library_name, name_to_run};
 pub use runtime::{Completion, Options};
 pub use scripts::{ScriptError, Scripts, declared};
 pub use sha::Sha;

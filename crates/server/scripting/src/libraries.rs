@@ -6,7 +6,7 @@
 mod first_line;
 mod register;
 
-pub use first_line::library_name;
+pub use first_line::{library_name, name_to_run};
 
 use crate::api;
 use crate::dialect::Dialect;
@@ -14,10 +14,11 @@ use crate::environment::{self, Seal};
 use crate::host::Host;
 use crate::runtime::{Completion, Invocation, Options, Runtime, compile};
 use crate::shebang::{self, Flags};
-use first_line::name_to_run;
+use ahash::AHashMap;
 use mlua::Table;
 use register::{LibraryLoader, RegisteredFunction};
 use resp::Writer;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -108,7 +109,8 @@ impl Library {
     }
 }
 
-type Set = BTreeMap<Vec<u8>, Library>;
+/// The functions by their lowercase names, each with the name of its library.
+type FunctionIndex = AHashMap<Vec<u8>, (Vec<u8>, RegisteredFunction)>;
 
 /// The libraries of a thread.
 #[derive(Debug)]
@@ -119,7 +121,8 @@ pub struct Libraries {
     globals: Table,
     /// The globals that are visible while a library is loading.
     loading: Table,
-    loaded: Set,
+    loaded: BTreeMap<Vec<u8>, Library>,
+    by_name: FunctionIndex,
 }
 
 impl Libraries {
@@ -155,7 +158,8 @@ impl Libraries {
         globals.set_metatable(Some(runtime.lua.create_table()?))?;
         Seal::new(runtime.lock.clone()).table(&globals)?;
         let runner = runtime.runner(RUNNER, ())?;
-        let libraries = Libraries { runtime, runner, globals, loading, loaded: Set::new() };
+        let (loaded, by_name) = (BTreeMap::new(), FunctionIndex::new());
+        let libraries = Libraries { runtime, runner, globals, loading, loaded, by_name };
         libraries.show(&libraries.runtime.lua.globals())?;
         Ok(libraries)
     }
@@ -188,60 +192,39 @@ impl Libraries {
             return Err(LibraryError::Taken(shown(&name)));
         }
         let library = self.compile(code, host)?;
-        let others = self.loaded.iter().filter(|(other, _)| **other != name);
-        check_unique_functions(&library, others)?;
+        let is_taken = |function: &&Function| {
+            registered(&self.by_name, &function.name).is_some_and(|(owner, _)| *owner != name)
+        };
+        if let Some(taken) = library.functions().find(is_taken) {
+            return Err(LibraryError::FunctionTaken(shown(&taken.name)));
+        }
+        self.delete(&name);
+        for registered in &library.functions {
+            let key = registered.function.name.to_ascii_lowercase();
+            self.by_name.insert(key, (name.clone(), registered.clone()));
+        }
         self.loaded.insert(name.clone(), library);
         Ok(name)
     }
 
-    /// Loads the libraries of a dump in addition to the existing ones. `replace` allows replacing a library of the same
-    /// name.
-    ///
-    /// # Errors
-    /// Returns a [`LibraryError`], and leaves the libraries unchanged.
-    pub fn restore<'a>(
-        &mut self,
-        codes: impl IntoIterator<Item = &'a [u8]>,
-        replace: bool,
-        host: &mut dyn Host,
-    ) -> Result<(), LibraryError> {
-        let mut restored = Set::new();
-        for code in codes {
-            let name = name_to_run(code)?;
-            if restored.contains_key(&name) {
-                return Err(LibraryError::Taken(shown(&name)));
-            }
-            let library = self.compile(code, host)?;
-            check_unique_functions(&library, &restored)?;
-            restored.insert(name, library);
-        }
-        if let Some(name) = restored.keys().find(|name| !replace && self.loaded.contains_key(*name))
-        {
-            return Err(LibraryError::TakenByRestored(shown(name)));
-        }
-        for library in restored.values() {
-            check_unique_functions(
-                library,
-                self.loaded.iter().filter(|(other, _)| !restored.contains_key(*other)),
-            )?;
-        }
-        self.loaded.extend(restored);
-        Ok(())
-    }
-
     /// Removes a library. Returns false if it does not exist.
     pub fn delete(&mut self, name: &[u8]) -> bool {
-        self.loaded.remove(name).is_some()
+        let Some(library) = self.loaded.remove(name) else { return false };
+        for function in library.functions() {
+            self.by_name.remove(&function.name.to_ascii_lowercase());
+        }
+        true
     }
 
     /// Removes all libraries.
     pub fn clear(&mut self) {
         self.loaded.clear();
+        self.by_name.clear();
     }
 
-    /// Looks up a function in all libraries, ignoring case.
+    /// Looks up a function in all libraries, ignoring case. O(1).
     pub fn function(&self, name: &[u8]) -> Option<&Function> {
-        registered(&self.loaded, name).map(|registered| &registered.function)
+        registered(&self.by_name, name).map(|(_, registered)| &registered.function)
     }
 
     /// Returns the memory used by the Lua state, in bytes.
@@ -258,7 +241,7 @@ impl Libraries {
         host: &mut dyn Host,
         out: &mut Writer<'_>,
     ) -> Option<Completion> {
-        let registered = registered(&self.loaded, name)?;
+        let (_, registered) = registered(&self.by_name, name)?;
         let invocation = Invocation { function: &registered.callback, keys, args };
         let name = shown(&registered.function.name);
         let killed = registered.dialect.killed();
@@ -284,25 +267,12 @@ impl Libraries {
     }
 }
 
-fn registered<'a>(loaded: &'a Set, name: &[u8]) -> Option<&'a RegisteredFunction> {
-    let mut all = loaded.values().flat_map(|library| &library.functions);
-    all.find(|registered| registered.function.name.eq_ignore_ascii_case(name))
-}
-
-/// Checks that no other library has a function with the same name.
-fn check_unique_functions<'a>(
-    library: &Library,
-    others: impl IntoIterator<Item = (&'a Vec<u8>, &'a Library)>,
-) -> Result<(), LibraryError> {
-    for (_, other) in others {
-        if let Some(taken) = library
-            .functions()
-            .find(|one| other.functions().any(|two| one.name.eq_ignore_ascii_case(&two.name)))
-        {
-            return Err(LibraryError::FunctionTaken(shown(&taken.name)));
-        }
-    }
-    Ok(())
+fn registered<'a>(
+    by_name: &'a FunctionIndex,
+    name: &[u8],
+) -> Option<&'a (Vec<u8>, RegisteredFunction)> {
+    let lowercase: SmallVec<[u8; 64]> = name.iter().map(u8::to_ascii_lowercase).collect();
+    by_name.get(&*lowercase)
 }
 
 fn shown(name: &[u8]) -> String {

@@ -306,7 +306,7 @@ fn call(libraries: &mut Libraries, name: &str) -> Option<String> {
 }
 
 #[test]
-fn libraries_are_listed_replaced_and_restored() {
+fn libraries_are_listed_replaced_and_deleted() {
     let mut host = Mock::default();
     let mut libraries = Libraries::new(OPTIONS).unwrap();
     let other = "#!lua name=other\nredis.register_function('f', function() return 'f' end)";
@@ -326,19 +326,15 @@ fn libraries_are_listed_replaced_and_restored() {
     let taken = LibraryError::FunctionTaken("f".to_owned());
     assert_eq!(libraries.load(stealing.as_bytes(), false, &mut host), Err(taken));
 
-    let codes: Vec<_> = libraries.iter().map(|(_, library)| library.code.clone()).collect();
-    let dumped = || codes.iter().map(|code| &**code);
-    let taken = LibraryError::TakenByRestored("counter".to_owned());
-    assert_eq!(libraries.restore(dumped(), false, &mut host), Err(taken));
-    assert_eq!(libraries.restore(dumped(), true, &mut host), Ok(()));
-    libraries.clear();
-    assert_eq!(libraries.restore(dumped(), false, &mut host), Ok(()));
     assert_eq!(
         libraries.iter().map(|(name, _)| name).collect::<Vec<_>>(),
         [&b"counter"[..], b"other"]
     );
     assert!(libraries.delete(b"counter") && !libraries.delete(b"counter"));
     assert_eq!(call(&mut libraries, "next"), None);
+    assert!(call(&mut libraries, "F").is_some());
+    libraries.clear();
+    assert_eq!(call(&mut libraries, "f"), None);
 }
 
 #[test]

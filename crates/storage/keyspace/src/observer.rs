@@ -2,7 +2,8 @@
 //!
 //! Invariant: whenever a shard is unlocked, the entries that an observer has seen added and not removed are exactly the
 //! entries of that shard. Changes under an undo log are reported when they are committed, and never if they are rolled
-//! back.
+//! back. Only a boxed value that is edited in place is reported as removed earlier, before its first edit; a rollback
+//! reports it as added again, unchanged.
 
 use crate::Entry;
 use crate::db::Db;
@@ -103,14 +104,19 @@ mod tests {
     use crate::Shard;
     use base::Millis;
     use base::lock::{Mutex, Rank};
-    use structures::{NewValue, ValueRef};
+    use structures::{NewValue, ValueMut, ValueRef};
+    use values::Object;
 
-    /// Records notifications as `+db:key=value` and `-db:key=value`.
+    /// Records notifications as `+db:key=value` and `-db:key=value`. The value of a long string is its length.
     struct Journal(Mutex<Vec<String>>);
 
     impl Journal {
         fn record(&self, sign: char, db: u32, entry: &Entry) {
-            let ValueRef::Int(value) = entry.value() else { panic!("not an integer") };
+            let value = match entry.value() {
+                ValueRef::Int(value) => value.to_string(),
+                ValueRef::Boxed(Object::Text(text)) => text.len().to_string(),
+                _ => panic!("neither an integer nor a long string"),
+            };
             let key = String::from_utf8_lossy(&entry.key()[TAG.len()..]);
             self.0.lock().push(format!("{sign}{db}:{key}={value}"));
         }
@@ -195,8 +201,39 @@ mod tests {
         shard.roll_back(drop);
         speculate(&mut shard);
         assert_eq!(journal.take(), "");
-        shard.commit();
+        shard.commit(drop);
         assert_eq!(journal.take(), "-0:a=1 +0:a=4 +0:b=3");
+    }
+
+    #[test]
+    fn a_journaled_value_is_reported_before_its_first_edit() {
+        let (keyspace, journal, index) = observed();
+        let (mut shard, (hash, key)) = (keyspace.lock(index), named("long"));
+        let text = Object::Text(vec![0; 20_000].into());
+        shard.insert(0, hash, Entry::new(&key, NewValue::Boxed(text), None));
+        journal.take();
+        let speculate = |shard: &mut Shard| {
+            shard.start_undo_log();
+            for _ in 0..2 {
+                let mut change = shard.change(0, hash, &key).unwrap();
+                let ValueMut::Boxed(Object::Text(text)) = change.value_mut() else { panic!() };
+                text.change(0..0).push(1);
+            }
+        };
+        speculate(&mut shard);
+        shard.roll_back(drop);
+        assert_eq!(journal.take(), "-0:long=20000 +0:long=20000");
+        speculate(&mut shard);
+        shard.commit(drop);
+        assert_eq!(journal.take(), "-0:long=20000 +0:long=20002");
+        speculate(&mut shard);
+        shard.discard(0, hash, &key);
+        shard.roll_back(drop);
+        assert_eq!(journal.take(), "-0:long=20002 +0:long=20002");
+        speculate(&mut shard);
+        shard.discard(0, hash, &key);
+        shard.commit(drop);
+        assert_eq!(journal.take(), "-0:long=20002");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A shard: one part of every database, and the bookkeeping that surrounds each change of a key.
 //!
-//! All changes to entries go through this module, because each change must do the following in order: copy the entry to
+//! All changes to entries go through this module, because each change must do the following: record the entry in
 //! the undo log if there is one, save it for the snapshot scans that still need it, modify it, update the count of
 //! volatile keys and the lower bound on the next expiry, set the flags of the transactions that watch the key, and
 //! notify the key observers.
@@ -56,6 +56,8 @@ pub struct Change<'a> {
     entry: &'a mut Entry,
     expiry_bound: &'a mut ExpiryBound,
     observers: Option<&'a Observers>,
+    /// The undo log, if there is one, and the hash of the key.
+    undo_log: Option<(&'a mut UndoLog, u64)>,
     db: u32,
 }
 
@@ -82,12 +84,15 @@ impl Change<'_> {
 
     /// Replaces the value, preserving the key and the expiry.
     pub fn set_value(&mut self, value: NewValue<'_, Object>) {
+        if let Some((undo_log, hash)) = &mut self.undo_log {
+            undo_log.log_replaced_value(self.db, *hash, self.entry);
+        }
         self.entry.set_value(value);
     }
 
     /// Replaces the value with one of another type or encoding.
     pub fn set_tagged(&mut self, tag: u8, value: NewValue<'_, Object>) {
-        self.entry.set_value(value);
+        self.set_value(value);
         self.entry.set_tag(tag);
     }
 }
@@ -161,24 +166,28 @@ impl Shard {
         key: &[u8],
         is_observed: bool,
     ) -> Option<Change<'_>> {
-        if self.undo_log.is_some() {
-            self.log_for_undo(db, hash, key, false);
-        }
         let Db { table, expiry_bound, .. } = self.dbs.get_mut(db)?;
         let entry = table.find_mut(hash, key)?;
         raise(&self.scans, db, entry);
+        let mut undo_log = self.undo_log.as_deref_mut().map(|undo_log| (undo_log, hash));
+        if let Some((undo_log, _)) = &mut undo_log {
+            undo_log.log_edit(db, hash, entry);
+        }
         self.watchers.changed(db, key);
         let observers = is_observed.then_some(&self.observers);
         if let Some(observers) = observers {
             observers.changed(db, Some(entry), None);
         }
-        Some(Change { entry, expiry_bound, observers, db })
+        Some(Change { entry, expiry_bound, observers, undo_log, db })
     }
 
-    /// Inserts `entry` and returns the entry that it replaced.
+    /// Inserts `entry` and returns the entry that it replaced, for the caller to free. Under an undo log, only the key
+    /// and the expiry of the result are meaningful.
     pub fn insert(&mut self, db: u32, hash: u64, entry: Entry) -> Option<Entry> {
-        if self.undo_log.is_some() {
-            self.log_for_undo(db, hash, entry.key(), true);
+        if let Some(undo_log) = &mut self.undo_log
+            && self.dbs.get(db).and_then(|db| db.table.find(hash, entry.key())).is_none()
+        {
+            undo_log.log_absent(db, hash, entry.key());
         }
         self.watchers.changed(db, entry.key());
         if let Some(newest) = self.scans.last() {
@@ -208,14 +217,24 @@ impl Shard {
         });
         database.note_expiry(old.as_ref().and_then(Entry::expire_at), after);
         database.opaque.remove(old.as_ref());
-        old
+        match &mut self.undo_log {
+            Some(undo_log) => old.map(|old| undo_log.log_removed(db, hash, old, false)),
+            None => old,
+        }
     }
 
-    /// Removes and returns the entry of `key`.
+    /// Removes and returns the entry of `key`. Under an undo log, this copies the value.
     pub fn remove(&mut self, db: u32, hash: u64, key: &[u8]) -> Option<Entry> {
-        if self.undo_log.is_some() {
-            self.log_for_undo(db, hash, key, false);
-        }
+        self.take(db, hash, key, true)
+    }
+
+    /// Removes `key` and returns its entry, for the caller to free. Under an undo log, only the key and the expiry of
+    /// the result are meaningful. O(1).
+    pub fn discard(&mut self, db: u32, hash: u64, key: &[u8]) -> Option<Entry> {
+        self.take(db, hash, key, false)
+    }
+
+    fn take(&mut self, db: u32, hash: u64, key: &[u8], needs_value: bool) -> Option<Entry> {
         let database = self.dbs.get_mut(db)?;
         if !self.scans.is_empty()
             && let Some(entry) = database.table.find_mut(hash, key)
@@ -229,17 +248,20 @@ impl Shard {
         self.dbs.drop_empty(db);
         self.watchers.gone(db, key);
         self.observers.changed(db, Some(&entry), None);
-        Some(entry)
+        Some(match &mut self.undo_log {
+            Some(undo_log) => undo_log.log_removed(db, hash, entry, needs_value),
+            None => entry,
+        })
     }
 
     /// Sets or removes the expiry of `key`. Returns false if the key does not exist.
     pub fn set_expire_at(&mut self, db: u32, hash: u64, key: &[u8], at: Option<Millis>) -> bool {
-        if self.undo_log.is_some() {
-            self.log_for_undo(db, hash, key, false);
-        }
         let Some(database) = self.dbs.get_mut(db) else { return false };
         let Some(entry) = database.table.find_mut(hash, key) else { return false };
         raise(&self.scans, db, entry);
+        if let Some(undo_log) = &mut self.undo_log {
+            undo_log.log_expiry(db, hash, entry);
+        }
         let before = entry.expire_at();
         self.observers.changed(db, Some(entry), None);
         entry.set_expire_at(at);
@@ -275,7 +297,7 @@ impl Shard {
         }
         drop(change);
         if emptied {
-            self.remove(db, hash, key);
+            self.discard(db, hash, key);
         }
         (!members.is_empty()).then_some((members, emptied))
     }

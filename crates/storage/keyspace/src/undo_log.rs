@@ -1,18 +1,27 @@
 //! The undo log of a shard, which allows speculative changes under the shard lock to be rolled back.
 //!
-//! While the log is active, each entry is copied before it changes, at a cost proportional to its value, and watchers
-//! and observers are not notified. Copies are restored in reverse order, so copying an entry twice is harmless. The lock is held
-//! throughout, so changes that are rolled back are never visible to other threads.
+//! While the log is active, an entry that is overwritten or removed moves into it. A large value that is edited in place
+//! starts its journal ([`values::journal`]), and a small one is copied. Records are restored in reverse order, so
+//! recording a key twice is harmless. The lock is held throughout, so changes that are rolled back are never visible to
+//! other threads.
+//!
+//! Watchers and observers are notified at the commit. The exception is a value that is edited in place, whose previous
+//! state no longer exists by then: observers see it removed before the first edit, and added after the commit or the
+//! rollback.
 
 use crate::Entry;
 use crate::observer::Observers;
 use crate::shard::Shard;
 use crate::watch::Watchers;
 use ahash::AHashSet;
+use base::Millis;
 use smallvec::SmallVec;
 use std::mem;
+use structures::{NewValue, ValueMut, ValueRef};
+use values::Object;
+use values::journal::Journaled;
 
-/// The number of most recently logged keys that are not copied again. Most scripts change a few keys repeatedly.
+/// The number of most recent records that are searched for a key. Most scripts change a few keys repeatedly.
 const RECENT_KEYS: usize = 8;
 
 /// The data needed to restore a shard to its state before speculative execution.
@@ -34,17 +43,137 @@ struct UndoRecord {
 
 #[derive(Debug)]
 enum PreviousState {
+    /// The entry. If its value is recording, an earlier record of the key rolls that back.
     Entry(Entry),
     /// The key did not exist.
     Nothing(Box<[u8]>),
+    /// The boxed value remains at the key, and its journal has any changes.
+    InPlace {
+        key: Box<[u8]>,
+        expire_at: Option<Millis>,
+        /// Whether observers have seen the entry removed.
+        is_reported: bool,
+    },
 }
 
 impl UndoRecord {
     fn key(&self) -> &[u8] {
         match &self.found {
             PreviousState::Entry(entry) => entry.key(),
-            PreviousState::Nothing(key) => key,
+            PreviousState::Nothing(key) | PreviousState::InPlace { key, .. } => key,
         }
+    }
+
+    fn is_of(&self, db: u32, hash: u64, key: &[u8]) -> bool {
+        self.hash == hash && self.db == db && self.key() == key
+    }
+}
+
+fn journaled(entry: &mut Entry) -> Option<&mut dyn Journaled> {
+    match entry.value_mut() {
+        ValueMut::Boxed(object) => object.journaled_mut(),
+        _ => None,
+    }
+}
+
+impl UndoLog {
+    /// Returns the latest record of a key, if it is recent.
+    fn recent(&self, db: u32, hash: u64, key: &[u8]) -> Option<&PreviousState> {
+        let mut recent = self.before.iter().rev().take(RECENT_KEYS);
+        recent.find(|record| record.is_of(db, hash, key)).map(|record| &record.found)
+    }
+
+    /// Returns whether a recent record restores the key regardless of further changes.
+    fn covers(&self, db: u32, hash: u64, key: &[u8]) -> bool {
+        matches!(
+            self.recent(db, hash, key),
+            Some(PreviousState::Entry(_) | PreviousState::Nothing(_))
+        )
+    }
+
+    /// Records that `key`, which is absent, is about to be inserted.
+    #[cold]
+    pub(crate) fn log_absent(&mut self, db: u32, hash: u64, key: &[u8]) {
+        if !self.covers(db, hash, key) {
+            self.before.push(UndoRecord { db, hash, found: PreviousState::Nothing(key.into()) });
+        }
+    }
+
+    /// Records `entry`, whose value is about to be edited.
+    #[cold]
+    pub(crate) fn log_edit(&mut self, db: u32, hash: u64, entry: &mut Entry) {
+        if self.covers(db, hash, entry.key()) {
+            return;
+        }
+        let Some(value) = journaled(entry) else { return self.log_copy(db, hash, entry) };
+        if !value.is_recording() {
+            value.start_journal();
+            self.log_in_place(db, hash, entry);
+        }
+    }
+
+    /// Records `entry`, whose expiry is about to change.
+    #[cold]
+    pub(crate) fn log_expiry(&mut self, db: u32, hash: u64, entry: &Entry) {
+        if self.recent(db, hash, entry.key()).is_some() {
+            return;
+        }
+        match entry.value() {
+            ValueRef::Boxed(_) => self.log_in_place(db, hash, entry),
+            _ => self.log_copy(db, hash, entry),
+        }
+    }
+
+    fn log_copy(&mut self, db: u32, hash: u64, entry: &Entry) {
+        let found = PreviousState::Entry(entry.copied(entry.key()));
+        self.before.push(UndoRecord { db, hash, found });
+    }
+
+    fn log_in_place(&mut self, db: u32, hash: u64, entry: &Entry) {
+        let (key, expire_at) = (entry.key(), entry.expire_at());
+        let is_reported = !self.observers.is_empty()
+            && !self.before.iter().any(|record| record.is_of(db, hash, key));
+        if is_reported {
+            self.observers.changed(db, Some(entry), None);
+        }
+        let found = PreviousState::InPlace { key: key.into(), expire_at, is_reported };
+        self.before.push(UndoRecord { db, hash, found });
+    }
+
+    /// Moves the value of `entry`, which is about to be replaced, into the log if it is recording.
+    #[cold]
+    pub(crate) fn log_replaced_value(&mut self, db: u32, hash: u64, entry: &mut Entry) {
+        if let ValueMut::Boxed(object) = entry.value_mut()
+            && object.journaled().is_some_and(Journaled::is_recording)
+        {
+            let value = NewValue::Boxed(mem::replace(object, Object::Text(Vec::new().into())));
+            let mut old = Entry::new(entry.key(), value, entry.expire_at());
+            old.set_tag(entry.tag());
+            old.set_access(entry.access());
+            self.before.push(UndoRecord { db, hash, found: PreviousState::Entry(old) });
+        }
+    }
+
+    /// Moves `old`, which was overwritten or removed, into the log if a rollback needs it. Returns `old` or a
+    /// substitute, which has its key and expiry, and a copy of its value if `needs_value` is set.
+    #[cold]
+    pub(crate) fn log_removed(
+        &mut self,
+        db: u32,
+        hash: u64,
+        old: Entry,
+        needs_value: bool,
+    ) -> Entry {
+        if self.covers(db, hash, old.key()) {
+            return old;
+        }
+        let substitute = if needs_value {
+            old.copied(old.key())
+        } else {
+            Entry::new(old.key(), NewValue::Bytes(b""), old.expire_at())
+        };
+        self.before.push(UndoRecord { db, hash, found: PreviousState::Entry(old) });
+        substitute
     }
 }
 
@@ -56,27 +185,41 @@ impl Shard {
         self.undo_log = Some(Box::new(UndoLog { before, watchers, observers }));
     }
 
-    /// Commits the changes and discards the undo log, if there is one.
-    pub fn commit(&mut self) {
+    /// Commits the changes and discards the undo log, if there is one. Passes the discarded entries to `dropped`.
+    pub fn commit(&mut self, mut dropped: impl FnMut(Entry)) {
         let Some(undo_log) = self.undo_log.take() else { return };
         (self.watchers, self.observers) = (undo_log.watchers, undo_log.observers);
-        if self.watchers.is_empty() && self.observers.is_empty() {
-            return;
+        for UndoRecord { db, hash, found } in &undo_log.before {
+            if let PreviousState::InPlace { key, .. } = found {
+                let entry = self.dbs.get_mut(*db).and_then(|db| db.table.find_mut(*hash, key));
+                entry.and_then(journaled).into_iter().for_each(Journaled::commit);
+            }
         }
+        if !self.watchers.is_empty() || !self.observers.is_empty() {
+            self.notify_committed(&undo_log.before);
+        }
+        for record in undo_log.before {
+            if let PreviousState::Entry(entry) = record.found {
+                dropped(entry);
+            }
+        }
+    }
+
+    fn notify_committed(&mut self, records: &[UndoRecord]) {
         // The first record of each key holds its original state.
         let mut notified = AHashSet::new();
-        for before in &undo_log.before {
+        for before in records {
             let (db, key) = (before.db, before.key());
-            if !notified.insert((db, key)) {
+            if records.len() > 1 && !notified.insert((db, key)) {
                 continue;
             }
             let old = match &before.found {
                 PreviousState::Entry(entry) => Some(entry),
-                PreviousState::Nothing(_) => None,
+                PreviousState::Nothing(_) | PreviousState::InPlace { .. } => None,
             };
             let new = self.find(db, before.hash, key);
             self.observers.changed(db, old, new);
-            if new.is_some() || old.is_none() {
+            if new.is_some() || matches!(before.found, PreviousState::Nothing(_)) {
                 self.watchers.changed(db, key);
             } else {
                 self.watchers.gone(db, key);
@@ -91,27 +234,22 @@ impl Shard {
             let after = match found {
                 PreviousState::Entry(entry) => self.insert(db, hash, entry),
                 PreviousState::Nothing(key) => self.remove(db, hash, &key),
+                PreviousState::InPlace { key, expire_at, is_reported } => {
+                    if let Some(mut change) = self.change(db, hash, &key)
+                        && let ValueMut::Boxed(object) = change.value_mut()
+                    {
+                        object.journaled_mut().into_iter().for_each(Journaled::roll_back);
+                    }
+                    self.set_expire_at(db, hash, &key, expire_at);
+                    if is_reported {
+                        undo_log.observers.changed(db, None, self.find(db, hash, &key));
+                    }
+                    None
+                }
             };
             after.into_iter().for_each(&mut dropped);
         }
         (self.watchers, self.observers) = (undo_log.watchers, undo_log.observers);
-    }
-
-    /// Copies the entry of `key`, which is about to change, to the undo log. If there is no entry and `is_new` is set,
-    /// logs that the key was absent.
-    #[cold]
-    pub(crate) fn log_for_undo(&mut self, db: u32, hash: u64, key: &[u8], is_new: bool) {
-        let Some(undo_log) = &mut self.undo_log else { return };
-        let is_it = |kept: &UndoRecord| kept.hash == hash && kept.db == db && kept.key() == key;
-        if undo_log.before.iter().rev().take(RECENT_KEYS).any(is_it) {
-            return;
-        }
-        let found = match self.dbs.get(db).and_then(|db| db.table.find(hash, key)) {
-            Some(entry) => PreviousState::Entry(entry.copied(key)),
-            None if is_new => PreviousState::Nothing(key.into()),
-            None => return,
-        };
-        undo_log.before.push(UndoRecord { db, hash, found });
     }
 }
 

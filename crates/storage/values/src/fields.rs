@@ -6,6 +6,7 @@
 //! For snapshot scans, each field is one fragment.
 
 use crate::fragment::{CollectionHeader, Fragment, FragmentSinks, Fragmented, Position};
+use crate::journal::{Journal, Journaled};
 use crate::sweep::Sweep;
 use crate::{Kind, relocate};
 use base::Millis;
@@ -43,6 +44,13 @@ pub struct Fields {
     expiring: usize,
     sweep: Sweep,
     sinks: FragmentSinks,
+    journal: Journal<Vec<PreviousField>>,
+}
+
+/// The state of a field before a change.
+enum PreviousField {
+    Present(Field),
+    Absent(Box<[u8]>),
 }
 
 impl Fields {
@@ -93,7 +101,11 @@ impl Fields {
         if let Some(old) = &old {
             self.count_out(old);
         }
-        old.is_none()
+        let is_new = old.is_none();
+        self.journal.record(|| {
+            old.map_or_else(|| PreviousField::Absent(name.into()), PreviousField::Present)
+        });
+        is_new
     }
 
     /// Sets or removes the expiry of `name`. Returns false if the field does not exist.
@@ -102,6 +114,7 @@ impl Fields {
         if !self.sinks.is_empty() {
             save(&self.sinks, field);
         }
+        self.journal.record(|| PreviousField::Present(field.copied(name)));
         self.bytes -= field.allocated_bytes();
         self.expiring -= usize::from(field.expire_at().is_some());
         field.set_expire_at(at);
@@ -116,11 +129,10 @@ impl Fields {
         if !self.sinks.is_empty() {
             self.save(hash, name);
         }
-        let removed = self.table.remove(hash, name);
-        if let Some(field) = &removed {
-            self.count_out(field);
-        }
-        removed.is_some()
+        let Some(field) = self.table.remove(hash, name) else { return false };
+        self.count_out(&field);
+        self.journal.record(|| PreviousField::Present(field));
+        true
     }
 
     /// Iterates over all fields in arbitrary order.
@@ -141,7 +153,7 @@ impl Fields {
     /// Removes the fields that have expired by `now` from at most `buckets` buckets, resuming where the last call
     /// stopped. Returns true if the pass is complete, in which case `soonest` is exact.
     pub fn sweep(&mut self, now: Millis, buckets: usize, mut removed: impl FnMut(&[u8])) -> bool {
-        let Fields { table, bytes, expiring, sweep, sinks } = self;
+        let Fields { table, bytes, expiring, sweep, sinks, journal } = self;
         sweep.run(buckets, |cursor, tracker| {
             let expired = |field: &mut Field| {
                 let expired = tracker.has_expired(field.expire_at(), now);
@@ -154,6 +166,7 @@ impl Fields {
                 *bytes -= field.allocated_bytes();
                 *expiring -= 1;
                 removed(field.key());
+                journal.record(|| PreviousField::Present(field));
             })
         })
     }
@@ -199,6 +212,31 @@ impl Fields {
 fn save(sinks: &FragmentSinks, field: &Field) {
     let fragment = Fragment::Field(field.key(), value_of(field), field.expire_at());
     field.set_epoch(sinks.raise(field.epoch(), |sink| sink.save(fragment)));
+}
+
+impl Journaled for Fields {
+    fn is_recording(&self) -> bool {
+        self.journal.is_recording()
+    }
+
+    fn start_journal(&mut self) {
+        self.journal.start(Vec::new);
+    }
+
+    fn commit(&mut self) {
+        self.journal.finish();
+    }
+
+    fn roll_back(&mut self) {
+        for previous in self.journal.unwind() {
+            match previous {
+                PreviousField::Present(field) => {
+                    self.insert(field.key(), value_of(&field), field.expire_at())
+                }
+                PreviousField::Absent(name) => self.remove(&name),
+            };
+        }
+    }
 }
 
 impl Fragmented for Fields {

@@ -3,6 +3,7 @@
 
 use crate::Kind;
 use crate::fragment::Fragmented;
+use crate::journal::Journaled;
 use base::Millis;
 use structures::Mover;
 
@@ -24,6 +25,16 @@ pub trait Value {
 
     /// Like [`Value::fragmented`], but returns a mutable reference.
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
+        None
+    }
+
+    /// Returns the value as a [`Journaled`] if its changes are rolled back with a journal instead of a copy.
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        None
+    }
+
+    /// Like [`Value::journaled`], but returns a mutable reference.
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         None
     }
 

@@ -73,16 +73,17 @@ fn bitop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let db = cx.keys.db;
     let is_newer =
         matches!(operation, Operation::Diff | Operation::Diff1 | Operation::AndOr | Operation::One);
-    if !result.is_empty() {
-        cx.keys.put_string(destination, &result, None);
-        cx.effects.changed(db, destination, Event::Set);
+    let len = result.len();
+    if len > 0 {
         if is_newer {
             cx.effects.log_instead(db, &[b"SET", destination, &result]);
         }
+        cx.keys.put_owned_string(destination, result);
+        cx.effects.changed(db, destination, Event::Set);
     } else if cx.delete(destination) && is_newer {
         cx.effects.log_instead(db, &[b"DEL", destination]);
     }
-    cx.reply.integer(count(result.len()));
+    cx.reply.integer(count(len));
     Ok(())
 }
 

@@ -44,7 +44,7 @@ pub const UNLINK: Command = Command {
 fn delete(cx: &mut Context<'_>, args: &mut Args<'_>, in_background: bool) -> CommandResult {
     let mut deleted = 0;
     while let Some(key) = args.next() {
-        if let Some(entry) = cx.keys.remove(key) {
+        if let Some(entry) = cx.keys.discard(key) {
             cx.node.memory().lazyfree.entry(entry, in_background);
             cx.effects.changed(cx.keys.db, key, Event::Delete);
             deleted += 1;

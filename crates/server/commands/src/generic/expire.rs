@@ -177,7 +177,7 @@ pub(crate) fn expire_key(cx: &mut Context<'_>, key: &[u8], at: Millis) {
     let db = cx.keys.db;
     if cx.keys.is_due(at) {
         let lazy = cx.node.settings().lazyfree_lazy_expire.get();
-        if let Some(entry) = cx.keys.remove(key) {
+        if let Some(entry) = cx.keys.discard(key) {
             cx.node.memory().lazyfree.entry(entry, lazy);
         }
         cx.effects.changed(db, key, Event::Delete);

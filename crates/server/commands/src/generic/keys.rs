@@ -1,10 +1,19 @@
 //! KEYS pattern: returns all matching keys.
 //!
-//! It has exclusive access to the keyspace, so the reply reflects a single point in time.
+//! The reply reflects a single point in time, but other clients are not blocked while a large keyspace is matched. The
+//! shards are scanned one at a time, and an observer records the keys that change in the meantime. All shards are then
+//! locked just long enough to look those keys up.
 
-use base::glob;
-use engine::{Args, Command, CommandResult, Context};
+use ahash::AHashSet;
+use base::lock::{Mutex, Rank};
+use base::{Millis, glob};
+use engine::{Args, Command, CommandError, CommandResult, Context};
+use keyspace::{Db, Entry, KeyObserver, Keyspace, SHARD_COUNT};
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
+use std::sync::Arc;
+
+/// The number of keys up to which matching them with all shards locked is faster than registering an observer.
+const LOCKED_KEYS_MAX: usize = 2_048;
 
 /// KEYS.
 pub const KEYS: Command = Command {
@@ -14,7 +23,7 @@ pub const KEYS: Command = Command {
         group: Group::Generic,
         summary: "Returns all keys that match a glob pattern.",
         complexity: "O(N) in the keys of the database.",
-        flags: &[Flag::ReadOnly, Flag::WholeKeyspace],
+        flags: &[Flag::ReadOnly, Flag::EntersShards],
         categories: &[Category::Dangerous],
         args: &[Arg::pattern("pattern")],
         reply: &[ReplyShape::Array("The keys, in arbitrary order.")],
@@ -25,28 +34,176 @@ pub const KEYS: Command = Command {
     subcommands: &[],
 };
 
-fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let pattern = args.bytes()?;
-    let (db, now, reply) = (cx.keys.db, cx.keys.fields_now(), &mut cx.reply);
-    let header = reply.deferred();
-    let mut found = 0;
-    cx.keys.release();
-    cx.node.data().keyspace.each_shard(|_, shard| {
-        for entry in shard.db(db).into_iter().flat_map(keyspace::Db::iter) {
-            let live = entry.expire_at().is_none_or(|at| at > now);
-            if live && (pattern == b"*" || glob::matches(pattern, entry.key(), false)) {
-                reply.bulk(entry.key());
-                found += 1;
-            }
+/// The keys that KEYS selects.
+#[derive(Clone, Debug)]
+struct Filter {
+    db: u32,
+    pattern: Vec<u8>,
+    now: Millis,
+}
+
+impl Filter {
+    fn matches(&self, key: &[u8]) -> bool {
+        self.pattern == b"*" || glob::matches(&self.pattern, key, false)
+    }
+
+    fn is_live(&self, entry: &Entry) -> bool {
+        entry.expire_at().is_none_or(|at| at > self.now)
+    }
+
+    fn select<'a>(&self, db: Option<&'a Db>) -> impl Iterator<Item = &'a [u8]> {
+        let live = db.into_iter().flat_map(Db::iter).filter(|entry| self.is_live(entry));
+        live.map(Entry::key).filter(|key| self.matches(key))
+    }
+}
+
+/// Records the matching keys that change.
+struct ChangedKeys {
+    filter: Filter,
+    keys: Mutex<AHashSet<Box<[u8]>>>,
+}
+
+impl KeyObserver for ChangedKeys {
+    fn removed(&self, db: u32, entry: &Entry) {
+        self.added(db, entry);
+    }
+
+    fn added(&self, db: u32, entry: &Entry) {
+        if db == self.filter.db && self.filter.matches(entry.key()) {
+            self.keys.lock().insert(entry.key().into());
         }
+    }
+
+    /// Only the registration calls this. Replacing a database requires exclusive access, which waits for KEYS.
+    fn replaced(&self, _db: u32, _old: Option<&Db>, _new: Option<&Db>) {}
+}
+
+/// Key names in one buffer.
+#[derive(Default)]
+struct Names {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Names {
+    fn push(&mut self, key: &[u8]) {
+        self.bytes.extend_from_slice(key);
+        self.ends.push(self.bytes.len());
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let starts = [0].into_iter().chain(self.ends.iter().copied());
+        starts.zip(&self.ends).map(|(start, &end)| &self.bytes[start..end])
+    }
+}
+
+fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (db, now) = (cx.keys.db, cx.keys.fields_now());
+    let filter = Filter { db, pattern: args.bytes()?.to_vec(), now };
+    if !lock_all(cx)? {
+        return Ok(());
+    }
+    // No other client can write during a transaction or a script.
+    if cx.may_block() && is_large(cx) {
+        cx.unlock_shards();
+        return reply_observing(cx, filter);
+    }
+    let (header, mut found) = (cx.reply.deferred(), 0);
+    for index in 0..SHARD_COUNT {
+        for key in filter.select(cx.keys.shard_at(index).and_then(|shard| shard.db(filter.db))) {
+            cx.reply.bulk(key);
+            found += 1;
+        }
+        cx.keys.release();
+    }
+    cx.unlock_shards();
+    cx.reply.finish_array(header, found);
+    Ok(())
+}
+
+/// Locks all shards. Returns false if the request was parked.
+fn lock_all(cx: &mut Context<'_>) -> Result<bool, CommandError> {
+    cx.lock_shards(&(0..SHARD_COUNT).collect::<Vec<_>>())
+}
+
+fn is_large(cx: &mut Context<'_>) -> bool {
+    let (db, mut count) = (cx.keys.db, 0);
+    (0..SHARD_COUNT).any(|index| {
+        count += cx.keys.shard_at(index).and_then(|shard| shard.db(db)).map_or(0, Db::len);
+        count > LOCKED_KEYS_MAX
+    })
+}
+
+fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
+    let keyspace = &cx.node.data().keyspace;
+    let changes = Arc::new(ChangedKeys { filter, keys: Mutex::new(Rank::Leaf, AHashSet::new()) });
+    let (observer, filter) = (Arc::clone(&changes) as Arc<dyn KeyObserver>, &changes.filter);
+    keyspace.add_observer(&observer);
+    let (mut scanned, mut recreated) = (Names::default(), Names::default());
+    keyspace.each_shard(|_, shard| {
+        filter.select(shard.db(filter.db)).for_each(|key| scanned.push(key));
     });
-    reply.finish_array(header, found);
+    let is_locked = lock_all(cx);
+    let changed = std::mem::take(&mut *changes.keys.lock());
+    for key in &changed {
+        let shard = cx.keys.shard_at(Keyspace::shard_of(key));
+        let entry = shard.and_then(|shard| shard.find(filter.db, Keyspace::hash(key), key));
+        if entry.is_some_and(|entry| filter.is_live(entry)) {
+            recreated.push(key);
+        }
+    }
+    cx.unlock_shards();
+    keyspace.remove_observer(&observer);
+    if is_locked? {
+        let (header, mut found) = (cx.reply.deferred(), 0);
+        for key in scanned.iter().filter(|key| !changed.contains(*key)).chain(recreated.iter()) {
+            cx.reply.bulk(key);
+            found += 1;
+        }
+        cx.reply.finish_array(header, found);
+    }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
+    use keyspace::{Keyspace, LockSet};
+    use std::collections::BTreeSet;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::thread;
+
+    #[test]
+    fn a_large_reply_reflects_one_point_in_time() {
+        const KEYS: usize = 2 * super::LOCKED_KEYS_MAX;
+        let mut server = Server::new();
+        for at in 0..KEYS {
+            server.line(&format!("set k{at} v"));
+        }
+        server.line("mset moving:0 v other v");
+        server.line("set kgone v pxat 1");
+        assert!(server.line("keys k*").starts_with(&format!("*{KEYS}\r\n")));
+        let (keyspace, is_done) = (&server.node().data().keyspace, AtomicBool::new(false));
+        let name = |at: usize| format!("moving:{}", at % 64).into_bytes();
+        let rename = |from: &[u8], to: &[u8]| {
+            let (source, target) = (Keyspace::shard_of(from), Keyspace::shard_of(to));
+            let mut locks = LockSet::none(keyspace);
+            let shards = BTreeSet::from([source, target]);
+            locks.replace(&Vec::from_iter(shards));
+            let entry = locks.shard(source).unwrap().remove(0, Keyspace::hash(from), from).unwrap();
+            locks.shard(target).unwrap().insert(0, Keyspace::hash(to), entry.renamed(to));
+        };
+        let replies: Vec<String> = thread::scope(|scope| {
+            scope.spawn(|| {
+                let steps = (0..).take_while(|_| !is_done.load(Ordering::Relaxed));
+                steps.for_each(|at| rename(&name(at), &name(at + 1)));
+            });
+            let replies = (0..20).map(|_| server.line("keys moving:*")).collect();
+            is_done.store(true, Ordering::Relaxed);
+            replies
+        });
+        assert!(replies.iter().all(|reply| reply.starts_with("*1\r\n")), "{replies:?}");
+    }
 
     #[test]
     fn keys_match_a_pattern() {

@@ -4,7 +4,7 @@ use super::{checked, refused, store};
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use values::hyperloglog::{Encoding, Union, add, become_dense, empty, encoding, set_stale};
+use values::hyperloglog::{Encoding, Union, add, empty, encoding, set_stale};
 
 /// PFMERGE.
 pub const PFMERGE: Command = Command {
@@ -42,10 +42,11 @@ fn pfmerge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let mut merged = cx.keys.peek_string(destination)?.map_or_else(empty, |text| text.to_vec());
     if any_dense {
-        become_dense(&mut merged).map_err(refused)?;
-    }
-    for seen in union.observations() {
-        add(&mut merged, seen, sparse_bytes_max).map_err(refused)?;
+        merged = union.to_dense(&merged);
+    } else {
+        for seen in union.observations() {
+            add(&mut merged, seen, sparse_bytes_max).map_err(refused)?;
+        }
     }
     set_stale(&mut merged);
     store(cx, destination, merged)?;

@@ -1,8 +1,7 @@
 //! PUBLISH channel message: sends a message to the channel's subscribers on this node and its replicas. SPUBLISH
 //! shardchannel message does the same for channels that are assigned to slots, like keys.
 
-use base::HELLO_CHANNEL;
-use cluster::wire::Publication;
+use engine::effects::Message;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, Channels, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -48,36 +47,22 @@ pub const SPUBLISH: Command = Command {
 };
 
 fn publish(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (channel, message) = (args.bytes()?, args.bytes()?);
-    let receivers =
-        cx.node.connections().pubsub.publish(&cx.node.connections().loops, channel, message);
-    // Sentinel hellos are not replicated, so a primary that was replaced while paused logs nothing that its successor
-    // does not have.
-    if channel != HELLO_CHANNEL.as_bytes() {
-        propagate(cx, args, false);
-    }
-    cx.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
-    Ok(())
+    send(cx, args, false)
 }
 
 fn publish_to_shard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (channel, message) = (args.bytes()?, args.bytes()?);
-    let receivers = cx.node.publish_to_shard(channel, message);
-    propagate(cx, args, true);
-    cx.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
-    Ok(())
+    send(cx, args, true)
 }
 
-/// Propagates a message to replicas through the replication log or, in a cluster, to primaries and replicas over the
-/// cluster bus.
-fn propagate(cx: &mut Context<'_>, args: &Args<'_>, is_sharded: bool) {
-    let request = args.request();
-    if !cx.node.settings().cluster_enabled.get() {
-        cx.effects.log_anyway(cx.keys.db, request);
-    } else if let Some(cluster) = cx.node.services().cluster() {
-        let (channel, message) = (request.argument(1).to_vec(), request.argument(2).to_vec());
-        cluster.publish(Publication { is_sharded, channel, message });
+fn send(cx: &mut Context<'_>, args: &mut Args<'_>, is_sharded: bool) -> CommandResult {
+    let message = Message { is_sharded, channel: args.bytes()?, payload: args.bytes()? };
+    let receivers = cx.effects.publish_message(cx.node, message);
+    // In a cluster, replicas receive the message over the cluster bus.
+    if message.is_propagated() && !cx.node.settings().cluster_enabled.get() {
+        cx.effects.log_anyway(cx.keys.db, args.request());
     }
+    cx.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
+    Ok(())
 }
 
 #[cfg(test)]

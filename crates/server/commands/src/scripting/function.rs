@@ -3,7 +3,7 @@
 
 use crate::help;
 use base::glob;
-use engine::scripts::functions::LoadingHost;
+use engine::scripts::functions::Policy;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use rdb::payload;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
@@ -116,7 +116,7 @@ const LOAD: Command = command(
     CommandSpec {
         name: "load",
         summary: "Adds a library, or replaces it.",
-        complexity: "O(N) in the length of all libraries.",
+        complexity: "O(N) in the length of the library.",
         flags: ADDS,
         args: &[Arg::word("replace", "REPLACE").optional(), Arg::bytes("function-code")],
         reply: &[ReplyShape::Bulk("The library's name.")],
@@ -130,7 +130,7 @@ const RESTORE: Command = command(
     CommandSpec {
         name: "restore",
         summary: "Loads libraries from a payload produced by FUNCTION DUMP.",
-        complexity: "O(N) in the length of all libraries.",
+        complexity: "O(N) in the length of the payload.",
         flags: ADDS,
         args: &[
             Arg::bytes("serialized-value"),
@@ -155,7 +155,6 @@ const STATS: Command = command(
     CommandSpec {
         name: "stats",
         summary: "Reports the running function and the number of libraries and functions.",
-        complexity: "O(N) in the length of the libraries.",
         flags: &[Flag::NoScript, Flag::AllowBusy],
         reply: &[ReplyShape::Map(
             "The running function, if it has been running for some time, and the engines.",
@@ -166,15 +165,9 @@ const STATS: Command = command(
     stats,
 );
 
-/// Applies the request to the libraries and replicates it verbatim.
-fn apply(cx: &mut Context<'_>, args: &Args<'_>) -> CommandResult {
+fn change(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.node.scripts().functions.apply(args.request())?;
     cx.effects.changed_silently();
-    Ok(())
-}
-
-fn change(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    apply(cx, args)?;
     cx.reply.ok();
     Ok(())
 }
@@ -207,21 +200,19 @@ fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             return Err(CommandError::Text(format!("ERR Unknown argument {word}")));
         }
     }
-    let compiled = cx.node.scripts().functions.libraries().compile()?;
-    let is_selected =
-        |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, true));
-    let selected: Vec<_> = compiled.iter().filter(|(name, _)| is_selected(name)).collect();
+    let mut selected = cx.node.scripts().functions.descriptions();
+    selected.retain(|one| pattern.is_none_or(|pattern| glob::matches(pattern, &one.name, true)));
     let reply = &mut cx.reply;
     reply.array(selected.len());
-    for (name, library) in selected {
+    for library in selected {
         reply.map(3 + usize::from(with_code));
         reply.bulk("library_name");
-        reply.bulk(name);
+        reply.bulk(&library.name);
         reply.bulk("engine");
         reply.bulk("LUA");
         reply.bulk("functions");
-        reply.array(library.functions().len());
-        for function in library.functions() {
+        reply.array(library.functions.len());
+        for function in &library.functions {
             reply.map(3);
             reply.bulk("name");
             reply.bulk(&function.name);
@@ -248,9 +239,8 @@ fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let word = String::from_utf8_lossy(args.bytes()?);
         return Err(CommandError::Text(format!("ERR Unknown option given: {word}")));
     }
-    let mut compiled = cx.node.scripts().functions.libraries().compile()?;
-    let name = compiled.load(args.bytes()?, replace, &mut LoadingHost::default())?;
-    apply(cx, args)?;
+    let name = cx.node.scripts().functions.load(args.bytes()?, replace)?;
+    cx.effects.changed_silently();
     cx.reply.bulk(name);
     Ok(())
 }
@@ -261,10 +251,10 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let payload = args.bytes()?;
     let policy = args.next().map(<[u8]>::to_ascii_lowercase);
-    let (flushes, replaces) = match policy.as_deref() {
-        None | Some(b"append") => (false, false),
-        Some(b"flush") => (true, false),
-        Some(b"replace") => (false, true),
+    let policy = match policy.as_deref() {
+        None | Some(b"append") => Policy::Append,
+        Some(b"flush") => Policy::Flush,
+        Some(b"replace") => Policy::Replace,
         Some(_) => {
             return Err(CommandError::text(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
@@ -273,13 +263,10 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     let codes =
         payload::libraries(payload).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
-    let mut compiled = cx.node.scripts().functions.libraries().compile()?;
-    if flushes {
-        compiled.clear();
-    }
-    let codes = codes.iter().map(Vec::as_slice);
-    compiled.restore(codes, replaces, &mut LoadingHost::default())?;
-    change(cx, args)
+    cx.node.scripts().functions.restore(&codes, policy)?;
+    cx.effects.changed_silently();
+    cx.reply.ok();
+    Ok(())
 }
 
 fn kill(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {

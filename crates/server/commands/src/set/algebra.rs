@@ -7,7 +7,8 @@ use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::collections::HashSet;
-use values::Set;
+use std::ops::Range;
+use values::{Set, SetRef};
 
 /// SINTER.
 pub const SINTER: Command = Command {
@@ -119,36 +120,93 @@ pub const SINTERCARD: Command = Command {
     subcommands: &[],
 };
 
-type Members = Vec<Vec<u8>>;
 type Operation = fn(&mut Context<'_>, &[&[u8]]) -> Result<Members, CommandError>;
 
-fn members(cx: &mut Context<'_>, key: &[u8]) -> Result<Members, CommandError> {
-    let set = cx.keys.read::<Set>(key)?;
-    Ok(set
-        .into_iter()
-        .flat_map(values::SetRef::iter)
-        .map(structures::listpack::Item::to_vec)
-        .collect())
+/// The members of a result.
+#[derive(Debug)]
+enum Members {
+    /// The members of an intset, in ascending order.
+    Integers(Vec<i64>),
+    /// The members, which are ranges of one buffer.
+    Strings(Vec<u8>, Vec<Range<usize>>),
+}
+
+impl Members {
+    fn of(set: Option<SetRef<'_>>) -> Members {
+        let set = match set {
+            None => return Members::Integers(Vec::new()),
+            Some(SetRef::Ints(ints)) => return Members::Integers(ints.iter().collect()),
+            Some(set) => set,
+        };
+        let (mut bytes, mut ranges) = (Vec::new(), Vec::with_capacity(set.len()));
+        let mut digits = itoa::Buffer::new();
+        for member in set.iter() {
+            let start = bytes.len();
+            bytes.extend_from_slice(member.bytes(&mut digits));
+            ranges.push(start..bytes.len());
+        }
+        Members::Strings(bytes, ranges)
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Members::Integers(integers) => integers.len(),
+            Members::Strings(_, ranges) => ranges.len(),
+        }
+    }
+
+    /// Retains the members whose presence in `set` equals `is_member`.
+    fn retain(&mut self, set: SetRef<'_>, is_member: bool) {
+        match self {
+            Members::Integers(integers) => set.retain_integers(integers, is_member),
+            Members::Strings(bytes, ranges) => {
+                ranges.retain(|range| set.contains(&bytes[range.clone()]) == is_member);
+            }
+        }
+    }
+
+    fn for_each(&self, mut visit: impl FnMut(&[u8])) {
+        match self {
+            Members::Integers(integers) => {
+                let mut digits = itoa::Buffer::new();
+                for &member in integers {
+                    visit(digits.format(member).as_bytes());
+                }
+            }
+            Members::Strings(bytes, ranges) => {
+                for range in ranges {
+                    visit(&bytes[range.clone()]);
+                }
+            }
+        }
+    }
 }
 
 fn inter(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     let mut sizes = Vec::with_capacity(keys.len());
     for &key in keys {
-        sizes.push((cx.keys.read::<Set>(key)?.map_or(0, values::SetRef::len), key));
+        sizes.push((cx.keys.read::<Set>(key)?.map_or(0, SetRef::len), key));
     }
     sizes.sort_unstable();
     // Intersecting a set with itself has no effect.
     sizes.dedup();
-    let Some((&(len, smallest), others)) = sizes.split_first() else { return Ok(Vec::new()) };
+    let Some((&(len, smallest), others)) = sizes.split_first() else {
+        return Ok(Members::of(None));
+    };
     if len == 0 {
-        return Ok(Vec::new());
+        return Ok(Members::of(None));
     }
-    let mut common = members(cx, smallest)?;
+    let mut common = Members::of(cx.keys.read::<Set>(smallest)?);
     for &(_, key) in others {
-        let Some(set) = cx.keys.peek_at::<Set>(key)? else { return Ok(Vec::new()) };
-        common.retain(|member| set.contains(member));
+        let Some(set) = cx.keys.peek_at::<Set>(key)? else { return Ok(Members::of(None)) };
+        common.retain(set, true);
     }
     Ok(common)
+}
+
+/// Returns the number of members of the first set that are in no other.
+pub(super) fn diff_len(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<usize, CommandError> {
+    Ok(diff(cx, keys)?.len())
 }
 
 fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
@@ -157,19 +215,19 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
     let (limits, mut seen) = (limits(cx), HashSet::new());
     for &key in keys.iter().filter(|&&key| seen.insert(key)) {
         let set = cx.keys.read::<Set>(key)?;
-        for member in set.into_iter().flat_map(values::SetRef::iter) {
+        for member in set.into_iter().flat_map(SetRef::iter) {
             all.add(member.bytes(&mut digits), limits);
         }
     }
-    Ok(values::Collection::as_ref(&all).iter().map(structures::listpack::Item::to_vec).collect())
+    Ok(Members::of(Some(values::Collection::as_ref(&all))))
 }
 
-pub(super) fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
-    let Some((&first, others)) = keys.split_first() else { return Ok(Vec::new()) };
-    let (mut left, mut seen) = (members(cx, first)?, HashSet::new());
+fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
+    let Some((&first, others)) = keys.split_first() else { return Ok(Members::of(None)) };
+    let (mut left, mut seen) = (Members::of(cx.keys.read::<Set>(first)?), HashSet::new());
     for &key in others.iter().filter(|&&key| seen.insert(key)) {
         if let Some(set) = cx.keys.read::<Set>(key)? {
-            left.retain(|member| !set.contains(member));
+            left.retain(set, false);
         }
     }
     Ok(left)
@@ -179,9 +237,7 @@ fn write_reply(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) 
     let words = args.request().arguments();
     let members = operation(cx, words.get(1..).unwrap_or_default())?;
     cx.reply.set(members.len());
-    for member in &members {
-        cx.reply.bulk(member);
-    }
+    members.for_each(|member| cx.reply.bulk(member));
     Ok(())
 }
 
@@ -194,10 +250,11 @@ fn store(
     let (words, limits) = (args.request().arguments(), limits(cx));
     let key = args.key()?;
     let members = operation(cx, words.get(2..).unwrap_or_default())?;
-    if members.is_empty() {
+    if members.len() == 0 {
         cx.delete(key);
     } else {
-        let set = Set::of_members(members.iter().map(Vec::as_slice), limits);
+        let mut set = Set::default();
+        members.for_each(|member| _ = set.add(member, limits));
         cx.keys.put_collection(key, set, None);
         cx.effects.changed(cx.keys.db, key, event);
     }

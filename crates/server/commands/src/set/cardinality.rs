@@ -54,7 +54,7 @@ fn parse_keys<'a>(args: &mut Args<'a>) -> Result<Keys<'a>, CommandError> {
 
 fn sdiffcard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (keys, limit) = (parse_keys(args)?, limit(args)?);
-    let found = super::algebra::diff(cx, &keys)?.len();
+    let found = super::algebra::diff_len(cx, &keys)?;
     cx.reply.integer(count(found.min(limit)));
     Ok(())
 }

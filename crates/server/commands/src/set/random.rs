@@ -7,6 +7,8 @@ use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use structures::listpack::Item;
+use values::Value;
+use values::journal::Journaled;
 use values::{Collection, Set, SetRef};
 
 /// The maximum number of members in one replicated SREM.
@@ -119,7 +121,7 @@ fn take(
 ) -> CommandResult {
     let db = cx.keys.db;
     if taken.len() >= len {
-        if let Some(entry) = cx.keys.remove(key) {
+        if let Some(entry) = cx.keys.discard(key) {
             let lazy = cx.node.settings().lazyfree_lazy_server_del.get();
             cx.node.memory().lazyfree.entry(entry, lazy);
             let verb: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
@@ -136,7 +138,12 @@ fn take(
             for member in taken {
                 set.remove(member);
             }
-            if rest * REBUILD_RATIO < taken.len() && set.as_ref().soonest().is_none() {
+            // Replacing the set would lose its journal.
+            let is_recording = set.journaled().is_some_and(Journaled::is_recording);
+            if rest * REBUILD_RATIO < taken.len()
+                && set.as_ref().soonest().is_none()
+                && !is_recording
+            {
                 let members: Vec<Vec<u8>> = set.as_ref().iter().map(Item::to_vec).collect();
                 *set = Set::of_members(members.iter().map(Vec::as_slice), limits);
             }

@@ -6,11 +6,11 @@
 
 use crate::count::count;
 use crate::elements::write_all;
+use ahash::AHashMap;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::cmp::Ordering;
-use std::collections::HashMap;
 use structures::listpack::Item;
 use values::string::{parse_double, parse_i64};
 use values::{Kind, Set, SortedSet};
@@ -346,7 +346,8 @@ impl<'a> Query<'a> {
     }
 
     fn union(&self, cx: &mut Context<'_>) -> Result<Scores, CommandError> {
-        let mut scores: HashMap<Vec<u8>, f64> = HashMap::new();
+        let largest = self.sources.last().map_or(0, |(_, _, size)| *size);
+        let mut scores: AHashMap<Vec<u8>, f64> = AHashMap::with_capacity(largest);
         let mut digits = itoa::Buffer::new();
         for &(key, weight, _) in &self.sources {
             each(cx, key, |member, score| {

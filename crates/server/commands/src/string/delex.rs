@@ -83,7 +83,7 @@ fn delete_if(
         comparison.holds(Text::of(entry)?.bytes(&mut itoa::Buffer::new()))
     };
     let deletes = cx.keys.peek(key).map_or(Ok(false), holds)?;
-    if let Some(entry) = deletes.then(|| cx.keys.remove(key)).flatten() {
+    if let Some(entry) = deletes.then(|| cx.keys.discard(key)).flatten() {
         cx.node.memory().lazyfree.entry(entry, in_background);
         cx.effects.changed(cx.keys.db, key, Event::Delete);
         cx.effects.log_instead(cx.keys.db, &[b"DEL", key]);

@@ -56,7 +56,7 @@ fn getset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn getdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     if reply_with_string(cx, key)? {
-        cx.keys.remove(key);
+        cx.keys.discard(key);
         cx.effects.changed(cx.keys.db, key, Event::Delete);
         cx.effects.log_instead(cx.keys.db, &[b"DEL", key]);
     }

@@ -9,7 +9,6 @@ use engine::error::CommandError;
 use engine::keys::KeyLocation;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use std::sync::atomic::Ordering;
 
 /// WATCH.
 pub const WATCH: Command = Command {
@@ -66,7 +65,7 @@ fn watch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     let count = u32::try_from(watched.keys.len()).unwrap_or(u32::MAX);
-    cx.session.info.watching.store(count, Ordering::Relaxed);
+    cx.session.info.set_watching(count);
     cx.reply.ok();
     Ok(())
 }

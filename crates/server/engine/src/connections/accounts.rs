@@ -75,6 +75,11 @@ impl Accounts {
         *self.users.lock() = users;
     }
 
+    /// Calls `change` with the locked users. The caller must apply the change to open connections.
+    pub(crate) fn change_users<T>(&self, change: impl FnOnce(&mut Users) -> T) -> T {
+        change(&mut self.users.lock())
+    }
+
     /// Assigns the `default` user to a connection, as for a new connection.
     pub fn admit(&self, client: &ClientInfo) {
         // The lock ensures that a concurrent user change either precedes this or sees the connection.

@@ -2,6 +2,7 @@
 //!
 //! The event loop that owns a connection writes its fields with relaxed stores. Any thread may read them.
 
+use crate::connections::client_totals::{ClientTotals, Contribution};
 use crate::connections::login::Login;
 use base::Millis;
 use base::lock::{Mutex, Rank};
@@ -99,9 +100,53 @@ pub struct ClientInfo {
     pub primary: bool,
     pub login: Login,
     pub names: Mutex<Names>,
+    totals: Arc<ClientTotals>,
+    /// The state that `totals` includes, or `None` once the connection is no longer registered.
+    contribution: Mutex<Option<Contribution>>,
 }
 
 impl ClientInfo {
+    /// Records whether the connection is blocked or postponed.
+    #[inline]
+    pub fn set_blocked(&self, is_blocked: bool) {
+        if self.blocked.load(Ordering::Relaxed) != is_blocked {
+            self.blocked.store(is_blocked, Ordering::Relaxed);
+            self.update_totals();
+        }
+    }
+
+    /// Records the number of keys that the connection watches.
+    pub fn set_watching(&self, keys: u32) {
+        if self.watching.swap(keys, Ordering::Relaxed) != keys {
+            self.update_totals();
+        }
+    }
+
+    /// Records that the connection has been passed to the replication driver.
+    pub fn mark_replica(&self) {
+        self.replica.store(true, Ordering::Relaxed);
+        self.update_totals();
+    }
+
+    /// Updates the totals after a change of `blocked`, `watching`, `replica` or the subscriptions.
+    pub(crate) fn update_totals(&self) {
+        if let Some(old) = &mut *self.contribution.lock() {
+            let new = Contribution {
+                is_replica: self.class() == Class::Replica,
+                is_blocked: self.blocked.load(Ordering::Relaxed),
+                is_subscriber: self.subscribes(),
+                watched_keys: self.watching.load(Ordering::Relaxed),
+            };
+            self.totals.replace(std::mem::replace(old, new), new);
+        }
+    }
+
+    fn leave_totals(&self) {
+        if let Some(old) = self.contribution.lock().take() {
+            self.totals.replace(old, Contribution::default());
+        }
+    }
+
     /// Returns the client class.
     pub fn class(&self) -> Class {
         if self.primary {
@@ -162,6 +207,7 @@ pub struct Clients {
     by_id: Mutex<BTreeMap<u64, Arc<ClientInfo>>>,
     next_id: AtomicU64,
     count: AtomicUsize,
+    totals: Arc<ClientTotals>,
     /// Total memory usage of all connections, in bytes.
     memory: AtomicUsize,
     /// Total connections accepted.
@@ -178,6 +224,7 @@ impl Default for Clients {
             by_id: Mutex::new(Rank::Clients, BTreeMap::new()),
             next_id: AtomicU64::new(1),
             count: AtomicUsize::new(0),
+            totals: Arc::default(),
             memory: AtomicUsize::new(0),
             accepted: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
@@ -235,6 +282,8 @@ impl Clients {
             primary: origin.primary,
             login: Login::new(origin.primary),
             names: Mutex::new(Rank::Leaf, Names::default()),
+            totals: Arc::clone(&self.totals),
+            contribution: Mutex::new(Rank::Leaf, Some(Contribution::default())),
         });
         self.by_id.lock().insert(info.id, Arc::clone(&info));
         self.count.fetch_add(1, Ordering::Relaxed);
@@ -275,6 +324,7 @@ impl Clients {
             client.closing.store(true, Ordering::Relaxed);
             self.set_memory(&client, 0);
             by_id.remove(&client.id);
+            client.leave_totals();
             self.count.fetch_sub(1, Ordering::Relaxed);
             self.evicted.fetch_add(1, Ordering::Relaxed);
             evicted.push(client);
@@ -291,7 +341,8 @@ impl Clients {
 
     /// Removes a connection from the registry.
     pub fn remove(&self, id: u64) {
-        if self.by_id.lock().remove(&id).is_some() {
+        if let Some(client) = self.by_id.lock().remove(&id) {
+            client.leave_totals();
             self.count.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -304,6 +355,11 @@ impl Clients {
     /// Returns all connections, sorted by ID.
     pub fn all(&self) -> Vec<Arc<ClientInfo>> {
         self.by_id.lock().values().cloned().collect()
+    }
+
+    /// Returns the totals over all connections.
+    pub fn totals(&self) -> &ClientTotals {
+        &self.totals
     }
 
     /// Returns the number of connections.

@@ -146,6 +146,20 @@ impl PubSub {
         receivers
     }
 
+    /// Returns the number of receivers that a message to `channel` would have. O(patterns).
+    pub(crate) fn receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
+        if self.subscribers.load(Ordering::Acquire) == 0 {
+            return 0;
+        }
+        let registry = self.registry.lock();
+        if is_sharded {
+            return registry.shards.get(channel).map_or(0, Vec::len);
+        }
+        let patterns = registry.patterns.iter();
+        let matching = patterns.filter(|(pattern, _)| glob::matches(pattern, channel, false));
+        matching.map(|(_, list)| list).chain(registry.channels.get(channel)).map(Vec::len).sum()
+    }
+
     /// Publishes a keyspace event if its class is enabled in `classes`.
     pub(crate) fn notify_keyspace(
         &self,
@@ -250,6 +264,7 @@ fn note(session: &Session) {
     session.info.channels.store(count(subscriptions.channels.len()), Ordering::Relaxed);
     session.info.patterns.store(count(subscriptions.patterns.len()), Ordering::Relaxed);
     session.info.shard_channels.store(count(subscriptions.shard_channels.len()), Ordering::Relaxed);
+    session.info.update_totals();
 }
 
 /// Sends `words` to the subscribers in `list`. The second element is the subscribed name.

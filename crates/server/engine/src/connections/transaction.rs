@@ -64,7 +64,7 @@ pub fn unwatch(node: &Node, session: &mut Session) {
         let shard = KeyLocation::of(key).shard();
         node.data().keyspace.lock(shard).unwatch(*db, key, &watched.flag);
     }
-    session.info.watching.store(0, Ordering::Relaxed);
+    session.info.set_watching(0);
 }
 
 /// The locks that `EXEC` needs.

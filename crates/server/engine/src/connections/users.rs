@@ -6,7 +6,7 @@ use crate::connections::accounts::refusal;
 use crate::connections::client::ClientInfo;
 use crate::connections::mailbox::Answer;
 use crate::node::Node;
-use acl::{Context, Users};
+use acl::{Context, User, Users};
 use base::Offset;
 use keyspace::Exclusive;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,18 +14,47 @@ use std::sync::Arc;
 
 /// Replaces all users. Returns the connections that must be closed: those of deleted users, and those with
 /// subscriptions that are no longer permitted.
-pub fn replace(node: &Node, users: &Users, _exclusive: &Exclusive<'_>) -> Vec<Arc<ClientInfo>> {
-    node.connections().accounts.set_users(users.clone());
-    let opens = users.default_user().is_open();
+pub fn replace(node: &Node, users: Users, _exclusive: &Exclusive<'_>) -> Vec<Arc<ClientInfo>> {
+    node.connections().accounts.set_users(users);
+    update_connections(node, |_| true)
+}
+
+/// Runs `change`, which may create, modify or delete only the users in `names`. Returns its result and the connections
+/// that must be closed, as for [`replace`]. O(names) unless a connection is authenticated as one of these users.
+pub fn change<T>(
+    node: &Node,
+    names: &[&[u8]],
+    _exclusive: &Exclusive<'_>,
+    change: impl FnOnce(&mut Users) -> T,
+) -> (T, Vec<Arc<ClientInfo>>) {
+    let (result, mut previous) = node.connections().accounts.change_users(|users| {
+        let previous: BTreeMap<&[u8], Arc<User>> =
+            names.iter().filter_map(|&name| Some((name, Arc::clone(users.get(name)?)))).collect();
+        (change(users), previous)
+    });
+    // Each connection holds a reference to the definition of its user.
+    previous.retain(|_, user| Arc::strong_count(user) > 1);
+    if previous.is_empty() {
+        return (result, Vec::new());
+    }
+    (result, update_connections(node, |name| previous.contains_key(name)))
+}
+
+/// Applies the current definitions to the connections of the users whose names satisfy `has_changed`.
+fn update_connections(node: &Node, has_changed: impl Fn(&[u8]) -> bool) -> Vec<Arc<ClientInfo>> {
+    let accounts = &node.connections().accounts;
+    let opens = accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open());
     let (mut to_close, mut limited) = (Vec::new(), BTreeMap::new());
     for client in node.connections().clients.all() {
-        let Some(before) = client.login.user() else { continue };
-        let Some(user) = users.get(before.name()) else {
+        let Some(before) = client.login.user().filter(|user| has_changed(user.name())) else {
+            continue;
+        };
+        let Some(user) = accounts.user(before.name()) else {
             to_close.push(client);
             continue;
         };
-        client.login.set(user, client.login.is_authenticated() || opens);
-        if !Arc::ptr_eq(user, &before) && !user.is_free() {
+        client.login.set(&user, client.login.is_authenticated() || opens);
+        if !Arc::ptr_eq(&user, &before) && !user.is_free() {
             limited.insert(client.id, (client, user));
         }
     }

@@ -155,7 +155,7 @@ impl Keys<'_> {
             edit_boxed(change, edit)?
         };
         if is_empty {
-            shard.remove(db, hash, key);
+            shard.discard(db, hash, key);
         }
         Ok(Some(EditResult { value, created: false, removed: is_empty }))
     }

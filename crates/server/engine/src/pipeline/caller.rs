@@ -30,7 +30,7 @@ const SLOT_WAIT_MAX: Millis = Millis(2_000);
 /// The reason why a script stops early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AbortReason {
-    /// The script is slow or needs a contended shard, so speculative execution ends.
+    /// The script is slow, or needs a contended shard or a copy of a large value, so speculative execution ends.
     Blocked,
     /// The script needs an operation that cannot be undone, so speculative execution ends.
     Irreversible,
@@ -76,24 +76,16 @@ impl Caller<'_, '_> {
         if self.call.program.is_some() {
             return Ok(());
         }
-        let enters =
-            command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards);
-        // A delivered message cannot be rolled back.
-        let publishes = command.scope == Scope::None && command.flags.has(Flag::MayReplicate);
-        if enters || publishes {
+        if command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards) {
             return Err(AbortReason::Irreversible);
         }
         match first {
             Some((key, location)) if command.is_one_key => {
-                self.call.add_speculative_key(key, location, command.may_change)?;
+                self.call.add_speculative_key(key, location, command)?;
             }
             _ => {
                 for (_, key) in command.keys(request) {
-                    self.call.add_speculative_key(
-                        key,
-                        KeyLocation::known(key, first),
-                        command.may_change,
-                    )?;
+                    self.call.add_speculative_key(key, KeyLocation::known(key, first), command)?;
                 }
             }
         }

@@ -137,7 +137,7 @@ impl Call<'_, '_> {
                     shard.unwatch(*db, key, &watched.flag);
                 }
             }
-            self.session.info.watching.store(0, Ordering::Relaxed);
+            self.session.info.set_watching(0);
         }
         if self.program.is_some() {
             self.unlock_shards();

@@ -164,7 +164,7 @@ pub(super) fn block(
     request: Request<'_>,
 ) -> (Arc<Waiter>, Box<Session>) {
     session.postponed = false;
-    session.info.blocked.store(false, Ordering::Relaxed);
+    session.info.set_blocked(false);
     let waiting = session.wait(command.index, request, Wait::for_itself());
     let lent = Box::new(session.lend());
     session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));

@@ -87,7 +87,7 @@ impl Worker<'_> {
         let verdict = gates::check(case, self.own_gates, only);
         if matches!(verdict, Verdict::Wait) != session.postponed {
             session.postponed = !session.postponed;
-            session.info.blocked.store(session.postponed, Ordering::Relaxed);
+            session.info.set_blocked(session.postponed);
         }
         match verdict {
             Verdict::Wait if let Some(end) = self.dismiss(session, command, out) => return end,

@@ -33,7 +33,6 @@ use spec::Flag;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
@@ -129,7 +128,7 @@ impl<'n> Worker<'n> {
         }
         self.node.data().reservations.note_held_back();
         session.postponed = true;
-        session.info.blocked.store(true, Ordering::Relaxed);
+        session.info.set_blocked(true);
         Outcome::Parked
     }
 

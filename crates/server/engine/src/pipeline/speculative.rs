@@ -5,13 +5,13 @@
 
 use super::call::Call;
 use super::caller::AbortReason;
+use crate::command::CommandEntry;
 use crate::keys::KeyLocation;
-use keyspace::{Entry, Shard};
+use keyspace::Shard;
+use spec::{Group, KeyFlag, KeySpec};
 use structures::ValueRef;
 use values::Object;
-
-/// The maximum size of an entry that is copied to the undo log, in bytes.
-const COPIED_BYTES_MAX: usize = 16 << 10;
+use values::journal::COPIED_BYTES_MAX;
 
 /// A call that can be rolled back. Dropping it commits the changes.
 pub(super) struct Speculation<'c, 'a, 'n> {
@@ -25,7 +25,7 @@ impl<'a, 'n> Call<'a, 'n> {
     pub(super) fn speculate(&mut self) -> Speculation<'_, 'a, 'n> {
         self.locks.held().for_each(Shard::start_undo_log);
         // This keeps the effects out of the log until the call finishes.
-        self.worker.effects.begin_transaction();
+        self.worker.effects.begin_speculation();
         Speculation { db: self.session.db, reply_start: self.reply.len(), call: self }
     }
 }
@@ -34,13 +34,13 @@ impl Call<'_, '_> {
     /// Adds `key`, located at `location`, to the current speculative execution.
     ///
     /// # Errors
-    /// Returns an error if another thread holds the shard, or if the command `changes` a value that is expensive to
-    /// copy.
+    /// Returns an error if another thread holds the shard, or if undoing `command` would require a copy of a
+    /// large value.
     pub(super) fn add_speculative_key(
         &mut self,
         key: &[u8],
         location: KeyLocation,
-        changes: bool,
+        command: &CommandEntry,
     ) -> Result<(), AbortReason> {
         let db = self.session.db;
         if self.locks.shard(location.shard()).is_none() {
@@ -49,22 +49,35 @@ impl Call<'_, '_> {
             }
             self.locks.shard(location.shard()).into_iter().for_each(Shard::start_undo_log);
         }
-        if !changes {
+        if !command.may_change {
             return Ok(());
         }
         let shard = self.locks.shard(location.shard());
         let entry = shard.and_then(|shard| shard.find(db, location.hash, key));
-        if entry.is_some_and(is_large) { Err(AbortReason::Irreversible) } else { Ok(()) }
+        match entry.map(keyspace::Entry::value) {
+            Some(ValueRef::Boxed(object))
+                if is_copied(command, object) && object.heap_bytes() > COPIED_BYTES_MAX =>
+            {
+                Err(AbortReason::Blocked)
+            }
+            _ => Ok(()),
+        }
     }
 }
 
-fn is_large(entry: &Entry) -> bool {
-    match entry.value() {
-        // The undo log shares the value, and the first edit clones it.
-        ValueRef::Boxed(Object::Extension(value)) => value.heap_bytes() > COPIED_BYTES_MAX,
-        ValueRef::Boxed(_) => true,
-        _ => entry.allocated_bytes() > COPIED_BYTES_MAX,
+/// Returns whether the undo log may have to copy `object` for `command`, at a higher cost than that of the command.
+fn is_copied(command: &CommandEntry, object: &Object) -> bool {
+    let spec = &command.command.spec;
+    if spec.group == Group::Generic {
+        // RENAME and MOVE take the value out of its key. The other commands do not edit values.
+        let takes = |keys: &KeySpec| {
+            keys.flags.contains(&KeyFlag::ReadWrite) && keys.flags.contains(&KeyFlag::Access)
+        };
+        return spec.keys.iter().any(takes);
     }
+    // Editing a packed collection costs as much as copying it.
+    matches!(object, Object::Extension(_) | Object::Array(_) | Object::Stream(_))
+        && object.journaled().is_none()
 }
 
 impl Speculation<'_, '_, '_> {
@@ -81,6 +94,7 @@ impl Speculation<'_, '_, '_> {
 
 impl Drop for Speculation<'_, '_, '_> {
     fn drop(&mut self) {
-        self.call.locks.held().for_each(Shard::commit);
+        let lazyfree = &self.call.worker.node.memory().lazyfree;
+        self.call.locks.held().for_each(|shard| shard.commit(|entry| lazyfree.entry(entry, true)));
     }
 }

@@ -9,15 +9,17 @@
 
 use crate::args::Request;
 use crate::error::CommandError;
+pub use crate::scripts::catalog::Description;
+use crate::scripts::catalog::{Catalog, LoadingHost, describe};
 use crate::scripts::handle::{self, ScriptHandle};
 use ahash::AHashMap;
 use base::lock::{Mutex, Rank};
 use rdb::payload;
-use resp::reply::Writer;
-use scripting::{CommandArgs, Flags, Host, Level, LibraryError, Targets};
+use scripting::{Flags, LibraryError};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// An error that prevents a change to the libraries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,21 +61,11 @@ impl Libraries {
         self.0.values().map(|code| &**code)
     }
 
-    /// Loads all libraries into a new Lua state, which registers their functions. Libraries that fail to load are
-    /// skipped.
-    ///
-    /// # Errors
-    /// Returns an error if the Lua state cannot be allocated.
-    pub fn compile(&self) -> Result<scripting::Libraries, CommandError> {
-        let mut lua = scripting::Libraries::new(handle::options())?;
-        for code in self.codes() {
-            if let Err(error) = lua.load(code, false, &mut LoadingHost::default()) {
-                tracing::warn!(
-                    "Failed to load a function library; it remains stored but cannot be called: {error}"
-                );
-            }
-        }
-        Ok(lua)
+    /// Returns the name of a library in `added` that exists and that `policy` does not allow to be replaced.
+    fn conflict(&self, added: &Libraries, policy: Policy) -> Option<String> {
+        let name =
+            added.0.keys().find(|name| policy == Policy::Append && self.0.contains_key(*name));
+        name.map(|name| String::from_utf8_lossy(name).into_owned())
     }
 
     /// Returns the number of libraries.
@@ -87,28 +79,35 @@ impl Libraries {
     }
 }
 
-/// The declared flags of each function, by name.
-type DeclaredFlags = Arc<AHashMap<Vec<u8>, Flags>>;
-
-/// The libraries of a node.
+/// The libraries of a node. Changes require the exclusive keyspace lock, so they are never concurrent.
 #[derive(Debug)]
 pub struct Functions {
-    libraries: Mutex<Arc<Libraries>>,
-    /// Cached function flags, and the libraries that they were computed from.
-    declared: Mutex<(Arc<Libraries>, DeclaredFlags)>,
-    /// The execution state of each function, by name, which determines where it runs.
-    programs: Mutex<AHashMap<Box<[u8]>, ScriptHandle>>,
+    state: Mutex<State>,
+    /// The number of changes that have removed or replaced a library. Additions leave compiled libraries valid.
+    removals: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    libraries: Arc<Libraries>,
+    catalog: Catalog,
 }
 
 impl Default for Functions {
     fn default() -> Functions {
-        let libraries = Arc::<Libraries>::default();
-        Functions {
-            declared: Mutex::new(Rank::Leaf, (Arc::clone(&libraries), DeclaredFlags::default())),
-            programs: Mutex::new(Rank::Leaf, AHashMap::new()),
-            libraries: Mutex::new(Rank::Leaf, libraries),
-        }
+        Functions { state: Mutex::new(Rank::Leaf, State::default()), removals: AtomicU64::new(0) }
     }
+}
+
+/// What happens to the existing libraries when others are added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Policy {
+    /// They are retained, and a library with the same name is an error.
+    Append,
+    /// Those with the same names are replaced.
+    Replace,
+    /// All of them are deleted.
+    Flush,
 }
 
 impl From<LibraryError> for CommandError {
@@ -126,45 +125,101 @@ impl From<ChangeError> for CommandError {
 impl Functions {
     /// Returns the current libraries.
     pub fn libraries(&self) -> Arc<Libraries> {
-        Arc::clone(&self.libraries.lock())
+        Arc::clone(&self.state.lock().libraries)
     }
 
-    /// Returns the number of functions. The first call after a change loads the libraries.
+    /// Returns the libraries that can run on this node, sorted by name.
+    pub fn descriptions(&self) -> Vec<Arc<Description>> {
+        self.state.lock().catalog.libraries().cloned().collect()
+    }
+
+    /// Returns the number of functions.
     pub fn count(&self) -> usize {
-        self.declared().len()
+        self.state.lock().catalog.function_count()
     }
 
-    /// Returns the declared flags of a function. The first call after a change loads the libraries.
+    /// Returns the declared flags of a function.
     pub(crate) fn flags(&self, name: &[u8]) -> Option<Flags> {
-        self.declared().get(name).copied()
+        self.state.lock().catalog.function(name).map(|entry| entry.flags)
     }
 
-    fn declared(&self) -> DeclaredFlags {
-        let libraries = self.libraries();
-        let (cached_for, declared) = self.declared.lock().clone();
-        if Arc::ptr_eq(&cached_for, &libraries) {
-            return declared;
+    /// Adds a client's library and returns its name. O(length of the library).
+    ///
+    /// # Errors
+    /// Returns a [`LibraryError`] and leaves the libraries unchanged.
+    pub fn load(&self, code: &[u8], replace: bool) -> Result<Vec<u8>, LibraryError> {
+        let name = scripting::name_to_run(code)?;
+        if !replace && self.libraries().0.contains_key(&name) {
+            return Err(LibraryError::Taken(String::from_utf8_lossy(&name).into_owned()));
         }
-        let mut declared = AHashMap::new();
-        if let Ok(lua) = libraries.compile() {
-            let functions = lua.iter().flat_map(|(_, library)| library.functions());
-            declared.extend(functions.map(|function| (function.name.clone(), function.flags)));
+        self.add_checked(describe_one(code)?, Policy::Replace)?;
+        Ok(name)
+    }
+
+    /// Adds the libraries of a client's dump. O(length of the dump).
+    ///
+    /// # Errors
+    /// Returns a [`LibraryError`] and leaves the libraries unchanged.
+    pub fn restore(&self, codes: &[Vec<u8>], policy: Policy) -> Result<(), LibraryError> {
+        let described = describe(|lua, host| {
+            codes.iter().try_for_each(|code| lua.load(code, false, host).map(drop))
+        })?;
+        self.add_checked(described, policy)
+    }
+
+    /// Adds libraries unless they conflict with the existing ones.
+    fn add_checked(&self, described: Vec<Description>, policy: Policy) -> Result<(), LibraryError> {
+        let added = described.iter().map(|one| (one.name.clone(), Arc::clone(&one.code)));
+        let added = Libraries(added.collect());
+        if policy != Policy::Flush {
+            let state = self.state.lock();
+            if let Some(name) = state.libraries.conflict(&added, policy) {
+                return Err(LibraryError::TakenByRestored(name));
+            }
+            for library in &described {
+                state.catalog.check_unique(library, |name| added.0.contains_key(name))?;
+            }
         }
-        let declared = Arc::new(declared);
-        *self.declared.lock() = (libraries, Arc::clone(&declared));
-        declared
+        self.install(added, described, policy);
+        Ok(())
+    }
+
+    /// Adds libraries that arrive with the dataset, which are stored even if they cannot run.
+    fn add_unchecked(&self, added: Libraries, policy: Policy) {
+        let described =
+            added.codes().filter_map(|code| describe_one(code).map_err(|error| warn(&error)).ok());
+        let described = described.flatten().collect();
+        self.install(added, described, policy);
+    }
+
+    fn install(&self, added: Libraries, described: Vec<Description>, policy: Policy) {
+        let mut state = self.state.lock();
+        let mut has_removed = policy == Policy::Flush;
+        if has_removed {
+            *state = State::default();
+        }
+        for name in added.0.keys() {
+            has_removed |= state.catalog.remove(name);
+        }
+        Arc::make_mut(&mut state.libraries).0.extend(added.0);
+        let errors: Vec<_> =
+            described.into_iter().filter_map(|library| state.catalog.add(library).err()).collect();
+        self.removals.fetch_add(has_removed.into(), Ordering::Release);
+        drop(state);
+        errors.iter().for_each(warn);
     }
 
     /// Replaces all libraries, for a full sync or a load.
     pub fn replace(&self, libraries: Libraries) {
-        *self.libraries.lock() = Arc::new(libraries);
-        self.programs.lock().clear();
+        self.add_unchecked(libraries, Policy::Flush);
     }
 
-    /// Returns the execution state of a function, which must exist.
-    fn program(&self, name: &[u8]) -> ScriptHandle {
-        let mut programs = self.programs.lock();
-        programs.entry(name.into()).or_insert_with(|| ScriptHandle::function(name)).clone()
+    fn delete(&self, name: &[u8]) -> Result<(), ChangeError> {
+        let mut state = self.state.lock();
+        Arc::make_mut(&mut state.libraries).0.remove(name).ok_or(ChangeError::Unknown)?;
+        state.catalog.remove(name);
+        self.removals.fetch_add(1, Ordering::Release);
+        Ok(())
     }
 
     /// Applies a `FUNCTION LOAD`, `DELETE`, `FLUSH` or `RESTORE` request from the replication stream or an append-only
@@ -173,99 +228,103 @@ impl Functions {
     /// # Errors
     /// Returns [`ChangeError`] and leaves the libraries unchanged.
     pub fn apply(&self, request: Request<'_>) -> Result<(), ChangeError> {
-        let mut libraries = Libraries::clone(&self.libraries());
         let is = |at: usize, word: &str| request.argument(at).eq_ignore_ascii_case(word.as_bytes());
-        let words = request.len();
-        if is(1, "load") && words == 3 {
-            libraries.add(request.argument(2).to_vec(), false)?;
-        } else if is(1, "load") && words == 4 && is(2, "replace") {
-            libraries.add(request.argument(3).to_vec(), true)?;
-        } else if is(1, "delete") && words == 3 {
-            libraries.0.remove(request.argument(2)).ok_or(ChangeError::Unknown)?;
-        } else if is(1, "flush") && (words == 2 || words == 3) {
-            libraries = Libraries::default();
-        } else if is(1, "restore") && (words == 3 || words == 4) {
-            if words == 4 && is(3, "flush") {
-                libraries = Libraries::default();
+        let (codes, policy) = match request.len() {
+            3 if is(1, "delete") => return self.delete(request.argument(2)),
+            3 if is(1, "load") => (vec![request.argument(2).to_vec()], Policy::Append),
+            4 if is(1, "load") && is(2, "replace") => {
+                (vec![request.argument(3).to_vec()], Policy::Replace)
             }
-            let replace = words == 4 && is(3, "replace");
-            for code in payload::libraries(request.argument(2))? {
-                libraries.add(code, replace)?;
+            2 | 3 if is(1, "flush") => (Vec::new(), Policy::Flush),
+            words @ (3 | 4) if is(1, "restore") => {
+                let policy = match words {
+                    4 if is(3, "flush") => Policy::Flush,
+                    4 if is(3, "replace") => Policy::Replace,
+                    _ => Policy::Append,
+                };
+                (payload::libraries(request.argument(2))?, policy)
             }
-        } else {
-            return Err(ChangeError::Syntax);
+            _ => return Err(ChangeError::Syntax),
+        };
+        let mut added = Libraries::default();
+        for code in codes {
+            added.add(code, policy == Policy::Replace)?;
         }
-        self.replace(libraries);
+        let conflict = self.libraries().conflict(&added, policy);
+        if let Some(name) = conflict {
+            return Err(LibraryError::Taken(name).into());
+        }
+        self.add_unchecked(added, policy);
         Ok(())
     }
 }
 
-/// The libraries that a thread has compiled.
+fn describe_one(code: &[u8]) -> Result<Vec<Description>, LibraryError> {
+    describe(|lua, host| lua.load(code, false, host).map(drop))
+}
+
+fn warn(error: &LibraryError) {
+    tracing::warn!(
+        "Failed to load a function library; it remains stored but cannot be called: {error}"
+    );
+}
+
+/// The libraries that a thread has compiled, each on the first call of one of its functions.
 #[derive(Debug)]
 pub(crate) struct CompiledState {
     pub(crate) lua: scripting::Libraries,
-    /// The source of the compiled libraries.
-    libraries: Arc<Libraries>,
-    programs: AHashMap<Box<[u8]>, Rc<ScriptHandle>>,
+    /// The value of [`Functions::removals`] when the compiled libraries were last compared with the catalog.
+    removals: u64,
+    compiled: BTreeMap<Vec<u8>, Arc<Description>>,
+    /// The functions that have been called, by their registered names.
+    handles: AHashMap<Vec<u8>, Rc<ScriptHandle>>,
 }
 
 impl CompiledState {
     pub(crate) fn new(functions: &Functions) -> Result<CompiledState, CommandError> {
-        let libraries = functions.libraries();
-        let lua = libraries.compile()?;
-        Ok(CompiledState { lua, libraries, programs: AHashMap::new() })
+        let removals = functions.removals.load(Ordering::Acquire);
+        let lua = scripting::Libraries::new(handle::options())?;
+        Ok(CompiledState { lua, removals, compiled: BTreeMap::new(), handles: AHashMap::new() })
     }
 
-    /// Returns whether the compiled libraries match the node's current ones.
-    pub(crate) fn is_fresh(&self, functions: &Functions) -> bool {
-        Arc::ptr_eq(&self.libraries, &functions.libraries.lock())
-    }
-
-    /// Returns the function with the given name.
-    pub(crate) fn find(&mut self, functions: &Functions, name: &[u8]) -> Option<Rc<ScriptHandle>> {
-        if let Some(program) = self.programs.get(name) {
-            return Some(Rc::clone(program));
+    /// Drops the libraries that the node has deleted or replaced. Returns false if that leaves none.
+    pub(crate) fn refresh(&mut self, functions: &Functions) -> bool {
+        let removals = functions.removals.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.removals, removals) == removals {
+            return true;
         }
-        let own = self.lua.function(name)?.name.clone();
-        let program = Rc::new(functions.program(&own));
-        self.programs.insert(own.into(), Rc::clone(&program));
-        Some(program)
-    }
-}
-
-/// The time limit for loading a library, in microseconds.
-const LOADING_US_MAX: u64 = 500_000;
-
-/// The script host used while a library loads. It only allows writing to the server log.
-#[derive(Debug)]
-pub struct LoadingHost {
-    ends_us: u64,
-}
-
-impl Default for LoadingHost {
-    fn default() -> LoadingHost {
-        LoadingHost { ends_us: base::clock::monotonic_us() + LOADING_US_MAX }
-    }
-}
-
-impl Host for LoadingHost {
-    fn call(&mut self, _words: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
-        reply.error("ERR redis.call/pcall can only be called inside a script invocation");
-        false
+        let state = functions.state.lock();
+        let is_stale = |name: &Vec<u8>, own: &mut Arc<Description>| {
+            state.catalog.library(name).is_none_or(|current| !Arc::ptr_eq(current, own))
+        };
+        let stale: Vec<_> = self.compiled.extract_if(.., is_stale).collect();
+        drop(state);
+        for (name, library) in stale {
+            self.lua.delete(&name);
+            for function in &library.functions {
+                self.handles.remove(&function.name);
+            }
+        }
+        !self.compiled.is_empty()
     }
 
-    fn may_call(&mut self, _words: CommandArgs<'_>) -> Option<bool> {
-        None
-    }
-
-    fn log(&mut self, level: Level, text: &[u8]) {
-        handle::log(level, text);
-    }
-
-    fn set_targets(&mut self, _targets: Targets) {}
-
-    fn must_stop(&mut self) -> bool {
-        base::clock::monotonic_us() > self.ends_us
+    /// Returns the function with the given name, after compiling its library if necessary.
+    pub(crate) fn find(
+        &mut self,
+        functions: &Functions,
+        name: &[u8],
+    ) -> Result<Rc<ScriptHandle>, CommandError> {
+        if let Some(handle) = self.handles.get(name) {
+            return Ok(Rc::clone(handle));
+        }
+        let not_found = || CommandError::text("ERR Function not found");
+        let entry = functions.state.lock().catalog.function(name).cloned().ok_or_else(not_found)?;
+        if !self.compiled.contains_key(&entry.library.name) {
+            self.lua.load(&entry.library.code, false, &mut LoadingHost::default())?;
+            self.compiled.insert(entry.library.name.clone(), entry.library);
+        }
+        let registered = self.lua.function(name).ok_or_else(not_found)?.name.clone();
+        Ok(Rc::clone(self.handles.entry(registered).or_insert_with(|| Rc::new(entry.handle))))
     }
 }
 

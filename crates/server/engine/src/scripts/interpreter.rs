@@ -43,7 +43,7 @@ impl Interpreter {
     /// Frees the Lua states whose scripts or libraries were flushed or replaced.
     pub(crate) fn tidy(&mut self, node: &Node) {
         self.scripts.take_if(|compiled| !compiled.is_fresh(&node.scripts().cache));
-        self.functions.take_if(|compiled| !compiled.is_fresh(&node.scripts().functions));
+        self.functions.take_if(|compiled| !compiled.refresh(&node.scripts().functions));
     }
 
     /// Returns the script or function that `request` runs. `now_us` is the monotonic time.
@@ -56,16 +56,13 @@ impl Interpreter {
     ) -> Result<Rc<ScriptHandle>, CommandError> {
         let word = request.argument(1);
         if command.flags.has(Flag::CallsFunction) {
-            let fresh = self
-                .functions
-                .take()
-                .filter(|compiled| compiled.is_fresh(&node.scripts().functions));
-            let compiled = match fresh {
+            let node_functions = &node.scripts().functions;
+            self.functions.take_if(|compiled| !compiled.refresh(node_functions));
+            let compiled = match self.functions.take() {
                 Some(compiled) => compiled,
-                None => Box::new(functions::CompiledState::new(&node.scripts().functions)?),
+                None => Box::new(functions::CompiledState::new(node_functions)?),
             };
-            let found = self.functions.insert(compiled).find(&node.scripts().functions, word);
-            return found.ok_or_else(|| CommandError::text("ERR Function not found"));
+            return self.functions.insert(compiled).find(node_functions, word);
         }
         let fresh = self.scripts.take().filter(|compiled| compiled.is_fresh(&node.scripts().cache));
         let compiled = match fresh {
@@ -80,7 +77,7 @@ impl Interpreter {
         }
     }
 
-    /// Returns the flags that a script or function declares, if any. O(functions).
+    /// Returns the flags that a script or function declares, if any.
     pub(crate) fn flags(&self, program: &ScriptHandle) -> Option<Flags> {
         match &program.name {
             Name::Script(sha) => self.scripts.as_ref()?.lua.flags(sha),

@@ -212,13 +212,13 @@ impl LoopState<'_> {
             self.node.end_session(&mut connection.session);
             let Connection { socket, mut session, .. } = *connection;
             let id = session.info.id;
-            session.info.blocked.store(false, Ordering::Relaxed);
+            session.info.set_blocked(false);
             self.node.connections().clients.set_memory(&session.info, 0);
             let services = self.node.services();
             let handshake = session.replica.take_if(|handshake| !handshake.request.is_empty());
             match (handshake, services.replication(), services.process()) {
                 (Some(handshake), Some(replication), _) => {
-                    session.info.replica.store(true, Ordering::Relaxed);
+                    session.info.mark_replica();
                     replication.adopt_replica(id, *handshake, socket, unread);
                 }
                 (None, _, Some(process)) => process.debug_script(Box::new(session), socket, unread),

@@ -83,7 +83,7 @@ impl LoopState<'_> {
             Some(Blocked::Keys(waiting)) => !waiting.keys.is_empty(),
             _ => hold == Suspension::Blocked,
         };
-        session.info.blocked.store(waits || session.postponed, Ordering::Relaxed);
+        session.info.set_blocked(waits || session.postponed);
         session.info.waits_for_copies.store(for_copies, Ordering::Relaxed);
         match hold {
             Suspension::Parked if session.postponed => self.waits.postponed.push(slot),
@@ -102,7 +102,7 @@ impl LoopState<'_> {
     pub(super) fn resume(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         connection.hold = Suspension::None;
-        connection.session.info.blocked.store(false, Ordering::Relaxed);
+        connection.session.info.set_blocked(false);
         connection.session.info.waits_for_copies.store(false, Ordering::Relaxed);
         self.waits.leave(slot, connection.recheck_at.take());
         if !connection.queued {

@@ -60,7 +60,7 @@ impl ReplicaLink {
         unread: Vec<u8>,
     ) -> ReplicaLink {
         socket.set_delays(node.settings().repl_disable_tcp_nodelay.get());
-        info.replica.store(true, Ordering::Relaxed);
+        info.mark_replica();
         let ip = info.address.rsplit_once(':').map_or("", |(ip, _)| ip);
         let ip = ip.trim_matches(['[', ']']).to_owned();
         ReplicaLink {

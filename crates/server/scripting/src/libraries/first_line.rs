@@ -17,6 +17,9 @@ pub fn library_name(code: &[u8]) -> Result<Vec<u8>, LibraryError> {
 }
 
 /// Returns the name of a library, after checking that this server can run it.
+///
+/// # Errors
+/// Returns a [`LibraryError`] if the first line has no valid name, another option or another engine.
 pub fn name_to_run(code: &[u8]) -> Result<Vec<u8>, LibraryError> {
     let arguments = arguments(code)?;
     let mut is_named = false;

@@ -457,6 +457,29 @@ impl World {
         }
     }
 
+    /// Makes several changes under an undo log, as a script does, and commits them or rolls them back.
+    fn speculate(&mut self) {
+        let before = self.model.clone();
+        self.keyspace.each_shard(|_, shard| shard.start_undo_log());
+        for _ in 0..=self.below(12) {
+            self.write();
+        }
+        let (commits, mut dropped) = (self.random.one_in(2), Vec::new());
+        self.keyspace.each_shard(|_, shard| {
+            if commits {
+                shard.commit(|entry| dropped.push(entry));
+            } else {
+                shard.roll_back(|entry| dropped.push(entry));
+            }
+        });
+        for entry in dropped {
+            self.free(Some(entry));
+        }
+        if !commits {
+            self.model = before;
+        }
+    }
+
     fn flush_or_swap(&mut self) {
         let (one, other) = (self.below(DBS.into()), self.below(DBS.into()));
         match self.below(3) {
@@ -581,6 +604,7 @@ impl World {
             }
             40..90 => self.run_scan(1),
             90..110 => self.expire(),
+            110..120 => self.speculate(),
             _ => self.write(),
         }
     }

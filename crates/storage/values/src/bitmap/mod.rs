@@ -8,6 +8,8 @@ mod operation;
 
 pub use operation::{Combination, Operation};
 
+use crate::simd::KERNELS;
+
 /// Returns bit `offset` of `bytes`. O(1).
 pub fn bit(bytes: &[u8], offset: usize) -> bool {
     bytes.get(offset / 8).is_some_and(|byte| byte & mask(offset) != 0)
@@ -29,12 +31,9 @@ const fn mask(offset: usize) -> u8 {
     0x80 >> (offset % 8)
 }
 
-/// Counts the set bits in `bytes`, 8 bytes at a time. O(N).
+/// Counts the set bits in `bytes`. O(N).
 pub fn ones(bytes: &[u8]) -> u64 {
-    let (words, tail) = bytes.as_chunks::<8>();
-    let words: u64 =
-        words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
-    words + tail.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
+    KERNELS.count_ones(bytes)
 }
 
 /// Counts the set bits in `first..=last`, which must be within `bytes`. O(N).
@@ -61,11 +60,9 @@ pub fn position(bytes: &[u8], wanted: bool, first: usize, last: usize) -> Option
     let start = found.next()? & (u8::MAX >> (first % 8));
     let byte = if start == 0 {
         let rest = covered.get(1..)?;
-        let (words, _) = rest.as_chunks::<8>();
-        let zeros = words.iter().take_while(|word| **word == [plain; 8]).count() * 8;
-        let skipped = rest.iter().skip(zeros).position(|byte| *byte != plain)?;
-        at += 1 + zeros + skipped;
-        rest.get(zeros + skipped)? ^ plain
+        let skipped = KERNELS.find_other(rest, plain)?;
+        at += 1 + skipped;
+        rest.get(skipped)? ^ plain
     } else {
         start
     };

@@ -1,5 +1,7 @@
 //! BITOP: combines several bitmaps into one. Shorter bitmaps are padded with zeros.
 
+use crate::simd::KERNELS;
+
 /// A bitwise operation. Each variant describes when a bit of the result is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -62,12 +64,11 @@ impl Combination {
 
     /// Adds the next source. O(length of the source).
     pub fn add(&mut self, source: &[u8]) {
-        lengthen(&mut self.result, source.len());
         if !self.has_first {
-            self.has_first = true;
-            merge(&mut self.result, source, |_, first| first);
+            (self.has_first, self.result) = (true, source.to_vec());
             return;
         }
+        lengthen(&mut self.result, source.len());
         let result = &mut self.result;
         match self.operation {
             Operation::And => {
@@ -121,9 +122,7 @@ fn lengthen(bytes: &mut Vec<u8>, len: usize) {
 }
 
 fn merge(result: &mut [u8], source: &[u8], with: impl Fn(u8, u8) -> u8) {
-    for (to, from) in result.iter_mut().zip(source) {
-        *to = with(*to, *from);
-    }
+    KERNELS.combine(result, source, with);
 }
 
 #[cfg(test)]

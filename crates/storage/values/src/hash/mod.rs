@@ -5,6 +5,7 @@
 
 use crate::fields::{Field, Fields, has_expired, value_of};
 use crate::fragment::Fragmented;
+use crate::journal::Journaled;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
@@ -313,6 +314,20 @@ impl Value for Hash {
     }
 
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
+        match &mut self.0 {
+            Form::Large(fields) => Some(&mut **fields),
+            Form::Packed(_) => None,
+        }
+    }
+
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        match &self.0 {
+            Form::Large(fields) => Some(&**fields),
+            Form::Packed(_) => None,
+        }
+    }
+
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         match &mut self.0 {
             Form::Large(fields) => Some(&mut **fields),
             Form::Packed(_) => None,

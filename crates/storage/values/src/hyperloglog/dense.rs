@@ -35,10 +35,9 @@ pub(super) fn raise(registers: &mut [u8], seen: Observation) -> bool {
     true
 }
 
-/// Iterates over all registers in order.
-pub(super) fn runs(registers: &[u8]) -> impl Iterator<Item = u8> {
-    let (groups, _) = registers.as_chunks::<3>();
-    groups
-        .iter()
-        .flat_map(|&[a, b, c]| [a & 63, a >> 6 | (b & 15) << 2, b >> 4 | (c & 3) << 4, c >> 2])
+/// Sets all registers to `runs`, which has one byte per register.
+pub(super) fn pack(registers: &mut [u8], runs: &[u8]) {
+    for (group, &[a, b, c, d]) in registers.as_chunks_mut().0.iter_mut().zip(runs.as_chunks().0) {
+        *group = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+    }
 }

@@ -1,6 +1,7 @@
 //! Ertl's estimator, which computes the cardinality from a histogram of register values.
 
 use super::{REGISTERS, RUN_BITS};
+use crate::simd::KERNELS;
 
 /// `1 / (2 ln 2)`.
 const ALPHA: f64 = 0.721_347_520_444_481_7;
@@ -18,6 +19,11 @@ impl Default for Histogram {
 }
 
 impl Histogram {
+    /// Counts `runs`, which has one byte per register.
+    pub(super) fn of_runs(runs: &[u8]) -> Histogram {
+        Histogram(KERNELS.histogram(runs))
+    }
+
     /// Counts `len` registers that hold `run`.
     pub(super) fn count(&mut self, run: u8, len: usize) {
         if let Some(count) = self.0.get_mut(usize::from(run)) {

@@ -18,6 +18,8 @@ mod sparse;
 
 pub use check::self_test;
 
+use crate::simd::KERNELS;
+
 /// The seed with which Redis hashes elements.
 const HASH_SEED: u64 = 0xadc8_3b19;
 
@@ -145,16 +147,7 @@ pub fn become_dense(bytes: &mut Vec<u8>) -> Result<bool, HyperLogLogError> {
     }
     let mut union = Union::default();
     union.add(bytes)?;
-    let mut fresh = bytes.get(..HEADER_BYTES).unwrap_or_default().to_vec();
-    if let Some(encoding) = fresh.get_mut(MAGIC.len()) {
-        *encoding = 0;
-    }
-    fresh.resize(DENSE_BYTES, 0);
-    for (register, run) in union.runs() {
-        let registers = fresh.get_mut(HEADER_BYTES..).unwrap_or_default();
-        dense::raise(registers, Observation { register, run });
-    }
-    *bytes = fresh;
+    *bytes = union.to_dense(bytes);
     Ok(true)
 }
 
@@ -186,7 +179,9 @@ pub fn estimate(bytes: &[u8]) -> Result<u64, HyperLogLogError> {
     let mut histogram = estimate::Histogram::default();
     match encoding(bytes)? {
         Encoding::Dense => {
-            dense::runs(registers(bytes)).for_each(|run| histogram.count(run, 1));
+            let mut union = Union::default();
+            union.add(bytes)?;
+            return Ok(union.estimate());
         }
         Encoding::Sparse => {
             for run in sparse::runs(registers(bytes)) {
@@ -226,16 +221,16 @@ impl Union {
     /// Returns an error if the bytes are not a valid `HyperLogLog`.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), HyperLogLogError> {
         match encoding(bytes)? {
-            Encoding::Dense => {
-                for (mine, run) in self.runs.iter_mut().zip(dense::runs(registers(bytes))) {
-                    *mine = run.max(*mine);
-                }
-            }
+            Encoding::Dense => KERNELS.raise_to_registers(&mut self.runs, registers(bytes)),
             Encoding::Sparse => {
-                let mut mine = self.runs.iter_mut();
+                let mut start = 0;
                 for run in sparse::runs(registers(bytes)) {
                     let (run, len) = run?;
-                    mine.by_ref().take(len).for_each(|mine| *mine = run.max(*mine));
+                    if run > 0 {
+                        let mine = self.runs.iter_mut().skip(start).take(len);
+                        mine.for_each(|mine| *mine = run.max(*mine));
+                    }
+                    start += len;
                 }
             }
         }
@@ -245,6 +240,16 @@ impl Union {
     /// Returns the registers in order.
     pub fn registers(&self) -> &[u8] {
         &self.runs
+    }
+
+    /// Returns the union in the dense encoding, with the rest of its header copied from `template`.
+    pub fn to_dense(&self, template: &[u8]) -> Vec<u8> {
+        let mut bytes = vec![0; DENSE_BYTES];
+        let (header, registers) = bytes.split_at_mut(HEADER_BYTES);
+        header.iter_mut().zip(template).for_each(|(to, from)| *to = *from);
+        header[MAGIC.len()] = 0;
+        dense::pack(registers, &self.runs);
+        bytes
     }
 
     fn runs(&self) -> impl Iterator<Item = (usize, u8)> {
@@ -258,9 +263,7 @@ impl Union {
 
     /// Estimates the cardinality.
     pub fn estimate(&self) -> u64 {
-        let mut histogram = estimate::Histogram::default();
-        self.runs.iter().for_each(|run| histogram.count(*run, 1));
-        histogram.cardinality()
+        estimate::Histogram::of_runs(&self.runs).cardinality()
     }
 }
 

@@ -11,6 +11,7 @@ pub use limits::ListLimits;
 pub use node::Part;
 pub use quicklist::{Quicklist, SharedNodes};
 
+use crate::journal::Journaled;
 use crate::{Collection, Kind, Value, import};
 use std::borrow::Cow;
 use std::ops::Range;
@@ -252,6 +253,14 @@ impl Value for List {
         }
     }
 
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        matches!(&self.0, Form::Large(list) if list.needs_journal()).then_some(self)
+    }
+
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
+        self.journaled().is_some().then_some(self)
+    }
+
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         match &mut self.0 {
             Form::Packed(pack) => {
@@ -262,6 +271,32 @@ impl Value for List {
                 mover.boxed(list);
                 list.relocate(reached, elements, mover)
             }
+        }
+    }
+}
+
+impl Journaled for List {
+    fn is_recording(&self) -> bool {
+        matches!(&self.0, Form::Large(list) if list.is_recording())
+    }
+
+    fn start_journal(&mut self) {
+        if let Form::Large(list) = &mut self.0 {
+            list.start_journal();
+        }
+    }
+
+    fn commit(&mut self) {
+        if let Form::Large(list) = &mut self.0
+            && let Some(limits) = list.commit()
+        {
+            self.shrink(limits);
+        }
+    }
+
+    fn roll_back(&mut self) {
+        if let Form::Large(list) = &mut self.0 {
+            list.roll_back();
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use super::node::{Body, Node, Part, offset_of_index, remove_equal};
 use super::{End, ListLimits};
+use crate::journal::{COPIED_BYTES_MAX, Journal};
 use crate::relocate::{self, NODE_ELEMENTS};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,6 +22,43 @@ pub struct Quicklist {
     bytes: usize,
     /// The number of compressed nodes.
     compressed: usize,
+    journal: Journal<ListJournal>,
+}
+
+/// The totals of a list when its journal started, and the changes of its nodes since.
+#[derive(Debug)]
+struct ListJournal {
+    len: usize,
+    compressed: usize,
+    changes: Vec<NodeChange>,
+    /// The limits of a conversion to a listpack, which is postponed until the commit.
+    shrinks: Option<ListLimits>,
+}
+
+/// A change of the node at an index, with the previous node.
+#[derive(Debug)]
+enum NodeChange {
+    Edited(usize, Node),
+    Inserted(usize),
+    Removed(usize, Node),
+}
+
+impl ListJournal {
+    /// Records a node that is about to be edited, unless it has been recorded since nodes last moved.
+    fn node_changes(&mut self, at: usize, node: &Node) {
+        /// The number of records that are searched. Scripts mostly edit the two ends.
+        const RECENT: usize = 4;
+        for change in self.changes.iter().rev().take(RECENT) {
+            match change {
+                NodeChange::Edited(index, _) | NodeChange::Inserted(index) if *index == at => {
+                    return;
+                }
+                NodeChange::Edited(..) => {}
+                NodeChange::Inserted(_) | NodeChange::Removed(..) => break,
+            }
+        }
+        self.changes.push(NodeChange::Edited(at, node.clone()));
+    }
 }
 
 /// A point-in-time, copy-on-write view of the nodes of a list.
@@ -92,7 +130,44 @@ impl Quicklist {
         if node.is_long() || !limits.is_half(node.len_bytes(), node.count()) {
             return None;
         }
+        if let Some(journal) = self.journal.records() {
+            journal.shrinks = Some(limits);
+            return None;
+        }
         self.nodes.pop_front()?.into_pack()
+    }
+
+    pub(super) fn is_recording(&self) -> bool {
+        self.journal.is_recording()
+    }
+
+    /// Returns whether the journal is recording or is cheaper than a copy of the list.
+    pub(super) fn needs_journal(&self) -> bool {
+        self.is_recording() || self.nodes.len() > 1 || self.bytes > COPIED_BYTES_MAX
+    }
+
+    pub(super) fn start_journal(&mut self) {
+        let Quicklist { len, compressed, .. } = *self;
+        self.journal.start(|| ListJournal { len, compressed, changes: Vec::new(), shrinks: None });
+    }
+
+    /// Stops recording. Returns the limits of a postponed conversion to a listpack.
+    pub(super) fn commit(&mut self) -> Option<ListLimits> {
+        self.journal.finish()?.shrinks
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        let Some(journal) = self.journal.finish() else { return };
+        for change in journal.changes.into_iter().rev() {
+            match change {
+                NodeChange::Edited(at, node) => self.nodes[at] = node,
+                NodeChange::Inserted(at) => drop(self.nodes.remove(at)),
+                NodeChange::Removed(at, node) => self.nodes.insert(at, node),
+            }
+        }
+        (self.len, self.compressed) = (journal.len, journal.compressed);
+        // The copy of a node has no spare capacity.
+        self.bytes = self.nodes.iter().map(Node::heap_bytes).sum();
     }
 
     /// Visits the elements from index `from` towards the tail, or towards the head if `backwards` is set, until `visit`
@@ -260,8 +335,13 @@ impl Quicklist {
         }
         self.len -= removed;
         if is_gone.contains(&true) {
-            let mut gone = is_gone.into_iter();
-            self.nodes.retain(|_| !gone.next().unwrap_or(false));
+            for (node, is_gone) in std::mem::take(&mut self.nodes).into_iter().zip(is_gone) {
+                if !is_gone {
+                    self.nodes.push_back(node);
+                } else if let Some(journal) = self.journal.records() {
+                    journal.changes.push(NodeChange::Removed(self.nodes.len(), node));
+                }
+            }
         }
         self.bytes = self.nodes.iter().map(Node::heap_bytes).sum();
         self.compressed = self.nodes.iter().filter(|node| node.is_compressed()).count();
@@ -274,6 +354,9 @@ impl Quicklist {
     /// Modifies a node and updates the totals.
     fn change<T>(&mut self, at: usize, change: impl FnOnce(&mut Node) -> T) -> T {
         let node = &mut self.nodes[at];
+        if let Some(journal) = self.journal.records() {
+            journal.node_changes(at, node);
+        }
         let (bytes, compressed) = (node.heap_bytes(), usize::from(node.is_compressed()));
         let result = change(node);
         self.bytes = self.bytes + node.heap_bytes() - bytes;
@@ -285,12 +368,19 @@ impl Quicklist {
         self.bytes += node.heap_bytes();
         self.compressed += usize::from(node.is_compressed());
         self.nodes.insert(at, node);
+        if let Some(journal) = self.journal.records() {
+            journal.changes.push(NodeChange::Inserted(at));
+        }
     }
 
     fn remove_nodes(&mut self, range: Range<usize>) {
+        let at = range.start;
         for node in self.nodes.drain(range) {
             self.bytes -= node.heap_bytes();
             self.compressed -= usize::from(node.is_compressed());
+            if let Some(journal) = self.journal.records() {
+                journal.changes.push(NodeChange::Removed(at, node));
+            }
         }
     }
 
@@ -340,7 +430,7 @@ impl Quicklist {
             if self.nodes[at].is_compressed() {
                 self.change(at, Node::unpack);
             }
-        } else {
+        } else if !self.nodes[at].is_compressed() {
             self.change(at, Node::compress);
         }
     }

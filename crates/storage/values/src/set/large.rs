@@ -7,6 +7,7 @@
 use crate::fragment::{
     CollectionHeader, Fragment, FragmentSink, FragmentSinks, Fragmented, Position,
 };
+use crate::journal::{Journal, Journaled};
 use crate::sweep::Sweep;
 use crate::{Kind, relocate};
 use base::Millis;
@@ -21,6 +22,21 @@ pub struct LargeSet {
     members: PagedSet,
     sweep: Sweep,
     sinks: FragmentSinks,
+    journal: Journal<Vec<PreviousMember>>,
+}
+
+/// The state of a member before a change.
+struct PreviousMember {
+    member: Box<[u8]>,
+    was_present: bool,
+    expire_at: Option<Millis>,
+}
+
+impl PreviousMember {
+    fn of(member: &[u8], found: Option<Member<'_>>) -> PreviousMember {
+        let expire_at = found.and_then(|found| found.expire_at);
+        PreviousMember { member: member.into(), was_present: found.is_some(), expire_at }
+    }
 }
 
 /// Saves a page that is about to change.
@@ -84,12 +100,14 @@ impl LargeSet {
             self.members.insert(hash, member, expire_at, &KeyHash, &mut PageSaver(&self.sinks));
         if is_new {
             self.sweep.note(expire_at, is_first);
+            self.journal.record(|| PreviousMember::of(member, None));
         }
         is_new
     }
 
     /// Sets or removes the expiry of `member`. Returns false if the member does not exist.
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
+        self.record(member);
         let is_first = self.expiring() == 0;
         let found = self.members.set_expire_at(
             KeyHash::of(member),
@@ -105,7 +123,15 @@ impl LargeSet {
 
     /// Removes a member and returns whether it was present.
     pub fn remove(&mut self, member: &[u8]) -> bool {
+        self.record(member);
         self.members.remove(KeyHash::of(member), member, &mut PageSaver(&self.sinks))
+    }
+
+    /// Records a member that is about to change in the journal.
+    #[inline]
+    fn record(&mut self, member: &[u8]) {
+        let found = || self.members.get(KeyHash::of(member), member);
+        self.journal.record(|| PreviousMember::of(member, found()));
     }
 
     /// Iterates over all members in arbitrary order.
@@ -126,13 +152,16 @@ impl LargeSet {
     /// Removes the members that have expired by `now` from at most `pages` pages, resuming where the last call stopped.
     /// Returns true if the pass is complete, in which case `soonest` is exact.
     pub fn sweep(&mut self, now: Millis, pages: usize, mut removed: impl FnMut(&[u8])) -> bool {
-        let LargeSet { members, sweep, sinks } = self;
+        let LargeSet { members, sweep, sinks, journal } = self;
         sweep.run(pages, |cursor, tracker| {
             let expired = |member: Member<'_>| tracker.has_expired(member.expire_at, now);
             members.drain_where(
                 cursor,
                 expired,
-                |member| removed(member.bytes),
+                |member| {
+                    journal.record(|| PreviousMember::of(member.bytes, Some(member)));
+                    removed(member.bytes);
+                },
                 &mut PageSaver(sinks),
             )
         })
@@ -141,6 +170,30 @@ impl LargeSet {
     /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`].
     pub(crate) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         relocate::through(reached, elements, |cursor| self.members.relocate_some(cursor, mover))
+    }
+}
+
+impl Journaled for LargeSet {
+    fn is_recording(&self) -> bool {
+        self.journal.is_recording()
+    }
+
+    fn start_journal(&mut self) {
+        self.journal.start(Vec::new);
+    }
+
+    fn commit(&mut self) {
+        self.journal.finish();
+    }
+
+    fn roll_back(&mut self) {
+        for PreviousMember { member, was_present, expire_at } in self.journal.unwind() {
+            if !was_present {
+                self.remove(&member);
+            } else if !self.insert(&member, expire_at) {
+                self.set_expire_at(&member, expire_at);
+            }
+        }
     }
 }
 

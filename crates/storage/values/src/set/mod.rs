@@ -9,6 +9,8 @@ mod large;
 pub use large::LargeSet;
 
 use crate::fragment::Fragmented;
+use crate::journal::Journaled;
+use crate::simd::KERNELS;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
@@ -254,6 +256,20 @@ impl<'a> SetRef<'a> {
         }
     }
 
+    /// Retains the `candidates`, which must be in ascending order, whose presence in the set equals `is_member`.
+    pub fn retain_integers(self, candidates: &mut Vec<i64>, is_member: bool) {
+        let SetRef::Ints(ints) = self else {
+            let mut digits = itoa::Buffer::new();
+            return candidates
+                .retain(|&one| self.contains(digits.format(one).as_bytes()) == is_member);
+        };
+        match ints.members() {
+            (2, bytes) => KERNELS.retain_members::<2>(candidates, bytes.as_chunks().0, is_member),
+            (4, bytes) => KERNELS.retain_members::<4>(candidates, bytes.as_chunks().0, is_member),
+            (_, bytes) => KERNELS.retain_members::<8>(candidates, bytes.as_chunks().0, is_member),
+        }
+    }
+
     /// Returns a lower bound on the next expiry, or `None` if no member expires.
     pub fn soonest(self) -> Option<Millis> {
         match self {
@@ -357,6 +373,20 @@ impl Value for Set {
     }
 
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
+        match &mut self.0 {
+            Form::Large(large) => Some(&mut **large),
+            Form::Ints(_) | Form::Packed(_) => None,
+        }
+    }
+
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        match &self.0 {
+            Form::Large(large) => Some(&**large),
+            Form::Ints(_) | Form::Packed(_) => None,
+        }
+    }
+
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         match &mut self.0 {
             Form::Large(large) => Some(&mut **large),
             Form::Ints(_) | Form::Packed(_) => None,

@@ -11,6 +11,7 @@ use crate::fragment::{
     CollectionHeader, Fragment, FragmentSink, FragmentSinks, Fragmented, Position, STEP_BYTES,
     STEP_MEMBERS,
 };
+use crate::journal::{Journal, Journaled};
 use crate::relocate::{self, NODE_ELEMENTS};
 use crate::sweep::Sweep;
 use base::Millis;
@@ -27,12 +28,34 @@ pub struct LargeSortedSet {
     sorted: SortedIndex,
     sweep: Sweep,
     sinks: FragmentSinks,
+    journal: Journal<Vec<PreviousMember>>,
+}
+
+/// The state of a member before a change.
+struct PreviousMember {
+    member: Box<[u8]>,
+    /// The score, or `None` if the member was absent.
+    score: Option<f64>,
+    expire_at: Option<Millis>,
+}
+
+impl PreviousMember {
+    fn of(member: &[u8], found: Option<&Entry<()>>) -> PreviousMember {
+        let (score, expire_at) =
+            (found.map(SortedIndex::score_of), found.and_then(Entry::expire_at));
+        PreviousMember { member: member.into(), score, expire_at }
+    }
 }
 
 impl Default for LargeSortedSet {
     fn default() -> LargeSortedSet {
         let (sweep, sinks) = (Sweep::default(), FragmentSinks::default());
-        LargeSortedSet { sorted: SortedIndex::new(KeyHash::of), sweep, sinks }
+        LargeSortedSet {
+            sorted: SortedIndex::new(KeyHash::of),
+            sweep,
+            sinks,
+            journal: Journal::default(),
+        }
     }
 }
 
@@ -52,6 +75,7 @@ impl LargeSortedSet {
     /// See [`SortedIndex::insert`].
     #[inline]
     pub(super) fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
+        self.record(member);
         if self.sinks.is_empty() {
             return self.sorted.insert(member, score);
         }
@@ -68,6 +92,7 @@ impl LargeSortedSet {
     /// See [`SortedIndex::remove`].
     #[inline]
     pub(super) fn remove(&mut self, member: &[u8]) -> Option<f64> {
+        self.record(member);
         if !self.sinks.is_empty() {
             self.save(member);
         }
@@ -78,6 +103,10 @@ impl LargeSortedSet {
     pub(super) fn remove_ranks(&mut self, ranks: Range<usize>) {
         if !self.sinks.is_empty() {
             self.sorted.entries(ranks.clone()).for_each(|entry| save(&self.sinks, entry));
+        }
+        if let Some(records) = self.journal.records() {
+            let entries = self.sorted.entries(ranks.clone());
+            records.extend(entries.map(|entry| PreviousMember::of(entry.key(), Some(entry))));
         }
         self.sorted.remove_ranks(ranks);
     }
@@ -102,6 +131,7 @@ impl LargeSortedSet {
 
     /// See [`SortedIndex::set_expire_at`].
     pub(super) fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
+        self.record(member);
         if !self.sinks.is_empty() {
             self.save(member);
         }
@@ -121,17 +151,26 @@ impl LargeSortedSet {
         buckets: usize,
         mut removed: impl FnMut(&[u8]),
     ) -> bool {
-        let LargeSortedSet { sorted, sweep, sinks } = self;
+        let LargeSortedSet { sorted, sweep, sinks, journal } = self;
         sweep.run(buckets, |cursor, tracker| {
             let expired = |entry: &Entry<()>| {
                 let expired = tracker.has_expired(entry.expire_at(), now);
                 if expired && !sinks.is_empty() {
                     save(sinks, entry);
                 }
+                if expired {
+                    journal.record(|| PreviousMember::of(entry.key(), Some(entry)));
+                }
                 expired
             };
             sorted.drain_where(cursor, expired, &mut removed)
         })
+    }
+
+    /// Records a member that is about to change in the journal.
+    #[inline]
+    fn record(&mut self, member: &[u8]) {
+        self.journal.record(|| PreviousMember::of(member, self.sorted.entry(member)));
     }
 
     /// Saves a member that is about to change.
@@ -150,6 +189,31 @@ fn save(sinks: &FragmentSinks, entry: &Entry<()>) {
 
 fn fragment(entry: &Entry<()>) -> Fragment<'_> {
     Fragment::Scored(entry.key(), SortedIndex::score_of(entry), entry.expire_at())
+}
+
+impl Journaled for LargeSortedSet {
+    fn is_recording(&self) -> bool {
+        self.journal.is_recording()
+    }
+
+    fn start_journal(&mut self) {
+        self.journal.start(Vec::new);
+    }
+
+    fn commit(&mut self) {
+        self.journal.finish();
+    }
+
+    fn roll_back(&mut self) {
+        for PreviousMember { member, score, expire_at } in self.journal.unwind() {
+            if let Some(score) = score {
+                self.insert(&member, score);
+                self.set_expire_at(&member, expire_at);
+            } else {
+                self.remove(&member);
+            }
+        }
+    }
 }
 
 impl Fragmented for LargeSortedSet {

@@ -12,6 +12,7 @@ pub use iter::ScoredMembers;
 pub use large::LargeSortedSet;
 
 use crate::fragment::Fragmented;
+use crate::journal::Journaled;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use std::cmp::Ordering;
@@ -160,10 +161,10 @@ impl SortedSet {
         let mut sizes = members.clone().map(|(member, _)| member.len());
         // Start with the large encoding if the result needs it, because packing loses the sign of zero.
         if sizes.clone().count() > limits.entries || sizes.any(|size| size > limits.value) {
-            set.enlarge();
-        }
-        for (member, score) in members {
-            set.insert(member, score, limits);
+            let large = set.enlarge();
+            members.for_each(|(member, score)| _ = large.insert(member, score));
+        } else {
+            members.for_each(|(member, score)| _ = set.insert(member, score, limits));
         }
         set
     }
@@ -408,6 +409,20 @@ impl Value for SortedSet {
     }
 
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
+        match &mut self.0 {
+            Form::Large(large) => Some(&mut **large),
+            Form::Packed(_) => None,
+        }
+    }
+
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        match &self.0 {
+            Form::Large(large) => Some(&**large),
+            Form::Packed(_) => None,
+        }
+    }
+
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         match &mut self.0 {
             Form::Large(large) => Some(&mut **large),
             Form::Packed(_) => None,

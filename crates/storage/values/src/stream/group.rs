@@ -4,6 +4,7 @@
 //! and the consumer's list contains the ID. The exception is an entry released by XNACK, which has no owner.
 
 use super::StreamId;
+use crate::journal::{Journal, Journaled};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -23,6 +24,21 @@ pub struct Group {
     consumers: BTreeMap<Arc<[u8]>, Consumer>,
     /// The number of releases so far.
     releases: u64,
+    journal: Journal<Vec<PreviousState>>,
+}
+
+/// The state of a part of a group before a change.
+#[derive(Debug)]
+enum PreviousState {
+    Counters {
+        last_id: StreamId,
+        entries_read: Option<u64>,
+        releases: u64,
+    },
+    Pending(StreamId, Option<Pending>),
+    /// A consumer that was created or removed. Its pending entries have their own records.
+    Consumer(Arc<[u8]>, Option<Consumer>),
+    ActiveAt(Box<[u8]>, Option<u64>),
 }
 
 /// An entry that was delivered but not acknowledged.
@@ -116,22 +132,26 @@ impl Group {
         let absent = !self.consumers.contains_key(name);
         if absent {
             self.consumers.insert(name.into(), Consumer::new(now_ms));
+            self.journal.record(|| PreviousState::Consumer(name.into(), None));
         }
         absent
     }
 
     /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
-        let consumer = self.consumers.remove(name)?;
-        for id in &consumer.pending {
-            self.pending.remove(id);
+        let (name, mut consumer) = self.consumers.remove_entry(name)?;
+        let ids = std::mem::take(&mut consumer.pending);
+        for &id in &ids {
+            self.acknowledge(id);
         }
-        Some(consumer.pending.len())
+        self.journal.record(|| PreviousState::Consumer(name, Some(consumer)));
+        Some(ids.len())
     }
 
     /// Sets the time at which a consumer last received an entry.
     pub fn set_active(&mut self, name: &[u8], at_ms: Option<u64>) {
         if let Some(consumer) = self.consumers.get_mut(name) {
+            self.journal.record(|| PreviousState::ActiveAt(name.into(), consumer.active_at_ms));
             consumer.active_at_ms = at_ms;
         }
     }
@@ -143,6 +163,7 @@ impl Group {
         let new =
             Pending { consumer: Arc::clone(name), delivered_at_ms, deliveries, released: None };
         let old = self.pending.insert(id, new);
+        self.journal.record(|| PreviousState::Pending(id, old.clone()));
         let old = old.filter(|old| *old.consumer != *consumer);
         if let Some(holder) = old.and_then(|old| self.consumers.get_mut(&old.consumer)) {
             holder.pending.remove(&id);
@@ -163,6 +184,7 @@ impl Group {
             released: NonZeroU64::new(self.releases),
         };
         self.pending.insert(id, pending);
+        self.journal.record(|| PreviousState::Pending(id, None));
     }
 
     /// Returns the IDs of the released entries, in the order of their release. O(pending entries).
@@ -179,6 +201,7 @@ impl Group {
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
             consumer.pending.remove(&id);
         }
+        self.journal.record(|| PreviousState::Pending(id, Some(pending)));
         true
     }
 
@@ -188,5 +211,45 @@ impl Group {
         names
             + self.consumers.len() * size_of::<(Arc<[u8]>, Consumer)>()
             + self.pending.len() * (size_of::<(StreamId, Pending)>() + size_of::<StreamId>())
+    }
+}
+
+impl Journaled for Group {
+    fn is_recording(&self) -> bool {
+        self.journal.is_recording()
+    }
+
+    fn start_journal(&mut self) {
+        let Group { last_id, entries_read, releases, .. } = *self;
+        self.journal.start(|| vec![PreviousState::Counters { last_id, entries_read, releases }]);
+    }
+
+    fn commit(&mut self) {
+        self.journal.finish();
+    }
+
+    fn roll_back(&mut self) {
+        for previous in self.journal.unwind() {
+            match previous {
+                PreviousState::Counters { last_id, entries_read, releases } => {
+                    (self.last_id, self.entries_read) = (last_id, entries_read);
+                    self.releases = releases;
+                }
+                PreviousState::Pending(id, pending) => {
+                    self.acknowledge(id);
+                    let Some(pending) = pending else { continue };
+                    let owner = self.consumers.get_mut(&pending.consumer);
+                    if let Some(owner) = owner.filter(|_| pending.released.is_none()) {
+                        owner.pending.insert(id);
+                    }
+                    self.pending.insert(id, pending);
+                }
+                PreviousState::Consumer(name, Some(consumer)) => {
+                    self.consumers.insert(name, consumer);
+                }
+                PreviousState::Consumer(name, None) => drop(self.consumers.remove(&name)),
+                PreviousState::ActiveAt(name, at_ms) => self.set_active(&name, at_ms),
+            }
+        }
     }
 }

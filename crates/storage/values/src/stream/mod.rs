@@ -7,6 +7,7 @@
 pub mod block;
 mod group;
 mod id;
+mod journal;
 mod producers;
 mod trim;
 
@@ -17,6 +18,8 @@ pub use id::StreamId;
 pub use producers::{Producers, Window, message_name};
 pub use trim::{Trim, TrimTo};
 
+use self::journal::{GroupChange, StreamJournal};
+use crate::journal::{Journal, Journaled};
 use crate::relocate::NODE_ELEMENTS;
 use crate::{Collection, Kind, Shared, Value};
 use std::collections::BTreeMap;
@@ -65,6 +68,7 @@ pub struct Stream {
     groups: BTreeMap<Box<[u8]>, Group>,
     /// The deduplication state, once the stream has had an idempotent producer or its own window.
     pub producers: Option<Box<Producers>>,
+    journal: Journal<StreamJournal>,
 }
 
 #[allow(clippy::len_without_is_empty, reason = "`Collection::is_empty` decides key deletion")]
@@ -154,11 +158,14 @@ impl Stream {
         };
         let (mut is_added, mut last_bytes) = (false, 0);
         if let Some(mut last) = self.blocks.last_entry() {
+            last_bytes = last.get().as_bytes().len();
+            let fits = last_bytes + size < bytes_max;
+            if let Some(journal) = self.journal.records().filter(|_| fits) {
+                journal.block_changes(*last.key(), last.get());
+            }
             let (first, pack) = (*last.key(), last.get_mut().make_mut());
-            last_bytes = pack.as_bytes().len();
             is_added = block::add(pack, first, id, pairs, |entries| {
-                last_bytes + size < bytes_max
-                    && (limits.block_entries == 0 || entries < limits.block_entries)
+                fits && (limits.block_entries == 0 || entries < limits.block_entries)
             });
             if is_added {
                 self.block_bytes += pack.as_bytes().len() - last_bytes;
@@ -170,7 +177,10 @@ impl Stream {
             // Preallocate the size of the previous block.
             let pack = block::begin(pairs, last_bytes);
             self.block_bytes += pack.as_bytes().len();
-            self.blocks.insert(id, pack.into());
+            let old = self.blocks.insert(id, pack.into());
+            if let Some(journal) = self.journal.records() {
+                journal.block_replaced(id, old);
+            }
         }
         if self.len == 0 {
             self.first_id = id;
@@ -190,6 +200,9 @@ impl Stream {
         let block = Block::of(first, last.get().view());
         if block.and_then(Block::last_id).is_none_or(|last| last <= id) {
             return;
+        }
+        if let Some(journal) = self.journal.records() {
+            journal.block_changes(first, last.get());
         }
         let pack = last.get_mut().make_mut();
         block::drop_tombstones_above(pack, first, id);
@@ -240,9 +253,11 @@ impl Stream {
         };
         let before = pack.as_bytes().len();
         if block.count == 1 {
-            self.blocks.remove(&first);
-            self.block_bytes -= before;
+            self.remove_block(first);
         } else {
+            if let Some(journal) = self.journal.records() {
+                journal.block_changes(first, pack);
+            }
             let (location, counts) = (entry.location(), (block.count, block.deleted));
             block::mark_all_deleted(pack.make_mut(), &[location], counts);
             self.block_bytes = self.block_bytes - before + pack.as_bytes().len();
@@ -253,6 +268,14 @@ impl Stream {
             self.find_first();
         }
         true
+    }
+
+    fn remove_block(&mut self, first: StreamId) {
+        let old = self.blocks.remove(&first);
+        self.block_bytes -= old.as_ref().map_or(0, |pack| pack.as_bytes().len());
+        if let Some(journal) = self.journal.records() {
+            journal.block_replaced(first, old);
+        }
     }
 
     fn find_first(&mut self) {
@@ -277,8 +300,14 @@ impl Stream {
 
     /// Acknowledges an entry in every group. Returns the names of the groups in which it was pending.
     pub fn acknowledge_everywhere(&mut self, id: StreamId) -> Vec<Box<[u8]>> {
-        let groups = self.groups.iter_mut();
-        groups.filter_map(|(name, group)| group.acknowledge(id).then(|| name.clone())).collect()
+        let holders = self.groups.iter().filter(|(_, group)| group.pending().contains_key(&id));
+        let names: Vec<_> = holders.map(|(name, _)| name.clone()).collect();
+        for name in &names {
+            if let Some(group) = self.group_mut(name) {
+                group.acknowledge(id);
+            }
+        }
+        names
     }
 
     /// Returns whether any group has yet to read or acknowledge an entry.
@@ -288,7 +317,11 @@ impl Stream {
 
     /// Looks up a group by name for modification.
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
-        self.groups.get_mut(name)
+        let group = self.groups.get_mut(name)?;
+        if let Some(journal) = self.journal.records() {
+            journal.group_changes(name, group);
+        }
+        Some(group)
     }
 
     /// Adds a group. Returns false if the name is already in use.
@@ -296,13 +329,20 @@ impl Stream {
         let absent = !self.groups.contains_key(name);
         if absent {
             self.groups.insert(name.into(), group);
+            if let Some(journal) = self.journal.records() {
+                journal.group_changed(name, GroupChange::Added);
+            }
         }
         absent
     }
 
     /// Removes a group. Returns false if it does not exist.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        self.groups.remove(name).is_some()
+        let Some(group) = self.groups.remove(name) else { return false };
+        if let Some(journal) = self.journal.records() {
+            journal.group_changed(name, GroupChange::Removed(group));
+        }
+        true
     }
 
     /// Returns whether an entry with ID `from` or higher was explicitly deleted.
@@ -350,7 +390,7 @@ impl Stream {
         let counts = group.last_id >= self.first_id && !self.was_deleted_from(group.last_id);
         let counted = group.entries_read.filter(|_| counts).map(|read| read.saturating_add(1));
         let read = counted.or_else(|| self.added_up_to(id)).map(|read| read.min(COUNT_MAX));
-        if let Some(group) = self.groups.get_mut(name) {
+        if let Some(group) = self.group_mut(name) {
             group.last_id = id;
             group.entries_read = read;
         }
@@ -417,6 +457,14 @@ impl Value for Box<Stream> {
 
     fn heap_bytes(&self) -> usize {
         size_of::<Stream>() + (**self).heap_bytes()
+    }
+
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        self.has_cheap_journal().then_some(&**self)
+    }
+
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
+        self.has_cheap_journal().then_some(&mut **self)
     }
 
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {

@@ -97,13 +97,13 @@ impl Stream {
     /// Trims the stream and returns the number of entries removed. O(blocks removed), plus one block.
     pub fn trim(&mut self, trim: Trim) -> u64 {
         let mut gone = 0;
-        while let Some(first) = self.blocks.first_entry() {
-            let Some(block) = Block::of(*first.key(), first.get().view()) else { break };
+        while let Some((&first, pack)) = self.blocks.first_key_value() {
+            let Some(block) = Block::of(first, pack.view()) else { break };
             let count = block.count as u64;
             match next_step(block, self.len, gone, trim) {
                 Step::Stop => break,
                 Step::Whole => {
-                    self.block_bytes -= first.remove().as_bytes().len();
+                    self.remove_block(first);
                     self.len -= count;
                     gone += count;
                 }
@@ -138,9 +138,11 @@ impl Stream {
         let (count, deleted) = (block.count, block.deleted);
         if locations.len() == count {
             // Only tombstones remain, with higher IDs than the trimmed entries.
-            first.remove();
-            self.block_bytes -= before;
+            self.remove_block(at);
         } else {
+            if let Some(journal) = self.journal.records() {
+                journal.block_changes(at, first.get());
+            }
             block::mark_all_deleted(first.get_mut().make_mut(), &locations, (count, deleted));
             self.block_bytes = self.block_bytes - before + first.get().as_bytes().len();
         }

@@ -7,6 +7,7 @@
 use crate::fragment::{
     CHUNK_BYTES, CollectionHeader, Fragment, FragmentSinks, Fragmented, Position, STEP_BYTES,
 };
+use crate::journal::{COPIED_BYTES_MAX, Journal, Journaled};
 use crate::{Kind, Value};
 use std::mem;
 use std::ops::{Deref, Range};
@@ -15,9 +16,9 @@ use structures::Mover;
 /// A string in a separate allocation.
 #[derive(Debug)]
 pub enum RawString {
-    /// No scan is saving the string.
+    /// No scan is saving the string, and it has no journal.
     Plain(Vec<u8>),
-    /// A scan is saving the string, or did so recently.
+    /// A scan is saving the string or its journal is recording, or that was recently the case.
     Chunked(Box<Chunked>),
 }
 
@@ -28,6 +29,15 @@ pub struct Chunked {
     sinks: FragmentSinks,
     /// The epoch of each chunk. Chunks that were appended later have no epoch yet and are newer than every sink.
     epochs: Vec<u32>,
+    journal: Journal<Vec<PreviousBytes>>,
+}
+
+/// The length of a string before a change, and the bytes at `start` that the change may overwrite.
+#[derive(Debug)]
+struct PreviousBytes {
+    len: usize,
+    start: usize,
+    bytes: Box<[u8]>,
 }
 
 static NO_SINKS: FragmentSinks = FragmentSinks::none();
@@ -37,10 +47,11 @@ impl RawString {
     #[inline]
     pub fn change(&mut self, changes: Range<usize>) -> &mut Vec<u8> {
         if let RawString::Chunked(chunked) = self {
-            if chunked.sinks.is_empty() {
-                *self = RawString::Plain(mem::take(&mut chunked.bytes));
-            } else {
+            chunked.record(&changes);
+            if !chunked.sinks.is_empty() {
                 chunked.save(changes);
+            } else if !chunked.journal.is_recording() {
+                *self = RawString::Plain(mem::take(&mut chunked.bytes));
             }
         }
         match self {
@@ -75,6 +86,16 @@ impl RawString {
 }
 
 impl Chunked {
+    /// Records the range `changes`, which is about to change, in the journal.
+    fn record(&mut self, changes: &Range<usize>) {
+        self.journal.record(|| {
+            let len = self.bytes.len();
+            let start = changes.start.min(len);
+            let bytes = self.bytes.get(start..changes.end.min(len)).unwrap_or_default().into();
+            PreviousBytes { len, start, bytes }
+        });
+    }
+
     /// Assigns an epoch to chunks that were appended after the newest sink was attached.
     fn fit(&mut self) {
         let chunks = self.bytes.len().div_ceil(CHUNK_BYTES);
@@ -109,6 +130,33 @@ impl Chunked {
         }
         *position = Position::Cursor(end as u64);
         end < self.epochs.len()
+    }
+}
+
+impl Journaled for RawString {
+    fn is_recording(&self) -> bool {
+        matches!(self, RawString::Chunked(chunked) if chunked.journal.is_recording())
+    }
+
+    fn start_journal(&mut self) {
+        self.chunked_mut().journal.start(Vec::new);
+    }
+
+    fn commit(&mut self) {
+        if let RawString::Chunked(chunked) = self {
+            chunked.journal.finish();
+        }
+    }
+
+    fn roll_back(&mut self) {
+        let RawString::Chunked(chunked) = self else { return };
+        // Scans have already received every chunk that changed.
+        for PreviousBytes { len, start, bytes } in chunked.journal.unwind() {
+            chunked.bytes.resize(len, 0);
+            if let Some(target) = chunked.bytes.get_mut(start..start + bytes.len()) {
+                target.copy_from_slice(&bytes);
+            }
+        }
     }
 }
 
@@ -161,6 +209,14 @@ impl Value for RawString {
         Some(self)
     }
 
+    fn journaled(&self) -> Option<&dyn Journaled> {
+        (self.is_recording() || self.len() > COPIED_BYTES_MAX).then_some(self)
+    }
+
+    fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
+        self.journaled().is_some().then_some(self)
+    }
+
     fn relocate(&mut self, _: u128, _: usize, mover: &mut Mover) -> u128 {
         match self {
             RawString::Plain(bytes) => mover.vec(bytes),
@@ -179,8 +235,9 @@ impl Drop for Chunked {
         if !self.sinks.is_empty() {
             self.fit();
             let (bytes, epochs) = (mem::take(&mut self.bytes), mem::take(&mut self.epochs));
+            let journal = Journal::default();
             self.sinks.transfer(|sinks| {
-                Box::new(RawString::Chunked(Box::new(Chunked { bytes, sinks, epochs })))
+                Box::new(RawString::Chunked(Box::new(Chunked { bytes, sinks, epochs, journal })))
             });
         }
     }

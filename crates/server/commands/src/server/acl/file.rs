@@ -46,7 +46,7 @@ fn load(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     path(cx)?;
     let loaded = cx.node.connections().accounts.configured(&*cx.node.persistence().disk);
     let loaded = loaded.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
-    users::replace(cx, &loaded);
+    users::replace(cx, loaded);
     cx.reply.ok();
     Ok(())
 }

@@ -12,7 +12,7 @@ pub(super) const SETUSER: Command = Command {
     spec: CommandSpec {
         name: "setuser",
         summary: "Creates a user or applies rules to an existing one.",
-        complexity: "O(N) in the rules and connections.",
+        complexity: "O(N) in the rules, and in the connections if the user has any.",
         args: &[USERNAME, Arg::bytes("rule").optional().multiple()],
         secrets: &Secrets::From(2),
         reply: &[ReplyShape::Status("OK")],
@@ -27,7 +27,7 @@ pub(super) const DELUSER: Command = Command {
     spec: CommandSpec {
         name: "deluser",
         summary: "Deletes users and closes their connections.",
-        complexity: "O(N) in the connections.",
+        complexity: "O(N) in the usernames, and in the connections if the users have any.",
         args: &[USERNAME.multiple()],
         reply: &[ReplyShape::Integer("The number of users deleted.")],
         ..EXCLUSIVE
@@ -83,29 +83,41 @@ pub(super) const USERS: Command = Command {
 fn set_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
     let rules: Vec<&[u8]> = args.arguments().collect();
-    let (accounts, mut users) =
-        (&cx.node.connections().accounts, cx.node.connections().accounts.users());
-    users
-        .set(name, &rules, &accounts.rule_context())
+    let context = cx.node.connections().accounts.rule_context();
+    change(cx, &[name], |users| users.set(name, &rules, &context))?
         .map_err(|error| CommandError::Text(format!("ERR {error}")))?;
-    replace(cx, &users);
     cx.reply.ok();
     Ok(())
 }
 
 fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    if args.arguments().any(|name| name == acl::DEFAULT) {
+    let names: Vec<&[u8]> = args.arguments().collect();
+    if names.contains(&acl::DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
     }
-    let mut users = cx.node.connections().accounts.users();
-    let deleted = args.arguments().filter(|name| users.remove(name)).count();
-    replace(cx, &users);
+    let deleted =
+        change(cx, &names, |users| names.iter().filter(|name| users.remove(name)).count())?;
     cx.reply.integer(i64::try_from(deleted).unwrap_or(i64::MAX));
     Ok(())
 }
 
+/// Changes the users in `names` and closes the connections that are no longer authorized.
+fn change<T>(
+    cx: &mut Context<'_>,
+    names: &[&[u8]],
+    edit: impl FnOnce(&mut Users) -> T,
+) -> Result<T, CommandError> {
+    // The flags of these commands guarantee exclusive access.
+    let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
+    let (result, to_close) = engine::connections::users::change(cx.node, names, exclusive, edit);
+    for client in to_close {
+        client::close(cx, &client);
+    }
+    Ok(result)
+}
+
 /// Replaces all users with `users` and closes the connections that are no longer authorized.
-pub(super) fn replace(cx: &mut Context<'_>, users: &Users) {
+pub(super) fn replace(cx: &mut Context<'_>, users: Users) {
     // The flags of these commands guarantee exclusive access.
     let Some(exclusive) = cx.exclusive else { return };
     for client in engine::connections::users::replace(cx.node, users, exclusive) {

@@ -109,11 +109,11 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
         }
         Action::DefaultPassword => {
             if let Some(exclusive) = cx.exclusive {
-                let mut users = node.connections().accounts.users();
                 let rule_context = node.connections().accounts.rule_context();
-                users.set_default_password(&settings.requirepass.get(), &rule_context);
                 // No user loses a permission, so no connection needs to be closed.
-                engine::connections::users::replace(node, &users, exclusive);
+                engine::connections::users::change(node, &[acl::DEFAULT], exclusive, |users| {
+                    users.set_default_password(&settings.requirepass.get(), &rule_context);
+                });
             }
         }
         Action::Gates => {

@@ -3,14 +3,13 @@
 use super::cpu::Times;
 use base::{HostPort, Millis, RunId};
 use engine::Node;
-use engine::connections::client::ClientInfo;
+use engine::connections::client::Clients;
 use engine::memory::evict::not_counted;
 use engine::memory::usage::used_memory;
 use engine::role::replication::{Link, ReplicaRow};
 use engine::services::ClusterService;
 use psync::history::History;
 use std::cell::OnceCell;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The maximum number of attempts to read the two memory counters consistently.
@@ -23,7 +22,6 @@ pub(in crate::server) struct InfoContext<'a> {
     pub(in crate::server) now: Millis,
     memory: OnceCell<Memory>,
     replication: OnceCell<ReplicationFacts>,
-    clients: OnceCell<Vec<Arc<ClientInfo>>>,
     times: OnceCell<Times>,
 }
 
@@ -37,7 +35,7 @@ pub(in crate::server) struct Memory {
     pub(in crate::server) active: u64,
     pub(in crate::server) resident: u64,
     pub(in crate::server) total_system: u64,
-    /// Client buffers, excluding replicas, which read from the replication log.
+    /// The memory of connections, excluding replicas, which read from the replication log.
     pub(in crate::server) clients: u64,
     /// The replication log and the output buffers of replicas.
     pub(in crate::server) log: u64,
@@ -66,7 +64,6 @@ impl<'a> InfoContext<'a> {
             now: base::clock::monotonic(),
             memory: OnceCell::new(),
             replication: OnceCell::new(),
-            clients: OnceCell::new(),
             times: OnceCell::new(),
         }
     }
@@ -93,8 +90,6 @@ impl<'a> InfoContext<'a> {
             let bytes = |read: Result<usize, tikv_jemalloc_ctl::Error>| {
                 read.map_or(0, |bytes| bytes as u64)
             };
-            let is_replica = |client: &&Arc<ClientInfo>| client.replica.load(Ordering::Relaxed);
-            let clients = self.clients().iter().filter(|client| !is_replica(client));
             let log = self.node.role().log.memory() as u64;
             let backlog = self.node.role().log.backlog().map_or(0, |window| window.capacity);
             let replicas = self.node.role().log.lag_bytes().saturating_sub(backlog).min(log);
@@ -107,7 +102,7 @@ impl<'a> InfoContext<'a> {
                 active: bytes(tikv_jemalloc_ctl::stats::active::read()),
                 resident: bytes(tikv_jemalloc_ctl::stats::resident::read()),
                 total_system: total_system_bytes(),
-                clients: clients.map(|client| buffer_bytes(client)).sum(),
+                clients: self.clients().memory() as u64,
                 log: log + buffers,
                 replicas: replicas + buffers,
             }
@@ -132,20 +127,14 @@ impl<'a> InfoContext<'a> {
         })
     }
 
-    pub(in crate::server) fn clients(&self) -> &[Arc<ClientInfo>] {
-        self.clients.get_or_init(|| self.node.connections().clients.all())
+    pub(in crate::server) fn clients(&self) -> &Clients {
+        &self.node.connections().clients
     }
 
     /// Returns the uptime in seconds.
     pub(in crate::server) fn uptime_s(&self) -> u64 {
         self.now.since(self.node.process().started).0 / 1000
     }
-}
-
-/// Returns the size of a client's buffers in bytes.
-fn buffer_bytes(client: &ClientInfo) -> u64 {
-    let counters = [&client.query_buffer, &client.query_buffer_free, &client.output_bytes];
-    counters.iter().map(|bytes| bytes.load(Ordering::Relaxed) as u64).sum()
 }
 
 /// Returns the resident set size, or 0 if the system does not report it.

@@ -53,7 +53,7 @@ const FINDINGS: &[Finding] = &[
     },
     Finding {
         holds: |info, memory| {
-            memory.clients / (info.clients().len() as u64).max(1) > CLIENT_BYTES_LARGE
+            memory.clients / (info.clients().count() as u64).max(1) > CLIENT_BYTES_LARGE
         },
         name: "Big client buffers",
         text: "Client buffers are large on average. Use CLIENT LIST to find the clients, and limit the buffers with \

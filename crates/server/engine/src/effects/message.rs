@@ -1,0 +1,66 @@
+//! The messages of PUBLISH and SPUBLISH.
+//!
+//! A message that was delivered cannot be rolled back, so speculative execution only counts the receivers, and the
+//! message is sent with the other effects.
+
+use super::Effects;
+use crate::node::Node;
+use base::HELLO_CHANNEL;
+use cluster::wire::Publication;
+
+/// A Pub/Sub message from a client.
+#[derive(Clone, Copy, Debug)]
+pub struct Message<'a> {
+    /// Whether the channel is a shard channel.
+    pub is_sharded: bool,
+    /// The channel.
+    pub channel: &'a [u8],
+    /// The payload.
+    pub payload: &'a [u8],
+}
+
+impl<'a> Message<'a> {
+    pub(super) fn of(publication: &'a Publication) -> Message<'a> {
+        let Publication { is_sharded, channel, message } = publication;
+        Message { is_sharded: *is_sharded, channel, payload: message }
+    }
+
+    /// Returns whether the message reaches other nodes. Sentinel hellos do not, so a primary that was replaced while
+    /// paused logs nothing that its successor does not have.
+    pub fn is_propagated(self) -> bool {
+        self.is_sharded || self.channel != HELLO_CHANNEL.as_bytes()
+    }
+
+    fn to_publication(self) -> Publication {
+        let (channel, message) = (self.channel.to_vec(), self.payload.to_vec());
+        Publication { is_sharded: self.is_sharded, channel, message }
+    }
+
+    /// Sends the message to this node's subscribers and over the cluster bus. Returns the number of local receivers.
+    pub(super) fn send(self, node: &Node) -> usize {
+        let connections = node.connections();
+        let receivers = if self.is_sharded {
+            node.publish_to_shard(self.channel, self.payload)
+        } else {
+            connections.pubsub.publish(&connections.loops, self.channel, self.payload)
+        };
+        if node.settings().cluster_enabled.get()
+            && self.is_propagated()
+            && let Some(cluster) = node.services().cluster()
+        {
+            cluster.publish(self.to_publication());
+        }
+        receivers
+    }
+}
+
+impl Effects {
+    /// Publishes `message`, at the commit if execution is speculative. Returns the number of receivers on this node.
+    pub fn publish_message(&mut self, node: &Node, message: Message<'_>) -> usize {
+        if !self.is_speculative {
+            return message.send(node);
+        }
+        self.messages.push((self.events.len(), message.to_publication()));
+        node.connections().pubsub.receivers(message.channel, message.is_sharded)
+    }
+}
