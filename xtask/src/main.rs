@@ -82,6 +82,7 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
                   [--window 2500] [--keys 1000000]
                                  runs Redoubt and Redis alternately on one core and measures the CPU time
                                  per GET and SET, or one of:
+    --broad [--only NAME,...]    every command group, scripts and BullMQ, next to Redis 8.8 and Valkey 9.1
     --commands                   commands of the other data types
     --scripts                    scripts
     --drivers                    epoll and io_uring

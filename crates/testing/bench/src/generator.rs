@@ -245,7 +245,10 @@ pub fn fill_with(port: u16, template: &Template, count: u64) -> Outcome {
 }
 
 /// Returns a non-blocking connection to the server at `port`.
-fn connect(port: u16, tls: Option<&Connector>) -> Outcome<Socket> {
+///
+/// # Errors
+/// Returns an error if the connection fails.
+pub fn connect(port: u16, tls: Option<&Connector>) -> Outcome<Socket> {
     let mut socket = Socket::connect(&Address::tcp("127.0.0.1", port), None)?;
     if let Some(connector) = tls {
         socket = connector.connect(socket, None)?;

@@ -87,7 +87,7 @@ fn connect(port: u16, count: usize) -> Outcome<Vec<TcpStream>> {
 }
 
 /// Raises the open file limit of this process and its children to the hard limit.
-fn raise_limit() -> Outcome {
+pub(crate) fn raise_limit() -> Outcome {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
         .during(|| "raise the open file limit".to_owned())

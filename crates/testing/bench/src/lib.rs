@@ -9,6 +9,7 @@
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
 
+mod broad;
 mod client_latency;
 mod comparisons;
 mod document;
@@ -79,7 +80,7 @@ pub struct BenchContext<'a> {
     pub plan: Plan,
     /// The number of idle connections.
     pub idle: usize,
-    /// A substring that selects datasets by name.
+    /// A substring that selects datasets or workloads by name.
     pub only: String,
     /// The directory for the servers' files.
     pub directory: PathBuf,
@@ -95,8 +96,9 @@ struct Benchmark {
 }
 
 /// All benchmarks. The first is the default.
-const BENCHMARKS: [Benchmark; 20] = [
+const BENCHMARKS: [Benchmark; 21] = [
     Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
+    Benchmark { name: "broad", keys: 100_000, run: broad::measure },
     Benchmark { name: "commands", keys: 1_000_000, run: comparisons::commands },
     Benchmark { name: "scripts", keys: 1_000_000, run: comparisons::scripts },
     Benchmark { name: "long-script", keys: 0, run: long_script::measure },
@@ -146,7 +148,9 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let redoubt = Program::chosen(path.as_deref(), &kind)?;
     let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
-    programs.push(("Redis 7.0.15".to_owned(), Program::redis()?));
+    if measure.name != "broad" {
+        programs.push(("Redis 7.0.15".to_owned(), Program::redis()?));
+    }
     if let Some(path) = against {
         programs.push((path.clone(), Program::at(Kind::Redis, Path::new(&path))?));
     }
@@ -164,7 +168,12 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
 
 fn plan(arguments: &mut Arguments, measure: &Benchmark) -> Outcome<Plan> {
     let quick = arguments.flag("--quick");
-    let (rounds, window_ms) = if quick { (5, 400) } else { (25, 500) };
+    let (rounds, window_ms) = match (measure.name, quick) {
+        ("broad", true) => (3, 100),
+        ("broad", false) => (5, 200),
+        (_, true) => (5, 400),
+        (_, false) => (25, 500),
+    };
     let keys = if quick { measure.keys.min(QUICK_KEYS) } else { measure.keys };
     let plan = Plan {
         rounds: arguments.number("--rounds", rounds)?,

@@ -161,7 +161,7 @@ pub fn median(values: &[f64]) -> f64 {
 }
 
 /// Returns the quartile `number` of `values`.
-fn quartile(values: &[f64], number: usize) -> f64 {
+pub fn quartile(values: &[f64], number: usize) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     sorted.get(sorted.len() * number / 4).copied().unwrap_or(f64::NAN)

@@ -1,0 +1,168 @@
+//! `cargo xtask bench --broad`: compares the CPU time of every command group with Redis 8.8 and Valkey 9.1.
+//!
+//! Each workload gets new servers, which take turns on one CPU. The result is one table, in which each ratio is relative
+//! to the peer that is faster on that workload.
+
+mod cases;
+mod driver;
+mod notation;
+
+use self::cases::{Case, Traffic};
+use self::driver::Driver;
+use super::report::{Sample, check_target, float, head, median, quartile};
+use super::server::{self, Server, ServerConfig};
+use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
+use harness::failure::{During, Outcome, ensure};
+use harness::program::Program;
+use harness::setup::peers::Peer;
+use harness::verdicts::Verdicts;
+use std::fmt::Write;
+
+/// The labels of the servers, in the order of the table's columns.
+const LABELS: [&str; 3] = ["Redoubt", "Redis 8.8", "Valkey 9.1"];
+/// The target for the geometric mean of the ratios.
+const MEAN_RATIO_MAX: f64 = 0.70;
+/// The target for the worst ratio.
+const WORST_RATIO_MAX: f64 = 1.05;
+/// The target for the throughput of `BullMQ`, relative to Redis 8.8.
+const BULLMQ_SPEEDUP_MIN: f64 = 1.2;
+
+/// The result of one workload.
+struct Row {
+    name: String,
+    /// The CPU time per operation on each server, in microseconds, or `None` if the server lacks a command.
+    cpu_us: [Option<f64>; 3],
+}
+
+impl Row {
+    /// Returns Redoubt's CPU time relative to that of the faster peer.
+    fn ratio(&self) -> f64 {
+        let [own, peers @ ..] = self.cpu_us;
+        own.unwrap_or(f64::NAN) / peers.into_iter().flatten().fold(f64::NAN, f64::min)
+    }
+}
+
+/// Runs the benchmark, checks the targets and returns the report.
+///
+/// # Errors
+/// Returns an error if `--only` matches no workload, or a server fails to start or rejects a command.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let selected: Vec<_> = cases::all().filter(|(name, _)| is_selected(name, &with.only)).collect();
+    ensure(!selected.is_empty(), || format!("--only {} matches no workload", with.only))?;
+    super::idle::raise_limit()?;
+    let (redis, valkey) = (Peer::Redis8.program()?, Peer::Valkey9.program()?);
+    let programs = [&with.programs[REDOUBT].1, &redis, &valkey];
+    let (mut rows, mut rates) = (Vec::new(), String::new());
+    for (name, case) in selected {
+        let samples = measure_case(with, programs, case).during(|| name.clone())?;
+        let each = |server: usize, metric: fn(&Sample) -> f64| -> Vec<f64> {
+            samples[server].iter().map(metric).collect()
+        };
+        if matches!(case.traffic, Traffic::BullMq(_)) {
+            let [own, redis] = [0, 1].map(|server| median(&each(server, Sample::rate)));
+            let _ = write!(
+                rates,
+                "\n{name}: {own:.0} jobs per second, against {redis:.0} on Redis 8.8.\n"
+            );
+            let verdict = ensure(own >= BULLMQ_SPEEDUP_MIN * redis, || {
+                format!("measured {:.2}", own / redis)
+            });
+            verdicts.outcome(
+                &format!("{name}: throughput ratio at least {BULLMQ_SPEEDUP_MIN}"),
+                verdict,
+            );
+        }
+        let cpu_us = [0, 1, 2].map(|server| {
+            Some(quartile(&each(server, Sample::cpu_us), 1)).filter(|us| !us.is_nan())
+        });
+        let row = Row { name, cpu_us };
+        eprintln!("{:.2} {}", row.ratio(), row.name);
+        rows.push(row);
+    }
+    rows.sort_by(|one, other| other.ratio().total_cmp(&one.ratio()));
+    check_target(verdicts, "broad: worst ratio", rows[0].ratio(), WORST_RATIO_MAX);
+    if with.only.is_empty() {
+        check_target(verdicts, "broad: geometric mean", geometric_mean(&rows), MEAN_RATIO_MAX);
+    }
+    Ok(head(with.argv, with.plan, "One event loop on one CPU") + &table(&rows) + &rates)
+}
+
+/// Returns whether `name` contains one of the comma-separated parts of `only`, ignoring case.
+fn is_selected(name: &str, only: &str) -> bool {
+    only.to_lowercase().split(',').any(|part| name.to_lowercase().contains(part))
+}
+
+/// Returns the samples of each server. A peer that lacks a command has none.
+fn measure_case(
+    with: &BenchContext<'_>,
+    programs: [&Program; 3],
+    case: &Case,
+) -> Outcome<[Vec<Sample>; 3]> {
+    let mut running = Vec::new();
+    for (index, (label, program)) in LABELS.into_iter().zip(programs).enumerate() {
+        let mut config = ServerConfig::new(label, program, SERVER_CPU);
+        config.settings.push(format!("maxclients {}", with.idle + 1_000));
+        let mut server = Server::start(config, &with.directory.join(index.to_string()))?;
+        server::pin(GENERATOR_CPU)?;
+        if index == REDOUBT || driver::is_supported(server.port(), case)? {
+            let driver = Driver::new(server.port(), case, with).during(|| label.to_owned())?;
+            server.pause()?;
+            running.push((index, server, driver));
+        }
+    }
+    let mut samples = [const { Vec::new() }; 3];
+    for _ in 0..with.plan.rounds {
+        for (index, server, driver) in &mut running {
+            server.resume();
+            samples[*index]
+                .push(driver.measure(server, with.plan).during(|| server.label.clone())?);
+            server.pause()?;
+        }
+        running.rotate_left(1);
+    }
+    Ok(samples)
+}
+
+fn geometric_mean(rows: &[Row]) -> f64 {
+    (rows.iter().map(|row| row.ratio().ln()).sum::<f64>() / float(rows.len() as u64)).exp()
+}
+
+fn table(rows: &[Row]) -> String {
+    let slower = rows.iter().filter(|row| row.ratio() > 1.0).count();
+    let mut text = format!(
+        "\nCPU time per operation in µs, and its ratio to that of the faster peer. Geometric mean: **{:.2}**. \
+         Redoubt is slower on {slower} of {} workloads.\n\n| Workload | {} | Ratio |\n|---|--:|--:|--:|--:|\n",
+        geometric_mean(rows),
+        rows.len(),
+        LABELS.join(" | ")
+    );
+    for row in rows {
+        let times = row.cpu_us.map(|us| us.map_or("unsupported".into(), |us| format!("{us:.2}")));
+        let _ = writeln!(text, "| {} | {} | {:.2} |", row.name, times.join(" | "), row.ratio());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ratios_are_relative_to_the_faster_peer() {
+        let rows = [
+            Row { name: "A".into(), cpu_us: [Some(4.0), Some(8.0), Some(2.0)] },
+            Row { name: "B".into(), cpu_us: [Some(1.0), Some(8.0), None] },
+        ];
+        let text = table(&rows);
+        assert!(text.contains("Geometric mean: **0.50**. Redoubt is slower on 1 of 2"), "{text}");
+        assert!(
+            text.contains("| A | 4.00 | 8.00 | 2.00 | 2.00 |\n| B | 1.00 | 8.00 | unsupported |")
+        );
+    }
+
+    #[test]
+    fn workloads_are_selected_by_parts_of_their_names() {
+        assert!(is_selected("Hash: HGET", "") && is_selected("Hash: HGET", "list,hget"));
+        assert!(!is_selected("Hash: HGET", "list,hset"));
+    }
+}
