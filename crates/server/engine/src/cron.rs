@@ -5,6 +5,9 @@ use crate::node::Node;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// How often an idle node reads the allocator's statistics, in microseconds. They are the most expensive part of a tick.
+const IDLE_MEMORY_AGE_US: u64 = 1_000_000;
+
 /// Updates derived state, rates and memory usage.
 pub fn tick(node: &Arc<Node>) {
     if node.debug().cron_paused.load(Ordering::Relaxed) {
@@ -21,6 +24,9 @@ pub fn tick(node: &Arc<Node>) {
     node.role().fence.report(now, !node.role().replication.is_replica());
     node.telemetry().stats.sample(now);
     node.connections().clients.totals().tick(now);
+    if is_idle(node) && node.memory().usage.age_us() < IDLE_MEMORY_AGE_US {
+        return defrag::pass::tick(node);
+    }
     let used = node.memory().usage.confirm();
     node.telemetry().stats.peak_memory.fetch_max(used.unsigned_abs(), Ordering::Relaxed);
     defrag::pass::tick(node);
@@ -28,4 +34,13 @@ pub fn tick(node: &Arc<Node>) {
     if limit > 0 && used > limit && node.expires() {
         node.memory().usage.evicting.store(true, Ordering::Relaxed);
     }
+}
+
+/// Returns whether the node has received nothing recently, and neither eviction nor defragmentation is enabled.
+fn is_idle(node: &Node) -> bool {
+    let (settings, stats) = (node.settings(), &node.telemetry().stats);
+    settings.maxmemory.get() == 0
+        && !settings.activedefrag.get()
+        && stats.rate(|rates| &rates.bytes_in) == 0
+        && stats.rate(|rates| &rates.repl_bytes_in) == 0
 }

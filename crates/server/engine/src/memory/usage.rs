@@ -145,11 +145,15 @@ impl MemoryUsage {
         used
     }
 
+    /// Returns the time since the last [`MemoryUsage::confirm`], in microseconds.
+    pub(crate) fn age_us(&self) -> u64 {
+        base::clock::monotonic_us().saturating_sub(self.confirmed_us.load(Ordering::Relaxed))
+    }
+
     /// Like [`MemoryUsage::publish`], but reads the allocator's total if the last one is old or `not_counted` has dropped
     /// since. The thread that freed the difference may not have published it yet.
     pub fn recent(&self, not_counted: u64) -> i64 {
-        let age =
-            base::clock::monotonic_us().saturating_sub(self.confirmed_us.load(Ordering::Relaxed));
+        let age = self.age_us();
         let before = self.not_counted.load(Ordering::Relaxed);
         let is_confirmed = age <= CONFIRMED_US && not_counted + NOT_COUNTED_STEP_BYTES >= before;
         if !is_confirmed || not_counted > before {
