@@ -3,6 +3,12 @@
 
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rand_xoshiro::rand_core::{Rng, SeedableRng};
+use std::cell::RefCell;
+
+thread_local! {
+    /// The source of the seeds for [`Random::for_sampling`].
+    static SEEDS: RefCell<Random> = RefCell::new(Random::from_system());
+}
 
 /// A seeded generator. The same seed produces the same sequence on every host and in every version.
 #[derive(Clone, Debug)]
@@ -17,6 +23,13 @@ impl Random {
     /// Creates a generator seeded by the operating system.
     pub fn from_system() -> Random {
         Random::from_seed(system_u64())
+    }
+
+    /// Creates a generator without a system call, for commands that select random elements. Its output is predictable
+    /// from that of the thread's other such generators, so it must not be used for identifiers or secrets.
+    pub fn for_sampling() -> Random {
+        let seed = crate::simulation::next_seed();
+        Random::from_seed(seed.unwrap_or_else(|| SEEDS.with_borrow_mut(Random::next_u64)))
     }
 
     /// Returns the next 64 random bits.

@@ -72,9 +72,11 @@ impl Settings {
     /// A pattern without `*`, `?` and `[` is an exact name, which also matches hidden settings and the names used by
     /// other servers. Runs in O(settings * patterns) time.
     pub fn get<P: AsRef<[u8]>>(&self, patterns: &[P]) -> Vec<(&'static str, Vec<u8>)> {
+        let patterns: Vec<(&[u8], bool)> =
+            patterns.iter().map(|one| (one.as_ref(), glob::is_pattern(one.as_ref()))).collect();
         let is_match = |name: &str, in_patterns: bool| {
-            patterns.iter().map(AsRef::as_ref).any(|pattern| {
-                if glob::is_pattern(pattern) {
+            patterns.iter().any(|&(pattern, is_glob)| {
+                if is_glob {
                     in_patterns && glob::matches(pattern, name.as_bytes(), true)
                 } else {
                     pattern.eq_ignore_ascii_case(name.as_bytes())

@@ -85,6 +85,12 @@ impl<B> Entry<B> {
         entry
     }
 
+    /// Starts loading the header and the key into the CPU cache.
+    #[inline]
+    pub fn prefetch(&self) {
+        crate::prefetch::prefetch(self.base());
+    }
+
     /// Returns the key.
     #[inline]
     pub fn key(&self) -> &[u8] {

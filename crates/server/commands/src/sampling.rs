@@ -115,7 +115,7 @@ impl SampleRequest {
         pool: Option<P>,
         reply: &mut Writer<'_>,
     ) -> CommandResult {
-        let mut random = Random::from_system();
+        let mut random = Random::for_sampling();
         match (pool, self.size) {
             (None, None) => reply.null(),
             (None, Some(_)) => reply.array(0),

@@ -128,6 +128,19 @@ pub const CHANGES: &[Change] = &[
            }\n  \
            *result = lua_str2number(s, &endptr);\n",
     ),
+    // Format positive integers, such as the IDs and timestamps in key names, without `sprintf`.
+    change(
+        "lvm.c",
+        "    lua_number2str(s, n);\n",
+        "    if (n >= 1 && n < 1e14 && n == cast_num((long long)n)) {\n      \
+               char *end = s + sizeof(s), *at = end;\n      \
+               long long rest = (long long)n;\n      \
+               do *--at = (char)('0' + rest % 10); while ((rest /= 10) != 0);\n      \
+               setsvalue2s(L, obj, luaS_newlstr(L, at, (size_t)(end - at)));\n      \
+               return 1;\n    \
+             }\n    \
+             lua_number2str(s, n);\n",
+    ),
     // Collect garbage before it fills the remaining memory, but not for less than 1 MB: a small state consists mostly
     // of the globals, which every cycle traverses.
     change(

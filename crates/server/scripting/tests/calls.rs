@@ -77,6 +77,18 @@ fn arguments_survive_garbage_collection() {
     check(&mut Scripts::new(OPTIONS).unwrap(), script, &[&[0, 255, b'\r', b'\n']], "whole");
 }
 
+/// Source: `LUA_NUMBER_FMT` in Lua 5.1.
+#[test]
+fn numbers_convert_to_strings_with_14_digits() {
+    let script = "local function differs(n) return n .. '' ~= string.format('%.14g', n) end \
+                  for power = 0, 17 do for _, offset in ipairs{-1, -0.5, 0, 1, 234} do \
+                    local n = 10 ^ power + offset \
+                    if differs(n) or differs(-n) then return tostring(n) end \
+                  end end \
+                  return (differs(1 / 0) or differs(0 / 0)) and 'not finite' or 'equal'";
+    check(&mut Scripts::new(OPTIONS).unwrap(), script, &[], "equal");
+}
+
 /// The maximum number of values from `unpack` leaves little space on Lua's stack.
 #[test]
 fn command_may_have_thousands_of_arguments() {

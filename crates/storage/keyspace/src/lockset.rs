@@ -73,6 +73,10 @@ impl<'a> LockSet<'a> {
     }
 
     fn one_of_many(&mut self, index: u16) -> Option<&mut Shard> {
+        // If all shards are locked, each is at its own index.
+        if self.held.get(usize::from(index)).is_some_and(|(shard, _)| *shard == index) {
+            return Some(&mut self.held[usize::from(index)].1);
+        }
         let at = match self.held.binary_search_by_key(&index, |(shard, _)| *shard) {
             Ok(at) => at,
             Err(_) if !self.all => return None,

@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The number of keys up to which matching them with all shards locked is faster than registering an observer.
 const LOCKED_KEYS_MAX: usize = 2_048;
+/// The number of keys that are prefetched ahead of the scan, whose time is mostly that of cache misses.
+const PREFETCHED_KEYS: usize = 16;
 
 /// KEYS.
 pub const KEYS: Command = Command {
@@ -52,7 +54,13 @@ impl Filter {
     }
 
     fn select<'a>(&self, db: Option<&'a Db>) -> impl Iterator<Item = &'a [u8]> {
-        let live = db.into_iter().flat_map(Db::iter).filter(|entry| self.is_live(entry));
+        let entries = || db.into_iter().flat_map(Db::iter);
+        let mut ahead = entries();
+        ahead.by_ref().take(PREFETCHED_KEYS).for_each(Entry::prefetch);
+        let live = entries().filter(move |entry| {
+            ahead.next().into_iter().for_each(Entry::prefetch);
+            self.is_live(entry)
+        });
         live.map(Entry::key).filter(|key| self.matches(key))
     }
 }

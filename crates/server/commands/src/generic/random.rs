@@ -66,7 +66,7 @@ fn sample_key(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
     if total == 0 {
         return None;
     }
-    let mut random = Random::from_system();
+    let mut random = Random::for_sampling();
     for _ in 0..SAMPLES_MAX {
         let target = random.below(total);
         let index = u16::try_from(ends.partition_point(|&end| end <= target)).ok()?;

@@ -74,7 +74,19 @@ pub(super) fn rectangle(args: &mut Args<'_>) -> Result<(Shape, f64), CommandErro
 
 /// Writes a distance to the reply.
 pub(super) fn write_distance(cx: &mut Context<'_>, distance: f64) {
-    cx.reply.bulk(format!("{distance:.4}"));
+    cx.reply.bulk(format_distance(distance));
+}
+
+/// Formats a distance with 4 decimal places. Integer arithmetic is much faster than exact formatting, and has the same
+/// result unless the distance is close to a tie.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked")]
+fn format_distance(distance: f64) -> String {
+    let scaled = distance * 10_000.0;
+    if scaled > 0.0 && scaled < 1e12 && (scaled.fract() - 0.5).abs() > 0.001 {
+        let rounded = (scaled + 0.5) as u64;
+        return format!("{}.{:04}", rounded / 10_000, rounded % 10_000);
+    }
+    format!("{distance:.4}")
 }
 
 /// Writes a longitude and a latitude to the reply.
@@ -82,5 +94,22 @@ pub(super) fn write_position(cx: &mut Context<'_>, point: Position) {
     cx.reply.array(2);
     for degrees in [point.longitude, point.latitude] {
         cx.reply.double(degrees);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::random::Random;
+
+    #[test]
+    fn distances_equal_exact_formatting() {
+        let mut random = Random::from_seed(42);
+        let samples = (0..50_000).map(|case| {
+            let digits = f64::from(u32::try_from(random.below(1 << 32) >> (case % 32)).unwrap());
+            digits / [7.0, 32.0, 100.0, 100_000.0, 999_983.0][case % 5]
+        });
+        for distance in samples.chain([0.0, -0.0, 0.000_05, 0.999_96, 1e15, f64::NAN]) {
+            assert_eq!(super::format_distance(distance), format!("{distance:.4}"));
+        }
     }
 }

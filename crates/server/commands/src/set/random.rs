@@ -100,7 +100,7 @@ fn spop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         return Ok(());
     };
-    let taken = different(&set, count.unwrap_or(1), &mut Random::from_system());
+    let taken = different(&set, count.unwrap_or(1), &mut Random::for_sampling());
     let taken: Vec<Vec<u8>> = taken.into_iter().map(Item::to_vec).collect();
     if count.is_some() {
         cx.reply.set(taken.len());

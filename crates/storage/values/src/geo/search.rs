@@ -10,6 +10,8 @@ use std::ops::Range;
 
 /// Half the length of the equator in the Mercator projection, in meters.
 const MERCATOR_MAX: f64 = 20_037_726.37;
+/// An upper bound on the rounding error of a distance.
+const ROUNDING_METERS: f64 = 1.0;
 
 /// The search area, in the unit of the search.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -44,6 +46,11 @@ impl Search {
     pub fn reach(&self, position: Position) -> Option<f64> {
         match self.shape {
             Shape::Circle { radius } => {
+                // The distance along a meridian is a lower bound that needs no trigonometry.
+                let least = latitude_distance(position.latitude, self.center.latitude);
+                if least > radius * self.unit + ROUNDING_METERS {
+                    return None;
+                }
                 let distance = self.center.distance(position);
                 // With this comparison, a NaN distance counts as within the shape.
                 let is_beyond = distance > radius * self.unit;

@@ -13,6 +13,7 @@ pub use large::LargeSortedSet;
 
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
+use crate::string::double::parse_short_decimal;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use std::cmp::Ordering;
@@ -94,9 +95,9 @@ fn integral(score: f64) -> Option<i64> {
 fn packed_score(item: Item<'_>) -> f64 {
     match item {
         Item::Int(integral) => integral as f64,
-        Item::Bytes(text) => {
-            std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0)
-        }
+        Item::Bytes(text) => parse_short_decimal(text)
+            .or_else(|| std::str::from_utf8(text).ok()?.parse().ok())
+            .unwrap_or(0.0),
     }
 }
 

@@ -7,6 +7,35 @@ use super::float::Extended;
 /// Parses all of `text` like `strtod`, with the restrictions of Redis: no whitespace, no `nan`, and no overflow to
 /// infinity or underflow to zero.
 pub fn parse_double(text: &[u8]) -> Option<f64> {
+    parse_short_decimal(text).or_else(|| parse_general(text))
+}
+
+/// Parses a number of at most 15 digits with an optional minus sign and decimal point. Returns `None` for other text.
+///
+/// The digits and the power of ten are both exact as doubles, so their quotient is rounded correctly.
+#[inline]
+#[allow(clippy::cast_precision_loss, reason = "both integers are below 2^53")]
+pub(crate) fn parse_short_decimal(text: &[u8]) -> Option<f64> {
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    if unsigned.len() > 15 || !unsigned.first()?.is_ascii_digit() {
+        return None;
+    }
+    let (mut digits, mut scale) = (0_u64, None::<u64>);
+    for &byte in unsigned {
+        match byte {
+            b'0'..=b'9' => {
+                digits = digits * 10 + u64::from(byte - b'0');
+                scale = scale.map(|scale| scale * 10);
+            }
+            b'.' if scale.is_none() => scale = Some(1),
+            _ => return None,
+        }
+    }
+    let magnitude = digits as f64 / scale.unwrap_or(1) as f64;
+    Some(if unsigned.len() < text.len() { -magnitude } else { magnitude })
+}
+
+fn parse_general(text: &[u8]) -> Option<f64> {
     let extended = Extended::parse(text)?;
     let number = nearest(text, extended)?;
     let is_in_range = match extended {
@@ -19,6 +48,9 @@ pub fn parse_double(text: &[u8]) -> Option<f64> {
 /// Parses all of `text` like `strtod`, for commands in which Redis accepts every result except `nan`. Leading
 /// whitespace is allowed, and out-of-range values become infinity or zero.
 pub fn read_double(text: &[u8]) -> Option<f64> {
+    if let Some(number) = parse_short_decimal(text) {
+        return Some(number);
+    }
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
     let start = text.iter().position(|byte| !is_blank(byte))?;
     let text = text.get(start..)?;
@@ -53,6 +85,23 @@ fn scaled(mantissa: u64, exponent: i64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::random::Random;
+
+    #[test]
+    fn short_decimals_equal_the_general_parser() {
+        const ALPHABET: &[u8] = b"000123456789012345678999..-e";
+        let (mut random, mut accepted) = (Random::from_seed(42), 0);
+        let mut below = |bound: usize| usize::try_from(random.below(bound as u64)).unwrap();
+        for _ in 0..50_000 {
+            let text: Vec<u8> = (0..below(19)).map(|_| ALPHABET[below(ALPHABET.len())]).collect();
+            if let Some(number) = parse_short_decimal(&text) {
+                let general = parse_general(&text).map(f64::to_bits);
+                assert_eq!(Some(number.to_bits()), general, "{}", text.escape_ascii());
+                accepted += 1;
+            }
+        }
+        assert!(accepted > 10_000, "{accepted}");
+    }
 
     /// Accepts and rejects the same input as ZADD and GEOADD in Redis.
     #[test]
