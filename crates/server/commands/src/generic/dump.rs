@@ -176,7 +176,9 @@ fn deserialize_entry(
 ) -> Result<Entry, CommandError> {
     let settings = cx.node.settings();
     let name = image::logged_key(key, settings.hide_user_data_from_log.get());
-    let verify = !cx.node.debug().skip_checksums.load(Ordering::Relaxed);
+    // Redis omits the checksum when it migrates slots, and replicates the payload as it is.
+    let has_checksum = !(cx.session.is_replaying && payload.ends_with(&[0; 8]));
+    let verify = has_checksum && !cx.node.debug().skip_checksums.load(Ordering::Relaxed);
     let value = payload::restore(payload, verify, cx.node.module_policy());
     let value = value.map_err(|error| {
         if error == RestoreError::BadData {
