@@ -311,7 +311,7 @@ impl Cluster {
         // A missing extension means that the node has no host name.
         peer.host_name = String::new();
         if !is_first {
-            (peer.client_ips, peer.client_ports) = Default::default();
+            (peer.client_ips, peer.client_ports, peer.internal_secret) = Default::default();
         }
         let mut forgotten = Vec::new();
         for extension in items {
@@ -324,6 +324,7 @@ impl Cluster {
                 Extension::ClientIpv6(ip) => peer.client_ips[1] = ip.to_string(),
                 Extension::ClientPort(port) => peer.client_ports[0] = port,
                 Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
+                Extension::Secret(secret) => peer.internal_secret = Some(secret),
                 Extension::Moves(_) | Extension::Unknown(_) => {}
             }
         }

@@ -17,6 +17,7 @@ mod desired_role;
 mod election;
 mod failure_detection;
 mod file;
+mod foreign;
 mod gossip;
 mod grants;
 mod health;
@@ -32,6 +33,7 @@ mod receive;
 mod repair;
 mod restart;
 mod routes;
+mod secret;
 mod settings;
 mod slots;
 mod successor;
@@ -46,12 +48,14 @@ pub use command::{Client, CommandOutput};
 pub use confirmation::Confirmation;
 pub use desired_role::DesiredRole;
 pub use file::{BUS_PORT_DISTANCE, FileError, LineError, SavedConfig};
+pub use foreign::MigrationProtocol;
 pub use machine::Cluster;
 pub use moves::Move;
 pub use routes::{
     ClientFlags, CommandAccess, Endpoint, KeyPresence, Kind, NodeIndex, OpenSlot, Owner,
     PendingRoute, Redirect, Route, Routes, SLOT_COUNT,
 };
+pub use secret::InternalSecret;
 pub use settings::{Announced, EndpointKind, Facts, KeyCounts, Settings};
 pub use slots::{SLOTS, SlotSet};
 pub use transfers::{MigrationStop, MigrationTask, Phase, StagedKeyWork};

@@ -1,6 +1,7 @@
 //! The state that is tracked for each node of the cluster.
 
 use crate::action::LinkId;
+use crate::secret::InternalSecret;
 use crate::slots::SlotSet;
 use crate::wire::{Address, Flags};
 use base::{Millis, NodeId};
@@ -66,6 +67,8 @@ pub struct Node {
     pub knows_light: bool,
     /// Whether the node supports the extension that lists its primary's migrations.
     pub knows_moves: bool,
+    /// The internal secret that a Redis 8 node has announced.
+    pub internal_secret: Option<InternalSecret>,
     /// When the oldest ping without a reply was sent.
     pub pinged: Option<Millis>,
     /// When the last PONG was received.
@@ -121,6 +124,7 @@ impl Node {
             knows_extensions: false,
             knows_light: false,
             knows_moves: false,
+            internal_secret: None,
             pinged: None,
             last_pong: None,
             lease_start: None,

@@ -159,11 +159,11 @@ impl Transfers {
         }
     }
 
-    fn get(&self, name: RunId) -> Option<&Transfer> {
+    pub(crate) fn get(&self, name: RunId) -> Option<&Transfer> {
         self.known.iter().find(|one| one.name == name)
     }
 
-    fn get_mut(&mut self, name: RunId) -> Option<&mut Transfer> {
+    pub(crate) fn get_mut(&mut self, name: RunId) -> Option<&mut Transfer> {
         self.known.iter_mut().find(|one| one.name == name)
     }
 
@@ -242,6 +242,12 @@ impl Cluster {
 
     /// Returns the address of the other node of a migration, or of its successor.
     pub fn other_end(&self, name: RunId) -> Option<HostPort> {
+        let address = &self.other_node(name)?.address;
+        (!address.ip.is_empty()).then(|| HostPort::new(address.ip.clone(), address.port))
+    }
+
+    /// Returns the other node of a migration, or its successor.
+    pub(crate) fn other_node(&self, name: RunId) -> Option<&Node> {
         let one = self.transfers.get(name)?;
         let id = if one.is_import { one.source } else { one.target };
         let node = self.peers.get(&id)?;
@@ -249,9 +255,7 @@ impl Cluster {
         let replaces =
             |other: &&Node| is_live_primary(other) && self.shard_of(other) == self.shard_of(node);
         let successor = self.peers.values().find(replaces).filter(|_| !is_live_primary(node));
-        let node = successor.unwrap_or(node);
-        (!node.address.ip.is_empty())
-            .then(|| HostPort::new(node.address.ip.clone(), node.address.port))
+        Some(successor.unwrap_or(node))
     }
 
     /// Records that the source has entered `phase` or is still in it.

@@ -249,7 +249,7 @@ pub const CLUSTER: Command = Command {
             )],
             ..query_row("slots", "Returns the assignment of slots to nodes.", &[])
         }),
-        &trim::SYNCSLOTS,
+        &transfers::SYNCSLOTS,
         &transfers::TAKESLOTS,
     ],
 };

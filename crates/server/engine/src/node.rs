@@ -38,8 +38,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use transport::tls::SharedTlsConfig;
 
 /// Threads other than the event loops that access the keyspace: the replication link, snapshot scans, the saver, the
-/// script thread and debugging sessions.
-const BACKGROUND_THREADS: usize = 18;
+/// script thread, debugging sessions and slot imports.
+const BACKGROUND_THREADS: usize = 22;
 
 /// The inputs of a new node, other than its commands.
 #[derive(Debug)]

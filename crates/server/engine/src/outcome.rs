@@ -14,6 +14,6 @@ pub enum Outcome {
     Close,
     /// Close at once, sending nothing more.
     Abort,
-    /// Remove the connection from the event loop and pass it to the replication driver.
+    /// Remove the connection from the event loop and pass it to the driver that the session names.
     Detach,
 }

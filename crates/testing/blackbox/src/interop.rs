@@ -106,7 +106,14 @@ const WITH_EACH_PEER: &[(&str, CaseFn)] = &[
 ];
 
 /// Cases that run only with Redis 8.8.
-const WITH_REDIS8: &[(&str, CaseFn)] = &[("types-move-to-redoubt-and-back", types::there_and_back)];
+const WITH_REDIS8: &[(&str, CaseFn)] = &[
+    ("types-move-to-redoubt-and-back", types::there_and_back),
+    ("syncslots-with-redis8", types::syncslots::there_and_back),
+];
+
+/// Cases that run only with Valkey 9.1.
+const WITH_VALKEY9: &[(&str, CaseFn)] =
+    &[("syncslots-with-valkey9", types::syncslots::there_and_back)];
 
 /// Cases that need no peer, or compare replies with those of Redis 7.0.
 const FOR_ALL: &[(&str, CaseFn)] = &[
@@ -181,7 +188,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let list = arguments.flag("--list");
     arguments.finish()?;
     if list {
-        let tables = [WITH_EACH_PEER, WITH_REDIS8, FOR_ALL, FOR_UP, BY_NAME];
+        let tables = [WITH_EACH_PEER, WITH_REDIS8, WITH_VALKEY9, FOR_ALL, FOR_UP, BY_NAME];
         tables.concat().iter().for_each(|(name, _)| println!("{name}"));
         return Ok(());
     }
@@ -211,10 +218,12 @@ fn select(
     });
     let others = by_name.iter().chain(up).chain(FOR_ALL);
     let others = others.map(|&(name, execute)| (name.to_owned(), execute, Peer::Redis7));
-    let with_redis8 = WITH_REDIS8.iter();
-    let with_redis8 = with_redis8.map(|&(name, execute)| (name.to_owned(), execute, Peer::Redis8));
+    let with_one = [(WITH_REDIS8, Peer::Redis8), (WITH_VALKEY9, Peer::Valkey9)];
+    let with_one = with_one.into_iter().flat_map(|(cases, peer)| {
+        cases.iter().map(move |&(name, execute)| (name.to_owned(), execute, peer))
+    });
     others
-        .chain(with_redis8)
+        .chain(with_one)
         .chain(with_peers)
         .filter(|(name, _, peer)| name.contains(only) && only_peer.is_none_or(|only| only == *peer))
         .map(|(name, execute, peer)| {

@@ -8,6 +8,8 @@ macro_rules! cluster_settings {
         /// Forwards commands for keys on other nodes to those nodes, so that clients without cluster support can use
         /// any node.
         cluster_forward: Flag = Row::flag("cluster-forward", false).hidden();
+        /// Lets Redis 8 nodes import slots from this node with the cluster's internal secret, without a password.
+        cluster_allow_internal_auth: Flag = Row::flag("cluster-allow-internal-auth", false).hidden();
         /// File in which the node stores the cluster state.
         cluster_config_file: Text =
             Row::text("cluster-config-file", "nodes.conf").immutable();

@@ -229,8 +229,7 @@ impl State {
         let before = input.len();
         // `rustls` consumes nothing after `close_notify`. The rest is ignored (RFC 8446, section 6.1).
         while !received.is_empty() && self.tls.read_tls(&mut received)? > 0 {
-            let state = self.tls.process_new_packets();
-            let state = state.map_err(|error| to_io_error(self.failure.insert(error).clone()))?;
+            let state = self.tls.process_new_packets().map_err(|error| self.fail(error, input))?;
             self.has_ended |= state.peer_has_closed();
             let mut left = state.plaintext_bytes_to_read();
             self.has_data |= left > 0;
@@ -244,6 +243,14 @@ impl State {
             }
         }
         Ok(input.len() - before)
+    }
+
+    /// Ends the session, and appends the data of the valid records before the faulty one to `input`.
+    #[cold]
+    fn fail(&mut self, error: rustls::Error, input: &mut Vec<u8>) -> io::Error {
+        // The reader reports the end of that data as an error.
+        let _ = io::Read::read_to_end(&mut self.tls.reader(), input);
+        to_io_error(self.failure.insert(error).clone())
     }
 
     fn write(&mut self, socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {

@@ -3,6 +3,7 @@
 
 use super::slots::slot;
 use super::{Client, ErrorText, Request, bulk, integer, ok, printable};
+use crate::foreign::MigrationProtocol;
 use crate::machine::Cluster;
 use crate::moves::Move;
 use crate::node::Node;
@@ -36,7 +37,14 @@ impl Cluster {
             if !request.is(end, "node") || end + 1 >= request.args.len() {
                 return Err("syntax error".to_owned());
             }
-            begun.push((slots, self.other_end_named(request.arg(end + 1))?));
+            let target = self.other_end_named(request.arg(end + 1))?;
+            if let Some(MigrationProtocol::Redis(_)) = self.node(target).map(MigrationProtocol::of)
+            {
+                return Err(
+                    "Target node runs Redis; send CLUSTER MIGRATION IMPORT to it".to_owned()
+                );
+            }
+            begun.push((slots, target));
             at = end + 2;
         }
         for (slots, target) in begun {
@@ -168,6 +176,9 @@ impl Cluster {
         let owner = self.nodes().find(|node| node.slots.meets(&slots)).map(|node| node.id);
         let owner = owner.filter(|id| *id != self.myself.id);
         let owner = owner.ok_or("this node is already the owner of the slot range")?;
+        if self.node(owner).map(MigrationProtocol::of) == Some(MigrationProtocol::Valkey) {
+            return Err("Source node runs Valkey; send CLUSTER MIGRATESLOTS to it".to_owned());
+        }
         if self.transfers.under_way(true).any(|one| one.slots.meets(&slots)) {
             return Err("another ASM task is already in progress".to_owned());
         }

@@ -28,6 +28,19 @@ fn bare(kind: Heartbeat) -> Message {
 }
 
 #[test]
+fn only_an_announced_secret_is_accepted() {
+    let (sender, message) = parse(REDIS);
+    let (_, secret) = REDIS.split_at(REDIS.len() - 40);
+    let mut receiver = Receiver::new(sender);
+    assert!(!receiver.machine.is_internal_secret(secret));
+    receiver.deliver(message);
+    assert!(receiver.machine.is_internal_secret(secret));
+    for other in [&secret[1..], &[&secret[..39], b"x"].concat(), &[0; 40], b""] {
+        assert!(!receiver.machine.is_internal_secret(other));
+    }
+}
+
+#[test]
 fn the_internal_secret_of_redis_reaches_no_reply_and_no_file() {
     let (head, captured) = REDIS.split_at(REDIS.len() - 40);
     let like_an_address = format!("{:\0<40}", "10.1.2.3");
@@ -43,6 +56,7 @@ fn the_internal_secret_of_redis_reaches_no_reply_and_no_file() {
         let nodes = receiver.reply("nodes").as_text().unwrap().into_owned();
         assert!(nodes.contains(",a.example master") && !nodes.contains(secret), "{nodes}");
         assert!(!receiver.file().contains(secret));
+        assert!(!format!("{:?}", parse(&bytes).1).contains(secret));
     }
 }
 

@@ -10,7 +10,7 @@
 //! | 5 | | IPv6 address for clients |
 //! | 6, 7 | | plaintext and TLS port for clients |
 //!
-//! The secret authenticates a client on every Redis node, past all ACL rules. The parser discards it, so it cannot reach a
+//! The secret authenticates a client on every Redis node, past all ACL rules. It has its own type, so it cannot reach a
 //! reply, a file or the log. Valkey's types must not be sent to Redis either, which would adopt the address as its secret.
 //!
 //! Sources: redis/redis#13763, valkey-io/valkey#736, and the messages in `tests/packets`.
@@ -18,6 +18,7 @@
 use super::read::Input;
 use super::{Flags, NAME_BYTES_MAX};
 use crate::moves::Move;
+use crate::secret::InternalSecret;
 use crate::slots::SLOTS;
 use base::NodeId;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -61,6 +62,8 @@ pub enum Extension {
     },
     /// The shard of the sender.
     Shard(NodeId),
+    /// The internal secret of a Redis 8 sender. Redoubt never sends it.
+    Secret(InternalSecret),
     /// The sender's IPv4 address for clients.
     ClientIpv4(Ipv4Addr),
     /// The sender's IPv6 address for clients.
@@ -95,6 +98,10 @@ impl Extension {
             1 => Extension::HumanName(data.name()),
             2 => Extension::Forgotten { id: data.id()?, seconds: data.u64()? },
             3 => Extension::Shard(data.id()?),
+            4 if dialect == Dialect::Redis => data
+                .take(InternalSecret::BYTES)
+                .and_then(InternalSecret::parse)
+                .map_or(Extension::Unknown(kind), Extension::Secret),
             _ if dialect == Dialect::Redis => Extension::Unknown(kind),
             4 => data.name().parse().map_or(Extension::Unknown(kind), Extension::ClientIpv4),
             5 => data.name().parse().map_or(Extension::Unknown(kind), Extension::ClientIpv6),
@@ -113,6 +120,7 @@ impl Extension {
                 (2, [id.as_str().as_bytes(), &seconds.to_be_bytes()].concat())
             }
             Extension::Shard(id) => (3, id.as_str().into()),
+            Extension::Secret(secret) => (4, secret.expose().into()),
             Extension::ClientIpv4(ip) => (4, terminated(&ip.to_string())),
             Extension::ClientIpv6(ip) => (5, terminated(&ip.to_string())),
             Extension::ClientPort(port) => (6, port.to_be_bytes().into()),

@@ -1,9 +1,14 @@
 //! Atomic slot migration: MIGRATESLOTS and related commands as in Valkey 9, and MIGRATION as in Redis 8.4. The source
 //! node sends the internal commands RECEIVESLOTS, GRANTSLOTS and TAKESLOTS to the target, and the target sends
-//! SENDSLOTS to the source.
+//! SENDSLOTS to the source. A Valkey source sends SYNCSLOTS instead.
 
-use super::{ADMIN, RANGES, cluster_output, delegated, delegated_with_reply, row};
+use super::{
+    ADMIN, RANGES, cluster_output, delegated, delegated_with_reply, require_cluster_mode, row,
+};
 use base::RunId;
+use engine::args::OwnedRequest;
+use engine::connections::session::MigrationLink;
+use engine::context::Outcome;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
 use spec::{Arg, CommandSpec, Flag, ReplyShape};
@@ -131,6 +136,41 @@ pub(super) const TAKESLOTS: Command = delegated(CommandSpec {
         &[Arg::bytes("name"), Arg::integer("epoch"), RANGE],
     )
 });
+
+/// CLUSTER SYNCSLOTS.
+pub(super) const SYNCSLOTS: Command = Command {
+    spec: CommandSpec {
+        since: "8.4.0",
+        internal: true,
+        ..row(
+            "syncslots",
+            "Internal: carries a slot migration with a Redis or Valkey node.",
+            &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading, Flag::EndsBatch],
+            &[Arg::bytes("argument").multiple()],
+        )
+    },
+    run: sync_slots,
+    subcommands: &[],
+};
+
+/// Passes the connection of a Valkey source to the cluster driver, which replies and handles the other subcommands.
+fn sync_slots(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    // A Redis primary replicates the progress of its imports. Their keys arrive as ordinary writes.
+    if cx.session.is_replaying && args.take_token("CONF") {
+        cx.reply.ok();
+        return Ok(());
+    }
+    require_cluster_mode(cx)?;
+    if !args.take_token("ESTABLISH") || !cx.may_block() {
+        return Err(CommandError::text(
+            "ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients",
+        ));
+    }
+    let request = OwnedRequest::copy_of(args.request());
+    cx.session.migration_link = Some(Box::new(MigrationLink::Valkey(request)));
+    *cx.outcome = Outcome::Detach;
+    Ok(())
+}
 
 fn receive(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let reply = cluster_output(cx, args)?.reply;

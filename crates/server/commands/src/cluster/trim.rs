@@ -1,4 +1,4 @@
-//! TRIMSLOTS and CLUSTER FLUSHSLOT, which delete the keys of slots, and CLUSTER SYNCSLOTS.
+//! TRIMSLOTS and CLUSTER FLUSHSLOT, which delete the keys of slots.
 //!
 //! A Redis primary replicates TRIMSLOTS after it has migrated slots. Replicas and restores apply it outside cluster mode
 //! too, so the keys are found without the slot index. Deletions are replicated key by key, for older replicas.
@@ -54,22 +54,6 @@ const FLUSHSLOT_ARGS: &[Arg] = &[
     Arg::one_of("flush-type", &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")]).optional(),
 ];
 
-/// CLUSTER SYNCSLOTS.
-pub(super) const SYNCSLOTS: Command = Command {
-    spec: CommandSpec {
-        since: "8.4.0",
-        internal: true,
-        ..row(
-            "syncslots",
-            "Internal: reports the state of a slot import of a Redis primary to its replicas.",
-            &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading],
-            &[Arg::bytes("argument").multiple()],
-        )
-    },
-    run: sync_slots,
-    subcommands: &[],
-};
-
 /// Parses a slot number.
 pub(super) fn slot(args: &mut Args<'_>) -> Result<u16, CommandError> {
     let slot = args.integer().ok().and_then(|slot| u16::try_from(slot).ok());
@@ -123,18 +107,6 @@ fn flush_slot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     delete_keys(cx, &BTreeSet::from([slot]));
     cx.reply.ok();
     Ok(())
-}
-
-/// Accepts the progress reports that a Redis primary replicates. The imported keys arrive as ordinary writes.
-fn sync_slots(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    if cx.session.is_replaying && args.take_token("CONF") {
-        cx.reply.ok();
-        return Ok(());
-    }
-    require_cluster_mode(cx)?;
-    Err(CommandError::text(
-        "ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients",
-    ))
 }
 
 /// Deletes the keys of `slots` in all databases, except the staged keys of an import.

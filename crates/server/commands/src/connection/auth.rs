@@ -1,5 +1,8 @@
 //! AUTH [username] password: authenticates the connection as a user.
 
+use cluster::InternalSecret;
+use engine::connections::session::MigrationLink;
+use engine::context::Outcome;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape, Secrets};
 
@@ -51,8 +54,29 @@ fn auth(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         None => (acl::DEFAULT, first),
     };
-    log_in(cx, args, user, password)?;
+    let cluster = cx.node.services().cluster().filter(|_| user == InternalSecret::USER);
+    if cluster.is_some_and(|cluster| cluster.is_internal_secret(password)) {
+        accept_redis_node(cx)?;
+    } else {
+        log_in(cx, args, user, password)?;
+    }
     cx.reply.ok();
+    Ok(())
+}
+
+/// Passes the connection of a Redis node to the cluster driver, which serves only slot migrations.
+fn accept_redis_node(cx: &mut Context<'_>) -> CommandResult {
+    if !cx.node.settings().cluster_allow_internal_auth.get() {
+        return Err(CommandError::text(
+            "ERR Internal connections are disabled on this Redoubt node. To migrate slots to Redis, \
+             set cluster-allow-internal-auth to yes.",
+        ));
+    }
+    if !cx.may_block() {
+        return Err(CommandError::text("ERR Command not allowed inside a transaction"));
+    }
+    cx.session.migration_link = Some(Box::new(MigrationLink::Redis));
+    *cx.outcome = Outcome::Detach;
     Ok(())
 }
 

@@ -75,7 +75,8 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             return Err(CommandError::Syntax);
         }
     }
-    if db != 0 {
+    // An imported command copies within a staging database.
+    if db != 0 && !cx.session.is_replaying {
         refuse_with_one_database(cx, "Copying to another database")?;
     }
     if db == cx.keys.db && from == to {

@@ -46,6 +46,7 @@ impl DatabaseUse {
             | "cluster|sendslots"
             | "cluster|receiveslots"
             | "cluster|grantslots"
+            | "cluster|syncslots"
             | "cluster|takeslots" => DatabaseUse::All,
             // A new command that names a database is denied to restricted users until it is listed above.
             _ if spec.flag_set().has(Flag::NamesDatabase) => DatabaseUse::All,

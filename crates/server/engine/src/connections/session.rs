@@ -127,6 +127,15 @@ pub struct ReplicaHandshake {
     pub request: Vec<Vec<u8>>,
 }
 
+/// A connection of a Redis or Valkey node that leaves its event loop to migrate slots.
+#[derive(Debug)]
+pub enum MigrationLink {
+    /// A Redis target has presented the cluster's internal secret. The session is not authenticated by that.
+    Redis,
+    /// A Valkey source has sent this `CLUSTER SYNCSLOTS ESTABLISH`.
+    Valkey(OwnedRequest),
+}
+
 /// The reason why a reply is deferred.
 #[derive(Clone, Debug)]
 pub enum Blocked {
@@ -175,6 +184,8 @@ pub struct Session {
     pub(crate) asks_until: u64,
     /// The ID of the slot import that this session carries.
     pub imports: Option<RunId>,
+    /// Set by the command that passes the connection to the cluster driver.
+    pub migration_link: Option<Box<MigrationLink>>,
     /// The slots that the next fan-out command covers (`CLIENT FANOUT`).
     pub fan_out: Option<Box<cluster::SlotSet>>,
     /// The session's commands already ran on another node, so keys expire only when that node deletes them.
@@ -229,6 +240,7 @@ impl Session {
             blocked: None,
             asks_until: 0,
             imports: None,
+            migration_link: None,
             fan_out: None,
             leaving: None,
             delivered: None,

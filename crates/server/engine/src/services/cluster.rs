@@ -1,6 +1,7 @@
 //! The interface of the cluster driver.
 
 use crate::connections::blocking::Waiter;
+use crate::connections::session::Session;
 use crate::error::CommandError;
 use base::RunId;
 use cluster::wire::Publication;
@@ -8,6 +9,7 @@ use cluster::{Client, CommandOutput, SlotSet};
 use keyspace::Exclusive;
 use std::sync::Arc;
 use std::time::Duration;
+use transport::Socket;
 
 /// The cluster driver.
 pub trait ClusterService: Send + Sync {
@@ -35,6 +37,12 @@ pub trait ClusterService: Send + Sync {
 
     /// Handles the end of the connection over which another node was sending slots.
     fn import_ended(&self, name: RunId);
+
+    /// Returns whether `password` is the internal secret of the cluster's Redis nodes.
+    fn is_internal_secret(&self, password: &[u8]) -> bool;
+
+    /// Takes over a connection that leaves its event loop to migrate slots. `unread` was received but not parsed.
+    fn adopt_migration(&self, session: Box<Session>, socket: Socket, unread: Vec<u8>);
 
     /// Propagates a locally published message to the other nodes. Does not block.
     fn publish(&self, publication: Publication);

@@ -192,8 +192,8 @@ impl LoopState<'_> {
         }
     }
 
-    /// Transfers detached connections to their new owners: replicas to the replication driver, and debugging sessions
-    /// to the script debugger.
+    /// Transfers detached connections to their new owners: replicas to the replication driver, slot migrations to the
+    /// cluster driver, and debugging sessions to the script debugger.
     pub(super) fn detach_all(&mut self) {
         for slot in std::mem::take(&mut self.detaching) {
             let wanted = self.slots[slot].as_ref().is_some_and(|connection| {
@@ -215,6 +215,10 @@ impl LoopState<'_> {
             session.info.set_blocked(false);
             self.node.connections().clients.set_memory(&session.info, 0);
             let services = self.node.services();
+            if let Some(cluster) = services.cluster().filter(|_| session.migration_link.is_some()) {
+                cluster.adopt_migration(Box::new(session), socket, unread);
+                continue;
+            }
             let handshake = session.replica.take_if(|handshake| !handshake.request.is_empty());
             match (handshake, services.replication(), services.process()) {
                 (Some(handshake), Some(replication), _) => {
@@ -231,5 +235,6 @@ impl LoopState<'_> {
 /// Returns whether a command of the session has requested that its connection be detached.
 fn leaves(session: &Session) -> bool {
     session.replica.as_ref().is_some_and(|facts| !facts.request.is_empty())
+        || session.migration_link.is_some()
         || session.debug.as_ref().is_some_and(|follow| follow.request.is_some())
 }

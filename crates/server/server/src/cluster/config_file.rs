@@ -1,6 +1,6 @@
 //! The cluster configuration file (`cluster-config-file`), which only one running server may use.
 
-use super::Shared;
+use super::shared::Shared;
 use ::cluster::SavedConfig;
 use base::NodeId;
 use conf::Settings;

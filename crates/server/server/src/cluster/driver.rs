@@ -2,8 +2,9 @@
 
 use super::links::Links;
 use super::movers::Movers;
+use super::shared::Shared;
 use super::slot_keys::SlotKeys;
-use super::{Counts, Shared, unsaved};
+use super::{Counts, unsaved};
 use ::cluster::{Action, CommandOutput, Level};
 use base::{Millis, Offset, clock};
 use engine::connections::blocking::Waiter;

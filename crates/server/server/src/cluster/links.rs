@@ -1,6 +1,6 @@
 //! Cluster bus connections: their sockets, partly read messages and output buffers.
 
-use super::Shared;
+use super::shared::Shared;
 use crate::resolver::{Resolution, Resolver};
 use ::cluster::LinkId;
 use ::cluster::wire::{self, Frame};

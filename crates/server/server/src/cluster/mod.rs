@@ -20,7 +20,9 @@ mod movers;
 mod pace;
 mod role;
 mod settings;
+mod shared;
 mod slot_keys;
+mod syncslots;
 
 use ::cluster::wire::Publication;
 use ::cluster::{Client, Cluster, CommandOutput, KeyCounts, SlotSet};
@@ -31,11 +33,12 @@ use config_file::ConfigFile;
 use engine::connections::blocking::Waiter;
 use engine::process::placement::Slices;
 use engine::services::ClusterService;
-use engine::{CommandError, Node};
+use engine::{CommandError, Node, Session};
 use keyspace::Exclusive;
 use keyspace::Slot;
 use net::Listener;
 use net::wake::Wake;
+use shared::Shared;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -43,6 +46,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io, thread};
+use transport::Socket;
 
 /// Listen backlog of the bus port.
 const BACKLOG: i32 = 511;
@@ -63,20 +67,6 @@ impl StartupResources {
     pub(crate) fn follows(&self) -> bool {
         self.machine.followed().is_some()
     }
-}
-
-/// State shared by the bus thread and the event loops.
-struct Shared {
-    node: Arc<Node>,
-    config_file: Mutex<ConfigFile>,
-    machine: Mutex<Cluster>,
-    publications: Mutex<VecDeque<Publication>>,
-    /// Clients whose commands changed the cluster state, with their pending replies.
-    unanswered: Mutex<Vec<(Arc<Waiter>, CommandOutput)>>,
-    /// The replication ID at the last role change.
-    history_before: Mutex<RunId>,
-    wake: Wake,
-    stopping: AtomicBool,
 }
 
 /// The server's handle to the cluster driver.
@@ -132,6 +122,8 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         publications: Mutex::new(Rank::Mailbox, VecDeque::new()),
         unanswered: Mutex::new(Rank::Mailbox, Vec::new()),
         history_before: Mutex::new(Rank::Leaf, history),
+        import_threads: Mutex::new(Rank::Leaf, syncslots::Threads::default()),
+        redis_channels: Mutex::new(Rank::Leaf, Vec::new()),
         wake: Wake::new()?,
         stopping: AtomicBool::new(false),
     });
@@ -168,6 +160,26 @@ fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
     })
 }
 
+impl Shared {
+    fn execute(
+        &self,
+        arguments: &[&[u8]],
+        client: &Client,
+        exclusive: Option<&Exclusive<'_>>,
+    ) -> CommandOutput {
+        let keys = Counts(&self.node);
+        let mut machine = self.machine.lock();
+        let now = self.learn(&mut machine);
+        let output = machine.handle_command(now, arguments, &keys, client);
+        drop(machine);
+        if let Some(exclusive) = exclusive {
+            self.apply_slot_losses(exclusive);
+        }
+        self.wake.wake();
+        output
+    }
+}
+
 impl ClusterService for Handle {
     fn execute(
         &self,
@@ -175,17 +187,15 @@ impl ClusterService for Handle {
         client: &Client,
         exclusive: Option<&Exclusive<'_>>,
     ) -> CommandOutput {
-        let shared = &self.shared;
-        let keys = Counts(&shared.node);
-        let mut machine = shared.machine.lock();
-        let now = shared.learn(&mut machine);
-        let output = machine.handle_command(now, arguments, &keys, client);
-        drop(machine);
-        if let Some(exclusive) = exclusive {
-            shared.apply_slot_losses(exclusive);
-        }
-        shared.wake.wake();
-        output
+        self.shared.execute(arguments, client, exclusive)
+    }
+
+    fn is_internal_secret(&self, password: &[u8]) -> bool {
+        self.shared.machine.lock().is_internal_secret(password)
+    }
+
+    fn adopt_migration(&self, session: Box<Session>, socket: Socket, unread: Vec<u8>) {
+        syncslots::Job::accepted(&self.shared, session, socket, unread).start(&self.shared);
     }
 
     fn reply_when_saved(&self, waiting: Arc<Waiter>, output: CommandOutput) {

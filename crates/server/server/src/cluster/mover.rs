@@ -5,43 +5,44 @@
 //! forwarded if they affect keys that have already been copied (`CopyProgress`). When little remains, clients of the slots
 //! are paused until the rest has been sent and the target has confirmed that it owns the slots.
 
+mod foreign;
 mod linked;
 mod progress;
 mod tail;
 mod target;
 
-use super::Shared;
 use super::pace::Pace;
-use ::cluster::{MigrationTask, Phase};
+use super::shared::Shared;
+use ::cluster::{MigrationProtocol, MigrationTask, Phase};
 use base::{Millis, Offset, RunId, clock};
 use engine::args::Request;
 use engine::data::slots::{KeyBatch, SerializedKey};
 use keyspace::Slot;
 use linked::LinkHistory;
 use progress::CopyProgress;
-use rdb::Encoder;
+use rdb::{Dialect, Encoder};
 use spec::Flag;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 use tail::Tail;
-use target::{Reply, Target};
+use target::{Pipeline, Reply, Sink, Target};
 
 /// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Delay before a request to the target is retried.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time allowed for the target to delete its stale keys in these slots.
-const CLEANUP_TIMEOUT: Millis = Millis(60_000);
+pub(super) const CLEANUP_TIMEOUT: Millis = Millis(60_000);
 /// Chunks copied between two reads of the replication log.
 const PORTIONS: usize = 16;
 /// Bytes of the replication log that may remain when clients are paused: the initial threshold and its maximum.
 const REST_BYTES_MIN: u64 = 64 << 10;
 const REST_BYTES_MAX: u64 = 16 << 20;
 /// Time allowed for the target's replicas to catch up, before and while clients are paused.
-const REPLICAS_LATE: Duration = Duration::from_secs(10);
-const REPLICAS_LATE_HELD: Duration = Duration::from_secs(1);
+pub(super) const REPLICAS_LATE: Duration = Duration::from_secs(10);
+pub(super) const REPLICAS_LATE_HELD: Duration = Duration::from_secs(1);
 
 /// Runs the thread.
 pub(super) fn run(shared: &Shared, task: MigrationTask) {
@@ -72,6 +73,14 @@ impl Shared {
         self.saved_and_done();
     }
 
+    /// Records the phase of an export, and checks that it can continue.
+    fn advance(&self, name: RunId, phase: Phase) -> Result<(), String> {
+        if self.stopping.load(Ordering::Acquire) {
+            return Err("The server is shutting down".to_owned());
+        }
+        self.machine.lock().advance_migration(name, phase).map_err(|stop| stop.to_string())
+    }
+
     fn saved_and_done(&self) {
         // A failure is reported to the state machine, which then makes no commitments to other nodes.
         let _ = self.save();
@@ -88,12 +97,18 @@ fn migrate_slots(shared: &Shared, task: MigrationTask) -> Result<(), String> {
             Err("The target has not been queried yet".to_owned()),
         );
     }
-    let mut target = Target::connect(shared, task.name)?;
+    let protocol = shared.machine.lock().migration_protocol(task.name);
+    match protocol {
+        MigrationProtocol::Redoubt => to_redoubt(shared, task),
+        MigrationProtocol::Valkey => foreign::to_valkey(shared, task),
+        MigrationProtocol::Redis(_) => foreign::to_redis(shared, task),
+    }
+}
+
+fn to_redoubt(shared: &Shared, task: MigrationTask) -> Result<(), String> {
+    let mut target = Pipeline::connect(shared, task.name)?;
     begin(shared, &task, &mut target)?;
-    let tail = Tail::new(&shared.node.role().log);
-    let encoder = Encoder::new(shared.node.settings().rdbcompression.get());
-    let (copied, links) = (CopyProgress::default(), LinkHistory::default());
-    let mut mover = Mover { shared, task, target, tail, copied, links, encoder, held: None };
+    let mut mover = Mover::new(shared, task, target, Dialect::Redis);
     mover.copy()?;
     mover.follow()?;
     mover.hold()?;
@@ -104,24 +119,20 @@ fn migrate_slots(shared: &Shared, task: MigrationTask) -> Result<(), String> {
 fn request_slots(shared: &Shared, task: &MigrationTask) -> Result<(), String> {
     let words = ["CLUSTER", "SENDSLOTS", &task.name.to_string(), &task.target.to_string()];
     let words: Vec<String> = words.map(str::to_owned).into_iter().chain(ranges(task)).collect();
-    match Target::connect(shared, task.name)?.call(&words)? {
+    match Pipeline::connect(shared, task.name)?.call(&words)? {
         Reply::Done => Ok(()),
         Reply::Refused(text) => Err(format!("Source node refused: {text}")),
     }
 }
 
 /// Announces the slots to the target, and retries until the target has deleted its stale keys in them.
-fn begin(shared: &Shared, task: &MigrationTask, target: &mut Target) -> Result<(), String> {
+fn begin(shared: &Shared, task: &MigrationTask, target: &mut Pipeline) -> Result<(), String> {
     let until = clock::monotonic() + CLEANUP_TIMEOUT;
     let (name, source) = (task.name.to_string(), task.source.to_string());
     let mut words = vec!["CLUSTER".to_owned(), "RECEIVESLOTS".to_owned(), name, source];
     words.extend(ranges(task));
     loop {
-        shared
-            .machine
-            .lock()
-            .advance_migration(task.name, Phase::Connecting)
-            .map_err(|stop| stop.to_string())?;
+        shared.advance(task.name, Phase::Connecting)?;
         match target.call(&words)? {
             Reply::Done => return Ok(()),
             Reply::Refused(text) if text.starts_with("TRYAGAIN") && clock::monotonic() < until => {
@@ -151,16 +162,15 @@ fn await_decision(
             }
         }
         thread::sleep(RETRY_DELAY);
-        let mut machine = shared.machine.lock();
-        if machine.is_taken_over(name) {
+        if shared.machine.lock().is_taken_over(name) {
             return Ok(());
         }
-        machine.advance_migration(name, Phase::Granted).map_err(|stop| stop.to_string())?;
-        drop(machine);
-        if shared.stopping.load(Ordering::Acquire) {
-            return Err("The server is shutting down".to_owned());
+        shared.advance(name, Phase::Granted)?;
+        // After a restart, the target's product is known only once it has sent a heartbeat.
+        if shared.machine.lock().migration_protocol(name) != MigrationProtocol::Redoubt {
+            return foreign::await_claim(shared, name);
         }
-        answer = Target::connect(shared, name).and_then(|mut other| other.call(&take));
+        answer = Pipeline::connect(shared, name).and_then(|mut other| other.call(&take));
     }
 }
 
@@ -171,15 +181,15 @@ fn of_grant(verb: &str, task: &MigrationTask, above: u64) -> Vec<String> {
 }
 
 /// Returns the slots as arguments: the first and last slot of each range.
-fn ranges(task: &MigrationTask) -> impl Iterator<Item = String> {
+pub(super) fn ranges(task: &MigrationTask) -> impl Iterator<Item = String> {
     let ranges = task.slots.ranges().into_iter();
     ranges.flat_map(|(first, last)| [first.to_string(), last.to_string()])
 }
 
-struct Mover<'s> {
+struct Mover<'s, S> {
     shared: &'s Shared,
     task: MigrationTask,
-    target: Target,
+    target: Target<S>,
     tail: Tail,
     copied: CopyProgress,
     links: LinkHistory,
@@ -188,7 +198,41 @@ struct Mover<'s> {
     held: Option<Millis>,
 }
 
-impl Mover<'_> {
+impl Mover<'_, Pipeline> {
+    /// Grants the slots to the target. From this point, the target decides the outcome.
+    fn grant(mut self) -> Result<(), String> {
+        let above = self.save_grant()?;
+        let mut answer = self.target.sink.call(&of_grant("GRANTSLOTS", &self.task, above));
+        if matches!(answer, Ok(Reply::Done)) {
+            if let Err(why) = self.target.sink.wait_for_replicas(REPLICAS_LATE_HELD) {
+                // A replica that is promoted without the grant discards the slots' keys, so the target must not take them.
+                // It refuses them for good when TAKESLOTS arrives on another connection.
+                drop(self.target);
+                let decision = await_decision(self.shared, &self.task, above, Err(why.clone()));
+                return decision.map_err(|_| why);
+            }
+            answer = self.target.sink.call(&of_grant("TAKESLOTS", &self.task, above));
+        }
+        await_decision(self.shared, &self.task, above, answer)
+    }
+}
+
+impl<'s, S: Sink> Mover<'s, S> {
+    /// Starts reading the replication log. Values are encoded in `dialect`.
+    fn new(shared: &'s Shared, task: MigrationTask, sink: S, dialect: Dialect) -> Mover<'s, S> {
+        Mover {
+            shared,
+            task,
+            target: Target::new(sink),
+            tail: Tail::new(&shared.node.role().log),
+            copied: CopyProgress::default(),
+            links: LinkHistory::default(),
+            encoder: Encoder::new(shared.node.settings().rdbcompression.get())
+                .with_dialect(dialect),
+            held: None,
+        }
+    }
+
     /// Copies all keys.
     fn copy(&mut self) -> Result<(), String> {
         self.carry_on(Phase::Copying)?;
@@ -206,7 +250,7 @@ impl Mover<'_> {
                 self.copied.note(slot.0, through, at);
                 let Mover { shared, task, target, copied, links, encoder, .. } = self;
                 Relay { shared, task, target, copied, links, encoder }.send_batch(&keys)?;
-                self.target.let_catch_up()?;
+                self.target.sink.let_catch_up()?;
                 pace.after(keys.len());
                 after = Some(through);
                 portions += 1;
@@ -225,8 +269,7 @@ impl Mover<'_> {
         loop {
             self.carry_on(Phase::Following)?;
             self.forward_writes()?;
-            self.target.settle()?;
-            self.target.wait_for_replicas(REPLICAS_LATE)?;
+            self.target.sink.deliver(REPLICAS_LATE)?;
             if self.tail.lag() <= rest_bytes {
                 return Ok(());
             }
@@ -252,35 +295,20 @@ impl Mover<'_> {
         while self.tail.position() < end {
             self.forward_writes()?;
         }
-        self.target.settle()?;
-        self.target.wait_for_replicas(REPLICAS_LATE_HELD)
+        self.target.sink.deliver(REPLICAS_LATE_HELD)
     }
 
-    /// Grants the slots to the target. From this point, the target decides the outcome.
-    fn grant(mut self) -> Result<(), String> {
+    /// Grants the slots, and returns the epoch above which the target must claim them.
+    fn save_grant(&self) -> Result<u64, String> {
         self.carry_on(Phase::Holding)?;
         let above =
             self.shared.machine.lock().grant(self.task.name).map_err(|stop| stop.to_string())?;
         self.shared.save().map_err(|why| format!("Cannot save the cluster state: {why}"))?;
-        let mut answer = self.target.call(&of_grant("GRANTSLOTS", &self.task, above));
-        if matches!(answer, Ok(Reply::Done)) {
-            if let Err(why) = self.target.wait_for_replicas(REPLICAS_LATE_HELD) {
-                // A replica that is promoted without the grant discards the slots' keys, so the target must not take them.
-                // It refuses them for good when TAKESLOTS arrives on another connection.
-                drop(self.target);
-                let decision = await_decision(self.shared, &self.task, above, Err(why.clone()));
-                return decision.map_err(|_| why);
-            }
-            answer = self.target.call(&of_grant("TAKESLOTS", &self.task, above));
-        }
-        await_decision(self.shared, &self.task, above, answer)
+        Ok(above)
     }
 
     /// Checks that the migration has not been cancelled and can continue.
     fn carry_on(&self, phase: Phase) -> Result<(), String> {
-        if self.shared.stopping.load(Ordering::Acquire) {
-            return Err("The server is shutting down".to_owned());
-        }
         let longest = self.shared.node.settings().cluster_slot_migration_write_pause_timeout.get();
         let longest = Millis(longest.unsigned_abs());
         if self.held.is_some_and(|since| clock::monotonic().since(since) > longest) {
@@ -288,11 +316,7 @@ impl Mover<'_> {
                 "Write pause exceeded cluster-slot-migration-write-pause-timeout".to_owned()
             );
         }
-        self.shared
-            .machine
-            .lock()
-            .advance_migration(self.task.name, phase)
-            .map_err(|stop| stop.to_string())
+        self.shared.advance(self.task.name, phase)
     }
 
     /// Forwards the writes up to the current end of the replication log.
@@ -313,16 +337,16 @@ impl Mover<'_> {
 }
 
 /// Forwards commands from the replication log to the target.
-struct Relay<'a, 's> {
+struct Relay<'a, 's, S> {
     shared: &'s Shared,
     task: &'a MigrationTask,
-    target: &'a mut Target,
+    target: &'a mut Target<S>,
     copied: &'a mut CopyProgress,
     links: &'a mut LinkHistory,
     encoder: &'a mut Encoder,
 }
 
-impl Relay<'_, '_> {
+impl<S: Sink> Relay<'_, '_, S> {
     fn pass(&mut self, at: Offset, db: u32, request: Request<'_>) -> Result<(), String> {
         let node = &self.shared.node;
         let Some(command) = node.table().resolve(request) else { return Ok(()) };

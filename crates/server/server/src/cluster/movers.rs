@@ -1,6 +1,9 @@
 //! The threads that migrate slots to other nodes.
 
-use super::{Shared, mover};
+use super::mover;
+use super::shared::Shared;
+use super::syncslots::{Job, redis};
+use ::cluster::MigrationProtocol;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
@@ -20,8 +23,18 @@ impl Movers {
     /// Starts queued migrations, up to the concurrency limit.
     pub(super) fn tend(&mut self) {
         self.threads.retain(|thread| !thread.is_finished());
+        redis::close_unused(&self.shared);
         while self.threads.len() < CONCURRENT_MAX {
             let Some(task) = self.shared.machine.lock().next_task() else { return };
+            let machine = self.shared.machine.lock();
+            let (protocol, id) = (machine.migration_protocol(task.name), machine.id());
+            drop(machine);
+            if let MigrationProtocol::Redis(_) = protocol
+                && task.target == id
+            {
+                Job::RedisImport(Box::new(task)).start(&self.shared);
+                continue;
+            }
             let (shared, name) = (Arc::clone(&self.shared), task.name);
             let body = move || mover::run(&shared, task);
             match thread::Builder::new().name("slots-away".into()).spawn(body) {

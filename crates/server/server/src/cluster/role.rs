@@ -1,6 +1,6 @@
 //! Applies the role and routes that the cluster state machine requires, and reports the server's state to it.
 
-use super::Shared;
+use super::shared::Shared;
 use ::cluster::{Cluster, DesiredRole, Facts, Owner, Routes, SLOTS, SlotSet};
 use base::{HostPort, Millis, clock};
 use engine::Node;

@@ -3,8 +3,8 @@
 //! One thread performs them in the requested order, so keys that return with a slot are never mistaken for keys that
 //! had to be deleted.
 
-use super::Shared;
 use super::pace::Pace;
+use super::shared::Shared;
 use ::cluster::{SlotSet, StagedKeyWork};
 use engine::pipeline::Worker;
 use keyspace::Slot;

@@ -3,6 +3,7 @@
 mod contents;
 mod families;
 pub mod resharding;
+pub mod syncslots;
 mod writer;
 
 use super::CaseContext;

@@ -1,6 +1,6 @@
-//! The pipelined connection to the other node of a slot migration.
+//! The target of a slot migration, and the pipelined connection to a Redoubt node.
 
-use super::Shared;
+use crate::cluster::shared::Shared;
 use base::RunId;
 use client::{Address, Client, ClientError};
 use engine::data::slots::SerializedKey;
@@ -24,58 +24,53 @@ pub(super) enum Reply {
     Refused(String),
 }
 
-pub(super) struct Target {
-    client: Client,
-    /// The number of requests in flight.
-    awaited: usize,
+/// A connection that carries the keys and writes of a migration.
+pub(super) trait Sink {
+    /// Sends a command. Its failure may be reported by a later call.
+    fn write(&mut self, arguments: &[&[u8]]) -> Result<(), String>;
+
+    /// Waits between two chunks of keys until the target has processed most of them.
+    fn let_catch_up(&mut self) -> Result<(), String>;
+
+    /// Sends all commands, and waits for the confirmations that the protocol has. `longest` limits the wait for the
+    /// target's replicas.
+    fn deliver(&mut self, longest: Duration) -> Result<(), String>;
+}
+
+/// The databases of the target.
+pub(super) struct Target<S> {
+    pub(super) sink: S,
     /// The selected database, and all databases used so far.
-    db: u32,
+    db: Option<u32>,
     dbs: BTreeSet<u32>,
 }
 
-impl Target {
-    /// Connects to the other node of a migration.
-    pub(super) fn connect(shared: &Shared, name: RunId) -> Result<Target, String> {
-        let node = &shared.node;
-        let at = shared.machine.lock().other_end(name);
-        let at = at.ok_or("The address of the target node is unknown")?;
-        let failed = |error: ClientError| format!("Target node {at}: {error}");
-        let timeout = Duration::from_secs(node.settings().repl_timeout.get().unsigned_abs());
-        let socket = Peer::Cluster.connect(node, &Address::Tcp(at.clone()), timeout);
-        let unreachable = |source| failed(ClientError::Connect { address: at.to_string(), source });
-        let mut client = Client::over(socket.map_err(unreachable)?);
-        if let Some(login) = Login::of(node) {
-            let reply = client.call(&login.request()).map_err(failed)?;
-            let refusal =
-                reply.as_error().filter(|text| !resp::is_no_password_error(text.as_bytes()));
-            if let Some(text) = refusal {
-                return Err(failed(ClientError::Refused(text.into_owned())));
-            }
-        }
-        Ok(Target { client, awaited: 0, db: 0, dbs: BTreeSet::new() })
+/// The connection to a Redoubt node, which replies to every request.
+pub(super) struct Pipeline {
+    client: Client,
+    /// The number of requests in flight.
+    awaited: usize,
+}
+
+impl<S: Sink> Target<S> {
+    pub(super) fn new(sink: S) -> Target<S> {
+        Target { sink, db: Some(0), dbs: BTreeSet::new() }
     }
 
-    /// Sends a request for database `db`. Its reply is only checked for an error.
-    pub(super) fn send<A: AsRef<[u8]>>(&mut self, db: u32, arguments: &[A]) -> Result<(), String> {
+    /// Makes the next command select its database, whichever one the target has selected.
+    pub(super) fn forget_database(&mut self) {
+        self.db = None;
+    }
+
+    /// Sends a command for database `db`.
+    pub(super) fn send(&mut self, db: u32, arguments: &[&[u8]]) -> Result<(), String> {
         self.dbs.insert(db);
-        if std::mem::replace(&mut self.db, db) != db {
+        if self.db.replace(db) != Some(db) {
             // If the target has no such database, the migration fails with that error and the target discards the
             // imported keys.
-            self.client.send(&["SELECT", &db.to_string()]).map_err(lost)?;
-            self.awaited += 1;
+            self.sink.write(&[b"SELECT", db.to_string().as_bytes()])?;
         }
-        self.client.send(arguments).map_err(lost)?;
-        self.awaited += 1;
-        self.stay_within(AHEAD_MAX)
-    }
-
-    /// Waits between two chunks of keys until the target has processed most of them.
-    pub(super) fn let_catch_up(&mut self) -> Result<(), String> {
-        self.stay_within(COPIED_AHEAD_MAX)
-    }
-
-    fn stay_within(&mut self, ahead: usize) -> Result<(), String> {
-        if self.awaited >= ahead { self.await_until(ahead / 2) } else { Ok(()) }
+        self.sink.write(arguments)
     }
 
     /// Sends a key.
@@ -100,9 +95,53 @@ impl Target {
         }
         serialized_keys.iter().try_for_each(|serialized| self.restore(serialized))
     }
+}
+
+impl Sink for Pipeline {
+    fn write(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        self.client.send(arguments).map_err(lost)?;
+        self.awaited += 1;
+        self.stay_within(AHEAD_MAX)
+    }
+
+    fn let_catch_up(&mut self) -> Result<(), String> {
+        self.stay_within(COPIED_AHEAD_MAX)
+    }
+
+    fn deliver(&mut self, longest: Duration) -> Result<(), String> {
+        self.settle()?;
+        self.wait_for_replicas(longest)
+    }
+}
+
+impl Pipeline {
+    /// Connects to the other node of a migration.
+    pub(super) fn connect(shared: &Shared, name: RunId) -> Result<Pipeline, String> {
+        let node = &shared.node;
+        let at = shared.machine.lock().other_end(name);
+        let at = at.ok_or("The address of the target node is unknown")?;
+        let failed = |error: ClientError| format!("Target node {at}: {error}");
+        let timeout = Duration::from_secs(node.settings().repl_timeout.get().unsigned_abs());
+        let socket = Peer::Cluster.connect(node, &Address::Tcp(at.clone()), timeout);
+        let unreachable = |source| failed(ClientError::Connect { address: at.to_string(), source });
+        let mut client = Client::over(socket.map_err(unreachable)?);
+        if let Some(login) = Login::of(node) {
+            let reply = client.call(&login.request()).map_err(failed)?;
+            let refusal =
+                reply.as_error().filter(|text| !resp::is_no_password_error(text.as_bytes()));
+            if let Some(text) = refusal {
+                return Err(failed(ClientError::Refused(text.into_owned())));
+            }
+        }
+        Ok(Pipeline { client, awaited: 0 })
+    }
+
+    fn stay_within(&mut self, ahead: usize) -> Result<(), String> {
+        if self.awaited >= ahead { self.await_until(ahead / 2) } else { Ok(()) }
+    }
 
     /// Waits until all requests in flight have succeeded.
-    pub(super) fn settle(&mut self) -> Result<(), String> {
+    fn settle(&mut self) -> Result<(), String> {
         self.await_until(0)
     }
 

@@ -75,7 +75,7 @@ fn cluster(context: &CaseContext) -> Outcome<Vec<Node>> {
 }
 
 /// Waits until every node has completed its handshakes and reports the same slot owners.
-fn agree_on_slots(nodes: &[Node]) -> Outcome {
+pub(super) fn agree_on_slots(nodes: &[Node]) -> Outcome {
     let owners = |node: &Node| {
         let text = node.query(&["CLUSTER", "NODES"]).ok()?;
         // The first field of a line is the node's ID, and the slots start at the ninth.

@@ -1,0 +1,31 @@
+//! The state of the cluster driver.
+
+use super::config_file::ConfigFile;
+use super::syncslots;
+use ::cluster::wire::Publication;
+use ::cluster::{Cluster, CommandOutput};
+use base::RunId;
+use base::lock::Mutex;
+use engine::Node;
+use engine::connections::blocking::Waiter;
+use net::wake::Wake;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// State shared by the bus thread and the event loops.
+pub(super) struct Shared {
+    pub(super) node: Arc<Node>,
+    pub(super) config_file: Mutex<ConfigFile>,
+    pub(super) machine: Mutex<Cluster>,
+    pub(super) publications: Mutex<VecDeque<Publication>>,
+    /// Clients whose commands changed the cluster state, with their pending replies.
+    pub(super) unanswered: Mutex<Vec<(Arc<Waiter>, CommandOutput)>>,
+    /// The replication ID at the last role change.
+    pub(super) history_before: Mutex<RunId>,
+    pub(super) import_threads: Mutex<syncslots::Threads>,
+    /// The connections of Redis targets, until their exports take them.
+    pub(super) redis_channels: Mutex<Vec<(syncslots::redis::Role, syncslots::Channel)>>,
+    pub(super) wake: Wake,
+    pub(super) stopping: AtomicBool,
+}
