@@ -5,8 +5,13 @@ use engine::extension::Registry;
 use std::sync::LazyLock;
 
 /// The extensions, in the order in which MODULE LIST reports them.
-pub static EXTENSIONS: &[&Extension] =
-    &[&json::EXTENSION, &timeseries::EXTENSION, &probabilistic::EXTENSION, &vectorset::EXTENSION];
+pub static EXTENSIONS: &[&Extension] = &[
+    &json::EXTENSION,
+    &timeseries::EXTENSION,
+    &probabilistic::EXTENSION,
+    &vectorset::EXTENSION,
+    &search::EXTENSION,
+];
 
 /// Returns the commands, types and settings of the extensions.
 pub fn registry() -> Registry {

@@ -10,10 +10,10 @@
 use fearless_simd::{Level, dispatch};
 use std::sync::LazyLock;
 
-static LEVEL: LazyLock<Level> = LazyLock::new(Level::new);
+pub(crate) static LEVEL: LazyLock<Level> = LazyLock::new(Level::new);
 
 /// The number of independent floating-point sums.
-const LANES: usize = 32;
+pub(crate) const LANES: usize = 32;
 
 /// Returns the dot product of two arrays of little-endian `f32`.
 pub(crate) fn dot_f32(left: &[u8], right: &[u8]) -> f32 {

@@ -17,7 +17,7 @@ pub use link::Insertion;
 pub use load::{InvalidGraph, Loader};
 pub use search::Neighbor;
 
-use crate::{Pages, Space, Vector};
+use crate::{Geometry, Pages, Vector};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub const LEVEL_MAX: usize = 16;
 /// An HNSW graph. Methods panic if a node or layer does not exist.
 #[derive(Clone, Debug)]
 pub struct Graph {
-    space: Space,
+    space: Geometry,
     m: usize,
     vectors: Pages<u8>,
     bottom: Pages<u32>,
@@ -43,7 +43,8 @@ pub struct Graph {
 
 impl Graph {
     /// Creates an empty graph with up to `m` links per node and layer, and twice as many in layer 0.
-    pub fn new(space: Space, m: usize) -> Graph {
+    pub fn new(space: impl Into<Geometry>, m: usize) -> Graph {
+        let space = space.into();
         Graph {
             space,
             m,
@@ -53,11 +54,6 @@ impl Graph {
             upper_lists: 0,
             entry: 0,
         }
-    }
-
-    /// Returns the space of the vectors.
-    pub fn space(&self) -> Space {
-        self.space
     }
 
     /// Returns the parameter M.
@@ -163,6 +159,26 @@ impl Graph {
         self.upper.push()[0] = (level > 0).then(|| vec![0; level * (self.m + 1)].into());
         self.upper_lists += level;
         self.offer_entry(node);
+        node
+    }
+
+    /// Appends a node with known links to earlier nodes, given from layer 0 upwards. Computes no distance, and skips
+    /// links that are not possible.
+    pub fn append(&mut self, vector: &Vector, layers: &[Vec<NodeId>]) -> NodeId {
+        let level = layers.len().saturating_sub(1).min(LEVEL_MAX);
+        let node = self.push_node(vector, level);
+        for (layer, targets) in layers.iter().enumerate().take(level + 1) {
+            for &target in targets {
+                let is_possible = target < node
+                    && (layer == 0 || self.level(target) >= layer)
+                    && self.free_slots(node, layer) > 0
+                    && self.free_slots(target, layer) > 0
+                    && !self.links(node, layer).contains(&target);
+                if is_possible {
+                    self.connect(node, target, layer);
+                }
+            }
+        }
         node
     }
 

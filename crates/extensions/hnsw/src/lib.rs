@@ -8,10 +8,14 @@
 //! Navigable Small World graphs".
 
 mod distance;
+mod exact;
+mod geometry;
 mod graph;
 mod pages;
 mod vector;
 
+pub use exact::{Element, ExactSpace, Metric};
+pub use geometry::Geometry;
 pub use graph::{Graph, Insertion, InvalidGraph, LEVEL_MAX, Loader, Neighbor, NodeId};
 pub use pages::Pages;
 pub use vector::{Quantization, Space, Vector};

@@ -56,6 +56,16 @@ impl<B: AsRef<[u8]>> Vector<B> {
         &self.0.as_ref()[HEADER_BYTES..]
     }
 
+    /// Returns the encoded form.
+    pub fn bytes(&self) -> &[u8] {
+        self.0.as_ref()
+    }
+
+    /// Wraps the result of [`Vector::bytes`].
+    pub fn from_bytes(bytes: B) -> Vector<B> {
+        Vector(bytes)
+    }
+
     /// Borrows the vector.
     pub fn view(&self) -> Vector<&[u8]> {
         Vector(self.0.as_ref())

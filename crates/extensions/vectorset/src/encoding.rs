@@ -35,7 +35,7 @@ impl ExtensionValue for VectorSet {
     }
 
     fn save(&self, write: &mut dyn FnMut(Field<'_>)) {
-        let (graph, space) = (&self.graph, self.graph.space());
+        let (graph, space) = (&self.graph, self.space);
         let quantization = match space.quantization {
             Quantization::None => 0,
             Quantization::Q8 => 1,
@@ -131,7 +131,7 @@ fn load(fields: &mut FieldReader<'_>) -> Result<VectorSet, DecodeError> {
         names.push(Element::new(&name, &attributes));
     }
     let graph = loader.finish().map_err(|_| BAD_LINK)?;
-    Ok(VectorSet { node_uid_max, ..VectorSet::new(graph, names, projection) })
+    Ok(VectorSet { node_uid_max, ..VectorSet::new(space, graph, names, projection) })
 }
 
 fn load_projection(fields: &mut FieldReader<'_>, rows: usize) -> Result<Projection, DecodeError> {

@@ -2,7 +2,7 @@
 
 use crate::names::{Element, Names};
 use crate::projection::Projection;
-use hnsw::{Graph, Insertion, NodeId};
+use hnsw::{Graph, Insertion, NodeId, Space};
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use twox_hash::XxHash3_64;
@@ -19,6 +19,7 @@ pub(crate) const M_DEFAULT: usize = 16;
 /// A vector set. A clone shares its pages with the original.
 #[derive(Clone, Debug)]
 pub(crate) struct VectorSet {
+    pub(crate) space: Space,
     pub(crate) graph: Graph,
     pub(crate) names: Names,
     pub(crate) projection: Option<Projection>,
@@ -43,14 +44,19 @@ fn unique_number() -> u64 {
 }
 
 impl VectorSet {
-    pub(crate) fn new(graph: Graph, names: Names, projection: Option<Projection>) -> VectorSet {
+    pub(crate) fn new(
+        space: Space,
+        graph: Graph,
+        names: Names,
+        projection: Option<Projection>,
+    ) -> VectorSet {
         let uid = unique_number();
-        VectorSet { graph, names, projection, uid, revision: uid, node_uid_max: 0 }
+        VectorSet { space, graph, names, projection, uid, revision: uid, node_uid_max: 0 }
     }
 
     /// Searches for the neighbors of a new element. `values` has the dimensions of the graph.
     pub(crate) fn prepare(&self, name: &[u8], values: &[f32], ef: usize) -> Prepared {
-        let vector = self.graph.space().encode(values);
+        let vector = self.space.encode(values);
         let insertion = self.graph.prepare(vector, XxHash3_64::oneshot(name), ef);
         Prepared { revision: self.revision, insertion }
     }

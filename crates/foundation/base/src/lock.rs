@@ -3,7 +3,7 @@
 //! [`Rank`] lists all ranks. A thread may hold several locks of [`Rank::Shard`], which the lock set acquires in
 //! ascending shard order, but never two locks of any other rank.
 
-use parking_lot::{MutexGuard as RawGuard, RawMutex, lock_api};
+use parking_lot::{MutexGuard as RawGuard, RawMutex, RawRwLock, lock_api};
 use std::ops::{Deref, DerefMut};
 
 /// The order in which locks are acquired, from first to last.
@@ -14,6 +14,8 @@ pub enum Rank {
     GlobalLock,
     /// Held while a thread has exclusive access to the keyspace.
     ClosedGlobalLock,
+    /// The contents of a search index.
+    IndexContents,
     /// The cluster configuration file, while it is written.
     ClusterFile,
     /// This node's view of the cluster.
@@ -115,6 +117,78 @@ impl<T: ?Sized> Deref for MutexGuard<'_, T> {
 }
 
 impl<T: ?Sized> DerefMut for MutexGuard<'_, T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.inner
+    }
+}
+
+/// A reader-writer lock with a rank. A waiting writer keeps new readers out.
+#[derive(Debug)]
+pub struct RwLock<T> {
+    rank: Rank,
+    inner: lock_api::RwLock<RawRwLock, T>,
+}
+
+/// An RAII guard that gives shared access to the value protected by a [`RwLock`].
+#[derive(Debug)]
+pub struct ReadGuard<'a, T> {
+    inner: lock_api::RwLockReadGuard<'a, RawRwLock, T>,
+    _held: held::Held,
+}
+
+/// An RAII guard that gives exclusive access to the value protected by a [`RwLock`].
+#[derive(Debug)]
+pub struct WriteGuard<'a, T> {
+    inner: lock_api::RwLockWriteGuard<'a, RawRwLock, T>,
+    _held: held::Held,
+}
+
+impl<T> RwLock<T> {
+    /// Creates an unlocked lock.
+    pub const fn new(rank: Rank, value: T) -> RwLock<T> {
+        RwLock { rank, inner: lock_api::RwLock::new(value) }
+    }
+
+    /// Acquires shared access, blocking until it is available.
+    pub fn read(&self) -> ReadGuard<'_, T> {
+        let held = held::Held::enter(self.rank);
+        ReadGuard { inner: self.inner.read(), _held: held }
+    }
+
+    /// Acquires shared access if it is available.
+    pub fn try_read(&self) -> Option<ReadGuard<'_, T>> {
+        Some(ReadGuard { inner: self.inner.try_read()?, _held: held::Held::enter(self.rank) })
+    }
+
+    /// Acquires exclusive access, blocking until it is available.
+    pub fn write(&self) -> WriteGuard<'_, T> {
+        let held = held::Held::enter(self.rank);
+        WriteGuard { inner: self.inner.write(), _held: held }
+    }
+
+    /// Acquires exclusive access if it is available.
+    pub fn try_write(&self) -> Option<WriteGuard<'_, T>> {
+        Some(WriteGuard { inner: self.inner.try_write()?, _held: held::Held::enter(self.rank) })
+    }
+}
+
+impl<T> Deref for ReadGuard<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.inner
+    }
+}
+
+impl<T> Deref for WriteGuard<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.inner
+    }
+}
+
+impl<T> DerefMut for WriteGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.inner
     }

@@ -1,7 +1,7 @@
 //! The `redoubt doctor` command: node discovery, output and exit codes. `cargo xtask interop` tests its fixes on
 //! groups.
 
-use crate::server::Server;
+use crate::server::{Server, ask};
 use std::fs;
 use std::process::Command;
 use transport::tls::authority::{Authority, Lifetime};
@@ -34,6 +34,24 @@ fn a_group_is_discovered_from_any_server_and_a_misconfiguration_is_reported() {
     assert_eq!(code, Some(1), "{report}");
     let command = format!("-p {} CONFIG SET replica-read-only yes\n", replica.port);
     assert!(report.contains(&command) && report.ends_with("\n1 finding\n"), "{report}");
+}
+
+#[test]
+fn documents_that_cannot_be_indexed_are_reported() {
+    let server = start(&[]);
+    let (mut client, address) = (server.connect(), format!("127.0.0.1:{}", server.port));
+    ask(&mut client, "ft.create books schema year numeric");
+    ask(&mut client, "hset a year unknown");
+    // A query applies all earlier writes to the index.
+    ask(&mut client, "ft.search books *");
+    let (_, report) = doctor(&["--json", &address]);
+    assert!(report.contains("search-indexing-failures"), "{report}");
+    for line in ["hset a year 1999", "ft.dropindex books", "ft.create books schema year numeric"] {
+        ask(&mut client, line);
+    }
+    ask(&mut client, "ft.search books *");
+    let (code, report) = doctor(&[&address]);
+    assert_eq!(code, Some(0), "{report}");
 }
 
 #[test]

@@ -257,6 +257,17 @@ fn masteruser_needs_only_the_documented_permissions() {
 }
 
 #[test]
+fn search_in_a_cluster_needs_only_the_documented_permissions() {
+    let nodes = cluster_with(FORWARDING);
+    set_masteruser(&nodes, &["Replication", "Search in a cluster"]);
+    nodes[1].ok("ft.create books schema title text");
+    assert_eq!(nodes[2].ask("hset foo title car"), "Integer(1)");
+    assert_eq!(nodes[0].ask("ft.search books car limit 0 0"), "Array([Integer(1)])");
+    nodes[1].ok("ft.dropindex books dd");
+    assert_eq!(nodes[2].ask("exists foo"), "Integer(0)");
+}
+
+#[test]
 fn a_replica_with_a_minimal_masteruser_forwards_for_users_of_the_primary() {
     let primary = primary(&[]);
     let masteruser = format!("acl setuser node on >secret {}", documented_rules("Replication"));

@@ -41,6 +41,7 @@ mod pubsub;
 mod recovery;
 mod requests;
 mod scripts;
+mod search;
 mod server;
 mod settings;
 mod starts;

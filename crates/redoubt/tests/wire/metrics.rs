@@ -52,6 +52,26 @@ fn metrics_are_served_at_the_client_limit() {
 }
 
 #[test]
+fn search_indexes_have_metrics() {
+    let (server, port) = start(&[]);
+    let mut client = server.connect();
+    client.call(&["ft.create", "books", "schema", "title", "text"]);
+    client.call(&["hset", "a", "title", "car"]);
+    client.call(&["ft.search", "books", "car"]);
+    let (_, page) = get(port, "/metrics", "");
+    for line in [
+        "redis_search_number_of_indexes 1",
+        "redis_search_total_num_docs_in_indexes 1",
+        "redis_search_backlog_bytes 0",
+        "redis_search_unlinked_vectors 0",
+        "redis_search_query_timeouts_total 0",
+        "redis_search_incomplete_results_total 0",
+    ] {
+        assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
+    }
+}
+
+#[test]
 fn the_endpoints_enforce_the_users_permissions() {
     let (server, port) = start(&["--requirepass", "secret"]);
     let mut client = server.connect();

@@ -4,7 +4,7 @@
 //! Object stores and their credentials are tested by `tests/backup`.
 
 use crate::backup::{backup, command};
-use crate::server::{Process, Server, wait_until};
+use crate::server::{Process, Server, ask, wait_until};
 use resp::value::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -240,6 +240,63 @@ fn flush_deletes_nothing_if_the_servers_cannot_take_the_backup() {
         );
         assert!(error.contains("Nothing has been deleted"), "{error}");
         assert_eq!(client.call(&["dbsize"]), Value::Integer(1));
+    }
+}
+
+/// Returns the number of documents that match `query`.
+#[track_caller]
+fn matches(server: &Server, db: &str, index: &str, query: &str) -> i64 {
+    let mut client = server.connect();
+    client.call(&["select", db]);
+    let reply = client.call(&["ft.search", index, query, "limit", "0", "0"]);
+    reply.as_array().and_then(|reply| reply[0].as_integer()).unwrap_or_else(|| panic!("{reply:?}"))
+}
+
+#[test]
+fn search_indexes_are_restored_into_running_servers() {
+    let site = Site::new();
+    ask(&mut site.server.connect(), "ft.create books skipinitialscan schema title text");
+    let _run = site.run();
+    site.write(&["hset a title car", "ft.aliasadd shelf books", "ft.synupdate books 1 car auto"]);
+    site.write(&["ft.dictadd slang lorry", "select 3", "ft.create films schema year numeric"]);
+    site.write(&["select 3", "hset b year 1999", "select 0", "ft.dropindex books"]);
+    let target = Server::start(&[]);
+    let (mut client, address) = (target.connect(), format!("127.0.0.1:{}", target.port));
+    ask(&mut client, "ft.create other schema title tag");
+
+    for rule in ["-ft.create", "-ft.dropindex"] {
+        ask(&mut client, &format!("acl setuser default +@all {rule}"));
+        let error = failure(&["restore", &address, "--flush"], site.store.path());
+        assert!(error.contains("Nothing has been deleted"), "{error}");
+        assert_eq!(matches(&target, "0", "other", "*"), 0);
+    }
+    ask(&mut client, "acl setuser default +@all");
+    site.backup(&["restore", &address, "--flush", "--before", "_FT._DROPINDEXIFX"]);
+    assert_eq!(client.call(&["ft._list"]).as_array().unwrap().len(), 1);
+    assert_eq!(matches(&target, "0", "shelf", "auto"), 1);
+    assert_eq!(matches(&target, "3", "films", "@year:[1990 2000]"), 1);
+    assert_eq!(client.call(&["ft.dictadd", "slang", "lorry"]), Value::Integer(0));
+
+    let output = command(&["restore", &address], site.store.path()).output().unwrap();
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && warnings.contains("\"films\" already exists"), "{warnings}");
+}
+
+#[test]
+fn a_dropped_search_index_is_imported_into_a_cluster_again() {
+    let source = Server::start(&[]);
+    let mut client = source.connect();
+    ask(&mut client, "ft.create books schema title text");
+    (0..50).for_each(|number| drop(ask(&mut client, &format!("hset {number} title car"))));
+    client.call(&["save"]);
+    let (file, nodes) = (source.dir.path().join("dump.rdb"), crate::cluster::cluster());
+    let address = format!("127.0.0.1:{}", nodes[0].server.port);
+    for options in [&["--flush"][..], &[]] {
+        backup(&[&["restore", &address], options].concat(), &file);
+        for node in &nodes[..3] {
+            assert_eq!(matches(&node.server, "0", "books", "car"), 50);
+        }
+        nodes[1].ok("ft.dropindex books");
     }
 }
 

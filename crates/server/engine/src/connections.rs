@@ -11,7 +11,7 @@ pub(crate) mod database_use;
 pub mod fan_out;
 pub mod forward;
 pub(crate) mod forwardable;
-mod key_read;
+pub mod key_read;
 pub mod login;
 pub mod loops;
 pub mod mailbox;

@@ -91,10 +91,16 @@ impl Context<'_> {
         if let Some(busy) = self.node.scripts().long_scripts.refusal() {
             return Err(busy);
         }
+        self.postpone();
+        Ok(false)
+    }
+
+    /// Parks the request until the event loops are woken. It then runs again from the start, so the handler must return
+    /// without a reply.
+    pub fn postpone(&mut self) {
         self.session.postponed = true;
         self.session.info.set_blocked(true);
         *self.outcome = Outcome::Parked;
-        Ok(false)
     }
 
     /// Releases the locks of [`Context::lock_shards`].

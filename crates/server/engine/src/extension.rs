@@ -5,8 +5,10 @@
 
 use crate::command::Command;
 use crate::extension_state::{ExtensionState, Module, Modules};
+use crate::node::Node;
 use keyspace::Keyspace;
 use rdb::{DataType, ModulePolicy};
+use std::sync::Arc;
 
 /// A feature that plugs into the server. Clients see it as a Redis module.
 #[derive(Debug)]
@@ -23,10 +25,13 @@ pub struct Extension {
     pub inline_type: Option<crate::keys::InlineType>,
     /// The settings, which are read with [`conf::Settings::extension_value`].
     pub settings: &'static [conf::Row],
-    /// The type of the value that [`ExtensionState::aux_data`] returns.
-    pub aux_type: Option<DataType>,
+    /// The types of the records that [`ExtensionState::aux_data`] returns.
+    pub aux_types: &'static [DataType],
     /// Creates the state for a new, empty node.
     pub start: fn(&Keyspace) -> Box<dyn ExtensionState>,
+    /// Runs once in a server, after the data has been loaded and before commands are served. An extension that needs
+    /// threads can start them from then on.
+    pub serve: fn(&Arc<Node>),
 }
 
 impl Extension {
@@ -38,8 +43,9 @@ impl Extension {
         types: &[],
         inline_type: None,
         settings: &[],
-        aux_type: None,
+        aux_types: &[],
         start: |_| Box::new(Stateless),
+        serve: |_| {},
     };
 }
 
@@ -70,11 +76,11 @@ impl Registry {
                     name: one.name,
                     version: one.version,
                     command_names: leak(one.commands.iter().map(|command| command.spec.name)),
-                    aux_type: one.aux_type,
+                    aux_types: one.aux_types,
                     start: one.start,
                 })),
                 value_types: leak(all().flat_map(|one| one.types).copied()),
-                aux_types: leak(all().filter_map(|one| one.aux_type)),
+                aux_types: leak(all().flat_map(|one| one.aux_types).copied()),
             },
             settings: leak(all().flat_map(|one| one.settings).copied()),
         }
@@ -83,6 +89,11 @@ impl Registry {
     /// Iterates over the commands of all extensions.
     pub fn commands(self) -> impl Iterator<Item = &'static Command> {
         self.extensions.iter().flat_map(|one| one.commands).copied()
+    }
+
+    /// Calls [`Extension::serve`] of each extension.
+    pub fn serve(self, node: &Arc<Node>) {
+        self.extensions.iter().for_each(|one| (one.serve)(node));
     }
 
     /// Returns what a node needs to start the extensions.

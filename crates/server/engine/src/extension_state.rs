@@ -4,7 +4,29 @@ use keyspace::Keyspace;
 use rdb::{DataType, ModulePolicy};
 use std::any::Any;
 use std::fmt;
+use std::sync::Arc;
 use values::ExtensionRef;
+
+/// The data of an extension, other than keys, that snapshots and full syncs contain.
+#[derive(Clone, Debug, Default)]
+pub struct ExtensionAux {
+    /// Values of the extension's auxiliary types, in the format of a Redis module.
+    pub records: Vec<ExtensionRef>,
+    /// Data that the Redis module has no format for. It is stored in RDB fields that other servers ignore.
+    pub private: Vec<Arc<dyn PrivateAux>>,
+}
+
+/// Auxiliary data that only Redoubt reads. It is encoded on the thread that writes the snapshot.
+pub trait PrivateAux: fmt::Debug + Send + Sync {
+    /// Passes the data to `write`, in chunks of moderate size. A load returns each chunk separately, in order.
+    fn chunks(&self, write: &mut dyn FnMut(&[u8]));
+}
+
+impl PrivateAux for Vec<u8> {
+    fn chunks(&self, write: &mut dyn FnMut(&[u8])) {
+        write(self);
+    }
+}
 
 /// The state of an extension in one node. Commands reach it through [`Extensions::state`].
 pub trait ExtensionState: Any + Send + Sync {
@@ -13,8 +35,8 @@ pub trait ExtensionState: Any + Send + Sync {
 
     /// Returns the data other than keys that snapshots and full syncs must contain, such as index definitions. Commands
     /// that change it must be replicated writes with exclusive access.
-    fn aux_data(&self) -> Option<ExtensionRef> {
-        None
+    fn aux_data(&self) -> ExtensionAux {
+        ExtensionAux::default()
     }
 
     /// Returns the keys that a command with `Flag::CreatesLinkedKeys` may create together with `key`.
@@ -23,7 +45,13 @@ pub trait ExtensionState: Any + Send + Sync {
     }
 
     /// Replaces the auxiliary data, after a load has replaced the keys. No command is running, and no shard is locked.
-    fn set_aux_data(&self, _keyspace: &Keyspace, _data: Option<&ExtensionRef>) {}
+    fn set_aux_data(&self, _keyspace: &Keyspace, _data: &ExtensionAux) {}
+
+    /// Handles a flush of database `db`, or of all databases. No other command is running, and no shard is locked.
+    /// Returns whether the auxiliary data has changed.
+    fn flushed(&self, _keyspace: &Keyspace, _db: Option<u32>) -> bool {
+        false
+    }
 }
 
 /// The part of an [`Extension`](crate::Extension) that a node needs, apart from its commands and settings.
@@ -35,7 +63,7 @@ pub struct Module {
     pub version: u32,
     /// The names of the commands.
     pub command_names: &'static [&'static str],
-    pub(crate) aux_type: Option<DataType>,
+    pub(crate) aux_types: &'static [DataType],
     pub(crate) start: fn(&Keyspace) -> Box<dyn ExtensionState>,
 }
 

@@ -38,8 +38,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use transport::tls::SharedTlsConfig;
 
 /// Threads other than the event loops that access the keyspace: the replication link, snapshot scans, the saver, the
-/// script thread, debugging sessions and slot imports.
-const BACKGROUND_THREADS: usize = 22;
+/// script thread, debugging sessions, slot imports and the threads of extensions.
+const BACKGROUND_THREADS: usize = 24;
 
 /// The inputs of a new node, other than its commands.
 #[derive(Debug)]
@@ -237,7 +237,7 @@ impl Node {
     }
 
     /// Returns whether this is a staging node.
-    pub(crate) fn is_staging(&self) -> bool {
+    pub fn is_staging(&self) -> bool {
         self.is_staging
     }
 
@@ -409,11 +409,12 @@ impl Node {
         Some(usize::try_from(bytes).unwrap_or(usize::MAX)).filter(|&bytes| bytes > 0)
     }
 
-    /// Returns whether writes must wait for the append-only file or a snapshot's spool file to catch up. Costs 1 or 2
-    /// loads.
+    /// Returns whether writes must wait for the append-only file, a snapshot's spool file or an index to catch up.
     #[inline]
     pub fn is_full(&self) -> bool {
-        self.role.log.is_full() || self.persistence.snapshot_queues.are_full()
+        self.role.log.is_full()
+            || self.persistence.snapshot_queues.are_full()
+            || self.data.keyspace.observer_load.is_full()
     }
 
     /// Passes new log data to the AOF writer and to replicas. Writers call this once per event loop iteration, not per

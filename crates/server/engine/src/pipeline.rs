@@ -15,6 +15,7 @@ mod exec;
 mod fan_out;
 mod forward;
 mod forward_reply;
+mod internal;
 mod migrate;
 mod open_slots;
 mod refusal;
@@ -29,6 +30,7 @@ mod worker;
 
 pub use apply::ApplyResult;
 pub use batch::{RequestBatch, Stop};
+pub use internal::InternalClient;
 pub use worker::Worker;
 
 use crate::args::Request;

@@ -86,7 +86,14 @@ impl GlobalLock {
 
     /// Waits until every thread that is inside has left once, even if the lock is reserved.
     pub fn settle(&self) {
-        drop(self.close(None));
+        self.pause(|| ());
+    }
+
+    /// Runs `action` while no thread is inside, even if the lock is reserved. The script that has reserved it may be
+    /// between two of its commands.
+    pub fn pause<T>(&self, action: impl FnOnce() -> T) -> T {
+        let _closed = self.close(None);
+        action()
     }
 
     /// Waits to reserve the lock. No other thread can get exclusive access until the reservation is dropped.

@@ -2,6 +2,7 @@
 
 use crate::fragments::{CollectionScan, Visit};
 use crate::global_lock::{Exclusive, GlobalLock};
+use crate::observer_load::ObserverLoad;
 use crate::shard::Shard;
 use crate::slot::{SHARD_COUNT, Slot};
 use crate::snapshot_scan::{Recorder, SCANS_MAX, SnapshotScan, Step};
@@ -32,6 +33,8 @@ pub struct Keyspace {
     contended: Box<[AtomicBool]>,
     /// The global keyspace lock, which controls shared and exclusive access.
     pub global_lock: GlobalLock,
+    /// The work that key observers have deferred.
+    pub observer_load: Arc<ObserverLoad>,
     epoch: AtomicU32,
     scans: AtomicUsize,
 }
@@ -44,6 +47,7 @@ impl Keyspace {
             shards: (0..SHARD_COUNT).map(|_| shard()).collect(),
             contended: (0..SHARD_COUNT).map(|_| AtomicBool::new(false)).collect(),
             global_lock: GlobalLock::new(threads),
+            observer_load: Arc::default(),
             epoch: AtomicU32::new(0),
             scans: AtomicUsize::new(0),
         }

@@ -276,4 +276,6 @@ pub(crate) mod module_field {
     pub const STRING: u64 = 5;
     /// The value of the first field of auxiliary data that precedes the keys. With any other value, it follows them.
     pub const BEFORE_KEYS: u64 = 1;
+    /// The auxiliary data follows the keys.
+    pub const AFTER_KEYS: u64 = 2;
 }

@@ -136,6 +136,19 @@ fn split_footer(payload: &[u8], verify: bool) -> Result<(&[u8], u16), RestoreErr
     Ok((body, version))
 }
 
+/// Decodes the fields of a module value without a frame, as Redis's modules send them to each other. Returns `None` if
+/// they are malformed.
+pub fn module_fields(
+    fields: &[u8],
+    data_type: &crate::DataType,
+    stored: values::ModuleTypeId,
+) -> Option<values::ExtensionRef> {
+    Loader::of_value(fields, fields.len(), format::VERSION_WRITTEN)
+        .decode(data_type, stored)
+        .ok()?
+        .ok()
+}
+
 fn checksum(bytes: &[u8]) -> u64 {
     let mut sum = Checksum::new();
     sum.update(bytes);

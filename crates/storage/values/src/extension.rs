@@ -121,6 +121,11 @@ pub trait ExtensionValue: Any + fmt::Debug + Send + Sync {
     /// Returns the heap usage in bytes, without the size of the value itself. Must be O(1).
     fn heap_bytes(&self) -> usize;
 
+    /// Returns whether a snapshot stores this auxiliary data after the keys instead of before them.
+    fn follows_keys(&self) -> bool {
+        false
+    }
+
     /// Returns the other keys that commands access together with this value.
     fn linked_keys(&self) -> Vec<&[u8]> {
         Vec::new()

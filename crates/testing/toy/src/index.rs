@@ -3,8 +3,8 @@
 use crate::label::Label;
 use base::Millis;
 use base::lock::{Mutex, Rank};
-use engine::ExtensionState;
 use engine::keys::{extension_value, view};
+use engine::{ExtensionAux, ExtensionState};
 use keyspace::{Entry, KeyObserver, Keyspace};
 use rdb::DataType;
 use std::collections::BTreeMap;
@@ -114,11 +114,13 @@ impl ExtensionState for State {
         field("indexed_keys", &self.postings().map_or(0, |postings| postings.len()));
     }
 
-    fn aux_data(&self) -> Option<ExtensionRef> {
-        self.0.lock().as_ref().map(|index| ExtensionRef::new(index.definition.clone()))
+    fn aux_data(&self) -> ExtensionAux {
+        let record =
+            self.0.lock().as_ref().map(|index| ExtensionRef::new(index.definition.clone()));
+        ExtensionAux { records: record.into_iter().collect(), private: Vec::new() }
     }
 
-    fn set_aux_data(&self, keyspace: &Keyspace, data: Option<&ExtensionRef>) {
-        self.define(keyspace, data.and_then(ExtensionRef::get).cloned());
+    fn set_aux_data(&self, keyspace: &Keyspace, data: &ExtensionAux) {
+        self.define(keyspace, data.records.last().and_then(ExtensionRef::get).cloned());
     }
 }

@@ -21,6 +21,7 @@ pub static EXTENSION: Extension = Extension {
     types: &[label::TYPE],
     inline_type: None,
     settings: &[Row::bytes(LABEL_BYTES_MAX, 1 << 20, 1, 1 << 30)],
-    aux_type: Some(index::DEFINITION_TYPE),
+    aux_types: &[index::DEFINITION_TYPE],
     start: |_| Box::new(index::State::default()),
+    serve: |_| {},
 };

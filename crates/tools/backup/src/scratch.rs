@@ -262,6 +262,17 @@ impl ScratchServer {
         Ok(self.call(&["FUNCTION", "DUMP"])?.as_bytes().unwrap_or_default().to_vec())
     }
 
+    /// The search indexes and their aliases, synonyms and dictionaries, in the format of `FT._CATALOG`.
+    pub(crate) fn search_catalog(&mut self) -> Result<Vec<u8>, String> {
+        Ok(self.call(&["FT._CATALOG", ""])?.as_bytes().unwrap_or_default().to_vec())
+    }
+
+    /// Returns whether there is auxiliary data of unknown modules, which no command can copy.
+    pub(crate) fn has_opaque_aux_data(&mut self) -> Result<bool, String> {
+        let text = self.text(&["INFO", "persistence"])?;
+        Ok(info::number(&text, "opaque_module_aux_records").is_some_and(|count| count > 0))
+    }
+
     /// Visits all keys in small batches, one database after another.
     pub(crate) fn scan(
         &mut self,

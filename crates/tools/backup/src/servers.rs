@@ -4,6 +4,8 @@
 //! Keys are written with ordinary commands, so clients see them as they arrive and the servers may run Redis. After a
 //! failure, the keys written so far remain and are overwritten by the next attempt.
 
+mod indexes;
+
 use crate::maps::RestorePart;
 use crate::scratch::{Key, ScratchServer};
 use crate::source;
@@ -35,6 +37,8 @@ pub(crate) struct Servers {
     /// For each slot, the index of its owner in `primaries`. Empty outside a cluster.
     owners: Vec<usize>,
     db: u32,
+    /// The search definitions that have been sent. Every shard of a cluster has a copy of them.
+    sent_definitions: BTreeSet<indexes::Definition>,
 }
 
 struct Primary {
@@ -79,7 +83,7 @@ impl Servers {
             Ok(Primary { address, client })
         };
         let primaries = addresses.into_iter().map(connect).collect::<Result<_, String>>()?;
-        Ok(Servers { connector, from, primaries, owners, db: 0 })
+        Ok(Servers { connector, from, primaries, owners, db: 0, sent_definitions: BTreeSet::new() })
     }
 
     /// Returns the addresses of the primaries, separated by commas.
@@ -135,19 +139,10 @@ impl Servers {
         })
     }
 
-    /// Removes all keys, and replaces the function libraries with those of `scratch`.
+    /// Removes all keys, search indexes and function libraries, unless the servers reject those of `scratch`.
     pub(crate) fn flush(&mut self, scratch: &mut ScratchServer) -> Result<(), String> {
-        for primary in &mut self.primaries {
-            let indexes =
-                primary.client.call(&["FT._LIST"]).map_err(|error| primary.lost(&error))?;
-            if indexes.as_array().is_some_and(|indexes| !indexes.is_empty()) {
-                return Err(format!(
-                    "{} has search indexes, which --flush would delete and a restore cannot recreate; drop them, or \
-                     omit --flush. Nothing has been deleted.",
-                    primary.address
-                ));
-            }
-        }
+        self.probe_indexes(scratch)
+            .map_err(|error| format!("{error}. Nothing has been deleted."))?;
         // This is atomic, so it comes first: a server that rejects the libraries keeps its data. A full server rejects
         // the command as such, and gets the libraries after the flush.
         match self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"]) {
@@ -160,8 +155,8 @@ impl Servers {
         self.execute(&[b"FUNCTION", b"FLUSH"])
     }
 
-    /// Writes the keys and libraries of `scratch`, replacing those of the same names, and returns the number of keys. Of a
-    /// cluster's shard it writes only `part`.
+    /// Writes the keys and libraries of `scratch`, replacing those of the same names, creates its search indexes, and returns
+    /// the number of keys. Of a cluster's shard it writes only `part`.
     pub(crate) fn fill(
         &mut self,
         scratch: &mut ScratchServer,
@@ -170,6 +165,8 @@ impl Servers {
         let only_absent = part.is_some_and(|part| part.only_absent);
         if !only_absent {
             self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
+            // An index with SKIPINITIALSCAN covers only the keys that are written after it.
+            self.create_indexes(scratch)?;
         }
         let mut count = 0;
         self.scan(scratch, part, |servers, scratch, keys| {
@@ -222,9 +219,9 @@ impl Servers {
                 return Err("Timed out waiting for slot migrations to finish".to_owned());
             }
             thread::sleep(POLL_PERIOD);
-            let db = self.db;
-            *self = Servers::find(self.connector.clone(), self.from.clone())?;
-            self.select(db)?;
+            Servers { primaries: self.primaries, owners: self.owners, .. } =
+                Servers::find(self.connector.clone(), self.from.clone())?;
+            self.select(self.db)?;
             let more;
             (more, left) = self.write(scratch, left, only_absent)?;
             count += more;

@@ -52,6 +52,7 @@ pub fn metrics(
     let selection = MetricSelection {
         system: true,
         client_name: Some(CLIENT_NAME),
+        modules: true,
         ..MetricSelection::standard()
     };
     collect::collect(&mut page, own, None, &selection, &|_| {})?;

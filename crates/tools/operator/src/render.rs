@@ -178,7 +178,7 @@ mod tests {
     fn manifests_are_rendered_together() {
         let both = render(&format!("{DATABASE}---\n{ENTERPRISE}---\n")).unwrap();
         assert_eq!(both.refused, [""; 0]);
-        assert_eq!(both.notes.len(), 1, "{:?}", both.notes);
+        assert_eq!(both.notes, [""; 0]);
         assert!(both.objects.contains("\"name\": \"redis-ha-db-2-1\""));
         let alone = render(DATABASE).unwrap();
         assert_eq!((alone.objects.as_str(), alone.refused.len()), ("", 1));

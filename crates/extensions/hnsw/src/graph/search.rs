@@ -5,15 +5,20 @@ use crate::Vector;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+/// The sign bit of a float.
+const SIGN: u32 = 1 << 31;
+
 /// A node and its distance from a query. Neighbors are ordered by distance, then by ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Neighbor(u64);
 
 #[allow(clippy::cast_possible_truncation, reason = "each half is a 32-bit field")]
 impl Neighbor {
-    /// The bits of floats that are not negative have the same order as the floats.
+    /// Flipping the sign bit of a positive float, and all bits of a negative one, gives integers in the same order.
     pub(super) fn new(node: NodeId, distance: f32) -> Neighbor {
-        Neighbor((u64::from(distance.to_bits()) << 32) | u64::from(node))
+        let bits = distance.to_bits();
+        let ordered = if bits & SIGN == 0 { bits | SIGN } else { !bits };
+        Neighbor((u64::from(ordered) << 32) | u64::from(node))
     }
 
     /// Returns the node.
@@ -23,7 +28,8 @@ impl Neighbor {
 
     /// Returns the distance.
     pub fn distance(self) -> f32 {
-        f32::from_bits((self.0 >> 32) as u32)
+        let ordered = (self.0 >> 32) as u32;
+        f32::from_bits(if ordered & SIGN == 0 { !ordered } else { ordered & !SIGN })
     }
 }
 

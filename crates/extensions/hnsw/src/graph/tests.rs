@@ -1,7 +1,7 @@
 //! Tests of the graph against exact scans and its invariants.
 
 use super::*;
-use crate::Quantization;
+use crate::{Quantization, Space};
 
 struct Sequence(u64);
 
@@ -19,6 +19,13 @@ impl Sequence {
         let mut value = |_| f32::from(u8::try_from(self.below(256)).unwrap()) - 127.5;
         space.encode(&(0..space.dimensions).map(&mut value).collect::<Vec<_>>())
     }
+}
+
+fn space_of(graph: &Graph) -> Space {
+    let crate::Geometry::Quantized(space) = graph.space else {
+        unreachable!("a test graph is quantized")
+    };
+    space
 }
 
 fn build(quantization: Quantization, len: usize, random: &mut Sequence) -> Graph {
@@ -47,7 +54,7 @@ fn check(graph: &Graph) {
 /// Returns how many of the 10 nearest nodes are found, in percent.
 fn recall(graph: &Graph, random: &mut Sequence) -> usize {
     let hits = (0..20).map(|_| {
-        let query = random.vector(graph.space);
+        let query = random.vector(space_of(graph));
         let bound = graph.scan(query.view(), 10, &mut |_| true)[9].distance();
         graph.search(query.view(), 60)[..10].iter().filter(|hit| hit.distance() <= bound).count()
     });
@@ -90,7 +97,7 @@ fn equal_vectors_are_all_reachable() {
 fn a_filtered_search_equals_a_filtered_scan() {
     let mut random = Sequence(3);
     let graph = build(Quantization::Q8, 200, &mut random);
-    let (query, mut filter) = (random.vector(graph.space), |node: NodeId| node < 5);
+    let (query, mut filter) = (random.vector(space_of(&graph)), |node: NodeId| node < 5);
     let hits = graph.search_filtered(query.view(), 10, 1000, &mut filter);
     assert_eq!(hits.len(), 5);
     assert_eq!(hits, graph.scan(query.view(), 10, &mut filter));

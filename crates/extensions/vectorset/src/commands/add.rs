@@ -99,14 +99,15 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<Addition<'a>, CommandError> {
 impl Addition<'_> {
     fn new_set(&self) -> VectorSet {
         let dimensions = self.reduce.unwrap_or(self.values.len());
-        let graph = Graph::new(Space { dimensions, quantization: self.quantization }, self.m);
+        let space = Space { dimensions, quantization: self.quantization };
+        let graph = Graph::new(space, self.m);
         let projection = self.reduce.map(|rows| Projection::new(self.values.len(), rows));
-        VectorSet::new(graph, Names::new(), projection)
+        VectorSet::new(space, graph, Names::new(), projection)
     }
 
     /// Checks the options against `set`, and returns the vector in its dimensions.
     fn values_for(&self, set: &VectorSet) -> Result<Vec<f32>, CommandError> {
-        let Space { dimensions, quantization } = set.graph.space();
+        let Space { dimensions, quantization } = set.space;
         let refuse = |text: &str| Err(CommandError::text(text));
         if quantization != self.quantization {
             return refuse("ERR asked quantization mismatch with existing vector set");

@@ -116,7 +116,7 @@ fn vemb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.null();
         return Ok(());
     };
-    let (space, vector) = (set.graph.space(), set.graph.vector(node));
+    let (space, vector) = (set.space, set.graph.vector(node));
     if is_raw {
         let has_range = space.quantization == Quantization::Q8;
         cx.reply.array(3 + usize::from(has_range));

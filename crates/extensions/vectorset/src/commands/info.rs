@@ -63,7 +63,7 @@ fn vcard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn vdim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let set = cx.keys.read_extension::<VectorSet>(args.key()?)?;
     let set = set.ok_or_else(|| CommandError::text("ERR key does not exist"))?;
-    cx.reply.integer(integer(set.graph.space().dimensions));
+    cx.reply.integer(integer(set.space.dimensions));
     Ok(())
 }
 
@@ -75,7 +75,7 @@ fn vinfo(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let input_dimensions = set.projection.as_ref().map_or(0, |matrix| matrix.input_dimensions);
     let numbers = [
         ("hnsw-m", integer(set.graph.m())),
-        ("vector-dim", integer(set.graph.space().dimensions)),
+        ("vector-dim", integer(set.space.dimensions)),
         ("projection-input-dim", integer(input_dimensions)),
         ("size", integer(set.graph.len())),
         ("max-level", integer(set.graph.top_level())),
@@ -85,7 +85,7 @@ fn vinfo(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     ];
     cx.reply.map(1 + numbers.len());
     cx.reply.simple("quant-type");
-    cx.reply.simple(quantization_name(set.graph.space().quantization));
+    cx.reply.simple(quantization_name(set.space.quantization));
     for (name, number) in numbers {
         cx.reply.simple(name);
         cx.reply.integer(number);

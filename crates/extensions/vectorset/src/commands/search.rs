@@ -72,7 +72,7 @@ struct Options<'a> {
 }
 
 fn parse_query(args: &mut Args<'_>, set: &VectorSet) -> Result<Vec<f32>, CommandError> {
-    let space = set.graph.space();
+    let space = set.space;
     if args.take_token("ELE") {
         let node = set.names.find(args.bytes()?);
         let node = node.ok_or_else(|| CommandError::text("ERR element not found in set"))?;
@@ -119,7 +119,7 @@ fn parse_options<'a>(args: &mut Args<'a>) -> Result<Options<'a>, CommandError> {
 }
 
 fn search(set: &VectorSet, values: &[f32], options: &Options<'_>) -> Vec<Neighbor> {
-    let query = set.graph.space().encode(values);
+    let query = set.space.encode(values);
     let count = options.count.unwrap_or(COUNT_DEFAULT);
     let ef = options.ef.unwrap_or(EF_DEFAULT).max(count);
     let mut passes = |node| {

@@ -2,7 +2,9 @@
 //! arguments correspond to.
 
 /// The file names of the modules, without a `lib` prefix, version or extension.
-const BUILT_IN: [&str; 9] = [
+const BUILT_IN: [&str; 11] = [
+    "redisearch",
+    "search",
     "rejson",
     "redisjson",
     "redistimeseries",
@@ -15,7 +17,23 @@ const BUILT_IN: [&str; 9] = [
 ];
 
 /// The arguments that predate the modules' settings.
-const ARGUMENTS: [(&str, &str); 13] = [
+const ARGUMENTS: [(&str, &str); 29] = [
+    ("BM25STD_TANH_FACTOR", "search-bm25std-tanh-factor"),
+    ("CURSOR_MAX_IDLE", "search-cursor-max-idle"),
+    ("DEFAULT_DIALECT", "search-default-dialect"),
+    ("DEFAULT_SCORER", "search-default-scorer"),
+    ("INDEX_CURSOR_LIMIT", "search-index-cursor-limit"),
+    ("MAXAGGREGATERESULTS", "search-max-aggregate-results"),
+    ("MAXEXPANSIONS", "search-max-prefix-expansions"),
+    ("MAXPREFIXEXPANSIONS", "search-max-prefix-expansions"),
+    ("MAXSEARCHRESULTS", "search-max-search-results"),
+    ("MINPREFIX", "search-min-prefix"),
+    ("MINSTEMLEN", "search-min-stem-len"),
+    ("MIN_PHONETIC_TERM_LEN", "search-min-phonetic-term-len"),
+    ("MULTI_TEXT_SLOP", "search-multi-text-slop"),
+    ("ON_TIMEOUT", "search-on-timeout"),
+    ("TIMEOUT", "search-timeout"),
+    ("WORKERS", "search-workers"),
     ("ERROR_RATE", "bf-error-rate"),
     ("INITIAL_SIZE", "bf-initial-size"),
     ("CF_MAX_EXPANSIONS", "cf-max-expansions"),
@@ -30,6 +48,24 @@ const ARGUMENTS: [(&str, &str); 13] = [
     ("NUM_THREADS", "ts-num-threads"),
     ("RETENTION_POLICY", "ts-retention-policy"),
 ];
+
+/// The arguments that have no value.
+const SWITCHES: [&str; 5] = [
+    "CONCURRENT_WRITE_MODE",
+    "FORK_GC_CLEAN_NUMERIC_EMPTY_NODES",
+    "NOGC",
+    "NO_MEM_POOLS",
+    "SAFEMODE",
+];
+
+/// Splits the arguments of a `loadmodule` line into names, each followed by its value if it has one.
+pub(super) fn split(mut arguments: &[Vec<u8>]) -> impl Iterator<Item = &[Vec<u8>]> {
+    std::iter::from_fn(move || {
+        let name = arguments.first()?;
+        let is_switch = SWITCHES.iter().any(|switch| switch.as_bytes().eq_ignore_ascii_case(name));
+        arguments.split_off(..if is_switch { 1 } else { arguments.len().min(2) })
+    })
+}
 
 /// Returns whether `path` names a module that is built in, such as `/opt/redis-stack/lib/rejson.so` or
 /// `redisbloom.Linux-x86_64.2.8.0.so`. The file does not have to exist.
@@ -65,7 +101,7 @@ mod tests {
             ("./modules/redisbloom/redisbloom.so", 0),
             ("target/release/librejson.so", 0),
             ("redisbloom.Linux-x86_64.2.8.0.so", 0),
-            ("/opt/redis-stack/lib/redisearch.so", 1),
+            ("/opt/redis-stack/lib/redisearch.so", 0),
             ("/rejson/other.so", 1),
         ] {
             assert_eq!(
@@ -96,6 +132,7 @@ mod tests {
             ("bf-initial-size 7\nloadmodule redisbloom.so INITIAL_SIZE 400", 7, &[]),
             ("loadmodule redisbloom.so INITIAL_SIZE 400\nbf-initial-size 7", 7, &[]),
             ("loadmodule redisbloom.so port 1 INITIAL_SIZE 5", 5, &["loadmodule"]),
+            ("loadmodule redisearch.so NOGC INITIAL_SIZE 5", 5, &["loadmodule"]),
         ] {
             let loaded = load(lines).unwrap();
             assert_eq!(loaded.settings.extension_number("bf-initial-size"), size, "{lines}");

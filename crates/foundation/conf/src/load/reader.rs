@@ -198,7 +198,7 @@ impl Reader {
             ("loadmodule", [path, arguments @ ..]) => {
                 self.loaded.modules.push(raw());
                 if modules::is_built_in(path) {
-                    for pair in arguments.chunks(2) {
+                    for pair in modules::split(arguments) {
                         self.module_argument(pair, line_number)?;
                     }
                 } else {

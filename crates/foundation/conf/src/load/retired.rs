@@ -34,7 +34,7 @@ const RETIRED: &[(&str, &str)] = &[
     ("vm-pages", "virtual memory is no longer supported; see 'maxmemory'"),
     ("vm-max-threads", "virtual memory is no longer supported; see 'maxmemory'"),
     // These entries match any directive with the given prefix.
-    ("search-", "it belongs to a module; see 'loadmodule'"),
+    ("search-", "search has no such setting"),
     ("ts-", "time series have no such setting"),
     ("bf-", "Bloom filters have no such setting"),
     ("cf-", "cuckoo filters have no such setting"),

@@ -61,7 +61,7 @@ fn is_async(cx: &Context<'_>, args: &mut Args<'_>) -> Result<bool, CommandError>
 fn flushdb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let in_background = is_async(cx, args)?;
     let db = cx.keys.db;
-    empty(cx, in_background, |shard, freed| freed.extend(shard.clear(db)));
+    empty(cx, Some(db), in_background, |shard, freed| freed.extend(shard.clear(db)));
     cx.reply.ok();
     Ok(())
 }
@@ -71,7 +71,7 @@ fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.node.persistence().saves.abort();
     // Staged keys of a slot import are left for the source node to delete.
     let node = cx.node;
-    empty(cx, in_background, |shard, freed| clear(shard, freed, |db| !node.is_stage(db)));
+    empty(cx, None, in_background, |shard, freed| clear(shard, freed, |db| !node.is_stage(db)));
     cx.reply.ok();
     if !cx.node.settings().save.get().is_empty() {
         save(cx);
@@ -101,12 +101,14 @@ fn clear(shard: &mut Shard, freed: &mut Vec<Db>, is_selected: impl Fn(u32) -> bo
 
 /// Empties all databases as part of another command. This is replicated as FLUSHALL.
 pub(crate) fn drop_data(cx: &mut Context<'_>) {
-    empty(cx, false, |shard, freed| clear(shard, freed, |_| true));
+    empty(cx, None, false, |shard, freed| clear(shard, freed, |_| true));
     cx.effects.log_instead(cx.keys.db, &[b"FLUSHALL"]);
 }
 
+/// Empties database `db`, or all databases.
 fn empty(
     cx: &mut Context<'_>,
+    db: Option<u32>,
     in_background: bool,
     mut clear: impl FnMut(&mut Shard, &mut Vec<Db>),
 ) {
@@ -115,7 +117,9 @@ fn empty(
     cx.node.data().keyspace.each_shard(|_, shard| clear(shard, &mut freed));
     freed.retain(|db| !db.is_empty());
     let keys: u64 = freed.iter().map(|db| db.len() as u64).sum();
-    cx.effects.changed_database(keys);
+    let data = cx.node.data();
+    let changed = data.extensions.iter().filter(|(_, state)| state.flushed(&data.keyspace, db));
+    cx.effects.changed_database(keys + changed.count() as u64);
     if keys > 0 && (in_background || keys > FREED_INLINE_MAX) {
         cx.node.memory().lazyfree.databases(freed);
     }

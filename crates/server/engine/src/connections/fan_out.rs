@@ -15,12 +15,26 @@ use cluster::{OpenSlot, Owner, Redirect, Routes, SlotSet};
 use keyspace::Slot;
 use resp::Value;
 use resp::reply::Writer;
+use std::fmt;
+use std::sync::Arc;
 
 /// Writes the client's reply, given the partial reply of each shard. Runs on the forwarder thread.
 pub type Merge = fn(Vec<Value>, Request<'_>, &mut Writer<'_>) -> CommandResult;
 
+type MergeClosure = dyn Fn(Vec<Value>, Request<'_>, &mut Writer<'_>) -> CommandResult + Send + Sync;
+
+/// A [`Merge`] function, or a closure of the same form.
+#[derive(Clone)]
+pub(crate) struct Merger(pub(crate) Arc<MergeClosure>);
+
+impl fmt::Debug for Merger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Merger")
+    }
+}
+
 /// The keys that one execution of a fan-out command covers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Coverage {
     /// The slots of a partial reply, or `None` if the reply is final.
     pub(crate) slots: Option<Box<SlotSet>>,
@@ -56,13 +70,16 @@ pub(crate) fn slots_by_owner(routes: &Routes) -> Vec<(Owner, SlotSet)> {
 
 /// Checks that this node has every key of `slots`.
 pub(crate) fn check_ownership(routes: &Routes, slots: &SlotSet) -> CommandResult {
-    let is_migrating = |(slot, open): (&u16, &OpenSlot)| {
-        slots.contains(*slot) && matches!(open, OpenSlot::MigratingTo(_))
+    let is_migrating = |(slot, open): &(&u16, &OpenSlot)| {
+        slots.contains(**slot) && matches!(open, OpenSlot::MigratingTo(_))
     };
-    if slots.iter().any(|slot| routes.owner(slot) != Owner::Me)
-        || routes.held.meets(slots)
-        || routes.open.iter().any(is_migrating)
-    {
+    if let Some((slot, _)) = routes.open.iter().find(is_migrating) {
+        return Err(CommandError::Text(format!(
+            "TRYAGAIN Cannot query all shards while slot {slot} is migrating key by key. If the migration was interrupted, \
+             finish it with `redoubt cli --cluster fix`"
+        )));
+    }
+    if slots.iter().any(|slot| routes.owner(slot) != Owner::Me) || routes.held.meets(slots) {
         return Err(CommandError::text(
             "TRYAGAIN Cannot query all shards while a slot is migrating or changing owner",
         ));

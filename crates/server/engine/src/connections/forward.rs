@@ -17,7 +17,7 @@
 //!   applied to the client's session afterwards.
 
 use crate::connections::blocking::Waiter;
-use crate::connections::fan_out::Merge;
+use crate::connections::fan_out::Merger;
 use crate::connections::login::Identity;
 use crate::connections::session::Session;
 use crate::error::CommandError;
@@ -107,7 +107,7 @@ pub(crate) enum Join {
     /// Each reply has the elements at these positions.
     Positions(Vec<Vec<usize>>),
     /// The replies are the partial replies of a fan-out.
-    Merge(Merge),
+    Merge(Merger),
 }
 
 impl Reply {
@@ -153,7 +153,7 @@ impl Join {
         let mut writer = Writer::new(&mut out, waiting.protocol);
         match self {
             Join::Any => return replies.pop().map(|reply| reply.bytes).unwrap_or_default(),
-            Join::Merge(merge) => {
+            Join::Merge(Merger(merge)) => {
                 let partials = replies.into_iter().map(|reply| reply.value).collect();
                 let merge = || merge(partials, waiting.request.request(), &mut writer);
                 // As in a handler, a panic fails only this command.

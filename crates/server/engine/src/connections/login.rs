@@ -66,7 +66,7 @@ impl Identity {
     }
 
     #[inline]
-    fn check<T>(&self, predicate: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
+    pub(crate) fn check<T>(&self, predicate: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
         self.user.as_deref().map_or(Ok(()), &predicate)?;
         if self.restrictions.is_empty() { Ok(()) } else { self.check_restrictions(&predicate) }
     }
@@ -112,6 +112,11 @@ impl Login {
     #[inline]
     pub fn is_authenticated(&self) -> bool {
         self.access_level.load(Ordering::Relaxed) != UNAUTHENTICATED
+    }
+
+    /// Exempts a session that no client controls from authentication and ACL checks.
+    pub(crate) fn trust(&self) {
+        self.access_level.store(UNRESTRICTED, Ordering::Relaxed);
     }
 
     /// Replaces the definition of the connection's user.

@@ -1,19 +1,25 @@
 //! The part of a dataset that is not keys: function libraries, and the auxiliary data of extensions and of unknown
 //! modules. Saves, loads and full syncs handle all of it through [`AuxData`].
 
+use crate::extension_state::{ExtensionAux, PrivateAux};
 use crate::node::Node;
 use crate::scripts::functions::Libraries;
-use rdb::{Item, ModuleData, Writer};
+use rdb::{Item, ModuleData, StringRef, Writer};
 use scripting::LibraryError;
 use std::io;
 use std::sync::Arc;
 use values::ExtensionRef;
+
+/// The start of the name of an RDB field with private data. The name of the extension follows.
+pub const PRIVATE_FIELD_PREFIX: &[u8] = b"redoubt-extension:";
 
 /// The data other than keys, at one instant.
 #[derive(Clone, Debug, Default)]
 pub struct AuxData {
     libraries: Arc<Libraries>,
     extensions: Vec<ExtensionRef>,
+    /// Private data, with the name of its RDB field.
+    private: Vec<(Vec<u8>, Arc<dyn PrivateAux>)>,
     unknown: Arc<Vec<ModuleData>>,
 }
 
@@ -26,6 +32,9 @@ impl AuxData {
         match item {
             Item::Function(code) => Arc::make_mut(&mut self.libraries).add(code, false)?,
             Item::ExtensionAux(data) => self.extensions.push(data),
+            Item::Aux { key, value } if key.starts_with(PRIVATE_FIELD_PREFIX) => {
+                self.private.push((key, Arc::new(value)));
+            }
             Item::ModuleData(data) => Arc::make_mut(&mut self.unknown).push(data),
             _ => {}
         }
@@ -34,7 +43,7 @@ impl AuxData {
 
     /// Returns whether some of the data can be stored only in a snapshot, not as commands.
     pub fn needs_snapshot(&self) -> bool {
-        !self.extensions.is_empty() || !self.unknown.is_empty()
+        !self.extensions.is_empty() || !self.private.is_empty() || !self.unknown.is_empty()
     }
 
     /// Writes the records that precede the keys.
@@ -42,7 +51,17 @@ impl AuxData {
     /// # Errors
     /// Returns any error from the output.
     pub fn write_before_keys<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
-        self.extensions.iter().try_for_each(|data| writer.extension_aux(data))?;
+        let mut records = self.extensions.iter().filter(|data| !data.follows_keys());
+        records.try_for_each(|data| writer.extension_aux(data))?;
+        for (field, data) in &self.private {
+            let mut result = Ok(());
+            data.chunks(&mut |chunk| {
+                if result.is_ok() {
+                    result = writer.aux(field, StringRef::Bytes(chunk));
+                }
+            });
+            result?;
+        }
         let mut unknown = self.unknown.iter().filter(|data| data.is_before_keys);
         unknown.try_for_each(|data| writer.records(&data.bytes))?;
         self.write_functions(writer)
@@ -61,6 +80,8 @@ impl AuxData {
     /// # Errors
     /// Returns any error from the output.
     pub fn write_after_keys<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
+        let mut records = self.extensions.iter().filter(|data| data.follows_keys());
+        records.try_for_each(|data| writer.extension_aux(data))?;
         let mut unknown = self.unknown.iter().filter(|data| !data.is_before_keys);
         unknown.try_for_each(|data| writer.records(&data.bytes))
     }
@@ -69,16 +90,18 @@ impl AuxData {
 impl Node {
     /// Returns the data other than keys that a snapshot must contain. The caller has exclusive access.
     pub fn aux_data(&self) -> AuxData {
-        AuxData {
+        let mut data = AuxData {
             libraries: self.scripts().functions.libraries(),
-            extensions: self
-                .data()
-                .extensions
-                .iter()
-                .filter_map(|(_, state)| state.aux_data())
-                .collect(),
             unknown: self.retained_module_data(),
+            ..AuxData::default()
+        };
+        for (extension, state) in self.data().extensions.iter() {
+            let ExtensionAux { records, private } = state.aux_data();
+            data.extensions.extend(records);
+            let field = || [PRIVATE_FIELD_PREFIX, extension.name.as_bytes()].concat();
+            data.private.extend(private.into_iter().map(|one| (field(), one)));
         }
+        data
     }
 
     /// Replaces the data other than keys. The caller has exclusive access and holds no shard lock.
@@ -86,9 +109,16 @@ impl Node {
         self.scripts().functions.replace(Arc::unwrap_or_clone(data.libraries));
         *self.data().unknown_modules.lock() = data.unknown;
         for (extension, state) in self.data().extensions.iter() {
-            let id = extension.aux_type.map(|aux_type| aux_type.id);
-            let own = data.extensions.iter().rfind(|one| Some(one.module_type()) == id);
-            state.set_aux_data(&self.data().keyspace, own);
+            let is_own = |record: &&ExtensionRef| {
+                extension.aux_types.iter().any(|one| one.id == record.module_type())
+            };
+            let field = [PRIVATE_FIELD_PREFIX, extension.name.as_bytes()].concat();
+            let private = data.private.iter().filter(|(name, _)| *name == field);
+            let own = ExtensionAux {
+                records: data.extensions.iter().filter(is_own).cloned().collect(),
+                private: private.map(|(_, one)| Arc::clone(one)).collect(),
+            };
+            state.set_aux_data(&self.data().keyspace, &own);
         }
     }
 

@@ -98,7 +98,7 @@ impl Reservations {
     }
 
     /// Returns whether a script has reserved `shard`. Exact if the caller holds its lock.
-    pub(crate) fn holds(&self, shard: u16) -> bool {
+    pub fn holds(&self, shard: u16) -> bool {
         let (word, bit) = bit_position(shard);
         self.any()
             && self.shards.get(word).is_some_and(|word| word.load(Ordering::Acquire) & bit != 0)

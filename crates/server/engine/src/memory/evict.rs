@@ -231,12 +231,12 @@ fn evict_candidate(
     if spared || score(policy, clock, entry) < candidate.score {
         return None;
     }
-    let (before, pending_before) = (balance(), node.memory().lazyfree.pending_bytes());
+    let (before, pending_before) = (balance(), pending_free_bytes(node));
     let recorded = node.persistence().snapshot_queues.bytes();
     let entry = shard.remove(*db, location.hash, key)?;
     node.memory().lazyfree.entry(entry, node.settings().lazyfree_lazy_eviction.get());
     let freed = u64::try_from(before - balance()).unwrap_or(0);
-    let later = node.memory().lazyfree.pending_bytes().saturating_sub(pending_before);
+    let later = pending_free_bytes(node).saturating_sub(pending_before);
     // Values that a snapshot scan still needs stay allocated. Lists and streams also await lazy freeing.
     let retained = node.persistence().snapshot_queues.bytes().saturating_sub(recorded) as u64;
     effects.evicted(node, *db, key);
@@ -338,12 +338,17 @@ pub fn not_counted(node: &Node) -> u64 {
     (log + pushes + node.persistence().snapshot_queues.bytes()) as u64
 }
 
+/// Returns the bytes of deleted keys that background threads have yet to free, including those in indexes.
+fn pending_free_bytes(node: &Node) -> u64 {
+    node.memory().lazyfree.pending_bytes() + node.data().keyspace.observer_load.reclaimable_bytes()
+}
+
 /// Returns the bytes above the limit, excluding uncounted memory and pending lazy frees.
 fn excess(node: &Node, limit: i64) -> u64 {
     // Read the uncounted memory first; otherwise memory freed in between would appear to count.
     let not_counted = not_counted(node);
     let used = node.memory().usage.recent(not_counted);
-    let not_counted = not_counted + node.memory().lazyfree.pending_bytes();
+    let not_counted = not_counted + pending_free_bytes(node);
     let over = used.saturating_sub_unsigned(not_counted).saturating_sub(limit);
     u64::try_from(over).unwrap_or(0)
 }

@@ -2,12 +2,15 @@
 
 use super::forward::block;
 use crate::args::Request;
-use crate::connections::fan_out::{self, Coverage, Merge};
+use crate::connections::fan_out::{self, Coverage, Merger};
 use crate::connections::forward::{Destination, Fallback, Forward, Join, Part};
 use crate::context::{Context, Outcome};
 use crate::error::{CommandError, CommandResult};
 use crate::node::Node;
 use cluster::{Owner, Routes, SlotSet};
+use resp::Value;
+use resp::reply::Writer;
+use std::sync::Arc;
 
 /// The error of Redis for a fan-out command that cannot block.
 const CANNOT_BLOCK: &str = "ERR Can not run multi sharded command inside a multi exec, lua, or when blocking is not allowed";
@@ -18,13 +21,17 @@ const UNRESTRICTED: &str = "ERR Cannot query all shards: a node rejected the use
 impl Context<'_> {
     /// Runs a read-only command without keys on the whole cluster. `query` writes one reply for the keys that its
     /// [`Coverage`] contains, and `merge` combines the partial replies. With a single shard, only `query` runs.
+    /// A query that replies later calls [`Node::check_coverage`] when it has read its keys.
     ///
     /// # Errors
     /// Returns the error of `query`, or an error if not all slots can be covered.
     pub fn fan_out(
         &mut self,
         request: Request<'_>,
-        merge: Merge,
+        merge: impl Fn(Vec<Value>, Request<'_>, &mut Writer<'_>) -> CommandResult
+        + Send
+        + Sync
+        + 'static,
         query: impl FnOnce(&mut Context<'_>, &Coverage) -> CommandResult,
     ) -> CommandResult {
         let node = self.node;
@@ -43,15 +50,12 @@ impl Context<'_> {
                 self.session.fan_out = coverage.slots;
                 return Ok(());
             }
-            return fan_out::check_ownership(&slots.routes(), own);
+            return self.check_coverage_if_done(&coverage);
         }
         let all = SlotSet::all();
         if fan_out::check_ownership(&routes, &all).is_ok() {
             query(self, &coverage)?;
-            if matches!(self.outcome, Outcome::Parked) {
-                return Ok(());
-            }
-            return fan_out::check_ownership(&slots.routes(), &all);
+            return self.check_coverage_if_done(&coverage);
         }
         if !self.may_block() {
             return Err(CommandError::text(CANNOT_BLOCK));
@@ -62,13 +66,43 @@ impl Context<'_> {
         }
         let (waiting, session) = block(self.session, self.command, request);
         *self.outcome = Outcome::Blocked;
-        let parts = (parts(&routes, request), Join::Merge(merge));
+        let parts = (parts(&routes, request), Join::Merge(Merger(Arc::new(merge))));
         node.forward(waiting, session, parts, Fallback::Redirect(UNRESTRICTED.to_owned()));
         Ok(())
+    }
+
+    fn check_coverage_if_done(&self, coverage: &Coverage) -> CommandResult {
+        if matches!(self.outcome, Outcome::Done) {
+            self.node.check_coverage(coverage)
+        } else {
+            Ok(())
+        }
     }
 }
 
 impl Node {
+    /// Checks that this node still has every key of `coverage`.
+    ///
+    /// # Errors
+    /// Returns TRYAGAIN if a slot is migrating or has another owner.
+    pub fn check_coverage(&self, coverage: &Coverage) -> CommandResult {
+        let slots = &self.data().slots;
+        match &coverage.slots {
+            _ if !slots.is_on() => Ok(()),
+            Some(own) => fan_out::check_ownership(&slots.routes(), own),
+            None => fan_out::check_ownership(&slots.routes(), &SlotSet::all()),
+        }
+    }
+
+    /// Returns one slot of each node that owns slots, in ascending order, and whether that node is this one.
+    pub fn shard_slots(&self) -> Vec<(u16, bool)> {
+        let groups = fan_out::slots_by_owner(&self.data().slots.routes()).into_iter();
+        let owned = groups.filter(|(owner, _)| *owner != Owner::Unassigned);
+        owned
+            .filter_map(|(owner, slots)| Some((slots.iter().next()?, owner == Owner::Me)))
+            .collect()
+    }
+
     /// Divides a fan-out request again, among the current owners of the slots.
     pub fn replan_fan_out(&self, forward: &mut Forward) {
         forward.parts = parts(&self.data().slots.routes(), forward.waiting.request.request());

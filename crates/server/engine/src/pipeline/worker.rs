@@ -48,6 +48,14 @@ pub struct Worker<'n> {
 impl<'n> Worker<'n> {
     /// Creates a worker for `node`. Returns `None` if all worker slots are in use.
     pub fn new(node: &'n Node) -> Option<Worker<'n>> {
+        Worker::with_stats(node, || node.telemetry().stats.add_loop(node.table().all().len()))
+    }
+
+    /// Like [`Worker::new`], with counters that may have been used before.
+    pub(super) fn with_stats(
+        node: &'n Node,
+        stats: impl FnOnce() -> Arc<LoopStats>,
+    ) -> Option<Worker<'n>> {
         let mut effects = Effects::default();
         effects.begin(node);
         let read = (base::clock::unix(), base::clock::monotonic_us());
@@ -56,7 +64,7 @@ impl<'n> Worker<'n> {
             reader_slot: node.data().keyspace.global_lock.reader_slot()?,
             effects,
             deferred: VecDeque::new(),
-            stats: node.telemetry().stats.add_loop(node.table().all().len()),
+            stats: stats(),
             unsent_reply: Vec::new(),
             holds_reservations: false,
             interpreter: Interpreter::default(),

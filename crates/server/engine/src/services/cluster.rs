@@ -47,6 +47,12 @@ pub trait ClusterService: Send + Sync {
     /// Propagates a locally published message to the other nodes. Does not block.
     fn publish(&self, publication: Publication);
 
+    /// Runs a command on the owner of `slot`, with this node's login, and waits for the reply. Not for event loops.
+    ///
+    /// # Errors
+    /// Returns a description of the failure if there is no reply.
+    fn call_owner(&self, slot: u16, arguments: &[Vec<u8>]) -> Result<resp::Value, String>;
+
     /// Returns the number of bus connections and their memory usage in bytes.
     fn links(&self) -> (usize, usize);
 

@@ -179,6 +179,10 @@ fn text_of(error: &LoadError) -> String {
 
 fn print_item(item: &Item, offset: u64, out: &mut dyn Write) -> io::Result<()> {
     match item {
+        Item::Aux { key, value } if key.starts_with(engine::PRIVATE_FIELD_PREFIX) => {
+            let key = String::from_utf8_lossy(key);
+            writeln!(out, "[offset {offset}] AUX FIELD {key} = ({} bytes)", value.len())
+        }
         Item::Aux { key, value } => {
             let (key, value) = (String::from_utf8_lossy(key), String::from_utf8_lossy(value));
             writeln!(out, "[offset {offset}] AUX FIELD {key} = '{value}'")

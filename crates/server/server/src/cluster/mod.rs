@@ -18,6 +18,7 @@ mod links;
 mod mover;
 mod movers;
 mod pace;
+mod peer;
 mod role;
 mod settings;
 mod shared;
@@ -181,6 +182,16 @@ impl Shared {
 }
 
 impl ClusterService for Handle {
+    fn call_owner(&self, slot: u16, arguments: &[Vec<u8>]) -> Result<resp::Value, String> {
+        let node = &self.shared.node;
+        let address =
+            self.server_of(slot).ok_or_else(|| format!("slot {slot} has no reachable owner"))?;
+        let timeout = node.settings().cluster_node_timeout.get().unsigned_abs();
+        peer::connect(node, &address, std::time::Duration::from_millis(timeout))
+            .and_then(|mut client| client.call(arguments))
+            .map_err(|error| format!("node {address}: {error}"))
+    }
+
     fn execute(
         &self,
         arguments: &[&[u8]],

@@ -131,7 +131,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
     let primary = primary_to_follow(settings, &verdict);
     let found = inspected.map_or_else(|| StartupData::inspect(settings, &ready.start), Ok)?;
-    load_and_activate(&mut running, found, identity, primary, cluster)?;
+    load_and_activate(&mut running, found, identity, primary, (cluster, ready.registry))?;
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
@@ -209,7 +209,7 @@ fn load_and_activate(
     found: StartupData,
     mut identity: Identity,
     primary: Option<HostPort>,
-    cluster: Option<cluster::StartupResources>,
+    (cluster, registry): (Option<cluster::StartupResources>, engine::extension::Registry),
 ) -> Result<(), String> {
     let node = &running.node;
     let follows =
@@ -225,6 +225,7 @@ fn load_and_activate(
         // assumed to have lost its data.
         node.role().replication.state().link.ever_synced = true;
     }
+    registry.serve(node);
     // Start the append-only file first, so that it misses nothing in the log.
     append_only::start(node, tail).map_err(|error| error.to_string())?;
     let handle = replication::start(Arc::clone(node), identity);

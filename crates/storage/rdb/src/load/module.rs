@@ -37,7 +37,7 @@ impl Loader<'_> {
         }
         let is_before_keys = self.source.length()? == module_field::BEFORE_KEYS;
         let head = self.source.captured();
-        if let Some(data_type) = reader_of(self.modules.aux_types, id).filter(|_| is_before_keys) {
+        if let Some(data_type) = reader_of(self.modules.aux_types, id) {
             let decoded = self.decode(data_type, id)?;
             return decoded.map(Item::ExtensionAux).map_err(|error| self.source.malformed(error.0));
         }
@@ -85,7 +85,7 @@ impl Loader<'_> {
     }
 
     /// Decodes fields as `data_type`, and reads to their end even if the type rejects them.
-    fn decode(
+    pub(crate) fn decode(
         &mut self,
         data_type: &DataType,
         stored: ModuleTypeId,

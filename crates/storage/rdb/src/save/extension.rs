@@ -70,7 +70,8 @@ impl Encoder {
 }
 
 impl<W: io::Write> Writer<W> {
-    /// Writes the auxiliary data of an extension. Call this before the first key.
+    /// Writes the auxiliary data of an extension. Call this before the first key or, if the data follows the keys,
+    /// after the last one.
     ///
     /// # Errors
     /// Returns any error from the output.
@@ -78,7 +79,12 @@ impl<W: io::Write> Writer<W> {
         self.record(|encoder, out| {
             out.push(opcode::MODULE_AUX);
             push_length(out, value.module_type().0);
-            encoder.push_field(out, Field::Unsigned(module_field::BEFORE_KEYS), &mut |_| {});
+            let when = if value.follows_keys() {
+                module_field::AFTER_KEYS
+            } else {
+                module_field::BEFORE_KEYS
+            };
+            encoder.push_field(out, Field::Unsigned(when), &mut |_| {});
             encoder.push_fields(out, value, &mut |_| {});
         })
     }

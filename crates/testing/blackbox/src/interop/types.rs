@@ -20,14 +20,17 @@ use writer::Writer;
 /// The timeout of every reply and condition. It allows for an overloaded host.
 const LIMIT_MS: u64 = 120_000;
 
-/// The guide's settings, without the search module.
-const GUIDE_SETTINGS: [&str; 2] = [
+/// The guide's settings.
+const GUIDE_SETTINGS: [&str; 3] = [
     "loadmodule /opt/redis-stack/lib/rejson.so",
+    "loadmodule /opt/redis-stack/lib/redisearch.so",
     "loadmodule /opt/redis-stack/lib/redistimeseries.so",
 ];
 /// The guide's writes. The reply to the last is the timestamp of the sample.
-const GUIDE_WRITES: [&str; 3] = [
+const GUIDE_WRITES: [&str; 4] = [
     r#"JSON.SET user:1001 $ {"name":"Alice","email":"alice@example.com","orders":42}"#,
+    "FT.CREATE idx:users ON JSON PREFIX 1 user: SCHEMA $.name AS name TEXT $.email AS email TAG \
+     $.orders AS orders NUMERIC",
     "TS.CREATE metrics:cpu:node1 RETENTION 86400000 LABELS host node1 metric cpu",
     "TS.ADD metrics:cpu:node1 * 73.5",
 ];
@@ -88,8 +91,10 @@ pub fn failover(context: &CaseContext) -> Outcome {
 /// Checks the replies to the guide's reads. `timestamp` is that of the only sample.
 fn check_guide(wire: &mut Wire, timestamp: u64) -> Outcome {
     let bucket = timestamp - timestamp % 60_000;
+    let document = r#""{\"name\":\"Alice\",\"email\":\"alice@example.com\",\"orders\":42}""#;
     for (line, expected) in [
         ("JSON.GET user:1001 $.name", r#""[\"Alice\"]""#.to_owned()),
+        ("FT.SEARCH idx:users @name:Alice", format!(r#"[:1, "user:1001", ["$", {document}]]"#)),
         ("TS.RANGE metrics:cpu:node1 - + AGGREGATION avg 60000", format!("[[:{bucket}, +73.5]]")),
     ] {
         let reply = shown(&wire.pipeline(&[words(line)])?[0]);

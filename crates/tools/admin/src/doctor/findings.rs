@@ -6,6 +6,7 @@
 mod cluster;
 mod memory;
 mod migration;
+mod search;
 mod sentinels;
 mod settings;
 mod slow;
@@ -90,6 +91,9 @@ const RULES: &[Rule] = &[
     memory::no_limit,
     memory::fragmented,
     slow::commands,
+    search::lag,
+    search::incomplete_results,
+    search::indexing_failures,
     settings::unwritable_primary,
     settings::failed_saves,
     settings::missing_password,

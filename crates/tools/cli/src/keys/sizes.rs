@@ -29,7 +29,7 @@ const KINDS: [(&str, &str, &str); 6] = [
     ("stream", "XLEN", "entries"),
 ];
 /// The types of Redis 8 that are listed only if a key has them. Types without a length are measured in bytes.
-const NEWER_KINDS: [(&str, &str, &str); 9] = [
+const NEWER_KINDS: [(&str, &str, &str); 10] = [
     ("array", "ARCOUNT", "elements"),
     ("vectorset", "VCARD", "vectors"),
     ("MBbloom--", "BF.CARD", "items"),
@@ -39,6 +39,7 @@ const NEWER_KINDS: [(&str, &str, &str); 9] = [
     ("TDIS-TYPE", "MEMORY USAGE", "bytes"),
     ("ReJSON-RL", "MEMORY USAGE", "bytes"),
     ("TSDB-TYPE", "MEMORY USAGE", "bytes"),
+    ("trietype0", "FT.SUGLEN", "suggestions"),
 ];
 /// The number of keys between progress reports.
 const KEYS_PER_REPORT: u64 = 1_000_000;

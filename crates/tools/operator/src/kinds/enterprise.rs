@@ -13,8 +13,9 @@ use kube::core::DynamicObject;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The names in `modulesList` whose data types every server has.
-const BUILT_IN_MODULES: [&str; 6] = ["ReJSON", "json", "timeseries", "bf", "bloom", "vectorset"];
+/// The names in `modulesList` of the modules that every server has.
+const BUILT_IN_MODULES: [&str; 8] =
+    ["ReJSON", "json", "search", "searchlight", "timeseries", "bf", "bloom", "vectorset"];
 
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;

@@ -79,7 +79,10 @@ fn the_guides_database_is_one_endpoint_over_three_shards() {
     assert_eq!((password.secret.as_str(), password.is_made), ("redb-redis-ha-db", true));
     assert!(group.tls.as_ref().is_some_and(|tls| tls.is_made));
     assert_eq!(storage(&group), ("9Gi".into(), Some("longhorn".into())));
-    assert_eq!(group.unserved, ["spec.modulesList.search"]);
+    assert_eq!(group.unserved, [""; 0]);
+    let with_graph = DATABASE.replace("name: search", "name: graph");
+    let group = samples::read_with_related(&with_graph, &[ENTERPRISE]).unwrap();
+    assert_eq!(group.unserved, ["spec.modulesList.graph"]);
 }
 
 #[test]

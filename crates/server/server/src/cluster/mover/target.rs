@@ -2,9 +2,9 @@
 
 use crate::cluster::shared::Shared;
 use base::RunId;
-use client::{Address, Client, ClientError};
+use client::{Client, ClientError};
 use engine::data::slots::SerializedKey;
-use net::peer::{Login, Peer};
+
 use resp::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -122,17 +122,7 @@ impl Pipeline {
         let at = at.ok_or("The address of the target node is unknown")?;
         let failed = |error: ClientError| format!("Target node {at}: {error}");
         let timeout = Duration::from_secs(node.settings().repl_timeout.get().unsigned_abs());
-        let socket = Peer::Cluster.connect(node, &Address::Tcp(at.clone()), timeout);
-        let unreachable = |source| failed(ClientError::Connect { address: at.to_string(), source });
-        let mut client = Client::over(socket.map_err(unreachable)?);
-        if let Some(login) = Login::of(node) {
-            let reply = client.call(&login.request()).map_err(failed)?;
-            let refusal =
-                reply.as_error().filter(|text| !resp::is_no_password_error(text.as_bytes()));
-            if let Some(text) = refusal {
-                return Err(failed(ClientError::Refused(text.into_owned())));
-            }
-        }
+        let client = crate::cluster::peer::connect(node, &at, timeout).map_err(failed)?;
         Ok(Pipeline { client, awaited: 0 })
     }
 

@@ -163,8 +163,8 @@ pub(super) fn opaque_data(topology: &Topology, findings: &mut Vec<Finding>) {
         findings.push(Finding {
             name: "opaque-module-data",
             cause:
-                "Redoubt retains module auxiliary data, such as search index definitions; Redis \
-                    and Valkey load its snapshots only with those modules"
+                "Redoubt retains auxiliary data of modules that it does not have; Redis and Valkey \
+                    load its snapshots only with those modules"
                     .to_owned(),
             evidence: with_records.iter().map(count).collect(),
             fix: set(description, with_records, "rdb-keep-unknown-modules", "no"),

@@ -1,0 +1,72 @@
+//! The definitions of a node's indexes, and its spelling dictionaries. A catalog is a plain value, which commands change
+//! ([`change`]) and which the nodes of a cluster compare and merge ([`merge`]).
+
+pub(crate) mod change;
+pub(crate) mod merge;
+
+use crate::arguments::Bytes;
+use crate::schema::definition::Definition;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A database and the name of an index.
+pub(crate) type IndexName = (u32, Bytes);
+pub(crate) type Definitions = BTreeMap<IndexName, Arc<Definition>>;
+pub(crate) type Dictionaries = BTreeMap<Bytes, Arc<BTreeSet<Bytes>>>;
+
+/// The place of a catalog in the history of its cluster. It is zero outside a cluster, and after a flush.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version {
+    /// The number of changes.
+    pub(crate) number: u64,
+    /// A random ID that is chosen at the first change. Only numbers of the same history are comparable.
+    pub(crate) history: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalog {
+    pub(crate) definitions: Definitions,
+    pub(crate) dictionaries: Dictionaries,
+    pub(crate) version: Version,
+}
+
+impl Version {
+    pub(crate) fn next(self) -> Version {
+        let history = if self.number == 0 { base::random::system_u64() } else { self.history };
+        Version { number: self.number.saturating_add(1), history }
+    }
+}
+
+impl Catalog {
+    /// Returns whether there is nothing to save, or to tell other nodes.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.definitions.is_empty() && self.dictionaries.is_empty() && self.version.number == 0
+    }
+
+    /// Looks up an index by its name or by an alias.
+    pub(crate) fn find(&self, db: u32, name: &[u8]) -> Option<&Arc<Definition>> {
+        self.definitions.get(&(db, name.to_vec())).or_else(|| self.with_alias(db, name))
+    }
+
+    fn with_alias(&self, db: u32, alias: &[u8]) -> Option<&Arc<Definition>> {
+        self.definitions
+            .iter()
+            .find(|((own, _), one)| *own == db && one.aliases.contains(alias))
+            .map(|(_, one)| one)
+    }
+
+    /// Drops the indexes of one database or of all. Returns whether anything has changed.
+    pub(crate) fn flush(&mut self, db: Option<u32>) -> bool {
+        let before = (self.definitions.len(), self.dictionaries.len(), self.version);
+        self.definitions.retain(|(own, _), _| db.is_some_and(|db| db != *own));
+        // As in Redis, where search exists only in database 0, the dictionaries go with that database.
+        if db.unwrap_or(0) == 0 {
+            self.dictionaries.clear();
+        }
+        if db.is_none() || (self.definitions.len(), self.dictionaries.len(), self.version) != before
+        {
+            self.version = Version::default();
+        }
+        (self.definitions.len(), self.dictionaries.len(), self.version) != before
+    }
+}

@@ -1,0 +1,90 @@
+//! The command table, and the lookup of the index that a command names.
+
+mod aggregate;
+mod cursor;
+mod define;
+mod hybrid;
+mod info;
+mod inspect;
+mod profile;
+mod search;
+mod suggest;
+mod table;
+mod terms;
+
+use crate::arguments::Arguments;
+use crate::cluster;
+use crate::cursors::{CursorOptions, Cursors};
+use crate::error::{Error, Result};
+use crate::execution::{Query, execute};
+use crate::index::Index;
+use crate::selection::Common;
+use crate::state::State;
+use conf::Settings;
+use engine::connections::client::ClientInfo;
+use engine::{Args, CommandResult, Context};
+use std::sync::Arc;
+pub(crate) use table::ALL;
+
+/// An index, and what else a query is parsed with.
+struct Target<'a> {
+    index: Arc<Index>,
+    state: &'a State,
+    settings: &'a Settings,
+    is_resp3: bool,
+    client: Arc<ClientInfo>,
+}
+
+/// Parks the request while this node asks the other shards for their indexes. Returns whether it did.
+fn awaits_refresh(cx: &mut Context<'_>, state: &State) -> bool {
+    let waits = cx.may_block()
+        && !cx.session.is_replaying
+        && cluster::has_peers(cx.node)
+        && state.coordinator.refresh(cx.node);
+    if waits {
+        cx.postpone();
+    }
+    waits
+}
+
+impl<'a> Target<'a> {
+    /// Returns `None` if the request is parked.
+    fn find(cx: &mut Context<'a>, name: &[u8]) -> Result<Option<Target<'a>>> {
+        let state = State::of(cx.node)?;
+        match state.index(cx.keys.db, name) {
+            Some(index) => Ok(Some(Target {
+                index,
+                state,
+                settings: cx.node.settings(),
+                is_resp3: cx.reply.is_resp3(),
+                client: Arc::clone(&cx.session.info),
+            })),
+            None if awaits_refresh(cx, state) => Ok(None),
+            None => Err(Error::no_index(name)),
+        }
+    }
+
+    fn common(&self) -> Common {
+        Common::new(self.index.definition(), self.settings, self.is_resp3)
+    }
+
+    /// Parses the options of WITHCURSOR.
+    fn cursor(&self, arguments: &mut Arguments<'_>) -> Result<(Arc<Cursors>, CursorOptions)> {
+        Ok((
+            Arc::clone(&self.state.cursors),
+            CursorOptions::parse(arguments, &self.index, self.settings, self.client.login.name())?,
+        ))
+    }
+}
+
+/// Runs a command whose first argument is an index.
+fn query<Q: Query + 'static>(
+    cx: &mut Context<'_>,
+    args: &mut Args<'_>,
+    parse: fn(&Target<'_>, Arguments<'_>) -> Result<Q>,
+) -> CommandResult {
+    let (request, words) = (args.request(), args.request().arguments());
+    let Some(target) = Target::find(cx, args.bytes()?)? else { return Ok(()) };
+    let query = parse(&target, Arguments(&words[2..]))?;
+    execute(cx, request, target.index, Arc::new(query))
+}

@@ -1,0 +1,38 @@
+//! FT.CURSOR.
+
+use crate::arguments::parse;
+use crate::error::Error;
+use crate::state::State;
+use crate::value::Value;
+use engine::{Args, CommandError, CommandResult, Context};
+
+/// Reads the name of an index and the ID of a cursor.
+fn name_and_id<'a>(args: &mut Args<'a>) -> Result<(&'a [u8], u64), CommandError> {
+    Ok((args.bytes()?, parse(args.bytes()?).ok_or_else(|| CommandError::text("Bad cursor ID"))?))
+}
+
+pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let ((name, id), state) = (name_and_id(args)?, State::of(cx.node)?);
+    let mut count = None;
+    if args.take_token("COUNT") {
+        let given = parse(args.bytes()?).filter(|&count| count > 0);
+        count = Some(given.ok_or_else(|| CommandError::text("Bad value for COUNT"))?);
+    }
+    args.end()?;
+    state.index(cx.keys.db, name).ok_or_else(|| Error::no_index(name))?;
+    Ok(state.cursors.read(id, &cx.session.info.login.name(), count, &mut cx.reply)?)
+}
+
+pub(super) fn delete(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (_, id) = name_and_id(args)?;
+    if !State::of(cx.node)?.cursors.remove(id, &cx.session.info.login.name()) {
+        return Err(CommandError::text("Cursor does not exist"));
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+pub(super) fn collect(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
+    Value::from(State::of(cx.node)?.cursors.remove_idle()).write(&mut cx.reply);
+    Ok(())
+}

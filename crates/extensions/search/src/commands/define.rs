@@ -1,0 +1,237 @@
+//! The commands that change the catalog, from clients and from other nodes. They have exclusive access to the keyspace.
+
+use crate::arguments::{Arguments, Bytes, borrowed, is, parse};
+use crate::catalog::Catalog;
+use crate::catalog::change::{deletes_documents, verb};
+use crate::clock::{Clock, Thread};
+use crate::cluster::{self, PERIODIC};
+use crate::error::{Code, Error, Result};
+use crate::schema::definition::Definition;
+use crate::snapshot;
+use crate::state::State;
+use crate::value::Value;
+use engine::args::Request;
+use engine::{Args, CommandError, CommandResult, Context};
+
+/// The size of a database up to which a command indexes the existing keys itself.
+const INLINE_SCAN_KEYS_MAX: usize = 1_000;
+
+/// Fails unless the user may modify all keys with these prefixes.
+fn check_deletion(cx: &Context<'_>, request: Request<'_>, prefixes: &[Bytes]) -> CommandResult {
+    let Some(permissions) = cx.key_permissions(request) else { return Ok(()) };
+    // Only a pattern that ends with a star within the prefix matches both the prefix and an unpredictable key.
+    let allows = |prefix: &Bytes| {
+        let other = [&prefix[..], &base::random::system_u64().to_le_bytes()].concat();
+        permissions.allow(cx.node, prefix, true) && permissions.allow(cx.node, &other, true)
+    };
+    if prefixes.iter().all(allows) {
+        return Ok(());
+    }
+    Err(CommandError::text(
+        "NOPERM This command can delete documents, so it requires write access to all keys with the prefixes of the index",
+    ))
+}
+
+/// The commands between nodes bypass the checks of the others.
+fn check_internal(cx: &Context<'_>, request: Request<'_>) -> CommandResult {
+    check_deletion(cx, request, &[Vec::new()])
+}
+
+/// Runs FT.CREATE and the like.
+pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (request, state, db) = (args.request(), State::of(cx.node)?, cx.keys.db);
+    let words = request.arguments();
+    let (verb, is_replayed) =
+        (verb(words[0]).0, cx.session.is_replaying || cx.session.info.primary);
+    let is_distributed = !is_replayed && cluster::has_peers(cx.node);
+    if is_distributed && !cx.may_block() {
+        return Err(CommandError::text(
+            "ERR Can not run multi sharded command inside a multi exec, lua, or when blocking is not allowed",
+        ));
+    }
+    if words[0].starts_with(b"_") && !is_replayed {
+        check_internal(cx, request)?;
+    }
+    let mut purges = false;
+    match (verb.as_str(), &words[1..]) {
+        ("DROP" | "DROPINDEX", [name, options @ ..]) => {
+            match state.index(db, name).map(|index| index.definition()) {
+                Some(definition) if deletes_documents(&verb, options, &definition)? => {
+                    check_deletion(cx, request, &definition.prefixes)?;
+                    purges = true;
+                }
+                None if super::awaits_refresh(cx, state) => return Ok(()),
+                _ => {}
+            }
+        }
+        ("CREATE", arguments) if !is_replayed => {
+            if let Ok(Definition { temporary_s: Some(_), prefixes, .. }) =
+                Definition::parse(Arguments(arguments))
+            {
+                if is_distributed {
+                    return Err(Code::Option.error("TEMPORARY is not supported in a cluster, whose shards cannot tell when an index is idle").into());
+                }
+                check_deletion(cx, request, &prefixes)?;
+            }
+        }
+        _ => {}
+    }
+    if is_distributed {
+        state.coordinator.change(cx.node, cx.answer_later(request), purges);
+        return Ok(());
+    }
+    if purges {
+        delete_documents(cx, db, words[1])?;
+    }
+    apply(cx, db, &words, !is_replayed)
+}
+
+/// Applies a command to this node's catalog, and replies.
+fn apply(cx: &mut Context<'_>, db: u32, words: &[&[u8]], is_original: bool) -> CommandResult {
+    let state = State::of(cx.node)?;
+    let mut catalog = state.catalog.lock();
+    let change = catalog.apply(db, words)?;
+    let is_versioned = is_original && change.replicated.is_some() && cx.node.data().slots.is_on();
+    let version =
+        is_versioned.then(|| catalog.version.next()).inspect(|version| catalog.version = *version);
+    drop(catalog);
+    if let Some(command) = change.replicated {
+        let steps = [command].into_iter().chain(version.map(crate::catalog::Version::command));
+        install(cx, steps.map(|words| (db, words)).collect(), change.skips_scan)?;
+    }
+    match change.count {
+        Some(count) => Value::from(count).write(&mut cx.reply),
+        None => cx.reply.ok(),
+    }
+    Ok(())
+}
+
+/// Replicates the steps that have changed the catalog, and updates the indexes.
+fn install(cx: &mut Context<'_>, steps: Vec<(u32, Vec<Bytes>)>, skips_scan: bool) -> CommandResult {
+    let (state, keyspace) = (State::of(cx.node)?, &cx.node.data().keyspace);
+    cx.keys.release();
+    // A staging node passes on only its catalog, and an index that awaits its scan costs nothing.
+    state.install(keyspace, !skips_scan || cx.node.is_staging());
+    let mut is_small = None;
+    for index in state
+        .indexes()
+        .all
+        .values()
+        .filter(|index| index.db == cx.keys.db && index.scan_progress().is_some())
+    {
+        if !cx.node.is_staging()
+            && *is_small.get_or_insert_with(|| keyspace.count(index.db).0 <= INLINE_SCAN_KEYS_MAX)
+        {
+            index.scan(keyspace, usize::MAX, || false);
+        }
+    }
+    for (db, words) in steps {
+        cx.effects.changed_silently();
+        cx.effects.log_instead(db, &borrowed(&words));
+    }
+    Ok(())
+}
+
+fn delete_documents(cx: &mut Context<'_>, db: u32, name: &[u8]) -> Result<()> {
+    let Some(index) = State::of(cx.node)?.index(db, name) else { return Ok(()) };
+    cx.keys.release();
+    let (view, loader) = index.view(cx.node, &Clock::unlimited(Thread::Transaction), u64::MAX)?;
+    let keys: Vec<_> = view.positions().map(|position| view.key_at(position).clone()).collect();
+    drop((view, loader));
+    let own = std::mem::replace(&mut cx.keys.db, db);
+    for key in keys {
+        if cx.delete(&key) {
+            cx.effects.log_instead(db, &[b"DEL", &key]);
+        }
+    }
+    cx.keys.db = own;
+    Ok(())
+}
+
+fn database(cx: &Context<'_>, args: &mut Args<'_>) -> std::result::Result<u32, CommandError> {
+    check_internal(cx, args.request())?;
+    let exists =
+        |db: &u32| i64::from(*db) < cx.node.settings().databases.get() && !cx.node.is_stage(*db);
+    parse(args.bytes()?)
+        .filter(exists)
+        .ok_or_else(|| CommandError::text("ERR DB index is out of range"))
+}
+
+/// Runs `FT._APPLY db command ...`.
+pub(super) fn apply_for_peer(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let db = database(cx, args)?;
+    apply(cx, db, &args.arguments().collect::<Vec<_>>(), true)
+}
+
+/// Runs `FT._PURGE db index`.
+pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let db = database(cx, args)?;
+    delete_documents(cx, db, args.bytes()?)?;
+    cx.reply.ok();
+    Ok(())
+}
+
+/// Runs `FT._CATALOG digest`, which returns null if the catalog has that digest.
+pub(super) fn catalog(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let catalog = State::of(cx.node)?.catalog.lock().clone();
+    let encoded = catalog.encode();
+    if cluster::digest(&encoded) == args.bytes()? {
+        cx.reply.null();
+    } else {
+        cx.reply.bulk(encoded);
+    }
+    Ok(())
+}
+
+/// Runs `FT._JOIN catalog [PERIODIC]`.
+pub(super) fn join(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    check_internal(cx, args.request())?;
+    let mut other = Catalog::default();
+    other.apply_encoded(args.bytes()?)?;
+    if args.take_token(PERIODIC) && !State::of(cx.node)?.coordinator.accepts_repairs() {
+        other = Catalog::default();
+    }
+    replace(cx, |own| own.join(other))
+}
+
+/// Runs `_FT._RESTOREIFNX SCHEMA version fields`, which Redis sends at the start of a slot migration.
+pub(super) fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    check_internal(cx, args.request())?;
+    let (keyword, version, fields) = (args.bytes()?, args.bytes()?, args.bytes()?);
+    let definition = parse(version)
+        .filter(|_| is(keyword, "SCHEMA"))
+        .and_then(|version| snapshot::decode_definition(version, fields));
+    let definition =
+        definition.ok_or_else(|| Error::Reply("ERRBADVAL Failed to deserialize schema".into()))?;
+    let mut other = Catalog::default();
+    other.definitions.insert((0, definition.name.clone()), definition);
+    replace(cx, |own| {
+        if other.definitions.keys().any(|name| own.definitions.contains_key(name)) {
+            own
+        } else {
+            own.join(other)
+        }
+    })
+}
+
+fn replace(cx: &mut Context<'_>, change: impl FnOnce(Catalog) -> Catalog) -> CommandResult {
+    let state = State::of(cx.node)?;
+    let old = state.catalog.lock().clone();
+    let new = change(old.clone());
+    let steps = new.steps_from(&old);
+    if !steps.is_empty() {
+        // As on the node that made the change, a new index with SKIPINITIALSCAN starts empty.
+        let mut created = new
+            .definitions
+            .iter()
+            .filter(|(name, _)| !old.definitions.contains_key(*name))
+            .peekable();
+        let skips_scan = created.peek().is_some()
+            && new.version.number == old.version.number + 1
+            && created.all(|(_, one)| one.has(crate::schema::definition::flag::SKIP_SCAN));
+        *state.catalog.lock() = new;
+        install(cx, steps, skips_scan)?;
+    }
+    cx.reply.ok();
+    Ok(())
+}

@@ -1,0 +1,208 @@
+//! The changes that an index has yet to apply. Changes are numbered in the order of their arrival.
+
+use super::documents::Key;
+use super::record::Record;
+use crate::schema::definition::Definition;
+use ahash::AHashMap;
+use fixedbitset::FixedBitSet;
+use keyspace::{Entry, Keyspace, ObserverLoad, SHARD_COUNT};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// The new state of a key.
+pub(super) struct Change {
+    pub(super) key: Key,
+    pub(super) record: Option<Record>,
+    /// The memory that a deletion will free.
+    pub(super) reclaimable_bytes: usize,
+}
+
+impl Change {
+    fn bytes(&self) -> usize {
+        size_of::<Change>() + self.key.len() + self.record.as_ref().map_or(0, Record::heap_bytes)
+    }
+}
+
+/// The value that a key had before the change with this number.
+type Image = (u64, Arc<Entry>);
+
+/// The progress of a scan of the existing keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Scan {
+    pub(super) shard: u16,
+    pub(super) cursor: u64,
+}
+
+pub(super) struct Queue {
+    pub(super) definition: Arc<Definition>,
+    /// See [`Record::fingerprint`].
+    pub(super) generation: u64,
+    /// The number of times that the database has been replaced. Each time, the index is rebuilt.
+    pub(super) epoch: u64,
+    /// The number of the next change.
+    pub(super) end: u64,
+    /// The latest cut.
+    pub(super) cut: u64,
+    /// The shards of the changes after the cut.
+    pub(super) touched: FixedBitSet,
+    pub(super) scan: Option<Scan>,
+    /// The number of changes after which the index has all existing keys, once the scan has ended.
+    pub(super) complete_at: u64,
+    /// The index is empty and its scan has not begun, so the scan will find the result of every change.
+    pub(super) awaits_scan: bool,
+    changes: VecDeque<Change>,
+    bytes: usize,
+    /// The memory that the deletions among the changes will free, and the estimate for one deletion.
+    reclaimable_bytes: usize,
+    pub(super) document_bytes: usize,
+    /// The end of the queue at the arrival of each running query.
+    readers: Vec<u64>,
+    /// The former values of keys, while queries are running.
+    images: AHashMap<Key, SmallVec<[Image; 1]>>,
+    load: Arc<ObserverLoad>,
+}
+
+impl Queue {
+    pub(super) fn new(definition: Arc<Definition>, load: Arc<ObserverLoad>) -> Queue {
+        Queue {
+            definition,
+            generation: 0,
+            epoch: 0,
+            end: 0,
+            cut: 0,
+            touched: FixedBitSet::with_capacity(SHARD_COUNT.into()),
+            scan: None,
+            complete_at: 0,
+            awaits_scan: false,
+            changes: VecDeque::new(),
+            bytes: 0,
+            reclaimable_bytes: 0,
+            document_bytes: 0,
+            readers: Vec::new(),
+            images: AHashMap::new(),
+            load,
+        }
+    }
+
+    /// Returns the size of the changes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn set_bytes(&mut self, bytes: usize) {
+        self.load.change_backlog(std::mem::replace(&mut self.bytes, bytes), bytes);
+    }
+
+    /// Withdraws the estimates of changes whose effect is now known.
+    pub(super) fn release(&mut self, reclaimable_bytes: usize) {
+        self.set_reclaimable(self.reclaimable_bytes.saturating_sub(reclaimable_bytes));
+    }
+
+    fn set_reclaimable(&mut self, bytes: usize) {
+        self.load.change_reclaimable(std::mem::replace(&mut self.reclaimable_bytes, bytes), bytes);
+    }
+
+    /// Appends a change. The caller holds the lock of the key's shard.
+    pub(super) fn push(&mut self, key: &[u8], record: Option<Record>) {
+        if self.awaits_scan {
+            return;
+        }
+        // A modification is a removal and an insertion under one lock, so no cut can separate them.
+        let has_uncut_changes = self.end > self.cut;
+        let mut bytes = self.bytes;
+        let key = if let Some(removal) = self
+            .changes
+            .pop_back_if(|last| has_uncut_changes && last.record.is_none() && *last.key == *key)
+        {
+            bytes -= removal.bytes();
+            self.release(removal.reclaimable_bytes);
+            removal.key
+        } else {
+            self.end += 1;
+            self.touched.insert(Keyspace::shard_of(key).into());
+            key.into()
+        };
+        let reclaimable_bytes = if record.is_none() {
+            self.document_bytes + size_of::<Change>() + key.len()
+        } else {
+            0
+        };
+        self.set_reclaimable(self.reclaimable_bytes + reclaimable_bytes);
+        let change = Change { key, record, reclaimable_bytes };
+        self.set_bytes(bytes + change.bytes());
+        self.changes.push_back(change);
+    }
+
+    /// Removes the changes before number `end`.
+    pub(super) fn take(&mut self, end: u64) -> Vec<Change> {
+        let count = self.changes.len().saturating_sub((self.end - end) as usize);
+        let taken: Vec<Change> = self.changes.drain(..count).collect();
+        self.changes.shrink_to(64);
+        self.set_bytes(self.bytes - taken.iter().map(Change::bytes).sum::<usize>());
+        taken
+    }
+
+    /// Declares that no command is halfway through its changes.
+    pub(super) fn cut_here(&mut self) -> u64 {
+        self.touched.clear();
+        self.cut = self.end;
+        self.cut
+    }
+
+    pub(super) fn start_scan(&mut self) {
+        (self.scan, self.complete_at) = (Some(Scan::default()), u64::MAX);
+    }
+
+    /// Discards everything, so that the index is built anew.
+    pub(super) fn rebuild(&mut self) {
+        self.changes.clear();
+        self.set_bytes(0);
+        self.set_reclaimable(0);
+        self.start_scan();
+        (self.epoch, self.end, self.awaits_scan) = (self.epoch + 1, self.end + 1, true);
+    }
+
+    pub(super) fn add_reader(&mut self) -> u64 {
+        self.readers.push(self.end);
+        self.end
+    }
+
+    pub(super) fn remove_reader(&mut self, arrival: u64) {
+        let Some(at) = self.readers.iter().position(|&one| one == arrival) else { return };
+        self.readers.remove(at);
+        match self.readers.first() {
+            None => self.images = AHashMap::new(),
+            Some(&oldest) if oldest > arrival => self.images.retain(|_, versions| {
+                versions.retain(|(number, _)| *number >= oldest);
+                !versions.is_empty()
+            }),
+            Some(_) => {}
+        }
+    }
+
+    /// Retains the value of `entry` for running queries, before the change that is pushed next.
+    pub(super) fn preserve(&mut self, entry: &Entry) {
+        if self.readers.is_empty() {
+            return;
+        }
+        let versions = self.images.entry(entry.key().into()).or_default();
+        // Queries see only cuts, so they need only the first value after each.
+        if versions.last().is_none_or(|(number, _)| *number < self.cut) {
+            versions.push((self.end, Arc::new(entry.copied(entry.key()))));
+        }
+    }
+
+    /// Returns the value that `key` had at `cut`, if it has changed since.
+    pub(super) fn image(&self, key: &[u8], cut: u64) -> Option<Arc<Entry>> {
+        let versions = self.images.get(key)?;
+        versions.iter().find(|(number, _)| *number >= cut).map(|(_, entry)| Arc::clone(entry))
+    }
+}
+
+impl Drop for Queue {
+    fn drop(&mut self) {
+        self.set_bytes(0);
+        self.set_reclaimable(0);
+    }
+}

@@ -1,0 +1,196 @@
+//! The indexed values of one key, copied while its shard is locked. They are analyzed later, without that lock.
+
+use crate::arguments::{Bytes, parse_float};
+use crate::error::{Code, Error, Result, show};
+use crate::schema::definition::Definition;
+use crate::schema::field::{Field, FieldType};
+use crate::schema::locator::{Document, JsonFormat, KeyType, Locator};
+use crate::schema::vector::VectorOptions;
+use crate::text::language::Language;
+use crate::value::Value;
+use base::Millis;
+use keyspace::Entry;
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// A time at which no hash field has expired. A record has all fields, and queries ignore the expired ones.
+const NEVER_EXPIRED: Millis = Millis(0);
+/// The size of a value's field number and length.
+const HEADER_BYTES: usize = 6;
+/// The length of a JSON field that is present without a value.
+const NO_VALUE: u32 = u32::MAX;
+
+/// The time at which a field, or with `None` the key, expires.
+pub(super) type Expiry = (Millis, Option<u16>);
+
+#[derive(Debug)]
+pub(super) struct Record {
+    pub(super) definition: Arc<Definition>,
+    /// Changes whenever the definition indexes a document differently.
+    generation: u64,
+    /// The values in the order of their fields. A JSON number is a little-endian `f64`.
+    values: Bytes,
+    pub(super) language: Language,
+    pub(super) score: f32,
+    pub(super) payload: Value,
+    pub(super) expiries: SmallVec<[Expiry; 1]>,
+    /// The reason why the key cannot be indexed.
+    pub(super) failure: Option<Error>,
+}
+
+impl Record {
+    /// Returns the record of `entry`, or `None` if it is not a document of the index.
+    pub(super) fn of(
+        entry: &Entry,
+        definition: &Arc<Definition>,
+        generation: u64,
+    ) -> Option<Record> {
+        let document = Document::of(entry).filter(|one| one.key_type() == definition.key_type)?;
+        let load = |locator: &Locator| {
+            locator.load(document, NEVER_EXPIRED, JsonFormat::First).unwrap_or_default()
+        };
+        if let Some(filter) = &definition.filter {
+            let property = |locator: &Option<Locator>| {
+                locator.as_ref().map_or_else(|| entry.key().into(), load)
+            };
+            let row: Vec<Value> = filter.properties.iter().map(property).collect();
+            filter.expression.evaluate(&row).ok().filter(Value::is_true)?;
+        }
+        let optional = |locator: &Option<Locator>| locator.as_ref().map(load).unwrap_or_default();
+        let language = optional(&definition.language_field).as_text().and_then(Language::parse);
+        let mut record = Record {
+            definition: Arc::clone(definition),
+            generation,
+            values: Vec::with_capacity(128),
+            language: language.unwrap_or(definition.language),
+            score: optional(&definition.score_field).to_number().unwrap_or(definition.score) as f32,
+            payload: optional(&definition.payload_field),
+            expiries: entry.expire_at().map(|at| (at, None)).into_iter().collect(),
+            failure: None,
+        };
+        let mut fields = (0..).zip(&definition.fields);
+        record.failure =
+            fields.try_for_each(|(number, field)| record.copy(document, number, field)).err();
+        Some(record)
+    }
+
+    fn copy(&mut self, document: Document<'_>, number: u16, field: &Field) -> Result<()> {
+        match document {
+            Document::Hash(hash) => {
+                let Some(item) = hash.get(&field.locator.text, NEVER_EXPIRED) else {
+                    return Ok(());
+                };
+                self.push(number, Some(item.bytes(&mut itoa::Buffer::new())));
+                if let Some(Some(at)) =
+                    hash.soonest().and_then(|_| hash.expire_at(&field.locator.text, NEVER_EXPIRED))
+                {
+                    self.expiries.push((at, Some(number)));
+                }
+            }
+            Document::Json(root) => {
+                for value in field.locator.select(root)? {
+                    self.push(number, None);
+                    match value.array() {
+                        Some(array) if !is_vector(field, array) => {
+                            array
+                                .values()
+                                .try_for_each(|item| self.copy_json(item, number, field))?;
+                        }
+                        _ => self.copy_json(value, number, field)?,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn copy_json(&mut self, value: json::Value<'_>, number: u16, field: &Field) -> Result<()> {
+        match (value, &field.kind) {
+            (json::Value::Null, _) => {}
+            (json::Value::Number(value), FieldType::Numeric) => {
+                self.push(number, Some(&value.to_f64().to_le_bytes()));
+            }
+            (json::Value::Array(array), FieldType::Vector(options)) => {
+                self.push(number, Some(&blob(array, options)?));
+            }
+            (json::Value::Bool(holds), FieldType::Tag { .. }) => {
+                self.push(number, Some(holds.to_string().as_bytes()));
+            }
+            (json::Value::String(text), kind)
+                if !matches!(kind, FieldType::Numeric | FieldType::Vector(_)) =>
+            {
+                self.push(number, Some(text));
+            }
+            (_, kind) => {
+                let (found, name, kind) = (value.type_name(), show(&field.name), kind.name());
+                return Code::JsonType
+                    .fail(format_args!("Invalid JSON type: {found} in the {kind} field `{name}`"));
+            }
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, field: u16, value: Option<&[u8]>) {
+        self.values.extend(field.to_le_bytes());
+        self.values.extend(value.map_or(NO_VALUE, |value| value.len() as u32).to_le_bytes());
+        self.values.extend_from_slice(value.unwrap_or_default());
+    }
+
+    /// Iterates over the values, each with the position of its field.
+    pub(super) fn values(&self) -> impl Iterator<Item = (usize, Option<&[u8]>)> {
+        let mut rest = &self.values[..];
+        std::iter::from_fn(move || {
+            let [low, high, len @ ..] =
+                *rest.split_off(..HEADER_BYTES)?.first_chunk::<HEADER_BYTES>()?;
+            let len = Some(u32::from_le_bytes(len)).filter(|&len| len != NO_VALUE);
+            Some((
+                u16::from_le_bytes([low, high]).into(),
+                len.and_then(|len| rest.split_off(..len as usize)),
+            ))
+        })
+    }
+
+    /// Converts the value of a NUMERIC field.
+    pub(super) fn number(&self, value: &[u8]) -> Result<f64> {
+        let number = match self.definition.key_type {
+            KeyType::Hash => parse_float(value),
+            KeyType::Json => value.first_chunk().copied().map(f64::from_le_bytes),
+        };
+        number.ok_or_else(|| {
+            Code::Number.error(format_args!("Invalid numeric value: '{}'", show(value)))
+        })
+    }
+
+    /// Returns a hash of everything but the expiries. A write that leaves it unchanged needs no indexing.
+    pub(super) fn fingerprint(&self) -> u64 {
+        let hash = twox_hash::XxHash3_64::oneshot_with_seed;
+        let seed =
+            self.generation << 40 ^ self.language.number() << 32 ^ u64::from(self.score.to_bits());
+        hash(hash(seed, &self.payload.to_text()), &self.values)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.values.capacity()
+    }
+}
+
+/// Returns whether `array` is one vector, and not a list of values.
+fn is_vector(field: &Field, array: json::Container<'_>) -> bool {
+    matches!((&field.kind, array.get(0)), (FieldType::Vector(_), Some(json::Value::Number(_))))
+}
+
+fn blob(array: json::Container<'_>, options: &VectorOptions) -> Result<Bytes> {
+    let (len, dimensions) = (array.len(), options.space.dimensions);
+    if len != dimensions {
+        return Code::VectorSize
+            .fail(format_args!("Invalid vector length. Expected {dimensions}, got {len}"));
+    }
+    let mut blob = Vec::with_capacity(options.space.blob_bytes());
+    for (at, item) in array.values().enumerate() {
+        let json::Value::Number(number) = item else {
+            return Code::JsonType.fail(format_args!("Invalid vector element at index {at}"));
+        };
+        options.space.element.push(number.to_f64(), &mut blob);
+    }
+    Ok(blob)
+}

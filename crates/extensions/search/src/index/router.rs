@@ -1,0 +1,97 @@
+//! The key observer, which passes each change to the indexes that cover its key. It is immutable, so a write takes no
+//! lock unless an index covers it.
+
+use super::Index;
+use super::record::Record;
+use crate::arguments::Bytes;
+use crate::schema::definition::Definition;
+use crate::schema::locator::Document;
+use ahash::AHashMap;
+use keyspace::{Db, Entry, KeyObserver, Keyspace};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+struct Route {
+    index: Arc<Index>,
+    definition: Arc<Definition>,
+    generation: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Router {
+    routes: Vec<Route>,
+    by_prefix: AHashMap<Bytes, Vec<usize>>,
+    prefix_lengths: Vec<usize>,
+    /// While the router registers, the keyspace reports keys that the indexes already know.
+    is_attached: AtomicBool,
+}
+
+impl Router {
+    /// Registers a router for `indexes`, if there are any. The caller has exclusive access.
+    pub(crate) fn attach<'a>(
+        keyspace: &Keyspace,
+        indexes: impl Iterator<Item = &'a Arc<Index>>,
+    ) -> Option<Arc<dyn KeyObserver>> {
+        let mut router = Router::default();
+        for index in indexes {
+            let (definition, generation) = index.versioned_definition();
+            // A key must match only one prefix of each index.
+            let mut shorter: Option<&Bytes> = None;
+            for prefix in definition.prefixes.iter().collect::<BTreeSet<_>>() {
+                if shorter.is_none_or(|shorter| !prefix.starts_with(shorter)) {
+                    router.by_prefix.entry(prefix.clone()).or_default().push(router.routes.len());
+                    shorter = Some(prefix);
+                }
+            }
+            router.routes.push(Route { index: Arc::clone(index), definition, generation });
+        }
+        router.prefix_lengths =
+            Vec::from_iter(router.by_prefix.keys().map(Vec::len).collect::<BTreeSet<_>>());
+        let router = Some(Arc::new(router)).filter(|router| !router.routes.is_empty())?;
+        let observer: Arc<dyn KeyObserver> = router.clone();
+        keyspace.add_observer(&observer);
+        router.is_attached.store(true, Ordering::Release);
+        Some(observer)
+    }
+
+    fn each_route(&self, db: u32, entry: &Entry, visit: impl FnMut(&Route)) {
+        let Some(key_type) = Document::of(entry).map(Document::key_type) else { return };
+        let prefixes = self.prefix_lengths.iter().map_while(|&len| entry.key().get(..len));
+        let routes = prefixes
+            .filter_map(|prefix| self.by_prefix.get(prefix))
+            .flatten()
+            .map(|&at| &self.routes[at]);
+        routes
+            .filter(|route| route.index.db == db && route.definition.key_type == key_type)
+            .for_each(visit);
+    }
+}
+
+impl KeyObserver for Router {
+    fn removed(&self, db: u32, entry: &Entry) {
+        self.each_route(db, entry, |route| {
+            let mut queue = route.index.queue.lock();
+            queue.preserve(entry);
+            queue.push(entry.key(), None);
+        });
+    }
+
+    fn added(&self, db: u32, entry: &Entry) {
+        self.each_route(db, entry, |route| {
+            if let Some(record) = Record::of(entry, &route.definition, route.generation) {
+                route.index.queue.lock().push(entry.key(), Some(record));
+            }
+        });
+    }
+
+    fn replaced(&self, db: u32, old: Option<&Db>, new: Option<&Db>) {
+        let has_keys = old.into_iter().chain(new).any(|keys| !keys.is_empty());
+        if has_keys && self.is_attached.load(Ordering::Acquire) {
+            self.routes
+                .iter()
+                .filter(|route| route.index.db == db)
+                .for_each(|route| route.index.queue.lock().rebuild());
+        }
+    }
+}

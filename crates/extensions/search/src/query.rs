@@ -1,0 +1,196 @@
+//! The query language: its syntax tree, and the evaluation of that tree on an index.
+
+mod columns;
+pub(crate) mod expansion;
+pub(crate) mod explain;
+mod filters;
+mod lexer;
+pub(crate) mod matcher;
+mod nearest;
+pub(crate) mod parser;
+mod proximity;
+pub(crate) mod scorer;
+
+use crate::arguments::Bytes;
+use crate::schema::field::FieldMask;
+use crate::shape::{Relation, Shape};
+use crate::text::pattern::Pattern;
+use std::sync::Arc;
+use values::geo::Position;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) kind: Kind,
+    pub(crate) children: Vec<Node>,
+    /// The number of levels below this node when it was parsed.
+    height: usize,
+    /// The TEXT fields that words are searched in.
+    pub(crate) mask: FieldMask,
+    pub(crate) weight: f64,
+    pub(crate) slop: Option<u32>,
+    pub(crate) in_order: Option<bool>,
+    pub(crate) phonetic: Option<bool>,
+}
+
+/// What a node matches. A field is identified by its position in the schema.
+#[derive(Clone, Debug)]
+pub(crate) enum Kind {
+    Nothing,
+    All,
+    /// A word, or a tag.
+    Term(Bytes),
+    /// A term that was derived from a word.
+    Expansion(Bytes),
+    Pattern(Pattern),
+    And,
+    Phrase,
+    Or,
+    Not,
+    Optional,
+    /// Any of the children, as tags of a field.
+    Tags(usize),
+    Range(usize, Range),
+    Circle(usize, Circle),
+    Shape(usize, Relation, Arc<Shape>, Bytes),
+    Missing(usize),
+    Keys(Vec<Bytes>),
+    /// The nearest documents, among those that match the child if there is one.
+    Vector(Box<VectorQuery>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Range {
+    pub(crate) min: Bound,
+    pub(crate) max: Bound,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bound {
+    pub(crate) value: f64,
+    pub(crate) is_exclusive: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Circle {
+    pub(crate) center: Position,
+    pub(crate) radius: f64,
+    /// The name of the radius's unit, and its length in meters.
+    pub(crate) unit: (&'static str, f64),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Reach {
+    Nearest(usize),
+    Radius(f64),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct VectorQuery {
+    pub(crate) field: usize,
+    pub(crate) vector: hnsw::Vector,
+    /// The name of the parameter with the vector.
+    pub(crate) parameter: Bytes,
+    pub(crate) reach: Reach,
+    /// The property that receives the distance.
+    pub(crate) yields: Option<Bytes>,
+    pub(crate) ef: usize,
+    pub(crate) epsilon: f64,
+    /// Compare the vector with every candidate, instead of searching the graph.
+    pub(crate) is_exact: bool,
+    /// The options as they were given.
+    pub(crate) options: Vec<(Bytes, Bytes)>,
+}
+
+impl From<Kind> for Node {
+    fn from(kind: Kind) -> Node {
+        Node::new(kind, Vec::new())
+    }
+}
+
+impl Node {
+    pub(crate) fn new(kind: Kind, children: Vec<Node>) -> Node {
+        let height = children.iter().map(|child| child.height + 1).max().unwrap_or(0);
+        Node {
+            kind,
+            children,
+            height,
+            mask: FieldMask::MAX,
+            weight: 1.0,
+            slop: None,
+            in_order: None,
+            phonetic: None,
+        }
+    }
+
+    /// Limits the search for words to the fields in `mask`.
+    pub(crate) fn restrict(&mut self, mask: FieldMask) {
+        self.mask &= mask;
+        self.children.iter_mut().for_each(|child| child.restrict(mask));
+    }
+
+    /// Adds a condition. It applies before the search for the nearest vectors.
+    pub(crate) fn require(&mut self, condition: Node) {
+        if self.nearest().is_some() {
+            match self.children.first_mut() {
+                Some(child) => child.require(condition),
+                None => self.children.push(condition),
+            }
+        } else {
+            let own = std::mem::replace(self, Kind::Nothing.into());
+            *self = Node::new(Kind::And, vec![own, condition]);
+        }
+    }
+
+    /// Returns the number of results, if this is a KNN query.
+    pub(crate) fn nearest(&self) -> Option<usize> {
+        match &self.kind {
+            Kind::Vector(query) => {
+                if let Reach::Nearest(count) = query.reach {
+                    Some(count)
+                } else {
+                    None
+                }
+            }
+            _ => None,
+        }
+    }
+
+    /// Visits this node and its descendants, and those of a node only if `visit` returns true for it.
+    pub(crate) fn walk<'a>(&'a self, visit: &mut impl FnMut(&'a Node) -> bool) {
+        if visit(self) {
+            self.children.iter().for_each(|child| child.walk(visit));
+        }
+    }
+
+    /// Returns the terms and patterns that can contribute words to a match.
+    pub(crate) fn words(&self) -> Vec<&Node> {
+        let mut words = Vec::new();
+        self.walk(&mut |node| {
+            if matches!(node.kind, Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_)) {
+                words.push(node);
+            }
+            !matches!(node.kind, Kind::Not | Kind::Tags(_))
+        });
+        words
+    }
+
+    /// Returns the vector queries, this node's first.
+    pub(crate) fn vector_queries(&self) -> Vec<&VectorQuery> {
+        let mut queries = Vec::new();
+        self.walk(&mut |node| {
+            if let Kind::Vector(query) = &node.kind {
+                queries.push(&**query);
+            }
+            true
+        });
+        queries
+    }
+}
+
+impl Range {
+    pub(crate) fn contains(self, value: f64) -> bool {
+        let Range { min, max } = self;
+        (value > min.value || value >= min.value && !min.is_exclusive)
+            && (value < max.value || value <= max.value && !max.is_exclusive)
+    }
+}

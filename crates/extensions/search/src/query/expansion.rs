@@ -1,0 +1,96 @@
+//! Expands each word of a query to its synonyms, its sound and its stem.
+
+use super::{Kind, Node};
+use crate::error::{Code, Result};
+use crate::schema::definition::Definition;
+use crate::schema::field::option;
+use crate::text::language::{self, Language};
+use crate::text::tokenizer::Words;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Expander<'a> {
+    pub(crate) definition: &'a Definition,
+    pub(crate) language: Language,
+    /// Words are only split, in languages that need it.
+    pub(crate) is_verbatim: bool,
+    /// The `$phonetic` attribute in effect.
+    pub(crate) phonetic: Option<bool>,
+}
+
+impl Expander<'_> {
+    pub(crate) fn expand(mut self, node: &mut Node) -> Result<()> {
+        self.phonetic = node.phonetic.or(self.phonetic);
+        self.is_verbatim |= matches!(node.kind, Kind::Phrase);
+        match &node.kind {
+            Kind::Tags(_) => Ok(()),
+            Kind::Term(word) => {
+                let (kind, children) = match self.ideographs(word) {
+                    Some(ideographs) => (Kind::Phrase, ideographs),
+                    None if self.is_verbatim || word.is_empty() => return Ok(()),
+                    None => (Kind::Or, self.alternatives(node, word)?),
+                };
+                if children.len() > 1 {
+                    (node.kind, node.children) = (kind, children);
+                    node.restrict(node.mask);
+                }
+                Ok(())
+            }
+            _ => node.children.iter_mut().try_for_each(|child| self.expand(child)),
+        }
+    }
+
+    fn ideographs(self, word: &[u8]) -> Option<Vec<Node>> {
+        let language = [self.language, self.definition.language]
+            .into_iter()
+            .find(|one| one.splits_ideographs())?;
+        let parts =
+            Words::new(word, language).collect().into_iter().map(|part| Kind::Term(part).into());
+        (!word.is_ascii()).then(|| parts.collect())
+    }
+
+    fn alternatives(self, node: &Node, word: &[u8]) -> Result<Vec<Node>> {
+        let with = |option| node.mask & self.definition.mask_of(|field| field.has(option));
+        let derived = |term| Node::from(Kind::Expansion(term));
+        let mut nodes = vec![Kind::Term(word.to_vec()).into()];
+        nodes.extend(
+            self.definition
+                .synonyms
+                .get(word)
+                .into_iter()
+                .flatten()
+                .map(|group| derived(language::synonym(group))),
+        );
+        match (with(option::PHONETIC), self.phonetic) {
+            (0, Some(_)) => return Code::BadQuery.fail("field does not support phonetics"),
+            (0, None) | (_, Some(false)) => {}
+            _ => nodes.extend(language::sound(word).map(derived)),
+        }
+        // Without a field modifier, Redis also looks for the stem in fields with NOSTEM.
+        let mask = if node.mask == !0 { !0 } else { node.mask & !with(option::NO_STEM) };
+        if let Some(stem) = self.language.stem(word).filter(|_| mask != 0) {
+            let plain = Some(stem[1..].to_vec()).filter(|plain| plain != word);
+            nodes
+                .extend([stem].into_iter().chain(plain).map(|term| Node { mask, ..derived(term) }));
+        }
+        Ok(nodes)
+    }
+}
+
+/// Returns whether a word of a document matches one of the terms and patterns in `words`.
+pub(crate) fn matches_word(
+    words: &[&Node],
+    word: &[u8],
+    definition: &Definition,
+    language: Language,
+) -> bool {
+    let synonyms =
+        definition.synonyms.get(word).into_iter().flatten().map(|group| language::synonym(group));
+    let sound = language::sound(word)
+        .filter(|_| definition.mask_of(|field| field.has(option::PHONETIC)) != 0);
+    let derived: Vec<_> = synonyms.chain(sound).chain(language.stem(word)).collect();
+    words.iter().any(|node| match &node.kind {
+        Kind::Term(term) | Kind::Expansion(term) => term == word || derived.contains(term),
+        Kind::Pattern(pattern) => pattern.matches(word),
+        _ => false,
+    })
+}

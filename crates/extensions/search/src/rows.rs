@@ -1,0 +1,206 @@
+//! Builds the rows of a result, in two phases: values from the index under its lock, and then values from the documents.
+
+use crate::arguments::Bytes;
+use crate::error::Result;
+use crate::execution::Run;
+use crate::index::view::Loader;
+use crate::query::Node;
+use crate::query::matcher::{Hit, Matcher};
+use crate::schema::definition::Definition;
+use crate::schema::locator::{Document, JsonFormat, Locator};
+use crate::text::language::display;
+use crate::value::Value;
+
+/// The work of loading a document, for a clock.
+const LOAD_WORK: usize = 60;
+
+/// The first value of a row is the name of its key.
+pub(crate) type Row = Vec<Value>;
+
+/// Where the values of a column come from.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    Key,
+    Score,
+    Payload,
+    Distance(Bytes),
+    /// The value of a sortable field.
+    Stored(usize),
+    /// The words of the query that the document contains.
+    MatchedTerms,
+    /// The score of each of those words.
+    Explanation,
+    Text(Locator),
+    /// Like `Text`, but a number if it is one.
+    Number(Locator),
+    /// The names and values of all fields.
+    Document,
+    /// A later step computes the value.
+    Computed,
+}
+
+impl Source {
+    pub(crate) fn needs_document(&self) -> bool {
+        matches!(self, Source::Text(_) | Source::Number(_) | Source::Document)
+    }
+}
+
+/// Returns the value of a source that is in the index.
+pub(crate) fn indexed(matcher: &Matcher<'_>, source: &Source, hit: Hit) -> Value {
+    let (part, document) = matcher.contents.locate(hit.position);
+    match source {
+        Source::Key => Value::Text(matcher.contents.key_at(hit.position).clone()),
+        Source::Score => Value::Number(hit.score),
+        Source::Payload => part.segment.payloads.get(document).clone(),
+        Source::Distance(name) => {
+            let distances = matcher.distances.borrow();
+            distances
+                .get(name)
+                .and_then(|all| all.get(&hit.position))
+                .map_or(Value::Missing, |&distance| Value::Number(distance))
+        }
+        Source::Stored(field) if !matcher.has_expired(hit.position, Some(*field)) => part
+            .segment
+            .columns
+            .get(*field)
+            .map(|column| column.stored.get(document).clone())
+            .unwrap_or_default(),
+        _ => Value::Missing,
+    }
+}
+
+/// Returns one row per hit, with the values that are in the index.
+pub(crate) fn read(
+    matcher: &Matcher<'_>,
+    root: &Node,
+    hits: &[Hit],
+    sources: &[Source],
+) -> Result<Vec<Row>> {
+    matcher.clock.spend(hits.len() * (8 + sources.len()))?;
+    let mut rows: Vec<Row> = hits
+        .iter()
+        .map(|&hit| sources.iter().map(|source| indexed(matcher, source, hit)).collect())
+        .collect();
+    for (column, source) in sources
+        .iter()
+        .enumerate()
+        .filter(|(_, one)| matches!(one, Source::MatchedTerms | Source::Explanation))
+    {
+        let mut terms = term_scores(matcher, root, hits)?;
+        for (row, hit) in rows.iter_mut().zip(hits) {
+            let own = terms.remove(&hit.position).unwrap_or_default().into_iter();
+            row[column] = if let Source::Explanation = source {
+                let total = format!("Final {} : {:.2}", matcher.options.scorer.name(), hit.score);
+                let parts = own.map(|(term, score)| format!("{term}: {score:.2}").as_str().into());
+                [total.as_str().into(), parts.collect()].into_iter().collect()
+            } else {
+                own.map(|(term, _)| term.as_str().into()).collect()
+            };
+        }
+    }
+    Ok(rows)
+}
+
+/// Returns the matching words of each document, with their scores.
+fn term_scores(
+    matcher: &Matcher<'_>,
+    root: &Node,
+    hits: &[Hit],
+) -> Result<ahash::AHashMap<u32, Vec<(String, f64)>>> {
+    let (mut ordered, mut terms) = (hits.to_vec(), ahash::AHashMap::<u32, Vec<_>>::new());
+    ordered.sort_unstable_by_key(|hit| hit.position);
+    for word in root.words() {
+        for term in matcher.expand(None, word)? {
+            let mut found = Vec::new();
+            matcher.term(None, term, word.mask, Some(&ordered), &mut found)?;
+            for hit in found {
+                terms
+                    .entry(hit.position)
+                    .or_default()
+                    .push((display(term), hit.score * word.weight));
+            }
+        }
+    }
+    Ok(terms)
+}
+
+/// Reads values from documents.
+pub(crate) struct Reader<'a> {
+    pub(crate) run: &'a Run<'a>,
+    pub(crate) loader: &'a Loader<'a>,
+    pub(crate) definition: &'a Definition,
+    pub(crate) format: JsonFormat,
+}
+
+impl Reader<'_> {
+    /// Fills in the columns of `row` that come from its document.
+    pub(crate) fn load(&self, row: &mut [Value], sources: &[Source]) -> Result<()> {
+        if !sources.iter().any(Source::needs_document) {
+            return Ok(());
+        }
+        let key = row[0].clone();
+        self.loader.with(&key.to_text(), &self.run.clock, |document| {
+            for (cell, source) in
+                row.iter_mut().zip(sources).filter(|(_, source)| source.needs_document())
+            {
+                *cell = self.value(document, source)?;
+            }
+            Ok(())
+        })?;
+        let items = row.iter().flat_map(|value| value.items().iter().chain([value]));
+        self.run.clock.spend(
+            LOAD_WORK
+                + items.map(|item| 4 + item.as_text().map_or(0, <[u8]>::len) / 32).sum::<usize>(),
+        )
+    }
+
+    fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
+        Ok(match source {
+            Source::Text(locator) => locator.load(document, self.run.now, self.format)?,
+            Source::Number(locator) => match locator.load(document, self.run.now, self.format)? {
+                text @ Value::Text(_) => text.to_number().map_or(text, Value::Number),
+                other => other,
+            },
+            _ => {
+                let Definition { language_field, score_field, payload_field, .. } = self.definition;
+                let hidden = [language_field, score_field, payload_field];
+                let is_shown = |[name, _]: &&[Value; 2]| {
+                    hidden.iter().copied().flatten().all(|one| name.as_text() != Some(&one.text))
+                };
+                Value::Map(
+                    document
+                        .all(self.run.now, self.format)
+                        .as_chunks()
+                        .0
+                        .iter()
+                        .filter(is_shown)
+                        .flatten()
+                        .cloned()
+                        .collect(),
+                )
+            }
+        })
+    }
+}
+
+/// A column that a reply shows: its name, or `None` for all fields of the document, and its position in a row.
+pub(crate) type Output = (Option<Bytes>, usize);
+
+/// Returns the names and values that a reply shows for `row`.
+pub(crate) fn shown(row: &[Value], outputs: &[Output]) -> Value {
+    let mut items = Vec::with_capacity(2 * outputs.len());
+    for (name, column) in outputs {
+        match (name, row.get(*column).unwrap_or(&Value::Missing)) {
+            (_, Value::Missing) => {}
+            (Some(name), value) => items.extend([name[..].into(), value.clone()]),
+            (None, all) if outputs.len() == 1 => return all.clone(),
+            (None, all) => {
+                let is_new = |[name, _]: &&[Value; 2]| {
+                    outputs.iter().all(|(other, _)| other.as_deref() != name.as_text())
+                };
+                items.extend(all.items().as_chunks().0.iter().filter(is_new).flatten().cloned());
+            }
+        }
+    }
+    Value::Map(items.into())
+}

@@ -1,0 +1,173 @@
+//! Finds values in a hash or a JSON document.
+
+use crate::arguments::Bytes;
+use crate::error::{Code, Result, show};
+use crate::value::Value;
+use base::Millis;
+use json::{Budget, Path};
+use keyspace::Entry;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use values::{Hash, HashRef};
+
+/// The type of the keys of an index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum KeyType {
+    #[default]
+    Hash,
+    Json,
+}
+
+pub(crate) const KEY_TYPES: &[(&str, KeyType)] =
+    &[("HASH", KeyType::Hash), ("JSON", KeyType::Json)];
+
+/// How a reply shows the matches of a JSON path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JsonFormat {
+    /// The first match.
+    First,
+    /// All matches, as the text of a JSON array.
+    Array,
+    /// All matches, as nested replies.
+    Expanded,
+}
+
+/// The value of a key.
+#[derive(Clone, Copy)]
+pub(crate) enum Document<'a> {
+    Hash(HashRef<'a>),
+    Json(json::Value<'a>),
+}
+
+/// The name of a hash field, or a JSON path.
+#[derive(Clone, Debug)]
+pub(crate) struct Locator {
+    pub(crate) text: Bytes,
+    path: Option<Arc<Path>>,
+}
+
+impl<'a> Document<'a> {
+    pub(crate) fn of(entry: &'a Entry) -> Option<Document<'a>> {
+        match engine::keys::kind_of(entry) {
+            values::Kind::Hash => engine::keys::view::<Hash>(entry).ok().map(Document::Hash),
+            values::Kind::Module => json::root_of(entry).map(Document::Json),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn key_type(self) -> KeyType {
+        match self {
+            Document::Hash(_) => KeyType::Hash,
+            Document::Json(_) => KeyType::Json,
+        }
+    }
+
+    /// Returns the names and values of all fields, alternating. A JSON document has the single field `$`.
+    pub(crate) fn all(self, now: Millis, format: JsonFormat) -> Vec<Value> {
+        match self {
+            Document::Hash(hash) => {
+                let items = hash.iter(now).flat_map(|(name, value)| [name, value]);
+                items.map(|item| item.bytes(&mut itoa::Buffer::new()).into()).collect()
+            }
+            Document::Json(root) if format == JsonFormat::First => {
+                vec!["$".into(), root.to_json()[..].into()]
+            }
+            Document::Json(root) => vec!["$".into(), of_matches(&[root], format)],
+        }
+    }
+}
+
+impl Locator {
+    /// Parses a locator for keys of `key_type`.
+    pub(crate) fn parse(text: &[u8], key_type: KeyType) -> Result<Locator> {
+        let path = match key_type {
+            KeyType::Hash => None,
+            KeyType::Json => {
+                let path = std::str::from_utf8(text).ok().and_then(|text| Path::parse(text).ok());
+                let invalid =
+                    || Code::Path.error(format_args!("Invalid JSONPath '{}'", show(text)));
+                Some(Arc::new(path.ok_or_else(invalid)?))
+            }
+        };
+        Ok(Locator { text: text.to_vec(), path })
+    }
+
+    /// Returns a locator that finds nothing in JSON if `text` is not a path.
+    pub(crate) fn lenient(text: &[u8], key_type: KeyType) -> Locator {
+        Locator::parse(text, key_type)
+            .unwrap_or_else(|_| Locator { text: text.to_vec(), path: None })
+    }
+
+    /// Returns whether the locator can have several matches in a document.
+    pub(crate) fn is_multiple(&self) -> bool {
+        self.path.as_ref().is_some_and(|path| !path.is_static())
+    }
+
+    pub(crate) fn select<'a>(
+        &self,
+        root: json::Value<'a>,
+    ) -> Result<SmallVec<[json::Value<'a>; 2]>> {
+        let Some(path) = &self.path else { return Ok(SmallVec::new()) };
+        let matches = path.select(root, &mut Budget::for_document(root));
+        matches.map_err(|_| {
+            Code::Limit
+                .error(format_args!("The path '{}' is too expensive to evaluate", show(&self.text)))
+        })
+    }
+
+    /// Returns the value in `document`, ignoring hash fields that have expired by `now`.
+    pub(crate) fn load(
+        &self,
+        document: Document<'_>,
+        now: Millis,
+        format: JsonFormat,
+    ) -> Result<Value> {
+        Ok(match document {
+            Document::Hash(hash) => hash
+                .get(&self.text, now)
+                .map_or(Value::Missing, |item| item.bytes(&mut itoa::Buffer::new()).into()),
+            Document::Json(root) => of_matches(&self.select(root)?, format),
+        })
+    }
+}
+
+fn of_matches(matches: &[json::Value<'_>], format: JsonFormat) -> Value {
+    let Some(&first) = matches.first() else { return Value::Missing };
+    let shown = match format {
+        // A number is shown with all its digits.
+        JsonFormat::First if matches!(first, json::Value::Number(_)) => first.to_json()[..].into(),
+        JsonFormat::First => return scalar(first),
+        JsonFormat::Array => {
+            let texts: Vec<_> = matches.iter().map(|one| one.to_json()).collect();
+            [&b"["[..], &texts.join(&b','), b"]"].concat()[..].into()
+        }
+        JsonFormat::Expanded => matches.iter().map(|&one| expanded(one)).collect(),
+    };
+    let first = first
+        .array()
+        .filter(|_| format != JsonFormat::First)
+        .and_then(|array| array.get(0))
+        .unwrap_or(first);
+    Value::Shown(Arc::new([scalar(first), shown]))
+}
+
+fn scalar(value: json::Value<'_>) -> Value {
+    match value {
+        json::Value::Null => Value::Null,
+        json::Value::Bool(holds) => holds.into(),
+        json::Value::Number(number) => Value::Number(number.to_f64()),
+        json::Value::String(text) => text.into(),
+        container => container.to_json()[..].into(),
+    }
+}
+
+fn expanded(value: json::Value<'_>) -> Value {
+    match value {
+        json::Value::Array(array) => array.values().map(expanded).collect(),
+        json::Value::Object(object) => Value::Map(
+            object.items().flat_map(|(name, one)| [name.into(), expanded(one)]).collect(),
+        ),
+        json::Value::Number(json::Number::Integer(number)) => Value::Integer(number),
+        other => scalar(other),
+    }
+}

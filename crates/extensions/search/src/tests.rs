@@ -1,0 +1,68 @@
+//! Tests that run commands on a node without sockets or background threads.
+
+mod catalog;
+mod queries;
+mod random;
+mod vectors;
+
+use crate::EXTENSION;
+use crate::index::Index;
+use crate::index::maintenance::Activity;
+use crate::state::State;
+use resp::Value;
+use std::sync::Arc;
+use testnode::TestNode;
+
+/// Returns a node that has run `lines`.
+fn node_with(lines: &[&str]) -> TestNode {
+    let mut node = TestNode::new(&commands::all(), &[&json::EXTENSION, &EXTENSION]);
+    // Some tests advance the clock of the process.
+    run(&mut node, "config set search-timeout 0 search-cursor-max-idle 1000000000000");
+    for line in lines {
+        run(&mut node, line);
+    }
+    node
+}
+
+#[track_caller]
+fn run(node: &mut TestNode, line: &str) {
+    let reply = node.show(line);
+    assert!(!reply.starts_with('-'), "{line}: {reply}");
+}
+
+fn index(node: &TestNode) -> Arc<Index> {
+    State::of(node.node()).unwrap().index(0, b"i").unwrap()
+}
+
+/// Does the work of the indexer thread.
+fn maintain(node: &TestNode) {
+    while index(node).maintain(node.node()) == Activity::Work {}
+}
+
+/// Returns the keys of a RESP2 reply with NOCONTENT.
+#[track_caller]
+fn keys_of(reply: &Value) -> Vec<String> {
+    let items = reply.as_array().unwrap_or_else(|| panic!("{reply:?}"));
+    items[1..].iter().map(|key| key.as_text().unwrap().into_owned()).collect()
+}
+
+/// Returns the keys that match `query` in the index `i`, in the order of the reply. `options` are separated by spaces.
+#[track_caller]
+fn search(node: &mut TestNode, query: &str, options: &str) -> Vec<String> {
+    let words = [
+        "ft.search",
+        "i",
+        query,
+        "nocontent",
+        "timeout",
+        "0",
+        "limit",
+        "0",
+        "100000",
+        "dialect",
+        "2",
+    ];
+    let words: Vec<_> =
+        words.into_iter().chain(options.split_whitespace()).map(str::as_bytes).collect();
+    keys_of(&node.value(&words))
+}

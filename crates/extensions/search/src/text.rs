@@ -1,0 +1,6 @@
+//! Text analysis: words, stems, patterns and highlighting.
+
+pub(crate) mod highlight;
+pub(crate) mod language;
+pub(crate) mod pattern;
+pub(crate) mod tokenizer;
