@@ -97,6 +97,8 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
     --types [--only json|ts|bf|vadd]
                                  memory and CPU time of JSON, time series, Bloom filters and vector sets,
                                  next to Redis 8.8 with the modules in REDIS8_MODULES
+    --search [--only text,text-rewrites,knn,vector-rewrites,restart,latency]
+                                 search indexes on WordNet's glosses, next to tantivy and usearch
     --persistence                the duration of SAVE and of loading
     --saving [--only NAME]       latency and memory growth during a background save
     --syncing                    full sync time and replication lag

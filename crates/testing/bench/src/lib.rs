@@ -27,6 +27,7 @@ mod persistence;
 mod report;
 mod rounds;
 mod saving;
+mod search;
 mod server;
 mod syncing;
 pub mod training;
@@ -96,7 +97,7 @@ struct Benchmark {
 }
 
 /// All benchmarks. The first is the default.
-const BENCHMARKS: [Benchmark; 21] = [
+const BENCHMARKS: [Benchmark; 22] = [
     Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
     Benchmark { name: "broad", keys: 100_000, run: broad::measure },
     Benchmark { name: "commands", keys: 1_000_000, run: comparisons::commands },
@@ -112,6 +113,7 @@ const BENCHMARKS: [Benchmark; 21] = [
     Benchmark { name: "turns", keys: 20_000_000, run: turns::measure },
     Benchmark { name: "memory", keys: 0, run: memory::measure },
     Benchmark { name: "types", keys: 200_000, run: types::measure },
+    Benchmark { name: "search", keys: 50_000, run: search::measure },
     Benchmark { name: "persistence", keys: 2_000_000, run: persistence::measure },
     Benchmark { name: "saving", keys: 2_000_000, run: saving::measure },
     Benchmark { name: "syncing", keys: 2_000_000, run: syncing::measure },
@@ -148,7 +150,7 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let redoubt = Program::chosen(path.as_deref(), &kind)?;
     let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
-    if measure.name != "broad" {
+    if !matches!(measure.name, "broad" | "search") {
         programs.push(("Redis 7.0.15".to_owned(), Program::redis()?));
     }
     if let Some(path) = against {
@@ -171,6 +173,8 @@ fn plan(arguments: &mut Arguments, measure: &Benchmark) -> Outcome<Plan> {
     let (rounds, window_ms) = match (measure.name, quick) {
         ("broad", true) => (3, 100),
         ("broad", false) => (5, 200),
+        ("search", true) => (1, 1000),
+        ("search", false) => (5, 2000),
         (_, true) => (5, 400),
         (_, false) => (25, 500),
     };

@@ -16,6 +16,8 @@ use transport::tls::Connector;
 const AS_BATCH: [&str; 3] = ["chrt", "--batch", "0"];
 /// The timeout for a replica to catch up after a measurement.
 const CATCH_UP_MS: u64 = 120_000;
+/// The unit of CPU times in `/proc/PID/stat`.
+const TICK_US: u64 = 10_000;
 
 /// The configuration of a benchmark server.
 #[derive(Clone, Debug)]
@@ -201,5 +203,18 @@ impl Server {
             sum += ran.parse::<u64>().during(|| "schedstat".to_owned())?;
         }
         Ok(sum)
+    }
+
+    /// Returns the server's CPU time in microseconds. Unlike [`Server::cpu_ns`], it includes exited threads, but its
+    /// resolution is 10 ms.
+    ///
+    /// # Errors
+    /// Returns an error if the server has exited.
+    pub fn process_cpu_us(&mut self) -> Outcome<u64> {
+        let process = self.node.process().ok_or_else(|| Failure::new("the server has exited"))?;
+        let stat = fs::read_to_string(format!("/proc/{}/stat", process.id()))?;
+        // The user and system times are the 12th and 13th fields after the name.
+        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+        Ok(fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()? * TICK_US)
     }
 }

@@ -12,6 +12,7 @@ pub mod kubernetes;
 pub mod peers;
 pub mod promtool;
 pub mod redis;
+pub mod search;
 pub mod stores;
 pub mod valgrind;
 pub mod workers;

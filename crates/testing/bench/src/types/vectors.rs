@@ -14,7 +14,7 @@ use harness::failure::{Failure, Outcome, ensure};
 use harness::program::Program;
 use harness::verdicts::Verdicts;
 use harness::wire::{ValueExt, Wire};
-use std::{fs, thread};
+use std::thread;
 
 /// The number of dimensions.
 const DIMENSIONS: usize = 384;
@@ -38,8 +38,6 @@ const SCALING_TARGET: f64 = 0.7;
 const CONNECTIONS: usize = 8;
 /// The pipeline depth.
 const PIPELINE: usize = 16;
-/// The unit of CPU times in `/proc/PID/stat`.
-const TICK_US: u64 = 10_000;
 
 type Command = Vec<Vec<u8>>;
 
@@ -153,7 +151,7 @@ fn run(server: &mut Server, commands: &[Command]) -> Outcome<Cost> {
         }
         Ok(())
     };
-    let (cpu_before, started) = (process_cpu_us(server)?, clock::monotonic_us());
+    let (cpu_before, started) = (server.process_cpu_us()?, clock::monotonic_us());
     thread::scope(|scope| {
         let shares = commands.chunks(commands.len().div_ceil(CONNECTIONS));
         let threads: Vec<_> = shares.map(|share| scope.spawn(move || send(share))).collect();
@@ -162,18 +160,9 @@ fn run(server: &mut Server, commands: &[Command]) -> Outcome<Cost> {
     })?;
     let (count, elapsed_us) = (float(commands.len() as u64), clock::monotonic_us() - started);
     Ok(Cost {
-        cpu_us: float(process_cpu_us(server)? - cpu_before) / count,
+        cpu_us: float(server.process_cpu_us()? - cpu_before) / count,
         per_second: count * 1e6 / float(elapsed_us),
     })
-}
-
-/// Returns the server's CPU time. Unlike [`Server::cpu_ns`], it includes exited threads: Redis starts one for each VSIM.
-fn process_cpu_us(server: &mut Server) -> Outcome<u64> {
-    let process = server.node().process().ok_or_else(|| Failure::new("the server has exited"))?;
-    let stat = fs::read_to_string(format!("/proc/{}/stat", process.id()))?;
-    // The user and system times are the 12th and 13th fields after the name.
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    Ok(fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()? * TICK_US)
 }
 
 impl Vectors {
