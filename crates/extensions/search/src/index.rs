@@ -17,6 +17,7 @@ pub(crate) mod contents;
 pub(crate) mod dictionary;
 pub(crate) mod documents;
 pub(crate) mod maintenance;
+pub(crate) mod postings;
 mod queue;
 mod record;
 pub(crate) mod router;

@@ -1,6 +1,7 @@
 //! Turns a record into postings.
 
-use super::dictionary::{Dictionary, push_number};
+use super::dictionary::Dictionary;
+use super::postings::push_number;
 use super::record::Record;
 use super::segment::{Measures, Segment};
 use crate::arguments::Bytes;

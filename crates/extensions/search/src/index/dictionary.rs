@@ -1,172 +1,103 @@
-//! A map from terms to posting lists.
+//! A map from terms to posting lists. It is a hash table while it grows. A merge packs it into one sorted buffer:
 //!
 //! ```text
-//! posting   distance from the previous document, size of the payload, payload
-//! payload   of a word: frequency, field mask, distances between positions; of a tag: nothing
+//! list   size of the term, term, number of documents, postings
 //! ```
-//!
-//! All numbers are LEB128. A dictionary is a hash table while it grows, and a sorted array after a merge.
 
-use crate::schema::field::FieldMask;
+use super::postings::{Builder, Postings, push_number, take_number};
 use hashbrown::HashTable;
-use smallvec::SmallVec;
+use std::ops::Range;
 
-/// Most terms and lists are short enough to be stored inline.
-type Compact = SmallVec<[u8; 16]>;
-
-pub(super) fn push_number(out: &mut impl Extend<u8>, mut number: u128) {
-    while number >= 0x80 {
-        out.extend([number as u8 | 0x80]);
-        number >>= 7;
-    }
-    out.extend([number as u8]);
-}
-
-#[inline]
-fn take_number(bytes: &mut &[u8]) -> Option<u128> {
-    let first = *bytes.split_off_first()?;
-    if first < 0x80 {
-        Some(first.into())
-    } else {
-        Some(u128::from(first & 0x7f) | take_rest(bytes)? << 7)
-    }
-}
-
-#[cold]
-fn take_rest(bytes: &mut &[u8]) -> Option<u128> {
-    take_number(bytes)
-}
-
-/// The occurrences of a word in one document.
-pub(crate) struct Occurrences<'a> {
-    pub(crate) frequency: u32,
-    pub(crate) mask: FieldMask,
-    positions: &'a [u8],
-}
-
-impl<'a> Occurrences<'a> {
-    #[inline]
-    pub(crate) fn of(mut payload: &'a [u8]) -> Occurrences<'a> {
-        let frequency = take_number(&mut payload).unwrap_or(1) as u32;
-        Occurrences {
-            frequency,
-            mask: take_number(&mut payload).unwrap_or(FieldMask::MAX),
-            positions: payload,
-        }
-    }
-
-    pub(crate) fn positions(&self) -> impl Iterator<Item = u32> + use<'a> {
-        let (mut rest, mut position) = (self.positions, 0);
-        std::iter::from_fn(move || {
-            position += take_number(&mut rest)? as u32;
-            Some(position)
-        })
-    }
-}
-
-/// A term and the documents that contain it.
-#[derive(Debug, Default)]
-pub(crate) struct Postings {
-    term: Compact,
-    bytes: Compact,
-    last: u32,
-    len: u32,
-}
-
-impl Postings {
-    pub(crate) fn term(&self) -> &[u8] {
-        &self.term
-    }
-
-    /// Returns the number of documents, including deleted ones.
-    pub(crate) fn len(&self) -> usize {
-        self.len as usize
-    }
-
-    /// Iterates over the documents and their payloads.
-    #[inline]
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &[u8])> {
-        let (mut rest, mut document) = (&self.bytes[..], 0);
-        std::iter::from_fn(move || {
-            document += take_number(&mut rest)? as u32;
-            let len = take_number(&mut rest)? as usize;
-            Some((document, rest.split_off(..len)?))
-        })
-    }
-
-    fn push(&mut self, document: u32, payload: &[u8]) {
-        if self.len == 0 || document > self.last {
-            push_number(&mut self.bytes, (document - self.last).into());
-            push_number(&mut self.bytes, payload.len() as u128);
-            self.bytes.extend_from_slice(payload);
-            (self.last, self.len) = (document, self.len + 1);
-        }
-    }
-
-    fn heap_bytes(&self) -> usize {
-        [&self.term, &self.bytes].iter().filter(|one| one.spilled()).map(|one| one.capacity()).sum()
-    }
-}
-
+/// Either the growing or the packed lists are empty.
 #[derive(Debug, Default)]
 pub(crate) struct Dictionary {
-    lists: Vec<Postings>,
-    /// The positions in `lists`. It is empty if they are sorted.
+    growing: Vec<Builder>,
+    /// The positions in `growing`.
     table: HashTable<u32>,
     hasher: ahash::RandomState,
-    list_bytes: usize,
+    growing_bytes: usize,
+    packed: Vec<u8>,
+    /// The start of each list in `packed`.
+    starts: Vec<usize>,
     postings: usize,
+}
+
+/// Reads the term at the start of a packed list.
+fn take_term<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
+    take_number(rest).and_then(|len| rest.split_off(..len as usize)).unwrap_or_default()
 }
 
 impl Dictionary {
     /// Returns the number of `term`, which is added if necessary.
     pub(super) fn intern(&mut self, term: &[u8]) -> u32 {
-        let Dictionary { lists, table, hasher, list_bytes, .. } = self;
-        let is_equal = |&at: &u32| lists[at as usize].term() == term;
-        let entry = table.entry(hasher.hash_one(term), is_equal, |&at| {
-            hasher.hash_one(lists[at as usize].term())
-        });
-        let number = *entry.or_insert(lists.len() as u32).get();
-        if number as usize == lists.len() {
-            let list = Postings { term: Compact::from_slice(term), ..Postings::default() };
-            *list_bytes += list.heap_bytes();
+        let Dictionary { growing, table, hasher, growing_bytes, .. } = self;
+        let term_at = |&at: &u32| growing[at as usize].postings().term;
+        let entry = table.entry(
+            hasher.hash_one(term),
+            |at| term_at(at) == term,
+            |at| hasher.hash_one(term_at(at)),
+        );
+        let number = *entry.or_insert(growing.len() as u32).get();
+        if number as usize == growing.len() {
+            let list = Builder::new(term);
+            *growing_bytes += list.heap_bytes();
             // Doubling would make the memory of a node jump.
-            if lists.len() == lists.capacity() {
-                lists.reserve_exact(lists.len() / 4 + 4);
+            if growing.len() == growing.capacity() {
+                growing.reserve_exact(growing.len() / 4 + 4);
             }
-            lists.push(list);
+            growing.push(list);
         }
         number
     }
 
     /// Appends a document to the list of a term, unless it is already the last one.
     pub(super) fn push(&mut self, term: u32, document: u32, payload: &[u8]) {
-        let list = &mut self.lists[term as usize];
+        let list = &mut self.growing[term as usize];
         let before = list.heap_bytes();
         list.push(document, payload);
-        self.list_bytes += list.heap_bytes() - before;
+        self.growing_bytes += list.heap_bytes() - before;
         self.postings += 1;
     }
 
-    pub(crate) fn get(&self, term: &[u8]) -> Option<&Postings> {
-        let at = if self.table.is_empty() {
-            self.lists.binary_search_by(|list| list.term().cmp(term)).ok()?
+    fn list(&self, at: usize) -> Postings<'_> {
+        let Some(&start) = self.starts.get(at) else { return self.growing[at].postings() };
+        let end = self.starts.get(at + 1).copied().unwrap_or(self.packed.len());
+        let rest = &mut &self.packed[start..end];
+        Postings {
+            term: take_term(rest),
+            len: take_number(rest).unwrap_or(0) as usize,
+            bytes: rest,
+        }
+    }
+
+    fn packed_term(&self, start: usize) -> &[u8] {
+        take_term(&mut &self.packed[start..])
+    }
+
+    pub(crate) fn get(&self, term: &[u8]) -> Option<Postings<'_>> {
+        let at = if self.growing.is_empty() {
+            self.starts.binary_search_by(|&start| self.packed_term(start).cmp(term)).ok()?
         } else {
-            *self
-                .table
-                .find(self.hasher.hash_one(term), |&at| self.lists[at as usize].term() == term)?
-                as usize
+            let is_equal = |&at: &u32| self.growing[at as usize].postings().term == term;
+            *self.table.find(self.hasher.hash_one(term), is_equal)? as usize
         };
-        self.lists.get(at)
+        Some(self.list(at))
     }
 
     /// Returns lists that include all whose term starts with `prefix`.
-    pub(crate) fn around(&self, prefix: &[u8]) -> &[Postings] {
-        if !self.table.is_empty() {
-            return &self.lists;
-        }
-        let rest = &self.lists[self.lists.partition_point(|list| list.term() < prefix)..];
-        &rest[..rest.partition_point(|list| list.term().starts_with(prefix))]
+    pub(crate) fn around<'a>(
+        &'a self,
+        prefix: &[u8],
+    ) -> impl ExactSizeIterator<Item = Postings<'a>> + use<'a> {
+        let range =
+            if self.growing.is_empty() { self.packed_range(prefix) } else { 0..self.growing.len() };
+        range.map(|at| self.list(at))
+    }
+
+    fn packed_range(&self, prefix: &[u8]) -> Range<usize> {
+        let first = self.starts.partition_point(|&start| self.packed_term(start) < prefix);
+        let has_prefix = |&start: &usize| self.packed_term(start).starts_with(prefix);
+        first..first + self.starts[first..].partition_point(has_prefix)
     }
 
     pub(crate) fn postings(&self) -> usize {
@@ -174,9 +105,10 @@ impl Dictionary {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.list_bytes
-            + self.lists.capacity() * size_of::<Postings>()
-            + self.table.allocation_size()
+        let growing = self.growing_bytes
+            + self.growing.capacity() * size_of::<Builder>()
+            + self.table.allocation_size();
+        growing + self.packed.capacity() + self.starts.capacity() * size_of::<usize>()
     }
 
     /// Merges dictionaries. Each comes with the new numbers of its documents, which ascend over all of them.
@@ -184,26 +116,33 @@ impl Dictionary {
         sources: impl Iterator<Item = (&'a Dictionary, &'a [Option<u32>])>,
     ) -> Dictionary {
         let mut all: Vec<_> = sources
-            .flat_map(|(one, numbers)| one.lists.iter().map(move |list| (list, numbers)))
+            .flat_map(|(one, numbers)| one.around(b"").map(move |list| (list, numbers)))
             .collect();
-        all.sort_by(|one, other| one.0.term().cmp(other.0.term()));
+        all.sort_by_key(|(list, _)| list.term);
         let mut merged = Dictionary::default();
-        for group in all.chunk_by(|one, other| one.0.term() == other.0.term()) {
-            let mut list = Postings { term: group[0].0.term.clone(), ..Postings::default() };
+        for group in all.chunk_by(|one, other| one.0.term == other.0.term) {
+            let mut list = Builder::new(group[0].0.term);
             for (source, numbers) in group {
                 let live = source
                     .iter()
                     .filter_map(|(old, payload)| Some((numbers[old as usize]?, payload)));
                 live.for_each(|(document, payload)| list.push(document, payload));
             }
-            if list.len > 0 {
-                list.bytes.shrink_to_fit();
-                merged.list_bytes += list.heap_bytes();
-                merged.postings += list.len();
-                merged.lists.push(list);
-            }
+            merged.pack(list.postings());
         }
-        merged.lists.shrink_to_fit();
+        merged.packed.shrink_to_fit();
+        merged.starts.shrink_to_fit();
         merged
+    }
+
+    fn pack(&mut self, Postings { term, len, bytes }: Postings<'_>) {
+        if len > 0 {
+            self.starts.push(self.packed.len());
+            push_number(&mut self.packed, term.len() as u128);
+            self.packed.extend_from_slice(term);
+            push_number(&mut self.packed, len as u128);
+            self.packed.extend_from_slice(bytes);
+            self.postings += len;
+        }
     }
 }

@@ -55,6 +55,9 @@ impl Documents {
     pub(super) fn insert(&mut self, key: &Key) -> Slot {
         let Documents { slots, free, by_key, hasher, .. } = self;
         let slot = free.pop().unwrap_or_else(|| {
+            if slots.len() == slots.capacity() {
+                slots.reserve_exact(slots.len() / 8 + 16);
+            }
             slots.push(Document::default());
             slots.len() as Slot - 1
         });

@@ -8,7 +8,7 @@ use crate::arguments::Bytes;
 use crate::clock::Clock;
 use crate::error::Result;
 use crate::index::contents::{Contents, Part};
-use crate::index::dictionary::{Occurrences, Postings};
+use crate::index::postings::{Occurrences, Postings};
 use crate::schema::definition::Definition;
 use crate::schema::field::FieldMask;
 use crate::text::language::is_derived;
@@ -238,7 +238,7 @@ impl<'a> Matcher<'a> {
         match &node.kind {
             Kind::Nothing | Kind::Keys(_) => 0,
             Kind::Term(term) | Kind::Expansion(term) => {
-                self.lists(field, term).map(|(_, list)| list.len()).sum()
+                self.lists(field, term).map(|(_, list)| list.len).sum()
             }
             Kind::And | Kind::Phrase => children(None).min().unwrap_or(0),
             Kind::Or => children(None).fold(0, usize::saturating_add),
@@ -289,7 +289,7 @@ impl<'a> Matcher<'a> {
         &self,
         field: Option<usize>,
         term: &'t [u8],
-    ) -> impl Iterator<Item = (&'a Part, &'a Postings)> + use<'a, 't> {
+    ) -> impl Iterator<Item = (&'a Part, Postings<'a>)> + use<'a, 't> {
         self.contents
             .parts
             .iter()
@@ -334,10 +334,8 @@ impl<'a> Matcher<'a> {
         {
             let lists = dictionary.around(pattern.prefix());
             self.clock.spend(lists.len() * (1 + work))?;
-            let candidates = lists
-                .iter()
-                .map(Postings::term)
-                .filter(|term| field.is_some() || !is_derived(term));
+            let candidates =
+                lists.map(|list| list.term).filter(|term| field.is_some() || !is_derived(term));
             terms.extend(candidates.filter(|term| pattern.matches(term)));
         }
         Ok(terms)
@@ -361,7 +359,7 @@ impl<'a> Matcher<'a> {
         hits: &mut Vec<Hit>,
     ) -> Result<()> {
         let (scorer, corpus) = (self.options.scorer, self.corpus());
-        let live = |(part, list): (&Part, &Postings)| match list.len() {
+        let live = |(part, list): (&Part, Postings<'_>)| match list.len {
             len if len > EXACT_COUNT_MAX || part.live() == part.len() => {
                 (len * part.live()) as f64 / part.len() as f64
             }
@@ -375,7 +373,7 @@ impl<'a> Matcher<'a> {
             else {
                 continue;
             };
-            self.clock.spend(16 + list.len() + within.map_or(0, |hits| hits.len() / 8))?;
+            self.clock.spend(16 + list.len + within.map_or(0, |hits| hits.len() / 8))?;
             let mut is_within = member(within);
             for (document, payload) in list.iter() {
                 let position = part.base + document;

@@ -3,7 +3,7 @@
 use super::matcher::{Hit, Matcher, member};
 use super::{Kind, Node};
 use crate::error::Result;
-use crate::index::dictionary::Occurrences;
+use crate::index::postings::Occurrences;
 use crate::schema::definition::flag;
 use smallvec::SmallVec;
 
@@ -57,7 +57,7 @@ impl Matcher<'_> {
                 for term in self.expand(None, word)? {
                     for (part, within) in self.parts(Some(hits)) {
                         let Some(list) = part.segment.words.get(term) else { continue };
-                        self.clock.spend(list.len() + within.map_or(0, <[Hit]>::len))?;
+                        self.clock.spend(list.len + within.map_or(0, <[Hit]>::len))?;
                         let mut is_within = member(within);
                         for (document, payload) in
                             list.iter().filter(|(document, _)| is_within(part.base + document))
