@@ -27,6 +27,9 @@ use std::sync::atomic::Ordering;
 const SCAN_PATIENCE_MS: u64 = 5_000;
 const SCAN_PATIENCE_EXCLUSIVE_MS: u64 = 500;
 
+/// How often a query starts again because its database has been replaced.
+const RESTARTS_MAX: usize = 8;
+
 const PARTIAL: &str = "Index contains partial data due to indexing in progress";
 const TRUNCATED: &str = "Max prefix expansions limit was reached";
 
@@ -216,6 +219,7 @@ impl Job {
         };
         let is_distributed = self.coverage.is_partial();
         let has_warnings = self.query.has_warnings(out.is_resp3());
+        let mut restarts = 0;
         let table = loop {
             let run = Run {
                 node,
@@ -228,7 +232,10 @@ impl Job {
             };
             let mut table = match self.query.collect(&run) {
                 Err(Error::Restart) if thread == Thread::EventLoop => return Err(Error::Busy),
-                Err(Error::Restart) if !run.clock.is_over() && thread == Thread::Worker => continue,
+                Err(Error::Restart) if restarts < RESTARTS_MAX => {
+                    restarts += 1;
+                    continue;
+                }
                 Err(Error::TimedOut) => {
                     state.timeouts.fetch_add(1, Ordering::Relaxed);
                     if !has_warnings || settings::fails_on_timeout(node.settings()) {

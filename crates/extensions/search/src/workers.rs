@@ -1,6 +1,7 @@
 //! The threads that run long queries. They are started on demand.
 
 use crate::settings;
+use base::clock::monotonic_us;
 use base::lock::{Mutex, Rank};
 use engine::connections::blocking::Waiter;
 use engine::connections::mailbox::Answer;
@@ -60,7 +61,12 @@ impl Workers {
         let (shared, client) = (node.shared(), Arc::clone(&waiter));
         let is_accepted = self.submit(node, move || {
             if let Some(node) = shared.filter(|_| client.is_waiting()) {
-                answer(&node, client, |out| write(&node, out));
+                let (start_us, waiter) = (monotonic_us(), Arc::clone(&client));
+                answer(&node, client, |out| {
+                    let result = write(&node, out);
+                    node.log_if_slow(&waiter, monotonic_us().saturating_sub(start_us));
+                    result
+                });
             }
         });
         if !is_accepted {

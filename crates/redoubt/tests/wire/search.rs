@@ -144,6 +144,18 @@ fn indexes_and_graphs_survive_a_kill_and_reach_replicas() {
 }
 
 #[test]
+fn a_query_on_a_worker_thread_reaches_the_slow_log() {
+    let server = Server::start(&["--search-timeout", "0"]);
+    let mut client = server.connect();
+    fill(&mut client, 2_000);
+    assert_eq!(ask(&mut client, CREATE), "OK");
+    client.set("slowlog-log-slower-than", "0");
+    flat(&mut client, "ft.aggregate i * groupby 1 @g");
+    // One entry is the attempt on the event loop.
+    assert_eq!(flat(&mut client, "slowlog get").matches("ft.aggregate").count(), 2);
+}
+
+#[test]
 fn eviction_counts_the_index_memory_of_evicted_keys() {
     let server = Server::start(&["--maxmemory-policy", "allkeys-lru"]);
     let mut client = server.connect();

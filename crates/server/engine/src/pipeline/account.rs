@@ -3,6 +3,8 @@
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
+use crate::connections::blocking::Waiter;
+use crate::connections::client::ClientInfo;
 use crate::connections::session::Session;
 use crate::data::slots::{Usage, named};
 use crate::node::Node;
@@ -105,7 +107,7 @@ impl Worker<'_> {
         let settings = self.node.settings();
         let log_command = |threshold: i64, amount: u64, reason: Reason| {
             if threshold >= 0 && amount >= threshold.unsigned_abs() {
-                self.log_command(session, command, request, (reason, amount));
+                self.node.log_command(&session.info, command, request, (reason, amount));
             }
         };
         log_command(settings.slowlog_log_slower_than.get(), spent, Reason::Slow);
@@ -189,16 +191,33 @@ impl Worker<'_> {
         let usage = Usage { micros, bytes_in, bytes_out: (replied + logged) as u64 };
         self.node.data().slots.usages.add(slot, usage);
     }
+}
+
+impl Node {
+    /// Adds the command of `waiter` to the slow log if another thread has spent too long on it.
+    pub fn log_if_slow(&self, waiter: &Waiter, spent_us: u64) {
+        let threshold = u64::try_from(self.settings().slowlog_log_slower_than.get());
+        if threshold.is_ok_and(|threshold| spent_us >= threshold)
+            && let Some(command) = self.table().all().get(waiter.command)
+        {
+            self.log_command(
+                &waiter.client,
+                command,
+                waiter.request.request(),
+                (Reason::Slow, spent_us),
+            );
+        }
+    }
 
     #[cold]
     fn log_command(
         &self,
-        session: &Session,
-        command: &'static CommandEntry,
+        client: &ClientInfo,
+        command: &CommandEntry,
         request: Request<'_>,
         (reason, amount): (Reason, u64),
     ) {
-        let settings = self.node.settings();
+        let settings = self.settings();
         let len_max = match reason {
             Reason::Slow => settings.slowlog_max_len.size(),
             Reason::LargeRequest => settings.commandlog_large_request_max_len.size(),
@@ -207,15 +226,15 @@ impl Worker<'_> {
         if len_max == 0 {
             return;
         }
-        let name = session.info.names.lock().name.clone();
+        let name = client.names.lock().name.clone();
         let redacted = commandlog::redacted(command.command.spec.secrets, request);
         let request = redacted.as_ref().map_or(request, OwnedRequest::request);
-        let log = self.node.telemetry().commandlogs.of(reason);
+        let log = self.telemetry().commandlogs.of(reason);
         let limits = commandlog::LogLimits {
             entries: len_max,
             arguments: settings.slowlog_entry_max_argc.size(),
             argument_bytes: settings.slowlog_entry_max_string_len.size(),
         };
-        log.add(limits, amount, request, &session.info.address, name);
+        log.add(limits, amount, request, &client.address, name);
     }
 }
