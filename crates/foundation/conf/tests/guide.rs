@@ -104,7 +104,7 @@ fn the_tls_sample_loads_and_returns_its_users() {
 
 #[test]
 fn the_modules_sample_loads_and_keeps_the_paths() {
-    assert_eq!(check("modules.conf", &["loadmodule"]).modules.len(), 3);
+    assert_eq!(check("modules.conf", &[]).modules.len(), 3);
 }
 
 #[test]

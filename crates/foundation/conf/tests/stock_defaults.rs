@@ -30,6 +30,7 @@ const NEWER_SETTINGS: &[(&str, &str)] = &[
     ("dual-channel-replication-enabled", "Valkey 8"),
     ("extended-redis-compatibility", "Valkey 8"),
     ("hide-user-data-from-log", "Valkey 8"),
+    ("import-mode", "Valkey 8.1"),
     ("locale-collate", "7.2"),
     ("max-new-connections-per-cycle", "Valkey 8"),
     ("max-new-tls-connections-per-cycle", "Valkey 8"),
