@@ -301,7 +301,9 @@ fn lost_primary(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     group.kill(old)?;
     let other = (old + 1) % NODES;
     let ports = [group.port + other];
-    let finding = doctor.find(&ports, "primary-lost")?;
+    // A process that is being killed can still accept a connection, which is a different finding.
+    let finding =
+        wait::until("primary-lost", TROUBLE_MS, || doctor.find(&ports, "primary-lost").ok())?;
     let command = finding.commands.first().ok_or_else(|| Failure::new("no command"))?;
     doctor.follow(command)?;
     wait::until("another primary", TROUBLE_MS, || {
