@@ -12,6 +12,12 @@ use super::nodes::{Cluster, NodeIndex};
 use super::slot_move::{self, Step};
 use crate::session::CliError;
 use resp::Value;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// How often, and how many times, a node is asked whether it has heard of the highest epoch.
+const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const EPOCH_POLLS: usize = 400;
 
 /// Fails if a primary is unreachable, because its slots would be reassigned and their data lost.
 pub(super) fn require_all_primaries(
@@ -66,6 +72,45 @@ fn count_keys(
     Ok(counts.first().copied().unwrap_or(0))
 }
 
+/// Returns an epoch field of CLUSTER INFO.
+fn epoch(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    node_index: NodeIndex,
+    name: &str,
+) -> Result<u64, CliError> {
+    let node = &mut cluster[node_index];
+    let info = node
+        .query(&["CLUSTER", "INFO"])
+        .map_err(|node_error| manager.node_failed(node, &node_error))?;
+    let text = info.as_text().unwrap_or_default();
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    Ok(value.and_then(|value| value.parse().ok()).unwrap_or(0))
+}
+
+/// Waits until a node has heard of the highest epoch of the primaries. Before that, BUMPEPOCH would not exceed it, so a
+/// delayed claim of the previous owner could win, and the node would delete the keys of the slot.
+fn await_highest_epoch(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    node_index: NodeIndex,
+) -> Result<(), CliError> {
+    let mut highest = 0;
+    for primary in cluster.primaries() {
+        highest = highest.max(epoch(manager, cluster, primary, "cluster_my_epoch")?);
+    }
+    for _ in 0..EPOCH_POLLS {
+        if epoch(manager, cluster, node_index, "cluster_current_epoch")? >= highest {
+            return Ok(());
+        }
+        sleep(EPOCH_POLL_INTERVAL);
+    }
+    Err(manager.fail(format!(
+        "[ERR] Cannot assign slots to {}: it has not heard of epoch {highest}. Check its cluster bus, and run fix again.",
+        cluster[node_index]
+    )))
+}
+
 /// Assigns slots to a node regardless of their previous state, and bumps its epoch so that the assignment wins.
 fn assign_slots(
     manager: &mut Manager,
@@ -73,6 +118,7 @@ fn assign_slots(
     node_index: NodeIndex,
     slots: &[u16],
 ) -> Result<(), CliError> {
+    await_highest_epoch(manager, cluster, node_index)?;
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let node = &mut cluster[node_index];
     let mut claim = words(&["CLUSTER", "ADDSLOTS"]);
