@@ -68,7 +68,7 @@ fn set_masteruser(nodes: &[Node], purposes: &[&str]) {
 
 #[test]
 fn the_rules_of_both_nodes_apply() {
-    let primary = primary(&[]);
+    let primary = primary(&["--io-threads", "1"]);
     let replica = replica_of(&primary, &["--replica-forward", "yes"]);
     let mut admin = primary.connect();
     let library = "#!lua name=l\nredis.register_function('f', function() return redis.call('get', 'secret:{foo}') end)";
@@ -79,6 +79,8 @@ fn the_rules_of_both_nodes_apply() {
         ["acl setuser other", "acl setuser app on >other", "acl setuser app >pw ~* +@all"]
     {
         check(&mut admin, &[(definition, "OK"), ("client kill type normal", "Integer")]);
+        // CLIENT KILL replies before the sockets are closed. The only event loop closes them within two more rounds.
+        check(&mut admin, &[("ping", "PONG"), ("ping", "PONG")]);
         check(
             &mut login(&replica, "app"),
             &[
