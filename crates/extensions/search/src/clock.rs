@@ -81,10 +81,10 @@ impl Clock {
 
     #[cold]
     fn check(&self) -> Result<()> {
-        let work = self.work.replace(0);
+        let (work, is_over) = (self.work.replace(0), self.is_over());
         match self.thread {
-            Thread::EventLoop if work > EVENT_LOOP_WORK || self.is_over() => Err(Error::Busy),
-            _ if self.is_over() => Err(Error::TimedOut),
+            Thread::EventLoop if work > EVENT_LOOP_WORK || is_over => Err(Error::Busy),
+            _ if is_over => Err(Error::TimedOut),
             _ => Ok(()),
         }
     }
@@ -95,6 +95,21 @@ impl Clock {
             Err(Error::Busy)
         } else {
             Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit can pass at any instruction of a check, so the test lets it pass many times.
+    #[test]
+    fn a_query_on_an_event_loop_is_moved_and_never_times_out() {
+        for _ in 0..200 {
+            let clock = Clock::unlimited(Thread::EventLoop);
+            let error = std::iter::repeat_with(|| clock.check()).find_map(Result::err);
+            assert_eq!(error, Some(Error::Busy));
         }
     }
 }
