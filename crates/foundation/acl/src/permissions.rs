@@ -2,6 +2,7 @@
 
 use crate::databases::Database;
 use base::glob;
+use std::collections::BTreeMap;
 
 /// The kind of access that a command has to a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -174,7 +175,7 @@ impl KeyPattern {
     }
 }
 
-/// A set of key patterns. Access is allowed if any pattern grants it.
+/// A set of key or channel patterns. Access is allowed if any pattern grants it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyPatterns {
     /// All patterns, in rule order.
@@ -182,6 +183,8 @@ pub(crate) struct KeyPatterns {
     /// Copies of the patterns that consist of a short prefix and `*`. These are common and cheap, so they are checked
     /// first.
     prefixes: Vec<PrefixPattern>,
+    /// The index of each pattern in `all` and in `prefixes`.
+    positions: BTreeMap<Box<[u8]>, (usize, Option<usize>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,21 +198,28 @@ struct PrefixPattern {
 impl KeyPatterns {
     /// Additionally grants `access` to the keys that match `text`.
     pub(crate) fn add(&mut self, text: &[u8], access: Access) {
-        match self.all.iter_mut().find(|known| known.pattern.text() == text) {
-            Some(known) => {
-                known.access.reads |= access.reads;
-                known.access.writes |= access.writes;
-            }
-            None => self.all.push(KeyPattern { pattern: Pattern::new(text), access }),
-        }
-        let prefix = |one: &KeyPattern| match one.pattern {
-            Pattern { head, mask, shape: Shape::Head(len), .. } => {
+        let &mut (at, prefix_at) = self.positions.entry(text.into()).or_insert_with(|| {
+            let pattern = Pattern::new(text);
+            let mut prefix_at = None;
+            if let Pattern { head, mask, shape: Shape::Head(len), .. } = pattern {
                 let len_min = u32::try_from(len).unwrap_or(u32::MAX);
-                Some(PrefixPattern { head, mask, len_min, access: one.access })
+                prefix_at = Some(self.prefixes.len());
+                self.prefixes.push(PrefixPattern { head, mask, len_min, access });
             }
-            _ => None,
-        };
-        self.prefixes = self.all.iter().filter_map(prefix).collect();
+            self.all.push(KeyPattern { pattern, access });
+            (self.all.len() - 1, prefix_at)
+        });
+        let granted = &mut self.all[at].access;
+        granted.reads |= access.reads;
+        granted.writes |= access.writes;
+        if let Some(at) = prefix_at {
+            self.prefixes[at].access = *granted;
+        }
+    }
+
+    /// Returns whether a pattern equals `text`.
+    pub(crate) fn contains(&self, text: &[u8]) -> bool {
+        self.positions.contains_key(text)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyPattern> {

@@ -5,7 +5,7 @@
 
 use crate::commands::{CommandSet, Commands};
 use crate::databases::Databases;
-use crate::permissions::{Access, AccessCheck, Denial, KeyPattern, KeyPatterns, Name, Pattern};
+use crate::permissions::{Access, AccessCheck, Denial, KeyPattern, KeyPatterns, Name};
 use crate::rule::{RuleError, has_blanks};
 use crate::unimplemented;
 use crate::users::RuleContext;
@@ -25,7 +25,7 @@ pub(crate) struct Selector {
     /// `None` allows all keys.
     keys: Option<KeyPatterns>,
     /// `None` allows all channels.
-    channels: Option<Vec<Pattern>>,
+    channels: Option<KeyPatterns>,
     pub(crate) databases: Databases,
 }
 
@@ -37,7 +37,7 @@ impl Selector {
             starts_with_all: false,
             rules: Vec::new(),
             keys: Some(KeyPatterns::default()),
-            channels: (!context.all_channels).then(Vec::new),
+            channels: (!context.all_channels).then(KeyPatterns::default),
             databases: Databases::All,
         }
     }
@@ -62,7 +62,7 @@ impl Selector {
         } else if is("allchannels") || is("&*") {
             self.channels = None;
         } else if is("resetchannels") {
-            self.channels = Some(Vec::new());
+            self.channels = Some(KeyPatterns::default());
         } else if is("allcommands") || is("+@all") {
             self.set_all(true, commands);
         } else if is("nocommands") || is("-@all") {
@@ -103,9 +103,7 @@ impl Selector {
         if has_blanks(pattern) {
             return Err(RuleError::Syntax);
         }
-        if !channels.iter().any(|known| known.text() == pattern) {
-            channels.push(Pattern::new(pattern));
-        }
+        channels.add(pattern, Access::ALL);
         Ok(())
     }
 
@@ -262,10 +260,9 @@ impl Selector {
     pub(crate) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         let Some(channels) = &self.channels else { return true };
         if is_pattern {
-            return channels.iter().any(|known| known.text() == name);
+            return channels.contains(name);
         }
-        let name = Name::new(name);
-        channels.iter().any(|known| known.matches(name))
+        channels.allow(Name::new(name), Access::ALL)
     }
 
     /// Returns the command rules.
@@ -289,7 +286,7 @@ impl Selector {
 
     /// Returns the channel rules.
     pub(crate) fn channel_rules(&self) -> Vec<Vec<u8>> {
-        let rule = |channel: &Pattern| [b"&", channel.text()].concat();
+        let rule = |channel: &KeyPattern| [b"&", channel.pattern.text()].concat();
         let channels = self.channels.as_ref();
         channels.map_or_else(|| vec![b"&*".to_vec()], |all| all.iter().map(rule).collect())
     }
