@@ -83,8 +83,13 @@ impl Settings {
                 }
             })
         };
+        let rows: BTreeMap<usize, &Row> = if patterns.iter().any(|(_, is_glob)| *is_glob) {
+            self.rows().enumerate().collect()
+        } else {
+            patterns.iter().filter_map(|(name, _)| self.find(name)).collect()
+        };
         let mut found = Vec::new();
-        for (row, cell) in self.rows().zip(self.cells()) {
+        for (row, cell) in rows.into_iter().filter_map(|(at, row)| Some((row, self.cell(at)?))) {
             let own = std::iter::once(&row.name).chain(row.aliases);
             let own = own.filter(|name| is_match(name, !row.hidden));
             let foreign = row.foreign.iter().filter(|name| is_match(name, false));

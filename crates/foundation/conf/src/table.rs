@@ -99,6 +99,15 @@ macro_rules! settings {
                 cells.extend(self.extensions.cells());
                 cells
             }
+
+            /// Returns the cell of the row with index `at`.
+            pub(crate) fn cell(&self, at: usize) -> Option<&dyn Cell> {
+                const CELLS: &[fn(&Settings) -> &dyn Cell] = &[$($(|all| &all.$field,)+)+];
+                match CELLS.get(at) {
+                    Some(cell) => Some(cell(self)),
+                    None => self.extensions.cells().nth(at - CELLS.len()),
+                }
+            }
         }
     };
 }
