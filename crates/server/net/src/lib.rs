@@ -16,6 +16,7 @@ pub mod peer;
 mod pool;
 mod slice;
 pub mod wake;
+pub mod watch_set;
 
 pub use addresses::{listens_on, sources};
 pub use event_loop::{EventLoop, LoopHandle, Loops, make_loops};

@@ -11,6 +11,7 @@ use engine::connections::blocking::Waiter;
 use engine::connections::mailbox::Answer;
 use net::Listener;
 use net::wake::{self, Watch};
+use net::watch_set::WatchSet;
 use resp::reply::Writer;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -25,8 +26,8 @@ const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
 const UNCONFIRMED: &str = "NOREPLICAS Not enough good replicas to write.";
 
 /// Runs the thread.
-pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>) {
-    let (links, keys) = (Links::new(shared), SlotKeys::new(shared));
+pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: WatchSet) {
+    let (links, keys) = (Links::new(shared, sockets), SlotKeys::new(shared));
     let movers = Movers::new(shared);
     let mut driver = Driver { shared, listeners, links, keys, movers, has_pending_role: false };
     while !shared.stopping.load(Ordering::Acquire) {
@@ -163,18 +164,13 @@ impl Driver<'_> {
         let due = self.shared.machine.lock().poll_timeout();
         let longest = if self.has_pending_role { PENDING_ROLE_SLEEP_MAX } else { SLEEP_MAX };
         let sleep = due.since(now).min(longest);
-        let (links, sockets): (Vec<_>, Vec<_>) = self.links.sockets().into_iter().unzip();
-        let of_links = sockets.iter().map(|(socket, wants_write)| Watch {
-            fd: socket.as_fd(),
-            read: true,
-            write: *wants_write,
-        });
+
         let of_listeners = self.listeners.iter().map(|listener| Watch {
             fd: listener.as_fd(),
             read: true,
             write: false,
         });
-        let watches: Vec<Watch<'_>> = of_listeners.chain(of_links).collect();
+        let watches: Vec<Watch<'_>> = of_listeners.chain([self.links.watch()]).collect();
         let ready = wake::wait(Some(&self.shared.wake), &watches, sleep);
         let (of_listeners, of_links) = ready.split_at(self.listeners.len());
         for (listener, ready) in self.listeners.iter().zip(of_listeners) {
@@ -182,10 +178,8 @@ impl Driver<'_> {
                 self.links.accept(listener);
             }
         }
-        for (link, ready) in links.into_iter().zip(of_links) {
-            if ready.readable || ready.writable {
-                self.links.tend(link, *ready);
-            }
+        if of_links.iter().any(|ready| ready.readable) {
+            self.links.serve();
         }
         self.links.connect_resolved();
         self.links.close_late();

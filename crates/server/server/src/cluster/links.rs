@@ -7,10 +7,12 @@ use ::cluster::wire::{self, Frame};
 use base::{HostPort, Millis, clock};
 use net::Listener;
 use net::peer::Peer;
-use net::wake::Ready;
+use net::wake::{Ready, Watch};
+use net::watch_set::WatchSet;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use transport::{Link, Read, Socket};
 
@@ -30,6 +32,8 @@ struct Connection {
     deadline: Option<Millis>,
     /// The number of unsent bytes last reported to the state machine.
     reported_unsent: usize,
+    /// Whether the socket is watched for writability.
+    awaits_write: bool,
     /// The host name and the address chosen for it, while a connection by name is being established.
     name: Option<(String, IpAddr)>,
 }
@@ -37,25 +41,29 @@ struct Connection {
 pub(super) struct Links<'s> {
     shared: &'s Shared,
     open: BTreeMap<LinkId, Connection>,
+    sockets: WatchSet,
     resolver: Resolver<()>,
     /// The links that wait for the lookup of each host name, with their ports. A name has one lookup at a time.
     resolving: BTreeMap<String, BTreeMap<LinkId, u16>>,
 }
 
 impl<'s> Links<'s> {
-    pub(super) fn new(shared: &'s Arc<Shared>) -> Links<'s> {
+    pub(super) fn new(shared: &'s Arc<Shared>, sockets: WatchSet) -> Links<'s> {
         let of_thread = Arc::clone(shared);
         let resolver = Resolver::new("cluster-dns", move || of_thread.wake.wake());
-        Links { shared, open: BTreeMap::new(), resolver, resolving: BTreeMap::new() }
+        Links { shared, open: BTreeMap::new(), sockets, resolver, resolving: BTreeMap::new() }
     }
 
-    /// Returns the sockets to poll, and whether to poll each one for writability.
-    pub(super) fn sockets(&self) -> Vec<(LinkId, (Arc<Socket>, bool))> {
-        let watch = |(&id, connection): (&LinkId, &Connection)| {
-            let wants_write = connection.deadline.is_some() || connection.link.unsent() > 0;
-            (id, (Arc::clone(connection.link.socket()), wants_write))
-        };
-        self.open.iter().map(watch).collect()
+    /// Returns a watch that is readable when [`Links::serve`] has work.
+    pub(super) fn watch(&self) -> Watch<'_> {
+        self.sockets.watch()
+    }
+
+    /// Handles the connections that are ready.
+    pub(super) fn serve(&mut self) {
+        for (id, ready) in self.sockets.ready() {
+            self.tend(LinkId(id), ready);
+        }
     }
 
     /// Starts connecting.
@@ -88,7 +96,7 @@ impl<'s> Links<'s> {
             Ok(socket) => {
                 let timeout = Millis(self.shared.node.settings().cluster_node_timeout.count());
                 let deadline = clock::monotonic() + timeout.max(CONNECT_MIN);
-                self.insert(id, socket, Some(deadline)).name = name;
+                self.insert(id, socket, Some(deadline), name);
             }
             Err(error) => {
                 tracing::trace!("Unable to connect to cluster node {to}: {}", base::reason(&error));
@@ -104,11 +112,22 @@ impl<'s> Links<'s> {
         Peer::Cluster.begin(&self.shared.node, to, |_| ())
     }
 
-    fn insert(&mut self, id: LinkId, socket: Socket, deadline: Option<Millis>) -> &mut Connection {
-        let link = Link::new(socket);
-        let connection =
-            Connection { link, input: Vec::new(), deadline, reported_unsent: 0, name: None };
-        self.open.entry(id).or_insert(connection)
+    fn insert(
+        &mut self,
+        id: LinkId,
+        socket: Socket,
+        deadline: Option<Millis>,
+        name: Option<(String, IpAddr)>,
+    ) {
+        let awaits_write = deadline.is_some();
+        if self.sockets.add(socket.as_fd(), id.0, awaits_write).is_err() {
+            return self.fail(id);
+        }
+        let (link, input) = (Link::new(socket), Vec::new());
+        self.open.insert(
+            id,
+            Connection { link, input, deadline, reported_unsent: 0, awaits_write, name },
+        );
     }
 
     /// Accepts the pending connections of a listener.
@@ -133,7 +152,7 @@ impl<'s> Links<'s> {
             let mut machine = self.shared.machine.lock();
             let id = machine.handle_accepted(clock::monotonic(), &text(peer), &text(own));
             drop(machine);
-            self.insert(id, socket, None);
+            self.insert(id, socket, None, None);
         }
     }
 
@@ -162,6 +181,12 @@ impl<'s> Links<'s> {
             return;
         }
         let unsent = connection.link.unsent();
+        let (fd, awaits_write) = (connection.link.socket().as_fd(), unsent > 0);
+        if std::mem::replace(&mut connection.awaits_write, awaits_write) != awaits_write
+            && self.sockets.change(fd, id.0, awaits_write).is_err()
+        {
+            return self.fail(id);
+        }
         if unsent != connection.reported_unsent {
             connection.reported_unsent = unsent;
             let memory = connection.link.output_memory();
@@ -195,7 +220,7 @@ impl<'s> Links<'s> {
     }
 
     /// Handles a readiness event on a connection.
-    pub(super) fn tend(&mut self, id: LinkId, ready: Ready) {
+    fn tend(&mut self, id: LinkId, ready: Ready) {
         let Some(connection) = self.open.get_mut(&id) else { return };
         if connection.deadline.is_some() {
             if !ready.writable {

@@ -134,11 +134,11 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
     shared.report_keys();
     shared.save().map_err(io::Error::other)?;
     shared.apply_role(&shared.node.data().keyspace.global_lock.exclusive());
-    let of_thread = Arc::clone(&shared);
+    let (of_thread, sockets) = (Arc::clone(&shared), net::watch_set::WatchSet::new()?);
     let thread = thread::Builder::new().name("cluster".to_owned()).spawn(move || {
         net::take_slices(Slices::Short);
         engine::process::placement::place(&[&of_thread.node.settings().server_cpulist]);
-        let body = AssertUnwindSafe(|| driver::run(&of_thread, listeners));
+        let body = AssertUnwindSafe(|| driver::run(&of_thread, listeners, sockets));
         // Otherwise the other nodes would consider this node failed while clients still use it.
         if catch_unwind(body).is_err() {
             of_thread.node.services().thread_failed("cluster");
