@@ -10,10 +10,13 @@ use crate::node::Node;
 use crate::pipeline::Worker;
 use base::Millis;
 use keyspace::{ExpiredItem, SHARD_COUNT, Shard};
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 /// The duration of one step, in microseconds.
 const STEP_US: u64 = 1_000;
+/// How long passes are skipped if the data does not change and nothing expires within that time.
+const QUIET_SPAN: Millis = Millis(1_000);
 /// Bucket chains to scan before unlocking a shard.
 const BUCKETS_PER_LOCK: usize = 16;
 
@@ -63,6 +66,8 @@ pub struct Expirer {
     db: u32,
     cursor: u64,
     soonest: Millis,
+    /// The node's number of changes, and the Unix times between which no pass is needed while that number stays.
+    quiet: Option<(u64, Range<Millis>)>,
 }
 
 impl Expirer {
@@ -77,6 +82,7 @@ impl Expirer {
             db: 0,
             cursor: 0,
             soonest: Millis(u64::MAX),
+            quiet: None,
         }
     }
 
@@ -85,6 +91,7 @@ impl Expirer {
         let node = worker.node();
         let is_active = node.debug().active_expire.load(Ordering::Relaxed);
         if !node.expires() || !is_active {
+            self.quiet = None;
             // On a primary, these keys expire like all others.
             if is_active && node.role().replication.is_replica() {
                 let is_lazy = node.settings().lazyfree_lazy_expire.get();
@@ -98,6 +105,12 @@ impl Expirer {
         }
         let began = base::clock::monotonic_us();
         let now = base::clock::unix();
+        let changes = node.data().changes();
+        if self.quiet.as_ref().is_some_and(|(seen, span)| *seen == changes && span.contains(&now)) {
+            return false;
+        }
+        // The pass withdraws this if it finds anything that expires soon, or cannot check.
+        self.quiet = Some((changes, now..now + QUIET_SPAN));
         worker.effects.begin(node);
         let mut visited = 0;
         while visited < SHARD_COUNT {
@@ -109,7 +122,8 @@ impl Expirer {
                 ScanProgress::More => {}
                 ScanProgress::Contended => break,
             }
-            if base::clock::monotonic_us().saturating_sub(began) > STEP_US {
+            let has_worked = self.quiet.is_none();
+            if has_worked && base::clock::monotonic_us().saturating_sub(began) > STEP_US {
                 break;
             }
         }
@@ -137,6 +151,7 @@ impl Expirer {
     fn scan_shard(&mut self, worker: &mut Worker<'_>, now: Millis) -> ScanProgress {
         let node = worker.node();
         let Some(mut shard) = node.data().keyspace.try_lock(self.shard) else {
+            self.quiet = None;
             if self.cursor == 0 {
                 return ScanProgress::Done;
             }
@@ -145,6 +160,7 @@ impl Expirer {
             return ScanProgress::Contended;
         };
         if node.data().reservations.holds(self.shard) {
+            self.quiet = None;
             return ScanProgress::Done;
         }
         let mut result = ScanProgress::More;
@@ -156,7 +172,12 @@ impl Expirer {
             if db != self.db {
                 (self.db, self.cursor) = (db, 0);
             }
-            if self.cursor == 0 && !shard.db(db).is_some_and(|db| db.may_have_expired(now)) {
+            let may_expire_by =
+                |at| self.cursor != 0 || shard.db(db).is_some_and(|db| db.may_have_expired(at));
+            if may_expire_by(now + QUIET_SPAN) {
+                self.quiet = None;
+            }
+            if !may_expire_by(now) {
                 self.db += 1;
                 continue;
             }
