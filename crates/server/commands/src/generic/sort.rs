@@ -12,8 +12,10 @@ use engine::keys::{Text, kind_of};
 use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Slot;
+use smallvec::SmallVec;
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::cmp::Ordering;
+use structures::listpack::Item;
 use values::list::End;
 use values::string::parse_double;
 use values::{Hash, Kind, List, Set, SortedSet};
@@ -85,6 +87,13 @@ const LIMIT: Arg = Arg::block("offset_count", &[Arg::integer("offset"), Arg::int
     .optional();
 const ORDER: Arg =
     Arg::one_of("order", &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")]).optional();
+
+/// A copy of an element. Most are short, and need no allocation.
+type Element = SmallVec<[u8; 24]>;
+
+fn copy(item: Item<'_>) -> Element {
+    Element::from_slice(item.bytes(&mut itoa::Buffer::new()))
+}
 
 /// The parsed options of SORT.
 #[derive(Debug)]
@@ -164,20 +173,20 @@ fn elements(
     cx: &mut Context<'_>,
     key: &[u8],
     options: &mut Options<'_>,
-) -> Result<Vec<Vec<u8>>, CommandError> {
+) -> Result<Vec<Element>, CommandError> {
     let Some(kind) = cx.keys.find(key).map(kind_of) else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     match kind {
         Kind::List => {
             let Some(list) = cx.keys.peek_at::<List>(key)? else { return Ok(found) };
             list.walk(0, |item| {
-                found.push(item.to_vec());
+                found.push(copy(item));
                 true
             });
         }
         Kind::Set => {
             let Some(set) = cx.keys.peek_at::<Set>(key)? else { return Ok(found) };
-            found.extend(set.iter().map(structures::listpack::Item::to_vec));
+            found.extend(set.iter().map(copy));
             // Sets are unordered, but a result that is stored or used by a script must be deterministic.
             let needs_order = options.store.is_some() || cx.session.script_us.is_some();
             if options.unsorted && needs_order {
@@ -187,7 +196,7 @@ fn elements(
         }
         Kind::SortedSet => {
             let Some(set) = cx.keys.peek_at::<SortedSet>(key)? else { return Ok(found) };
-            found.extend(set.iter(0..set.len()).map(|(member, _)| member.to_vec()));
+            found.extend(set.iter(0..set.len()).map(|(member, _)| copy(member)));
         }
         _ => return Err(CommandError::WrongType),
     }
@@ -217,7 +226,7 @@ fn lookup_pattern(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Optio
         Some(field) => {
             let now = cx.keys.fields_now();
             let hash = cx.keys.read::<Hash>(&key).ok()??;
-            let value = hash.get(field, now).map(structures::listpack::Item::to_vec);
+            let value = hash.get(field, now).map(Item::to_vec);
             if value.is_none() {
                 remove_expired(cx, &key, std::iter::once(field)).ok()?;
             }
@@ -257,9 +266,9 @@ fn number(text: &[u8]) -> Result<f64, CommandError> {
 fn weights(
     cx: &mut Context<'_>,
     options: &Options<'_>,
-    elements: Vec<Vec<u8>>,
-) -> Result<Vec<(Weight, Vec<u8>)>, CommandError> {
-    let weigh = |element: Vec<u8>| {
+    elements: Vec<Element>,
+) -> Result<Vec<(Weight, Element)>, CommandError> {
+    let weigh = |element: Element| {
         let found = options.by.map(|by| lookup_pattern(cx, by, &element));
         let weight = match (found, options.alpha) {
             (None | Some(None), true) => Weight::None,
@@ -276,11 +285,11 @@ fn weights(
 fn sorted(
     cx: &mut Context<'_>,
     options: &Options<'_>,
-    elements: Vec<Vec<u8>>,
-) -> Result<Vec<Vec<u8>>, CommandError> {
+    elements: Vec<Element>,
+) -> Result<Vec<Element>, CommandError> {
     let range = options.range(elements.len());
     let mut weighed = weights(cx, options, elements)?;
-    let compare = |a: &(Weight, Vec<u8>), b: &(Weight, Vec<u8>)| {
+    let compare = |a: &(Weight, Element), b: &(Weight, Element)| {
         let order = a.0.cmp(&b.0).then_with(|| a.1.cmp(&b.1));
         if options.descending { order.reverse() } else { order }
     };
@@ -335,7 +344,7 @@ fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResul
     Ok(())
 }
 
-fn write_reply(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Vec<u8>]) -> CommandResult {
+fn write_reply(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Element]) -> CommandResult {
     let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(chosen.len() * options.get.len().max(1));
     for element in chosen {
@@ -353,7 +362,7 @@ fn write_reply(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Vec<u8>]) 
     Ok(())
 }
 
-fn store(cx: &mut Context<'_>, to: &[u8], options: &Options<'_>, chosen: &[Vec<u8>]) {
+fn store(cx: &mut Context<'_>, to: &[u8], options: &Options<'_>, chosen: &[Element]) {
     let db = cx.keys.db;
     let limits = crate::list::limits(cx);
     let (mut list, mut len) = (List::default(), 0);

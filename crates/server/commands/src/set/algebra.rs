@@ -120,7 +120,7 @@ pub const SINTERCARD: Command = Command {
     subcommands: &[],
 };
 
-type Operation = fn(&mut Context<'_>, &[&[u8]]) -> Result<Members, CommandError>;
+type Operation<T> = fn(&mut Context<'_>, &[&[u8]]) -> Result<T, CommandError>;
 
 /// The members of a result.
 #[derive(Debug)]
@@ -163,6 +163,12 @@ impl Members {
                 ranges.retain(|range| set.contains(&bytes[range.clone()]) == is_member);
             }
         }
+    }
+
+    fn to_set(&self, limits: values::SetLimits) -> Set {
+        let mut set = Set::default();
+        self.for_each(|member| _ = set.add(member, limits));
+        set
     }
 
     fn for_each(&self, mut visit: impl FnMut(&[u8])) {
@@ -209,7 +215,7 @@ pub(super) fn diff_len(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<usize, Co
     Ok(diff(cx, keys)?.len())
 }
 
-fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
+fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
     let mut all = Set::default();
     let mut digits = itoa::Buffer::new();
     let (limits, mut seen) = (limits(cx), HashSet::new());
@@ -219,7 +225,7 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
             all.add(member.bytes(&mut digits), limits);
         }
     }
-    Ok(Members::of(Some(values::Collection::as_ref(&all))))
+    Ok(all)
 }
 
 fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
@@ -233,7 +239,11 @@ fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     Ok(left)
 }
 
-fn write_reply(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) -> CommandResult {
+fn write_reply(
+    cx: &mut Context<'_>,
+    args: &mut Args<'_>,
+    operation: Operation<Members>,
+) -> CommandResult {
     let words = args.request().arguments();
     let members = operation(cx, words.get(1..).unwrap_or_default())?;
     cx.reply.set(members.len());
@@ -244,21 +254,19 @@ fn write_reply(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) 
 fn store(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
-    operation: Operation,
+    operation: Operation<Set>,
     event: Event,
 ) -> CommandResult {
-    let (words, limits) = (args.request().arguments(), limits(cx));
-    let key = args.key()?;
-    let members = operation(cx, words.get(2..).unwrap_or_default())?;
-    if members.len() == 0 {
+    let (words, key) = (args.request().arguments(), args.key()?);
+    let set = operation(cx, words.get(2..).unwrap_or_default())?;
+    let len = values::Collection::as_ref(&set).len();
+    if len == 0 {
         cx.delete(key);
     } else {
-        let mut set = Set::default();
-        members.for_each(|member| _ = set.add(member, limits));
         cx.keys.put_collection(key, set, None);
         cx.effects.changed(cx.keys.db, key, event);
     }
-    cx.reply.integer(count(members.len()));
+    cx.reply.integer(count(len));
     Ok(())
 }
 
@@ -267,7 +275,9 @@ fn sinter(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn sunion(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    write_reply(cx, args, union)
+    write_reply(cx, args, |cx, keys| {
+        Ok(Members::of(Some(values::Collection::as_ref(&union(cx, keys)?))))
+    })
 }
 
 fn sdiff(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -275,7 +285,7 @@ fn sdiff(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn sinterstore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    store(cx, args, inter, Event::SetInterStore)
+    store(cx, args, |cx, keys| Ok(inter(cx, keys)?.to_set(limits(cx))), Event::SetInterStore)
 }
 
 fn sunionstore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -283,7 +293,7 @@ fn sunionstore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn sdiffstore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    store(cx, args, diff, Event::SetDiffStore)
+    store(cx, args, |cx, keys| Ok(diff(cx, keys)?.to_set(limits(cx))), Event::SetDiffStore)
 }
 
 fn sintercard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

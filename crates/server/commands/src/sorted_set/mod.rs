@@ -81,7 +81,8 @@ fn store(cx: &mut Context<'_>, key: &[u8], members: &[(Vec<u8>, f64)], event: Ev
     if members.is_empty() {
         cx.delete(key);
     } else {
-        let scored = members.iter().map(|(member, score)| (member.as_slice(), *score));
+        // Sorted members are inserted fastest in descending order.
+        let scored = members.iter().rev().map(|(member, score)| (member.as_slice(), *score));
         let set = SortedSet::of_members(scored, limits(cx));
         cx.keys.put_collection(key, set, None);
         cx.changed(key, event, 1, false);

@@ -5,9 +5,13 @@ use crate::native::{FULL, Outcome, Raise, type_name};
 use crate::watchdog::Watchdog;
 use mlua::{Lua, Table, Value};
 
+/// The initial capacity of the output, which fits most documents.
+const INITIAL_BYTES: usize = 256;
+
 /// Encodes `value`.
 pub fn text(lua: &Lua, settings: &Settings, value: &Value) -> Outcome<Vec<u8>> {
-    let mut encoder = Encoder { lua, settings, limit: Watchdog::bytes_max(lua), out: Vec::new() };
+    let (limit, out) = (Watchdog::bytes_max(lua), Vec::with_capacity(INITIAL_BYTES));
+    let mut encoder = Encoder { lua, settings, limit, out };
     encoder.value(value, 0)?;
     Ok(encoder.out)
 }
@@ -42,7 +46,12 @@ impl Encoder<'_> {
 
     fn string(&mut self, text: &[u8]) {
         self.out.push(b'"');
-        for &byte in text {
+        let mut rest = text;
+        let is_escaped = |byte: &u8| matches!(byte, 0..=31 | 127 | b'"' | b'/' | b'\\');
+        while let Some(at) = rest.iter().position(is_escaped) {
+            self.out.extend_from_slice(&rest[..at]);
+            let byte = rest[at];
+            rest = &rest[at + 1..];
             let short = match byte {
                 8 => b'b',
                 b'\t' => b't',
@@ -50,17 +59,14 @@ impl Encoder<'_> {
                 12 => b'f',
                 b'\r' => b'r',
                 b'"' | b'/' | b'\\' => byte,
-                0..=31 | 127 => {
-                    self.out.extend_from_slice(format!("\\u{byte:04x}").as_bytes());
-                    continue;
-                }
                 _ => {
-                    self.out.push(byte);
+                    self.out.extend_from_slice(format!("\\u{byte:04x}").as_bytes());
                     continue;
                 }
             };
             self.out.extend([b'\\', short]);
         }
+        self.out.extend_from_slice(rest);
         self.out.push(b'"');
     }
 

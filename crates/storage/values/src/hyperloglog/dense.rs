@@ -37,7 +37,12 @@ pub(super) fn raise(registers: &mut [u8], seen: Observation) -> bool {
 
 /// Sets all registers to `runs`, which has one byte per register.
 pub(super) fn pack(registers: &mut [u8], runs: &[u8]) {
-    for (group, &[a, b, c, d]) in registers.as_chunks_mut().0.iter_mut().zip(runs.as_chunks().0) {
-        *group = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+    for (group, eight) in registers.as_chunks_mut::<6>().0.iter_mut().zip(runs.as_chunks().0) {
+        // Each step closes the gap between neighboring fields: of 6, 12 and 24 bits.
+        let mut word = u64::from_le_bytes(*eight);
+        word = word & 0x003f_003f_003f_003f | word >> 2 & 0x0fc0_0fc0_0fc0_0fc0;
+        word = word & 0x0000_0fff_0000_0fff | word >> 4 & 0x00ff_f000_00ff_f000;
+        word = word & 0x0000_0000_00ff_ffff | word >> 8 & 0x0000_ffff_ff00_0000;
+        group.copy_from_slice(&word.to_le_bytes()[..6]);
     }
 }

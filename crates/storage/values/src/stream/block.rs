@@ -21,6 +21,9 @@ const SAME_FIELDS: i64 = 2;
 /// The number of elements of an entry in addition to its fields and values: flags, ms and seq.
 const ENTRY_ELEMENTS: i64 = 3;
 
+/// The number of entries that are searched from the end of a block before it is searched from the start.
+const TAIL_ENTRIES: usize = 6;
+
 /// A read position in a listpack.
 #[derive(Clone, Copy, Debug)]
 struct Cursor<'a> {
@@ -82,6 +85,18 @@ impl<'a> Block<'a> {
     /// Iterates over the entries in order, including tombstones.
     pub fn entries(self) -> Entries<'a> {
         Entries { block: self, next: self.entries_at }
+    }
+
+    /// Like [`Block::entries`], but may skip entries before `from`. O(1) if `from` is near the end, where consumers read.
+    pub fn entries_near(self, from: StreamId) -> Entries<'a> {
+        let mut next = None;
+        for entry in self.backwards().take(if from > self.first { TAIL_ENTRIES } else { 0 }) {
+            if entry.id < from {
+                return Entries { block: self, next };
+            }
+            next = Some(entry.at);
+        }
+        self.entries()
     }
 
     /// Iterates over the entries in reverse order, including tombstones.

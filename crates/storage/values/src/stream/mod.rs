@@ -215,7 +215,7 @@ impl Stream {
         self.blocks
             .range((Bound::Included(first), Bound::Unbounded))
             .filter_map(|(&first, pack)| Block::of(first, pack.view()))
-            .flat_map(Block::entries)
+            .flat_map(move |block| block.entries_near(from))
             .skip_while(move |entry| entry.id < from)
             .take_while(move |entry| entry.id <= to)
             .filter(|entry| !entry.deleted)
