@@ -20,6 +20,8 @@ pub enum Rank {
     ClusterFile,
     /// This node's view of the cluster.
     Cluster,
+    /// The cached key counts of the shards.
+    Census,
     /// Keyspace shards. Several can be held at once, in ascending order.
     Shard,
     /// A large collection whose key was removed while a snapshot scan is still saving it.

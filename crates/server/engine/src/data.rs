@@ -76,12 +76,8 @@ impl Data {
         self.changes.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Returns the number of keys in all databases. Locks each shard in turn.
+    /// Returns the number of keys in all databases. The caller must not hold a shard lock.
     pub fn key_count(&self) -> usize {
-        let mut count = 0;
-        self.keyspace.each_shard(|_, shard| {
-            count += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
-        });
-        count
+        self.keyspace.census().dbs().map(|(_, counts)| counts.keys).sum()
     }
 }

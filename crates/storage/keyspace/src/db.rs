@@ -5,6 +5,7 @@
 //! by number in a short sorted list.
 
 use crate::Entry;
+use crate::census::{Counted, KeyCounts, ShardCounts};
 use crate::opaque::OpaqueCounts;
 use crate::slot_keys::SlotKeys;
 use base::Millis;
@@ -115,52 +116,59 @@ pub(crate) enum Presence {
 
 /// The non-empty databases of a shard, in ascending order of number.
 #[derive(Debug, Default)]
-pub(crate) struct Databases(SmallVec<[(u32, Db); 1]>);
+pub(crate) struct Databases {
+    list: SmallVec<[(u32, Db); 1]>,
+    /// Present while the census has the current counts. Every method that allows a change drops it.
+    counted: Option<Counted>,
+}
 
 impl Databases {
     fn find(&self, db: u32) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&db, |(number, _)| *number)
+        self.list.binary_search_by_key(&db, |(number, _)| *number)
     }
 
     #[inline]
     pub(crate) fn get(&self, db: u32) -> Option<&Db> {
-        match self.0.first() {
+        match self.list.first() {
             Some((number, database)) if *number == db => Some(database),
-            _ => self.find(db).ok().map(|at| &self.0[at].1),
+            _ => self.find(db).ok().map(|at| &self.list[at].1),
         }
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, db: u32) -> Option<&mut Db> {
         let at = self.find(db).ok()?;
-        self.0.get_mut(at).map(|(_, database)| database)
+        self.counted = None;
+        self.list.get_mut(at).map(|(_, database)| database)
     }
 
     /// Returns database `db`, creating it if needed. The caller must insert a key into it.
     #[inline]
     pub(crate) fn get_or_make(&mut self, db: u32) -> &mut Db {
+        self.counted = None;
         let at = self.find(db).unwrap_or_else(|at| {
-            self.0.insert(at, (db, Db::default()));
+            self.list.insert(at, (db, Db::default()));
             at
         });
-        &mut self.0[at].1
+        &mut self.list[at].1
     }
 
     /// Frees database `db` if it has no keys left.
     #[inline]
     pub(crate) fn drop_empty(&mut self, db: u32) {
         if let Ok(at) = self.find(db)
-            && self.0[at].1.is_empty()
+            && self.list[at].1.is_empty()
         {
             self.remove(at);
         }
     }
 
     fn remove(&mut self, at: usize) -> Db {
-        let (_, database) = self.0.remove(at);
+        self.counted = None;
+        let (_, database) = self.list.remove(at);
         // Move a single remaining database back to inline storage.
-        if self.0.len() <= 1 {
-            self.0.shrink_to_fit();
+        if self.list.len() <= 1 {
+            self.list.shrink_to_fit();
         }
         database
     }
@@ -169,24 +177,42 @@ impl Databases {
         self.find(db).ok().map(|at| self.remove(at))
     }
 
+    /// Moves all databases out.
+    pub(crate) fn take_all(&mut self) -> Databases {
+        self.counted = None;
+        std::mem::take(self)
+    }
+
+    /// Returns the counts for the census, and holds `marker` until they may change.
+    pub(crate) fn count(&mut self, marker: Counted) -> ShardCounts {
+        self.counted = Some(marker);
+        let counts = |db: &Db| KeyCounts { keys: db.len(), volatile: db.volatile };
+        let occupied = self.iter().filter(|(_, db)| !db.is_empty());
+        ShardCounts {
+            dbs: occupied.map(|(number, db)| (number, counts(db))).collect(),
+            has_opaque: self.iter().any(|(_, db)| !db.opaque.is_empty()),
+        }
+    }
+
     /// Swaps the numbers of two databases. Aborts their expiry passes, which identify databases by number.
     pub(crate) fn swap(&mut self, one: u32, other: u32) {
-        for (number, database) in &mut self.0 {
+        self.counted = None;
+        for (number, database) in &mut self.list {
             if *number == one || *number == other {
                 *number = if *number == one { other } else { one };
                 database.expiry_bound.pass_min = None;
             }
         }
-        self.0.sort_unstable_by_key(|(number, _)| *number);
+        self.list.sort_unstable_by_key(|(number, _)| *number);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Db)> {
-        self.0.iter().map(|(number, database)| (*number, database))
+        self.list.iter().map(|(number, database)| (*number, database))
     }
 
     /// Returns the lowest database number that is at least `from`.
     pub(crate) fn next(&self, from: u32) -> Option<u32> {
-        let at = self.0.partition_point(|(number, _)| *number < from);
-        self.0.get(at).map(|(number, _)| *number)
+        let at = self.list.partition_point(|(number, _)| *number < from);
+        self.list.get(at).map(|(number, _)| *number)
     }
 }

@@ -1,8 +1,10 @@
 //! The keyspace of a node: 1024 shards, the global keyspace lock and the running snapshot scans.
 
+use crate::census::{Census, KeyCounts};
 use crate::fragments::{CollectionScan, Visit};
 use crate::global_lock::{Exclusive, GlobalLock};
 use crate::observer_load::ObserverLoad;
+use crate::opaque::OpaqueCounts;
 use crate::shard::Shard;
 use crate::slot::{SHARD_COUNT, Slot};
 use crate::snapshot_scan::{Recorder, SCANS_MAX, SnapshotScan, Step};
@@ -35,6 +37,7 @@ pub struct Keyspace {
     pub global_lock: GlobalLock,
     /// The work that key observers have deferred.
     pub observer_load: Arc<ObserverLoad>,
+    census: Mutex<Census>,
     epoch: AtomicU32,
     scans: AtomicUsize,
 }
@@ -48,6 +51,7 @@ impl Keyspace {
             contended: (0..SHARD_COUNT).map(|_| AtomicBool::new(false)).collect(),
             global_lock: GlobalLock::new(threads),
             observer_load: Arc::default(),
+            census: Mutex::new(Rank::Census, Census::new()),
             epoch: AtomicU32::new(0),
             scans: AtomicUsize::new(0),
         }
@@ -105,31 +109,38 @@ impl Keyspace {
         self.each_shard(|_, shard| shard.enable_slot_index());
     }
 
-    /// Returns the number of keys that hold arrays, in all databases. O(shards).
+    /// Returns the current key counts. Locks the shards that have changed since the last call, one at a time, so the
+    /// caller must not hold a shard lock.
+    pub fn census(&self) -> MutexGuard<'_, Census> {
+        let mut census = self.census.lock();
+        census.update(|index, marker| self.lock(index).dbs.count(marker));
+        census
+    }
+
+    /// Returns the number of keys that hold arrays, in all databases.
     pub fn array_keys(&self) -> u64 {
         let mut total = 0;
-        self.each_shard(|_, shard| {
-            total += shard.dbs().map(|(_, db)| db.opaque.arrays).sum::<u64>();
-        });
+        self.each_opaque(|counts| total += counts.arrays);
         total
     }
 
-    /// Returns the number of keys of each opaque type, in all databases. O(shards).
+    /// Returns the number of keys of each opaque type, in all databases.
     pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
         let mut totals = BTreeMap::new();
-        self.each_shard(|_, shard| shard.dbs().for_each(|(_, db)| db.opaque.add_to(&mut totals)));
+        self.each_opaque(|counts| counts.add_to(&mut totals));
         totals
     }
 
-    /// Returns the number of keys of `db`, and how many of them have an expiry. O(shards).
+    fn each_opaque(&self, mut visit: impl FnMut(&OpaqueCounts)) {
+        let shards = self.census().opaque_shards();
+        for index in shards {
+            self.lock(index).dbs().for_each(|(_, db)| visit(&db.opaque));
+        }
+    }
+
+    /// Returns the number of keys of `db`, and how many of them have an expiry. See [`Keyspace::census`].
     pub fn count(&self, db: u32) -> (usize, usize) {
-        let (mut keys, mut volatile) = (0, 0);
-        self.each_shard(|_, shard| {
-            if let Some(db) = shard.db(db) {
-                keys += db.len();
-                volatile += db.volatile();
-            }
-        });
+        let KeyCounts { keys, volatile } = self.census().of(db);
         (keys, volatile)
     }
 

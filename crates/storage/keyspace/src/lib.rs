@@ -5,6 +5,7 @@
 //! or briefly takes exclusive access to the entire keyspace ([`GlobalLock`]). This crate is independent of commands, clients
 //! and the replication log.
 
+mod census;
 mod db;
 mod fragments;
 pub mod global_lock;
@@ -23,6 +24,7 @@ mod sync;
 mod undo_log;
 mod watch;
 
+pub use census::{Census, KeyCounts};
 pub use db::Db;
 pub use global_lock::{Exclusive, GlobalLock, ReaderSlot, Reservation};
 pub use keyspace::Keyspace;

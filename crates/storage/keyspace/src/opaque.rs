@@ -31,9 +31,15 @@ impl OpaqueCounts {
     /// Stops counting an entry that was removed or overwritten. Two comparisons if nothing is counted.
     #[inline]
     pub(crate) fn remove(&mut self, entry: Option<&Entry>) {
-        if !self.by_type.is_empty() || self.arrays > 0 {
+        if !self.is_empty() {
             self.decrement(entry);
         }
+    }
+
+    /// Returns whether nothing is counted.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_type.is_empty() && self.arrays == 0
     }
 
     /// Adds the counts to `totals`.

@@ -444,7 +444,7 @@ impl Shard {
     /// Moves all databases into a new shard, without notifying anyone. For a staging keyspace that is being discarded.
     #[must_use]
     pub fn take_data(&mut self) -> Shard {
-        let dbs = std::mem::take(&mut self.dbs);
+        let dbs = self.dbs.take_all();
         Shard { dbs, has_slot_index: self.has_slot_index, ..Shard::default() }
     }
 

@@ -1,6 +1,6 @@
 //! DBSIZE: counts the keys in the database.
 //!
-//! Shards are locked and counted one at a time, so the row declares no keys (see SCAN). As in Redis, the count includes
+//! Shards that have changed are counted one at a time, so the row declares no keys (see SCAN). As in Redis, the count includes
 //! expired keys that have not been removed yet.
 
 use crate::count::count;
@@ -14,7 +14,7 @@ pub const DBSIZE: Command = Command {
         since: "1.0.0",
         group: Group::Server,
         summary: "Counts the keys in the selected database.",
-        complexity: "O(1): sums a counter per shard.",
+        complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast, Flag::EntersShards],
         categories: &[Category::Keyspace],
         reply: &[ReplyShape::Integer("The number of keys.")],

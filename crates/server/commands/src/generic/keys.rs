@@ -7,12 +7,12 @@
 use ahash::AHashSet;
 use base::lock::{Mutex, Rank};
 use base::{Millis, glob};
-use engine::{Args, Command, CommandError, CommandResult, Context};
+use engine::{Args, Command, CommandResult, Context};
 use keyspace::{Db, Entry, KeyObserver, Keyspace, SHARD_COUNT};
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 use std::sync::Arc;
 
-/// The number of keys up to which matching them with all shards locked is faster than registering an observer.
+/// The number of keys up to which matching them with their shards locked is faster than registering an observer.
 const LOCKED_KEYS_MAX: usize = 2_048;
 /// The number of keys that are prefetched ahead of the scan, whose time is mostly that of cache misses.
 const PREFETCHED_KEYS: usize = 16;
@@ -108,16 +108,27 @@ impl Names {
 fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (db, now) = (cx.keys.db, cx.keys.fields_now());
     let filter = Filter { db, pattern: args.bytes()?.to_vec(), now };
-    if !lock_all(cx)? {
-        return Ok(());
-    }
+    cx.keys.release();
+    let data = cx.node.data();
+    let census = data.keyspace.census();
     // No other client can write during a transaction or a script.
-    if cx.may_block() && is_large(cx) {
-        cx.unlock_shards();
+    if cx.may_block() && census.of(db).keys > LOCKED_KEYS_MAX {
+        drop(census);
         return reply_observing(cx, filter);
     }
+    let mut shards = census.shards_of(db);
+    let mut is_locked = cx.lock_shards(&shards)?;
+    // The other shards may have received keys since, or be empty only in the middle of a script.
+    if is_locked && (!census.is_current() || data.reservations.any()) {
+        shards = (0..SHARD_COUNT).collect();
+        is_locked = cx.lock_shards(&shards)?;
+    }
+    drop(census);
+    if !is_locked {
+        return Ok(());
+    }
     let (header, mut found) = (cx.reply.deferred(), 0);
-    for index in 0..SHARD_COUNT {
+    for index in shards {
         for key in filter.select(cx.keys.shard_at(index).and_then(|shard| shard.db(filter.db))) {
             cx.reply.bulk(key);
             found += 1;
@@ -129,19 +140,6 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Locks all shards. Returns false if the request was parked.
-fn lock_all(cx: &mut Context<'_>) -> Result<bool, CommandError> {
-    cx.lock_shards(&(0..SHARD_COUNT).collect::<Vec<_>>())
-}
-
-fn is_large(cx: &mut Context<'_>) -> bool {
-    let (db, mut count) = (cx.keys.db, 0);
-    (0..SHARD_COUNT).any(|index| {
-        count += cx.keys.shard_at(index).and_then(|shard| shard.db(db)).map_or(0, Db::len);
-        count > LOCKED_KEYS_MAX
-    })
-}
-
 fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
     let keyspace = &cx.node.data().keyspace;
     let changes = Arc::new(ChangedKeys { filter, keys: Mutex::new(Rank::Leaf, AHashSet::new()) });
@@ -151,7 +149,7 @@ fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
     keyspace.each_shard(|_, shard| {
         filter.select(shard.db(filter.db)).for_each(|key| scanned.push(key));
     });
-    let is_locked = lock_all(cx);
+    let is_locked = cx.lock_shards(&(0..SHARD_COUNT).collect::<Vec<_>>());
     let changed = std::mem::take(&mut *changes.keys.lock());
     for key in &changed {
         let shard = cx.keys.shard_at(Keyspace::shard_of(key));

@@ -1,13 +1,13 @@
 //! RANDOMKEY: returns a key with approximately uniform probability.
 //!
-//! It samples a shard, weighted by its key count, and then a key in that shard. The counts are read one shard at a time
-//! and may be stale, so sampling is retried if the shard is empty. It is also retried if the key has expired; a primary
+//! It samples a shard, weighted by its key count, and then a key in that shard. The counts may be stale by then,
+//! so sampling is retried if the shard is empty. It is also retried if the key has expired; a primary
 //! removes that key.
 
 use base::random::Random;
 use engine::data::expiry;
 use engine::{Args, Command, CommandResult, Context};
-use keyspace::{Entry, SHARD_COUNT, Shard};
+use keyspace::{Entry, Shard};
 use spec::{CommandSpec, Flag, Group, ReplyShape};
 
 /// The number of samples to try before falling back to the first unexpired key.
@@ -22,7 +22,7 @@ pub const RANDOMKEY: Command = Command {
         since: "1.0.0",
         group: Group::Generic,
         summary: "Returns a randomly chosen key of the selected database.",
-        complexity: "O(1): reads a counter per shard.",
+        complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::EntersShards],
         reply: &[ReplyShape::Bulk("The key."), ReplyShape::Null("The database is empty.")],
         tips: &["request_policy:all_shards", "nondeterministic_output"],
@@ -57,19 +57,12 @@ fn remove_expired(cx: &mut Context<'_>, shard: &mut Shard, expired: &[Box<[u8]>]
 
 fn sample_key(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
     let (keyspace, db) = (&cx.node.data().keyspace, cx.keys.db);
-    let mut ends = Vec::with_capacity(usize::from(SHARD_COUNT));
-    let mut total = 0;
-    keyspace.each_shard(|_, shard| {
-        total += shard.db(db).map_or(0, |db| db.len() as u64);
-        ends.push(total);
-    });
-    if total == 0 {
-        return None;
-    }
     let mut random = Random::for_sampling();
     for _ in 0..SAMPLES_MAX {
-        let target = random.below(total);
-        let index = u16::try_from(ends.partition_point(|&end| end <= target)).ok()?;
+        let mut census = keyspace.census();
+        let keys = Some(census.of(db).keys as u64).filter(|&keys| keys > 0)?;
+        let index = census.shard_of_rank(db, usize::try_from(random.below(keys)).ok()?)?;
+        drop(census);
         let mut shard = keyspace.lock(index);
         match shard.random(db, &mut random).map(|entry| key_of(cx, entry)) {
             Some(Ok(key)) => return Some(key),
@@ -83,7 +76,8 @@ fn sample_key(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
 /// Returns the first unexpired key. Sampling finds none if nearly all keys have expired.
 fn first_live(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
     let db = cx.keys.db;
-    for index in 0..SHARD_COUNT {
+    let shards = cx.node.data().keyspace.census().shards_of(db);
+    for index in shards {
         let mut cursor = 0;
         loop {
             let mut shard = cx.node.data().keyspace.lock(index);

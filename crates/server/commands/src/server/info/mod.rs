@@ -27,6 +27,9 @@ use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 pub use stats::{kilobytes, names as stats_names};
 use std::fmt::Write;
 
+/// The typical length of a reply.
+const TEXT_BYTES: usize = 8 << 10;
+
 /// INFO.
 pub const INFO: Command = Command {
     spec: CommandSpec {
@@ -160,7 +163,7 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     let context = InfoContext::new(cx.node);
-    let mut text = String::new();
+    let mut text = String::with_capacity(TEXT_BYTES);
     for (section, _) in SECTIONS.iter().zip(requested).filter(|(_, requested)| *requested) {
         if !text.is_empty() {
             text.push_str("\r\n");
@@ -185,7 +188,7 @@ fn show(section: &Section, info: &InfoContext<'_>, text: &mut String) {
             }
         };
         if let Some(value) = value {
-            let _ = write!(text, "{name}:{value}\r\n");
+            text.extend([*name, ":", &value, "\r\n"]);
         }
     }
 }
