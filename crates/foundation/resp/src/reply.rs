@@ -109,6 +109,11 @@ impl<'a> Writer<'a> {
         self.end();
     }
 
+    /// Writes the header of a bulk string, which `len` bytes and a line ending must follow.
+    pub fn bulk_header(&mut self, len: usize) {
+        self.header(b'$', len);
+    }
+
     /// Writes `number` as a bulk string.
     pub fn bulk_integer(&mut self, number: i64) {
         self.bulk(itoa::Buffer::new().format(number));

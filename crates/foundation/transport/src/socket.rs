@@ -6,10 +6,10 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::sockopt::{self, Timeout};
 use rustix::net::{
-    RecvFlags, SendFlags, Shutdown, SocketFlags, accept_with, getpeername, getsockname, recv, send,
-    shutdown,
+    RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags, accept_with, getpeername,
+    getsockname, recv, send, sendmsg, shutdown,
 };
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
@@ -70,6 +70,22 @@ impl Socket {
             return session.write(self.fd.as_fd(), bytes);
         }
         match retry_on_intr(|| send(&self.fd, bytes, SendFlags::NOSIGNAL)) {
+            Ok(count) => Ok(count),
+            Err(Errno::AGAIN) => Ok(0),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Like [`Socket::write`], for consecutive parts. With TLS, writes only the first.
+    ///
+    /// # Errors
+    /// Returns an error if the connection has failed.
+    pub fn write_parts(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        if self.session.is_some() || parts.len() < 2 {
+            return self.write(parts.first().map_or(&[], |first| first));
+        }
+        let mut none = SendAncillaryBuffer::default();
+        match retry_on_intr(|| sendmsg(&self.fd, parts, &mut none, SendFlags::NOSIGNAL)) {
             Ok(count) => Ok(count),
             Err(Errno::AGAIN) => Ok(0),
             Err(error) => Err(error.into()),

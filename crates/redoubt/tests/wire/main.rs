@@ -27,6 +27,7 @@ mod groups;
 mod guard;
 mod guide;
 mod help;
+mod large_values;
 mod limits;
 mod listening;
 mod metrics;

@@ -10,6 +10,8 @@ mod closing;
 mod durable;
 #[path = "../wire/failover.rs"]
 mod failover;
+#[path = "../wire/large_values.rs"]
+mod large_values;
 #[path = "../wire/limits.rs"]
 mod limits;
 #[path = "../wire/listening.rs"]

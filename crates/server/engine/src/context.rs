@@ -9,6 +9,7 @@ use crate::data::migration::{Migration, SerializedKey, Target};
 use crate::effects::{Effects, Event};
 use crate::error::CommandError;
 use crate::keys::Keys;
+use crate::large_values::LargeValues;
 use crate::node::Node;
 pub use crate::outcome::Outcome;
 use base::Millis;
@@ -31,6 +32,7 @@ pub struct Context<'a> {
     pub exclusive: Option<&'a Exclusive<'a>>,
     /// The effects that the command has declared.
     pub effects: &'a mut Effects,
+    pub(crate) large_values: &'a mut LargeValues,
     /// The reply writer.
     pub reply: Writer<'a>,
     /// The Unix time at which the command started.

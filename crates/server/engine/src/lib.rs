@@ -20,6 +20,7 @@ pub mod extension_state;
 pub mod gates;
 mod key_use;
 pub mod keys;
+pub mod large_values;
 pub mod memory;
 pub mod node;
 pub mod outcome;

@@ -41,6 +41,9 @@ use transport::tls::SharedTlsConfig;
 /// script thread, debugging sessions, slot imports and the threads of extensions.
 const BACKGROUND_THREADS: usize = 24;
 
+/// The maximum number of threads that apply the replication stream in parallel. More would wait for the link thread.
+pub const APPLY_THREADS_MAX: usize = 8;
+
 /// The inputs of a new node, other than its commands.
 #[derive(Debug)]
 pub struct NodeConfig {
@@ -123,7 +126,7 @@ impl Node {
         let [run_id, node_id, replid] = [(); 3].map(|()| RunId::generate(&mut random));
         let default_user = || Arc::new(Accounts::new(table.acl_commands(), Arc::clone(&settings)));
         let node = Node {
-            data: Data::new(config.loops + BACKGROUND_THREADS, config.modules),
+            data: Data::new(config.loops + BACKGROUND_THREADS + APPLY_THREADS_MAX, config.modules),
             connections: Connections::new(config.accounts.unwrap_or_else(default_user)),
             role: Role::new(config.node_id.unwrap_or(node_id), replid, config.fence),
             persistence: Persistence::new(config.disk),

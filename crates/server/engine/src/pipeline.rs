@@ -28,8 +28,9 @@ mod speculative;
 mod switchover;
 mod worker;
 
+pub use crate::node::APPLY_THREADS_MAX;
 pub use apply::ApplyResult;
-pub use batch::{RequestBatch, Stop};
+pub use batch::{PendingRequest, RequestBatch, Stop};
 pub use internal::InternalClient;
 pub use worker::Worker;
 

@@ -1,6 +1,6 @@
 //! A client connection: its socket, its unexecuted input and its pending output.
 
-use crate::output_queue::OutputQueue;
+use crate::output_queue::{Chunk, OutputQueue};
 use crate::pool::Pool;
 use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
@@ -8,8 +8,10 @@ use engine::Session;
 use engine::args::Request;
 use engine::connections::client::Clients;
 use engine::connections::client_line::REPLY_BUFFER_BYTES;
+use engine::large_values::{SHARED_BYTES_MIN, SharedBytes};
 use resp::request::Parser;
-use std::io;
+use std::io::{self, IoSlice};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use transport::{Read, Socket};
 
@@ -18,7 +20,9 @@ pub(crate) const READ_BYTES: usize = 16 << 10;
 /// The maximum size of one read while a large argument is arriving.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The minimum length of an argument for which buffer space is reserved exactly.
-const LARGE_BYTES: usize = 32 << 10;
+const LARGE_BYTES: usize = SHARED_BYTES_MIN;
+/// The space reserved after a large argument, for options such as an expiry.
+const OPTIONS_BYTES: usize = 128;
 /// The free capacity below which the buffer grows for a large argument. Growing may move the data, so it should be
 /// rare.
 const LARGE_SPARE_BYTES: usize = 128 << 10;
@@ -36,6 +40,8 @@ const IDLE_MS: u64 = 2_000;
 pub(crate) const ITERATION_OUTPUT_BYTES: usize = 1 << 20;
 /// The approximate number of bytes written to one socket per iteration.
 const WRITE_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of chunks per write.
+const PARTS_MAX: usize = 32;
 /// A connection is not read while it has more unexecuted input than this.
 const HELD_INPUT_BYTES: usize = 1 << 20;
 
@@ -108,6 +114,8 @@ pub(crate) struct Connection {
     pub(crate) soft_since: Option<Millis>,
     /// Whether a request arrived in fragments. If so, the input buffer is retained until the connection is idle.
     pub(crate) keeps_input: bool,
+    /// Whether the driver was told to leave the input in the socket, because large arguments are arriving.
+    pub(crate) reads_directly: bool,
     /// The peak length of the input buffer since the last housekeeping.
     input_peak: usize,
 }
@@ -141,6 +149,7 @@ impl Connection {
             held_since: None,
             soft_since: None,
             keeps_input: false,
+            reads_directly: false,
             input_peak: 0,
         }
     }
@@ -171,7 +180,7 @@ impl Connection {
         if spare < missing_bytes.map_or(least, |bytes| bytes.min(LARGE_SPARE_BYTES)) {
             self.discard_consumed();
             match missing_bytes {
-                Some(bytes) => self.input.reserve_exact(bytes),
+                Some(bytes) => self.input.reserve_exact(bytes + OPTIONS_BYTES),
                 None => self.input.reserve(self.input.len().clamp(READ_BYTES, READ_BYTES_MAX)),
             }
         }
@@ -182,6 +191,43 @@ impl Connection {
         let (at, length) = self.parser.awaited().filter(|&(_, length)| length >= LARGE_BYTES)?;
         let end = self.parsed.saturating_add(at).saturating_add(length).saturating_add(2);
         Some(end.saturating_sub(self.input.len()).max(1))
+    }
+
+    /// Returns whether a large argument is arriving, or has arrived since the last housekeeping.
+    pub(crate) fn has_large_input(&self) -> bool {
+        self.missing_bytes().is_some() || self.reads_directly && self.input_peak >= LARGE_BYTES
+    }
+
+    /// Takes the input buffer if the next request, which ends at `end`, is large and the last one parsed.
+    /// [`Connection::restore_input`] must follow the request.
+    #[inline]
+    pub(crate) fn lend_input(&mut self, end: usize) -> Option<Arc<Vec<u8>>> {
+        if end < self.consumed + LARGE_BYTES || end != self.parsed {
+            return None;
+        }
+        self.input.shrink_to(self.input.len() + OPTIONS_BYTES);
+        Some(Arc::new(std::mem::take(&mut self.input)))
+    }
+
+    /// Takes the input buffer back. If a value has taken it over, allocates another one for the next such request.
+    #[cold]
+    pub(crate) fn restore_input(&mut self, lent: Arc<Vec<u8>>) {
+        self.input_peak = self.input_peak.max(lent.len());
+        self.input = Arc::try_unwrap(lent).unwrap_or_else(|taken| {
+            let mut input = Vec::with_capacity(taken.capacity());
+            input.extend_from_slice(taken.get(self.consumed..).unwrap_or_default());
+            self.parsed -= std::mem::take(&mut self.consumed);
+            input
+        });
+    }
+
+    /// Completes the bulk string whose header ends the output.
+    #[cold]
+    pub(crate) fn append_shared(&mut self, contents: SharedBytes) {
+        self.queue.push(Chunk::Owned(self.output[std::mem::take(&mut self.sent)..].to_vec()));
+        self.queue.push(Chunk::Shared(contents, 0));
+        self.output.clear();
+        self.output.extend_from_slice(b"\r\n");
     }
 
     /// Moves the unexecuted input to the front of the buffer.
@@ -258,21 +304,19 @@ impl Connection {
     /// Writes the remaining output chunk by chunk. `total` bytes have already been written in this iteration.
     fn write_remaining(&mut self, mut total: usize) -> io::Result<usize> {
         while total < WRITE_BYTES_MAX {
-            let is_queued = self.queue.len() > 0;
-            let bytes = self.queue.front().unwrap_or(&self.output[self.sent..]);
-            if bytes.is_empty() && self.in_flight == 0 {
+            if self.unsent() == 0 {
                 break;
             }
-            let count = self.socket.write(bytes)?;
+            let parts = self.queue.parts().chain([&self.output[self.sent..]]);
+            let parts: Vec<_> = parts.take(PARTS_MAX).map(IoSlice::new).collect();
+            let count = self.socket.write_parts(&parts)?;
             if count == 0 {
                 break;
             }
             total += count;
-            if is_queued {
-                self.queue.advance(count);
-            } else {
-                self.sent += count;
-            }
+            let queued = count.min(self.queue.len());
+            self.queue.advance(queued);
+            self.sent += count - queued;
         }
         if self.socket.is_encrypted() {
             self.in_flight = self.socket.pending_tls_bytes();
@@ -296,8 +340,13 @@ impl Connection {
     }
 
     /// Removes and returns the next chunk of output.
-    pub(crate) fn take_output(&mut self) -> Vec<u8> {
-        self.queue.pop().unwrap_or_else(|| std::mem::take(&mut self.output))
+    pub(crate) fn take_output(&mut self) -> Chunk {
+        self.queue.pop().unwrap_or_else(|| {
+            if self.sent > 0 {
+                self.output.drain(..std::mem::take(&mut self.sent));
+            }
+            Chunk::Owned(std::mem::take(&mut self.output))
+        })
     }
 
     /// Moves the remaining output to the output queue when the socket is full.
@@ -472,7 +521,10 @@ mod tests {
             let progress = connection.parser.parse(&connection.input, &limits, &mut found);
             assert!(matches!(progress, Ok(resp::request::Progress::Incomplete { .. })));
         }
-        assert!(moves < 10 && spare <= text.len() + 2, "{moves} times, {spare} bytes");
+        assert!(
+            moves < 10 && spare <= text.len() + 2 + OPTIONS_BYTES,
+            "{moves} times, {spare} bytes"
+        );
         let clients = Clients::default();
         connection.publish(&clients);
         assert_eq!(connection.session.info.query_buffer.load(Ordering::Relaxed), LENGTH);

@@ -11,6 +11,7 @@ mod ready;
 mod ring;
 
 use crate::connection::Connection;
+use crate::output_queue::Chunk;
 use conf::{IoBackend, Settings};
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -55,7 +56,7 @@ impl Event {
 pub(crate) struct SendCompletion {
     pub(crate) slot: usize,
     /// The buffer, which can be reused.
-    pub(crate) bytes: Vec<u8>,
+    pub(crate) bytes: Chunk,
     /// The number of bytes that the socket accepted.
     pub(crate) done: usize,
     pub(crate) result: io::Result<()>,
@@ -92,6 +93,10 @@ pub(crate) trait Driver {
         reads: bool,
         wants_write: bool,
     ) -> io::Result<()>;
+
+    /// Reports readiness instead of completed reads while the connection receives large arguments, so that they are read
+    /// into their final allocation.
+    fn choose_reads(&mut self, _slot: usize, _connection: &mut Connection) {}
 
     /// Stops reporting events for a connection. A send in progress continues.
     fn ignore(&mut self, slot: usize, fd: BorrowedFd<'_>);

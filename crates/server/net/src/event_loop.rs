@@ -22,6 +22,7 @@ pub use handle::{EventLoop, LoopHandle, Loops, make_loops};
 use crate::connection::Connection;
 use crate::driver::{self, Driver, Event, SendCompletion};
 use crate::listener::Listener;
+use crate::output_queue::Chunk;
 use crate::pool::Pool;
 use base::Millis;
 use engine::Node;
@@ -46,11 +47,12 @@ impl EventLoop {
     /// # Errors
     /// Returns errors of the driver itself. An error on one connection closes only that connection.
     pub fn run(self, node: &Arc<Node>) -> io::Result<()> {
-        let Some(worker) = Worker::new(node) else {
+        let Some(mut worker) = Worker::new(node) else {
             return Err(io::Error::other(
                 "cannot start the event loop: all worker slots are in use",
             ));
         };
+        worker.large_values.is_reply_taken = true;
         let loops = self.handles.len();
         let driver = driver::open(node.settings(), self.index == 0)?;
         node.connections().loops.note_multiplexer(driver.name());
@@ -190,8 +192,10 @@ impl LoopState<'_> {
     /// Handles completed sends. Returns true if a connection now needs to be written or closed.
     fn take_sent(&mut self) -> bool {
         let mut has_more = false;
-        while let Some(SendCompletion { slot, mut bytes, result, .. }) = self.driver.next_sent() {
-            self.pool.give(&mut bytes);
+        while let Some(SendCompletion { slot, bytes, result, .. }) = self.driver.next_sent() {
+            if let Chunk::Owned(mut bytes) = bytes {
+                self.pool.give(&mut bytes);
+            }
             let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else {
                 continue;
             };

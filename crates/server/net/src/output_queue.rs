@@ -1,17 +1,52 @@
 //! Queues the replies that a peer has not read yet, in chunks. Appending moves no existing chunk, and a chunk is freed
 //! as soon as it is sent. Chunks have no spare capacity.
 
+use engine::large_values::SharedBytes;
 use std::collections::VecDeque;
+use std::ops::Deref;
 
 /// The minimum amount of unsent output that becomes a chunk.
 const CHUNK_BYTES: usize = 256 << 10;
 /// The sent prefix of a chunk is freed once it reaches this size, because a chunk can be one very large reply.
 const SENT_BYTES_MAX: usize = 1 << 20;
 
+/// A part of a connection's output.
+#[derive(Debug)]
+pub(crate) enum Chunk {
+    /// Encoded replies.
+    Owned(Vec<u8>),
+    /// A large value of the keyspace, from this offset on.
+    Shared(SharedBytes, usize),
+}
+
+impl Chunk {
+    /// Removes the first `count` bytes.
+    fn skip(&mut self, count: usize) {
+        match self {
+            Chunk::Owned(bytes) => {
+                bytes.drain(..count);
+                bytes.shrink_to_fit();
+            }
+            Chunk::Shared(_, start) => *start += count,
+        }
+    }
+}
+
+impl Deref for Chunk {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Chunk::Owned(bytes) => bytes,
+            Chunk::Shared(bytes, start) => bytes.get(*start..).unwrap_or_default(),
+        }
+    }
+}
+
 /// A FIFO queue of output chunks.
 #[derive(Debug, Default)]
 pub(crate) struct OutputQueue {
-    chunks: VecDeque<Vec<u8>>,
+    chunks: VecDeque<Chunk>,
     /// The number of bytes of the first chunk that have been sent.
     sent: usize,
     /// The total number of unsent bytes.
@@ -36,37 +71,41 @@ impl OutputQueue {
         if output.len() - *sent < CHUNK_BYTES {
             return;
         }
-        let mut chunk = std::mem::take(output);
-        chunk.drain(..std::mem::take(sent));
-        chunk.shrink_to_fit();
+        let mut chunk = Chunk::Owned(std::mem::take(output));
+        chunk.skip(std::mem::take(sent));
+        self.push(chunk);
+    }
+
+    /// Appends a chunk.
+    pub(crate) fn push(&mut self, chunk: Chunk) {
         self.len += chunk.len();
         self.chunks.push_back(chunk);
     }
 
-    /// Returns the next bytes to send.
-    #[inline]
-    pub(crate) fn front(&self) -> Option<&[u8]> {
-        self.chunks.front().and_then(|chunk| chunk.get(self.sent..))
+    /// Iterates over the unsent parts of the chunks.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
+        let starts = std::iter::once(self.sent).chain(std::iter::repeat(0));
+        self.chunks.iter().zip(starts).map(|(chunk, start)| chunk.get(start..).unwrap_or_default())
     }
 
-    /// Marks the first `count` bytes of the front chunk as sent.
+    /// Marks the first `count` bytes as sent. They must be in the queue.
     pub(crate) fn advance(&mut self, count: usize) {
         self.sent += count;
         self.len -= count;
-        let Some(chunk) = self.chunks.front_mut() else { return };
-        if self.sent == chunk.len() {
-            self.chunks.pop_front();
-            self.sent = 0;
-        } else if self.sent >= SENT_BYTES_MAX && self.sent >= chunk.len() / 2 {
-            chunk.drain(..std::mem::take(&mut self.sent));
-            chunk.shrink_to_fit();
+        while let Some(chunk) = self.chunks.pop_front_if(|chunk| chunk.len() <= self.sent) {
+            self.sent -= chunk.len();
+        }
+        if let Some(chunk) = self.chunks.front_mut()
+            && self.sent >= SENT_BYTES_MAX.max(chunk.len() / 2)
+        {
+            chunk.skip(std::mem::take(&mut self.sent));
         }
     }
 
     /// Removes and returns the unsent part of the first chunk.
-    pub(crate) fn pop(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn pop(&mut self) -> Option<Chunk> {
         let mut chunk = self.chunks.pop_front()?;
-        chunk.drain(..std::mem::take(&mut self.sent));
+        chunk.skip(std::mem::take(&mut self.sent));
         self.len -= chunk.len();
         Some(chunk)
     }
@@ -88,14 +127,17 @@ mod tests {
         output = vec![2; 2 * CHUNK_BYTES];
         queue.take(&mut output, &mut sent);
         assert_eq!((queue.len(), queue.memory()), (3 * CHUNK_BYTES, 3 * CHUNK_BYTES));
-        assert!(queue.chunks.iter().all(|chunk| chunk.capacity() == chunk.len()));
+        assert!(
+            queue.chunks.iter().all(
+                |chunk| matches!(chunk, Chunk::Owned(bytes) if bytes.capacity() == bytes.len())
+            )
+        );
         queue.advance(CHUNK_BYTES - 1);
-        assert_eq!(queue.front(), Some(&[1][..]));
-        queue.advance(1);
-        queue.advance(5);
+        assert_eq!(queue.parts().next(), Some(&[1][..]));
+        queue.advance(6);
         assert_eq!((queue.len(), queue.memory()), (2 * CHUNK_BYTES - 5, 2 * CHUNK_BYTES));
-        assert_eq!(queue.pop(), Some(vec![2; 2 * CHUNK_BYTES - 5]));
-        assert_eq!((queue.len(), queue.memory(), queue.pop()), (0, 0, None));
+        assert_eq!(*queue.pop().unwrap(), vec![2; 2 * CHUNK_BYTES - 5]);
+        assert_eq!((queue.len(), queue.memory(), queue.pop().is_none()), (0, 0, true));
     }
 
     #[test]

@@ -25,10 +25,17 @@ impl Pool {
         buffer
     }
 
+    /// Gives `buffer` a spare allocation if it has none. A message may have thousands of receivers, so none is created.
+    pub(crate) fn lend_spare(&mut self, buffer: &mut Vec<u8>) {
+        if buffer.capacity() == 0 {
+            *buffer = self.spare.pop().unwrap_or_default();
+        }
+    }
+
     /// Takes `buffer`, leaving an empty vector, and pools it if it is within the limits.
     pub(crate) fn give(&mut self, buffer: &mut Vec<u8>) {
         let mut buffer = std::mem::take(buffer);
-        let fits = buffer.capacity() > 0 && buffer.capacity() <= self.bytes_max();
+        let fits = (READ_BYTES..=self.bytes_max()).contains(&buffer.capacity());
         if fits && self.spare.len() < SPARE_MAX {
             buffer.clear();
             self.spare.push(buffer);

@@ -89,7 +89,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         snapshot_connection: None,
         attempt: 0,
         attempts: 0,
-        stream: Stream::new(worker),
+        stream: Stream::new(worker).with_threads(Arc::clone(&shared.node)),
         load: None,
         loads: 0,
         announced: None,

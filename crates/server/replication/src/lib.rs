@@ -24,6 +24,7 @@ pub mod history;
 mod identity;
 mod inbound;
 mod outbound;
+mod parallel;
 pub mod settings;
 mod spill;
 pub mod status;

@@ -1,18 +1,23 @@
 //! Applies the primary's replication stream, and appends the same bytes to the local log.
 
+use crate::parallel::ApplyThreads;
 use base::Millis;
-use engine::Session;
 use engine::args::Request;
 use engine::connections::client::ClientInfo;
 use engine::pipeline::{ApplyResult, RequestBatch, Stop, Worker};
+use engine::{Node, Session};
 use psync::Replica;
 use resp::request::{Arguments, Limits, Parser};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Maximum size of an incomplete command or transaction, in bytes. A larger one closes the link.
 const INPUT_BYTES_MAX: usize = 2 << 30;
 /// An input buffer that has grown beyond this size is freed.
 const INPUT_BYTES_RETAINED: usize = 1 << 20;
+
+/// With this many unapplied bytes, the replica is behind, and applies them on several threads if it can.
+const PARALLEL_BYTES_MIN: usize = 128 << 10;
 
 const LIMITS: Limits = Limits { authenticated: true, bulk_bytes_max: usize::MAX };
 
@@ -35,10 +40,11 @@ pub struct Stream<'n> {
     parser: Parser,
     arguments: Arguments,
     /// Bytes that are not in the log yet: an incomplete transaction, followed by at most one command.
-    input: Vec<u8>,
+    input: Arc<Vec<u8>>,
     /// The index in `input` at which the next command starts.
     at: usize,
     window: RequestBatch,
+    threads: Option<ApplyThreads>,
 }
 
 impl<'n> Stream<'n> {
@@ -49,10 +55,16 @@ impl<'n> Stream<'n> {
             session: None,
             parser: Parser::new(),
             arguments: Arguments::new(),
-            input: Vec::new(),
+            input: Arc::default(),
             at: 0,
             window: RequestBatch::default(),
+            threads: None,
         }
+    }
+
+    /// Lets the stream use apply threads while it is behind.
+    pub(crate) fn with_threads(self, node: Arc<Node>) -> Stream<'n> {
+        Stream { threads: Some(ApplyThreads::new(node)), ..self }
     }
 
     /// Starts a connection. A partial resync continues in the database that the last connection had selected.
@@ -67,7 +79,7 @@ impl<'n> Stream<'n> {
     pub fn end(&mut self) {
         self.session = None;
         self.parser.reset();
-        self.input = Vec::new();
+        self.input = Arc::default();
         self.at = 0;
     }
 
@@ -89,19 +101,14 @@ impl<'n> Stream<'n> {
         if self.session.is_none() {
             return FeedResult::Overtaken;
         }
-        self.input.extend_from_slice(bytes);
+        Arc::make_mut(&mut self.input).extend_from_slice(bytes);
         let node = self.worker.node();
         let mut done = 0;
         let result = loop {
-            self.window.clear();
-            let stop = self.window.fill(
-                (&mut self.parser, &LIMITS),
-                &mut self.arguments,
-                &self.input,
-                &mut self.at,
-                self.session.as_ref().map_or(0, |session| session.db),
-                node.table(),
-            );
+            let mut stop = self.parse();
+            if let Err(fed) = self.run_in_parallel(&mut stop, &mut done, current) {
+                break fed;
+            }
             if let Err(fed) = self.run_window(now, &mut done, machine, current) {
                 break fed;
             }
@@ -111,10 +118,10 @@ impl<'n> Stream<'n> {
                 Stop::Unreadable(error) => break FeedResult::Failed(error),
             }
         };
-        self.input.drain(..done);
+        Arc::make_mut(&mut self.input).drain(..done);
         self.at -= done;
         if self.input.is_empty() && self.input.capacity() > INPUT_BYTES_RETAINED {
-            self.input = Vec::new();
+            self.input = Arc::default();
         }
         if matches!(result, FeedResult::Applied) {
             machine.applied(node.role().log.end());
@@ -125,6 +132,60 @@ impl<'n> Stream<'n> {
             }
         }
         result
+    }
+
+    /// Replaces the request batch with the next requests.
+    fn parse(&mut self) -> Stop {
+        self.window.clear();
+        self.window.fill(
+            (&mut self.parser, &LIMITS),
+            &mut self.arguments,
+            &self.input,
+            &mut self.at,
+            self.session.as_ref().map_or(0, |session| session.db),
+            self.worker.node().table(),
+        )
+    }
+
+    /// If the replica is behind, applies request batches on the apply threads for as long as they are independent. The
+    /// batch that is left, and its `stop`, are for the caller.
+    fn run_in_parallel(
+        &mut self,
+        stop: &mut Stop,
+        done: &mut usize,
+        current: &dyn Fn() -> bool,
+    ) -> Result<(), FeedResult> {
+        let node = self.worker.node();
+        let session = self.session.as_ref().filter(|session| session.queue.is_none());
+        let Some(db) = session.map(|session| session.db) else { return Ok(()) };
+        let is_possible = self.input.len() - *done >= PARALLEL_BYTES_MIN
+            && self.window.is_full()
+            && self.window.is_independent()
+            && !observes_order(node)
+            && self.threads.as_mut().is_some_and(ApplyThreads::start);
+        let exclusive = is_possible.then(|| node.data().keyspace.global_lock.try_exclusive());
+        let Some(_exclusive) = exclusive.flatten().filter(|_| current() && !observes_order(node))
+        else {
+            return Ok(());
+        };
+        let Some(mut threads) = self.threads.take() else { return Ok(()) };
+        let (start, mut count) = (*done, 0);
+        while matches!(stop, Stop::Full) && self.window.is_independent() {
+            threads.distribute(&self.window, &self.input, db);
+            count += self.window.pending.len() as u64;
+            *done = self.at;
+            *stop = self.parse();
+        }
+        let result = threads.finish(&self.input, db);
+        self.threads = Some(threads);
+        if let Err(error) = result {
+            // The data no longer matches any offset, so the node must not be promoted once it is accessible again.
+            node.fail(&error);
+            return Err(FeedResult::Failed(error));
+        }
+        node.role().log.append_raw(self.input.get(start..*done).unwrap_or_default());
+        node.telemetry().stats.repl_parallel_commands.fetch_add(count, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Applies the request batch. `done` is the end of the input that is already in the log.
@@ -175,6 +236,11 @@ impl<'n> Stream<'n> {
         self.worker.leave();
         result
     }
+}
+
+/// Returns whether a client can observe the order of writes to different keys while they are applied.
+fn observes_order(node: &Node) -> bool {
+    node.notifies() || node.connections().monitors.any() || node.connections().waiters.any()
 }
 
 fn is_getack(request: Request<'_>) -> bool {

@@ -28,6 +28,12 @@ impl<'a> LockSet<'a> {
         Some(LockSet { one: Some((shard, guard)), ..LockSet::none(keyspace) })
     }
 
+    /// Locks one shard, and blocks until it is free. Not for event loops.
+    #[inline]
+    pub fn wait_for_one(keyspace: &'a Keyspace, shard: u16) -> LockSet<'a> {
+        LockSet { one: Some((shard, keyspace.lock(shard))), ..LockSet::none(keyspace) }
+    }
+
     /// Sorts, deduplicates and locks `shards`. Returns `None` if one of them stays locked by another thread.
     pub fn keys(keyspace: &'a Keyspace, shards: &mut SmallVec<[u16; 8]>) -> Option<LockSet<'a>> {
         if let [shard] = shards[..] {

@@ -23,16 +23,13 @@ pub const GET: Command = Command {
 
 fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    reply_with_string(cx, key)?;
-    Ok(())
+    cx.finish_with_string(key)
 }
 
 /// Replies with the string at `key`, or null. Returns whether the key exists.
 ///
 /// # Errors
 /// Returns `WrongType` if the key holds another type.
-#[allow(clippy::inline_always, reason = "this is all of GET, and a call costs 30 instructions")]
-#[inline(always)]
 pub(super) fn reply_with_string(cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
     let text = cx.keys.string(key)?;
     match &text {

@@ -47,7 +47,7 @@ pub const GETDEL: Command = Command {
 fn getset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, value) = (args.key()?, args.bytes()?);
     reply_with_string(cx, key)?;
-    cx.keys.put_string(key, value, None);
+    cx.put_argument(key, value, None);
     cx.effects.changed(cx.keys.db, key, Event::Set);
     cx.effects.log_instead(cx.keys.db, &[b"SET", key, value]);
     Ok(())

@@ -80,7 +80,7 @@ fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn set_all(cx: &mut Context<'_>, args: &mut Args<'_>) {
     while let (Some(key), Some(value)) = (args.next(), args.next()) {
-        cx.keys.put_string(key, value, None);
+        cx.put_argument(key, value, None);
         cx.effects.changed(cx.keys.db, key, Event::Set);
     }
 }

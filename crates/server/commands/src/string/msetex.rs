@@ -81,7 +81,7 @@ fn msetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     for &(key, value) in &pairs {
         let kept = cx.keys.peek(key).and_then(keyspace::Entry::expire_at);
         let kept = kept.filter(|_| expiry == Expiry::Unchanged);
-        cx.keys.put_string(key, value, explicit.or(kept));
+        cx.put_argument(key, value, explicit.or(kept));
         cx.effects.changed(cx.keys.db, key, Event::Set);
         if explicit.is_some() {
             cx.effects.notify(cx.keys.db, key, Event::Expire);

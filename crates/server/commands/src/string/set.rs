@@ -208,7 +208,7 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 0 {
         return set_with_options(cx, args, key, value);
     }
-    cx.keys.put_string(key, value, None);
+    cx.put_argument(key, value, None);
     cx.effects.changed(cx.keys.db, key, Event::Set);
     cx.reply.ok();
     Ok(())
@@ -235,7 +235,7 @@ fn set_with_options(
         return Ok(());
     }
     let kept = before.flatten().filter(|_| options.expiry == Expiry::Unchanged);
-    cx.keys.put_string(key, value, explicit.or(kept));
+    cx.put_argument(key, value, explicit.or(kept));
     cx.effects.changed(cx.keys.db, key, Event::Set);
     if let Some(at) = explicit {
         cx.effects.notify(cx.keys.db, key, Event::Expire);

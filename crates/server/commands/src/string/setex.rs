@@ -56,7 +56,7 @@ pub const SETNX: Command = Command {
 fn set_expiring(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
     let (key, number, value) = (args.key()?, args.integer()?, args.bytes()?);
     let at = form.positive(number, cx.now, cx.command.command.spec.name)?;
-    cx.keys.put_string(key, value, Some(at));
+    cx.put_argument(key, value, Some(at));
     cx.effects.changed(cx.keys.db, key, Event::Set);
     cx.effects.notify(cx.keys.db, key, Event::Expire);
     log_expiring(cx, key, value, at);
@@ -68,7 +68,7 @@ fn setnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, value) = (args.key()?, args.bytes()?);
     let absent = cx.keys.peek(key).is_none();
     if absent {
-        cx.keys.put_string(key, value, None);
+        cx.put_argument(key, value, None);
         cx.effects.changed(cx.keys.db, key, Event::Set);
     }
     cx.reply.integer(i64::from(absent));

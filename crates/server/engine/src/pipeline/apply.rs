@@ -11,7 +11,7 @@ use super::call::Call;
 use super::refusal::admissible;
 use super::script_thread::POLL_INTERVAL;
 use super::worker::Worker;
-use super::{PreparedRequest, prepare};
+use super::{PreparedRequest, RequestBatch, prepare};
 use crate::args::{OwnedRequest, Request};
 use crate::command::Scope;
 use crate::connections::session::Session;
@@ -68,6 +68,15 @@ enum ApplyError {
     ErrorReply(String),
 }
 
+impl ApplyError {
+    /// Returns the error of `request` on one line, for INFO and the log.
+    fn describe(&self, request: Request<'_>) -> String {
+        let name = String::from_utf8_lossy(request.argument(0));
+        let shown: String = format!("{name}: {self}").chars().take(SHOWN_BYTES_MAX).collect();
+        shown.replace(char::is_control, " ")
+    }
+}
+
 /// A stream command that accesses no keys.
 enum Native {
     /// The command has been handled.
@@ -109,12 +118,41 @@ impl Worker<'_> {
         if !self.deferred.is_empty() {
             self.serve_deferred();
         }
-        result.unwrap_or_else(|error| {
-            let name = String::from_utf8_lossy(request.0.argument(0)).into_owned();
-            let shown: String = format!("{name}: {error}").chars().take(SHOWN_BYTES_MAX).collect();
-            // INFO shows the text on one line.
-            ApplyResult::Failed(shown.replace(char::is_control, " "))
-        })
+        result.unwrap_or_else(|error| ApplyResult::Failed(error.describe(request.0)))
+    }
+
+    /// Applies [independent](RequestBatch::is_independent) requests on behalf of a thread that has exclusive access, and
+    /// that appends their bytes to the log. This thread must not be inside a request batch.
+    ///
+    /// # Errors
+    /// Returns the reason why a request could not be applied.
+    pub fn apply_independent(
+        &mut self,
+        session: &mut Session,
+        batch: &RequestBatch,
+        input: &[u8],
+    ) -> Result<(), String> {
+        let (keyspace, mut reply) = (&self.node.data().keyspace, Vec::new());
+        self.start_clock();
+        let result = batch.pending.iter().enumerate().try_for_each(|(at, pending)| {
+            batch.prefetch(at, keyspace);
+            let (request, prepared) = (batch.request(pending, input), &pending.prepared);
+            let apply = AssertUnwindSafe(|| {
+                if let Some(command) = prepared.command {
+                    self.begin_timing(command, prepared.next_is_same);
+                }
+                let mut locks = LockSet::wait_for_one(keyspace, prepared.location.shard());
+                let mut call = self.call(session, &mut locks, None, &mut reply);
+                call.apply_one(request, prepared).map(|()| call.finish())
+            });
+            let result = catch_unwind(apply).unwrap_or_else(|_| {
+                self.forget_effects();
+                Err(ApplyError::Panicked)
+            });
+            result.map_err(|error| error.describe(request))
+        });
+        self.end_timing();
+        result
     }
 
     fn prepare(&self, request: Request<'_>) -> PreparedRequest {

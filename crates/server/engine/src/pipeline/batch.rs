@@ -3,21 +3,26 @@
 
 use super::{PreparedRequest, prepare};
 use crate::args::Request;
-use crate::command::CommandTable;
-use keyspace::Keyspace;
+use crate::command::{CommandTable, Scope};
+use crate::keys::KeyLocation;
+use keyspace::{Keyspace, LockSet};
 use resp::request::{Arguments, Limits, Parser, Progress};
+use smallvec::SmallVec;
+use spec::Flag;
 use std::cell::Cell;
 use structures::{Lines, PrefetchStage};
 
 /// The maximum number of requests in a batch.
 const BATCH_MAX: usize = 128;
+/// The number of keys of one request that are prefetched.
+const PREFETCHED_KEYS_MAX: usize = 32;
 /// The argument capacity retained between batches.
 const RANGES_RETAINED_MAX: usize = 16 * 1024;
 /// The capacity retained for inline commands, in bytes.
 const INLINE_BYTES_RETAINED_MAX: usize = 64 * 1024;
 
 /// One request of a batch.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PendingRequest {
     /// The slot of the request's connection.
     pub slot: usize,
@@ -52,6 +57,34 @@ impl PendingRequest {
 #[inline]
 fn prefetch<const N: usize>(all: [Option<Lines>; N]) {
     all.iter().flatten().for_each(|lines| lines.prefetch());
+}
+
+/// Locks the shards of `keys`, and prefetches the entries of the first ones so that their cache misses overlap. Returns
+/// `None` if a shard stays locked by another thread.
+pub(super) fn lock_and_prefetch<'a, 'k>(
+    keyspace: &'a Keyspace,
+    db: u32,
+    keys: impl Iterator<Item = &'k [u8]>,
+) -> Option<LockSet<'a>> {
+    let (mut shards, mut first) = (SmallVec::new(), SmallVec::<[_; PREFETCHED_KEYS_MAX]>::new());
+    for location in keys.map(KeyLocation::of) {
+        shards.push(location.shard());
+        if first.len() < PREFETCHED_KEYS_MAX {
+            keyspace.lines_of(location.shard()).prefetch();
+            first.push(location);
+        }
+    }
+    let mut locks = LockSet::keys(keyspace, &mut shards)?;
+    // The batch has prefetched the first key, and a single other one has nothing to overlap with.
+    if first.len() > 2 {
+        for fetched in [PrefetchStage::Nothing, PrefetchStage::Bucket] {
+            for location in &first {
+                let shard = locks.shard(location.shard())?;
+                prefetch([shard.next_lines(db, location.hash, fetched).map(|(lines, _)| lines)]);
+            }
+        }
+    }
+    Some(locks)
 }
 
 /// The reason why a batch stopped filling.
@@ -145,6 +178,34 @@ impl RequestBatch {
             db,
             fetched,
         });
+    }
+
+    /// Returns whether every request is a short write to one key, so that those of different shards commute.
+    pub fn is_independent(&self) -> bool {
+        self.pending.iter().all(|pending| {
+            let Some(command) = pending.prepared.command else { return false };
+            let flags = &command.flags;
+            let is_short = command.is_one_key && (flags.has(Flag::Fast) || flags.has(Flag::Quick));
+            // The deletion of an expired key is `DEL key`.
+            let has_only_a_key = pending.ranges.1 - pending.ranges.0 == 2;
+            (is_short || has_only_a_key)
+                && pending.prepared.key_index > 0
+                && command.scope == Scope::Keys
+                && flags.has(Flag::Write)
+                && !flags.has(Flag::FollowsLinks)
+                && !pending.is_inline
+        })
+    }
+
+    /// Adds a request of `other`, which must not be an inline command.
+    #[inline]
+    pub fn push_from(&mut self, other: &RequestBatch, pending: &PendingRequest) {
+        let first = self.ranges.len();
+        self.ranges.extend_from_slice(&other.ranges[pending.ranges.0..pending.ranges.1]);
+        if let Some(last) = self.pending.last_mut() {
+            last.prepared.note_next(&pending.prepared);
+        }
+        self.pending.push(PendingRequest { ranges: (first, self.ranges.len()), ..pending.clone() });
     }
 
     /// Adds the complete requests in `input` from `at`, and advances `at` past them. For a single connection, which

@@ -96,6 +96,7 @@ impl Call<'_, '_> {
             keys,
             exclusive: self.exclusive,
             effects: &mut self.worker.effects,
+            large_values: &mut self.worker.large_values,
             reply: Writer::new(self.reply, protocol),
             now,
             command,
@@ -121,7 +122,8 @@ impl Call<'_, '_> {
             _ => false,
         };
         if !(matches!(outcome, Outcome::Blocked) && (keys || self.session.served)) {
-            let reply_bytes = self.reply.len().saturating_sub(start);
+            let shared = self.worker.large_values.reply.as_ref().map_or(0, |text| text.len() + 2);
+            let reply_bytes = self.reply.len().saturating_sub(start) + shared;
             self.worker.account(self.session, command, request, (failed, reply_bytes));
         }
         outcome

@@ -1,6 +1,7 @@
 //! Running one command.
 
 use super::PreparedRequest;
+use super::batch::lock_and_prefetch;
 use super::refusal::{admissible, is_foreign_protocol};
 use super::script_thread::ReservedBy;
 use super::worker::Worker;
@@ -12,7 +13,7 @@ use crate::context::Outcome;
 use crate::data::links::LinkError;
 use crate::error::CommandError;
 use crate::gates::{self, Admission, Verdict};
-use crate::keys::KeyLocation;
+
 use crate::memory::evict::EvictionResult;
 use keyspace::LockSet;
 use resp::reply::Writer;
@@ -163,11 +164,7 @@ impl Worker<'_> {
             if command.is_one_key {
                 LockSet::one(keyspace, prepared.location.shard())
             } else {
-                let keys = command.keys(request);
-                LockSet::keys(
-                    keyspace,
-                    &mut keys.map(|(_, key)| KeyLocation::of(key).shard()).collect(),
-                )
+                lock_and_prefetch(keyspace, session.db, command.keys(request).map(|(_, key)| key))
             }
         } else {
             Some(LockSet::none(keyspace))

@@ -8,6 +8,7 @@ use super::debugger::Debugger;
 use crate::connections::blocking::{DbKey, Waiter};
 use crate::connections::session::Session;
 use crate::effects::Effects;
+use crate::large_values::LargeValues;
 use crate::memory::evict::Evictor;
 use crate::node::Node;
 use crate::scripts::interpreter::Interpreter;
@@ -24,6 +25,8 @@ pub struct Worker<'n> {
     pub(super) node: &'n Node,
     pub(super) reader_slot: ReaderSlot<'n>,
     pub(crate) effects: Effects,
+    /// The large values of the running command.
+    pub large_values: LargeValues,
     /// Waiters that could not be served under the locks of the command that made their key ready.
     pub(super) deferred: VecDeque<(DbKey, Arc<Waiter>)>,
     pub(super) stats: Arc<LoopStats>,
@@ -63,6 +66,7 @@ impl<'n> Worker<'n> {
             node,
             reader_slot: node.data().keyspace.global_lock.reader_slot()?,
             effects,
+            large_values: LargeValues::default(),
             deferred: VecDeque::new(),
             stats: stats(),
             unsent_reply: Vec::new(),
@@ -92,6 +96,12 @@ impl<'n> Worker<'n> {
     #[inline]
     pub fn enter(&mut self) {
         self.reader_slot.enter();
+        self.start_clock();
+    }
+
+    /// Starts the timing of a batch.
+    #[inline]
+    pub(super) fn start_clock(&mut self) {
         self.read_clock();
         self.clock_us = self.read.1;
     }
@@ -176,6 +186,7 @@ impl<'n> Worker<'n> {
     /// Resets the worker after a panic, so that it is inside a request batch with no pending effects.
     pub(super) fn recover(&mut self, session: &mut Session) {
         self.forget_effects();
+        self.large_values.reply = None;
         session.executing = false;
         self.end_script();
         // The panic may have occurred under exclusive access, outside the batch.

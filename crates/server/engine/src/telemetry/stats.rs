@@ -130,6 +130,8 @@ pub struct Stats {
     pub sync_partial_err: AtomicU64,
     /// Replicas whose stream differed from this node's under the same replication ID.
     pub sync_diverged: AtomicU64,
+    /// Commands of the replication stream that were applied on several threads.
+    pub repl_parallel_commands: AtomicU64,
     /// Operations that a cluster would reject, in hundredths. Each adds the configured sample percentage.
     pub cluster_incompatible_percent: AtomicU64,
     pub repl_bytes_in: AtomicU64,
@@ -173,6 +175,7 @@ impl Default for Stats {
             sync_partial_ok: AtomicU64::new(0),
             sync_partial_err: AtomicU64::new(0),
             sync_diverged: AtomicU64::new(0),
+            repl_parallel_commands: AtomicU64::new(0),
             cluster_incompatible_percent: AtomicU64::new(0),
             repl_bytes_in: AtomicU64::new(0),
             repl_bytes_out: AtomicU64::new(0),
@@ -297,6 +300,7 @@ impl Stats {
             &self.sync_partial_ok,
             &self.sync_partial_err,
             &self.sync_diverged,
+            &self.repl_parallel_commands,
             &self.cluster_incompatible_percent,
             &self.repl_bytes_in,
             &self.repl_bytes_out,

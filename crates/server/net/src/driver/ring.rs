@@ -2,7 +2,8 @@
 //!
 //! Receives use the shared [`Buffers`]. The event loop copies the received bytes and returns the buffer to the kernel.
 //! A connection's output buffer is moved into the driver, which owns it until the send completes. Each connection has
-//! at most one send in flight.
+//! at most one send in flight. To avoid copies, a connection that receives large arguments is polled and read directly,
+//! and queued chunks are first written directly.
 //!
 //! An iteration makes one system call, which submits its sends and waits for one more completion than there are sends.
 //! If a send does not complete immediately, that count is too high, so the kernel is allowed to return with fewer
@@ -24,6 +25,7 @@ mod slot_state;
 use super::ready::Ready;
 use super::{Driver, Event, SendCompletion};
 use crate::connection::Connection;
+use crate::output_queue::Chunk;
 use buffers::Buffers;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
@@ -56,7 +58,7 @@ const WAITALL: i32 = 0x100;
 struct PendingSend {
     slot: usize,
     generation: u32,
-    bytes: Vec<u8>,
+    bytes: Chunk,
     done: usize,
 }
 
@@ -143,9 +145,14 @@ impl Ring {
 
     fn arm(&mut self, slot: usize) {
         let Some(state) = self.slots.get_mut(slot).filter(|state| !state.is_armed) else { return };
-        state.is_armed = true;
+        (state.is_armed, state.is_polled) = (true, state.wants_poll);
         let (fd, tag) = (Fd(state.fd), encode_tag(RECEIVE, state.generation, slot));
-        self.push(&opcode::RecvMulti::new(fd, buffers::GROUP).build().user_data(tag));
+        let request = if state.is_polled {
+            opcode::PollAdd::new(fd, POLLIN).build()
+        } else {
+            opcode::RecvMulti::new(fd, buffers::GROUP).build()
+        };
+        self.push(&request.user_data(tag));
     }
 
     fn arm_wake(&mut self) {
@@ -218,6 +225,10 @@ impl Ring {
         state.is_armed &= has_more;
         let reads = state.reads;
         match (usize::try_from(entry.result()), buffer) {
+            (Ok(_), None) if state.is_polled => {
+                let event = Event::Ready { slot, readable: true, writable: false, gone: false };
+                self.events.push_back((event, generation));
+            }
             (Ok(len), Some(buffer)) if len > 0 => {
                 self.events.push_back((Event::Received { slot, buffer, len }, generation));
             }
@@ -324,8 +335,13 @@ impl Driver for Ring {
         loop {
             let (event, generation) = self.events.pop_front()?;
             let Some(slot) = event.slot() else { return Some(event) };
-            // The connection may have been closed in the meantime.
-            if self.slots.get(slot).is_some_and(|state| state.generation == generation) {
+            // The connection may have been closed in the meantime. A direct read must not overtake a receive.
+            let is_valid = |state: &SlotState| {
+                let is_readable = state.is_polled || state.is_encrypted;
+                state.generation == generation
+                    && (is_readable || !matches!(event, Event::Ready { .. }))
+            };
+            if self.slots.get(slot).is_some_and(is_valid) {
                 return Some(event);
             }
             if let Event::Received { buffer, .. } = event {
@@ -384,6 +400,20 @@ impl Driver for Ring {
         Ok(())
     }
 
+    fn choose_reads(&mut self, slot: usize, connection: &mut Connection) {
+        let Some(state) = self.slots.get_mut(slot).filter(|state| !state.is_encrypted) else {
+            return;
+        };
+        connection.reads_directly = connection.has_large_input();
+        if std::mem::replace(&mut state.wants_poll, connection.reads_directly) != state.wants_poll
+            && state.is_armed
+        {
+            // The completion of the canceled request queues the other kind.
+            let tag = encode_tag(RECEIVE, state.generation, slot);
+            self.cancel(tag);
+        }
+    }
+
     fn ignore(&mut self, slot: usize, fd: BorrowedFd<'_>) {
         if self.tls_slot(slot).is_some() {
             return self.epoll.ignore(slot, fd);
@@ -436,13 +466,13 @@ impl Driver for Ring {
             }
         }
         if let Some(at) = self.sent.iter().position(|sent| sent.slot == slot)
-            && let Some(mut sent) = self.sent.remove(at)
+            && let Some(sent) = self.sent.remove(at)
         {
-            sent.bytes.drain(..sent.done);
+            let mut unsent = sent.bytes.get(sent.done..).unwrap_or_default().to_vec();
             while connection.unsent() > connection.in_flight {
-                sent.bytes.append(&mut connection.take_output());
+                unsent.extend_from_slice(&connection.take_output());
             }
-            connection.output = sent.bytes;
+            connection.output = unsent;
         }
         connection.in_flight = 0;
         if let Some(state) = self.slots.get_mut(slot) {
@@ -463,8 +493,12 @@ impl Driver for Ring {
         if state.is_encrypted {
             return connection.write();
         }
-        if state.send.is_some() || connection.unsent() == 0 {
+        if state.send.is_some() {
             return Ok(0);
+        }
+        let written = if connection.queue.len() > 0 { connection.write()? } else { 0 };
+        if connection.unsent() == 0 {
+            return Ok(written);
         }
         let bytes = connection.take_output();
         let (len, generation) = (bytes.len(), state.generation);
@@ -477,7 +511,7 @@ impl Driver for Ring {
         self.sends[at] = Some(PendingSend { slot, generation, bytes, done: 0 });
         self.push_send(at);
         self.queued_sends = self.queued_sends.map(|queued_sends| queued_sends + 1);
-        Ok(len)
+        Ok(written + len)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -8,6 +8,7 @@ use engine::connections::session::{Blocked, ReplyMode};
 use engine::connections::tracking::flag;
 use engine::context::Outcome;
 use engine::gates::CLIENTS;
+use engine::pipeline::{PendingRequest, RequestBatch, Worker};
 use resp::reply::Writer;
 use resp::request::{Limits, Progress};
 use std::sync::atomic::Ordering;
@@ -87,6 +88,7 @@ impl LoopState<'_> {
                         if !input.is_empty() {
                             connection.keeps_input = true;
                             connection.publish(&self.node.connections().clients);
+                            self.driver.choose_reads(slot, connection);
                         }
                         if !connection.interest.0 {
                             // Reading was throttled; the write phase enables it again.
@@ -149,16 +151,14 @@ impl LoopState<'_> {
             if connection.output.capacity() == 0 {
                 connection.output = self.pool.take(crate::connection::READ_BYTES);
             }
-            let Connection { session, output, input, .. } = &mut **connection;
-            let reply_at = output.len();
-            let request = window.request(pending, input);
-            let outcome = self.worker.execute(session, &pending.prepared, request, output);
+            let reply_at = connection.output.len();
+            let outcome = execute(&mut self.worker, connection, &window, pending);
+            let session = &connection.session;
             let caches = session.info.tracks(flag::ON);
             let subscribes = !session.subscriptions.is_empty() || caches;
             if matches!(outcome, Outcome::Parked) {
                 self.hold(pending.slot, Suspension::Parked);
             } else {
-                connection.consumed = pending.end;
                 connection.parse_held = false;
                 self.after(pending.slot, &outcome);
                 if subscribes && self.mailbox().has_mail() {
@@ -243,4 +243,32 @@ impl LoopState<'_> {
             _ => {}
         }
     }
+}
+
+/// Executes a request of `connection`, and consumes it unless it is parked.
+#[inline]
+fn execute(
+    worker: &mut Worker<'_>,
+    connection: &mut Connection,
+    batch: &RequestBatch,
+    pending: &PendingRequest,
+) -> Outcome {
+    let lent = connection.lend_input(pending.end);
+    if lent.is_some() {
+        worker.large_values.request.clone_from(&lent);
+    }
+    let Connection { session, output, input, .. } = connection;
+    let request = batch.request(pending, lent.as_deref().unwrap_or(input));
+    let outcome = worker.execute(session, &pending.prepared, request, output);
+    if !matches!(outcome, Outcome::Parked) {
+        connection.consumed = pending.end;
+    }
+    if let Some(lent) = lent {
+        worker.large_values.request = None;
+        connection.restore_input(lent);
+    }
+    if let Some(contents) = worker.large_values.reply.take() {
+        connection.append_shared(contents);
+    }
+    outcome
 }

@@ -101,6 +101,9 @@ impl LoopState<'_> {
         let timeout_ms = self.node.settings().timeout.get().unsigned_abs() * 1000;
         for slot in 0..self.slots.len() {
             let Some(connection) = self.slots[slot].as_mut() else { continue };
+            if connection.reads_directly {
+                self.driver.choose_reads(slot, connection);
+            }
             connection.tidy(&mut self.pool, self.now);
             connection.publish(&self.node.connections().clients);
             let session = &connection.session;

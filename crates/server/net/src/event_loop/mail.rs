@@ -92,6 +92,7 @@ impl LoopState<'_> {
             return;
         }
         let bytes = if is_resp3 { &push.resp3 } else { &push.resp2 };
+        self.pool.lend_spare(&mut connection.output);
         match &mut self.reply_at {
             Some((of, at))
                 if *of == slot

@@ -245,3 +245,64 @@ fn a_replica_counts_each_command_of_a_burst() {
         stats.contains("cmdstat_set:calls=930,") && stats.contains("cmdstat_incr:calls=70,")
     });
 }
+
+/// Appends writes to the primary's stream while the replica cannot apply them, so that it falls behind.
+fn burst(primary: &Server, replica: &Server, write: impl Fn(&mut Client<'_>, u64)) {
+    let _exclusive = replica.node.data().keyspace.global_lock.exclusive();
+    let mut client = primary.client();
+    (0..12_000).for_each(|number| write(&mut client, number));
+}
+
+fn parallel_commands(server: &Server) -> u64 {
+    server.node.telemetry().stats.repl_parallel_commands.load(Ordering::Relaxed)
+}
+
+#[test]
+fn a_replica_that_is_behind_applies_in_parallel_and_shows_only_prefixes_of_the_stream() {
+    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    replica.follow(Some(primary.port));
+    until("the link is up", || replica.is_linked());
+    let padding = "p".repeat(60);
+    until("a burst is applied in parallel", || {
+        burst(&primary, &replica, |client, number| {
+            client.run(&match (number % 4, number % 1_500) {
+                (0, _) => "INCR first".to_owned(),
+                (1, _) => "INCR second".to_owned(),
+                (_, 3) => format!("RENAME log{} renamed", number % 50),
+                (2, _) => format!("SET log{} {number}{padding}", number % 50 + 1),
+                _ if number % 3 == 0 => format!("DEL key{}", number % 97),
+                _ => format!("APPEND key{} {number}{padding}", number % 97),
+            });
+        });
+        until("the replica has caught up", || {
+            let reply = replica.client().run("MGET first second");
+            let counts: Vec<u64> = reply.lines().filter_map(|line| line.parse().ok()).collect();
+            assert!(
+                counts.len() < 2 || (counts[1]..=counts[1] + 1).contains(&counts[0]),
+                "{reply}"
+            );
+            replica.has_all_of(&primary)
+        });
+        parallel_commands(&replica) > 0
+    });
+    check_equal(&primary, &replica);
+    assert_eq!(primary.syncs().0, 1);
+}
+
+#[test]
+fn a_command_that_fails_on_an_apply_thread_causes_a_full_sync() {
+    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    replica.follow(Some(primary.port));
+    until("the link is up", || replica.is_linked());
+    replica.node.settings().replica_read_only.set(false);
+    replica.node.refresh();
+    replica.client().check("SET counter text", "+OK\r\n");
+    burst(&primary, &replica, |client, number| {
+        let name =
+            if number == 9_000 { "INCRBY counter".into() } else { format!("SET key{number}") };
+        let padding = if number == 9_000 { 0 } else { 100 };
+        client.run(&format!("{name} {number:0padding$}"));
+    });
+    until("a full sync", || primary.syncs().0 == 2 && replica.is_linked());
+    check_equal(&primary, &replica);
+}

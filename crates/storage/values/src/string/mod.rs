@@ -5,6 +5,7 @@
 //!
 //! Source: Redis documentation of each command; behavior observed with Redis 7.0.15.
 
+mod buffer;
 pub mod digest;
 pub mod double;
 pub mod float;
@@ -14,6 +15,7 @@ mod long_double;
 pub mod range;
 pub mod raw;
 
+pub use buffer::{SHARED_BYTES_MIN, SharedBytes};
 pub use digest::{DIGEST_DIGITS, digest};
 pub use double::{parse_double, read_double};
 pub use float::increment_float;

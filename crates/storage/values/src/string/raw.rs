@@ -4,6 +4,7 @@
 //! string. A writer first saves the chunks that it is about to modify, so a change copies a few kilobytes at most once
 //! per chunk and scan, regardless of the length of the string.
 
+use super::buffer::{Buffer, SharedBytes};
 use crate::fragment::{
     CHUNK_BYTES, CollectionHeader, Fragment, FragmentSinks, Fragmented, Position, STEP_BYTES,
 };
@@ -17,7 +18,7 @@ use structures::Mover;
 #[derive(Debug)]
 pub enum RawString {
     /// No scan is saving the string, and it has no journal.
-    Plain(Vec<u8>),
+    Plain(Buffer),
     /// A scan is saving the string or its journal is recording, or that was recently the case.
     Chunked(Box<Chunked>),
 }
@@ -25,7 +26,7 @@ pub enum RawString {
 /// A string with its attached sinks and the epochs of its chunks.
 #[derive(Debug, Default)]
 pub struct Chunked {
-    bytes: Vec<u8>,
+    bytes: Buffer,
     sinks: FragmentSinks,
     /// The epoch of each chunk. Chunks that were appended later have no epoch yet and are newer than every sink.
     epochs: Vec<u32>,
@@ -55,8 +56,22 @@ impl RawString {
             }
         }
         match self {
+            RawString::Plain(bytes) => bytes.make_mut(),
+            RawString::Chunked(chunked) => chunked.bytes.make_mut(),
+        }
+    }
+
+    /// Returns the bytes if they are reference-counted.
+    #[inline]
+    pub fn shared(&self) -> Option<&SharedBytes> {
+        if let Buffer::Shared(shared) = self.buffer() { Some(shared) } else { None }
+    }
+
+    #[inline]
+    fn buffer(&self) -> &Buffer {
+        match self {
             RawString::Plain(bytes) => bytes,
-            RawString::Chunked(chunked) => &mut chunked.bytes,
+            RawString::Chunked(chunked) => &chunked.bytes,
         }
     }
 
@@ -152,8 +167,9 @@ impl Journaled for RawString {
         let RawString::Chunked(chunked) = self else { return };
         // Scans have already received every chunk that changed.
         for PreviousBytes { len, start, bytes } in chunked.journal.unwind() {
-            chunked.bytes.resize(len, 0);
-            if let Some(target) = chunked.bytes.get_mut(start..start + bytes.len()) {
+            let string = chunked.bytes.make_mut();
+            string.resize(len, 0);
+            if let Some(target) = string.get_mut(start..start + bytes.len()) {
                 target.copy_from_slice(&bytes);
             }
         }
@@ -218,13 +234,17 @@ impl Value for RawString {
     }
 
     fn relocate(&mut self, _: u128, _: usize, mover: &mut Mover) -> u128 {
-        match self {
-            RawString::Plain(bytes) => mover.vec(bytes),
+        let buffer = match self {
+            RawString::Plain(bytes) => bytes,
             RawString::Chunked(chunked) => {
                 mover.boxed(chunked);
-                mover.vec(&mut chunked.bytes);
                 mover.vec(&mut chunked.epochs);
+                &mut chunked.bytes
             }
+        };
+        // A shared string has whole pages to itself, so it causes no fragmentation.
+        if let Buffer::Owned(bytes) = buffer {
+            mover.vec(bytes);
         }
         0
     }
@@ -245,25 +265,28 @@ impl Drop for Chunked {
 
 impl From<Vec<u8>> for RawString {
     fn from(bytes: Vec<u8>) -> RawString {
-        RawString::Plain(bytes)
+        RawString::Plain(bytes.into())
+    }
+}
+
+impl From<SharedBytes> for RawString {
+    fn from(bytes: SharedBytes) -> RawString {
+        RawString::Plain(Buffer::Shared(bytes))
     }
 }
 
 impl Deref for RawString {
-    type Target = Vec<u8>;
+    type Target = [u8];
 
     #[inline]
-    fn deref(&self) -> &Vec<u8> {
-        match self {
-            RawString::Plain(bytes) => bytes,
-            RawString::Chunked(chunked) => &chunked.bytes,
-        }
+    fn deref(&self) -> &[u8] {
+        self.buffer()
     }
 }
 
 impl Clone for RawString {
     fn clone(&self) -> RawString {
-        RawString::Plain(Vec::clone(self))
+        self.to_vec().into()
     }
 }
 

@@ -39,6 +39,10 @@ pub(super) const FIELDS: &[Field] = &[
     Always("sync_full", |info| count(&info.node.telemetry().stats.sync_full)),
     Always("sync_partial_ok", |info| count(&info.node.telemetry().stats.sync_partial_ok)),
     Always("sync_partial_err", |info| count(&info.node.telemetry().stats.sync_partial_err)),
+    When("repl_parallel_commands", |info| {
+        let count = info.node.telemetry().stats.repl_parallel_commands.load(Ordering::Relaxed);
+        (count > 0).then(|| count.to_string())
+    }),
     // A Redoubt-specific alarm.
     When("sync_diverged", |info| {
         let diverged = info.node.telemetry().stats.sync_diverged.load(Ordering::Relaxed);

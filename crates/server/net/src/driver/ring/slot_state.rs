@@ -33,6 +33,10 @@ pub(super) struct SlotState {
     pub(super) reads: bool,
     /// Whether a receive or poll is pending.
     pub(super) is_armed: bool,
+    /// Whether the next request is a poll, after which the event loop reads the socket, instead of a receive.
+    pub(super) wants_poll: bool,
+    /// Whether the last request was a poll.
+    pub(super) is_polled: bool,
     /// The index of the send in flight.
     pub(super) send: Option<usize>,
     /// Whether the connection is being released, so that a partial send must not continue.
