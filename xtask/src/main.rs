@@ -83,6 +83,8 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
                                  runs Redoubt and Redis alternately on one core and measures the CPU time
                                  per GET and SET, or one of:
     --broad [--only NAME,...]    every command group, scripts and BullMQ, next to Redis 8.8 and Valkey 9.1
+    --growth [--only NAME]       the time of every command at two data sizes
+    --cores                      the serial share of a write, and a replica's apply rate
     --commands                   commands of the other data types
     --scripts                    scripts
     --drivers                    epoll and io_uring

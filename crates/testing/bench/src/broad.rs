@@ -5,7 +5,7 @@
 
 mod cases;
 mod driver;
-mod notation;
+pub(crate) mod notation;
 
 use self::cases::{Case, Traffic};
 use self::driver::Driver;

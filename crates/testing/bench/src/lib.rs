@@ -12,9 +12,11 @@
 mod broad;
 mod client_latency;
 mod comparisons;
+mod cores;
 mod document;
 mod failovers;
 mod generator;
+mod growth;
 mod handshakes;
 mod idle;
 mod instructions;
@@ -38,6 +40,7 @@ mod workload;
 use harness::arguments::Arguments;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::program::{Kind, Program};
+use harness::setup::peers::Peer;
 use harness::verdicts::Verdicts;
 use harness::{run, workspace};
 use std::fs;
@@ -97,9 +100,11 @@ struct Benchmark {
 }
 
 /// All benchmarks. The first is the default.
-const BENCHMARKS: [Benchmark; 22] = [
+const BENCHMARKS: [Benchmark; 24] = [
     Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
     Benchmark { name: "broad", keys: 100_000, run: broad::measure },
+    Benchmark { name: "growth", keys: 5_000, run: growth::measure },
+    Benchmark { name: "cores", keys: 1_000_000, run: cores::measure },
     Benchmark { name: "commands", keys: 1_000_000, run: comparisons::commands },
     Benchmark { name: "scripts", keys: 1_000_000, run: comparisons::scripts },
     Benchmark { name: "long-script", keys: 0, run: long_script::measure },
@@ -150,8 +155,13 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let redoubt = Program::chosen(path.as_deref(), &kind)?;
     let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
-    if !matches!(measure.name, "broad" | "search") {
-        programs.push(("Redis 7.0.15".to_owned(), Program::redis()?));
+    match measure.name {
+        "broad" | "cores" | "growth" | "search" => {}
+        "memory" => {
+            programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?));
+            programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
+        }
+        _ => programs.push(("Redis 7.0.15".to_owned(), Program::redis()?)),
     }
     if let Some(path) = against {
         programs.push((path.clone(), Program::at(Kind::Redis, Path::new(&path))?));
@@ -173,6 +183,7 @@ fn plan(arguments: &mut Arguments, measure: &Benchmark) -> Outcome<Plan> {
     let (rounds, window_ms) = match (measure.name, quick) {
         ("broad", true) => (3, 100),
         ("broad", false) => (5, 200),
+        ("cores" | "growth", _) => (3, 500),
         ("search", true) => (1, 1000),
         ("search", false) => (5, 2000),
         (_, true) => (5, 400),

@@ -194,11 +194,23 @@ impl Server {
     /// # Errors
     /// Returns an error if the kernel has no scheduler statistics or the server has exited.
     pub fn cpu_ns(&mut self) -> Outcome<u64> {
+        self.thread_cpu_ns("")
+    }
+
+    /// Like [`Server::cpu_ns`], for the threads whose names start with `prefix`.
+    ///
+    /// # Errors
+    /// See [`Server::cpu_ns`].
+    pub fn thread_cpu_ns(&mut self, prefix: &str) -> Outcome<u64> {
         let id = self.node.process().map(|process| process.id());
         let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
         let mut sum = 0;
         for task in fs::read_dir(format!("/proc/{id}/task"))? {
-            let text = fs::read_to_string(task?.path().join("schedstat"))?;
+            let task = task?.path();
+            if !prefix.is_empty() && !fs::read_to_string(task.join("comm"))?.starts_with(prefix) {
+                continue;
+            }
+            let text = fs::read_to_string(task.join("schedstat"))?;
             let ran = text.split_whitespace().next().unwrap_or_default();
             sum += ran.parse::<u64>().during(|| "schedstat".to_owned())?;
         }

@@ -15,7 +15,8 @@ pub(super) fn templates(line: &str, sha: &str) -> Vec<Template> {
     requests.map(|request| Template::new(&expand(&request.replace("{sha}", sha)))).collect()
 }
 
-fn expand(request: &str) -> String {
+/// Expands the repetitions and sizes of one request.
+pub(crate) fn expand(request: &str) -> String {
     let bracketed = |open: &str, separator: char, close: char| {
         let (before, rest) = request.split_once(open)?;
         let (count, rest) = rest.split_once(separator)?;
