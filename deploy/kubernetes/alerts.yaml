@@ -99,6 +99,26 @@ spec:
             severity: critical
           annotations:
             summary: "Node {{ $labels.instance }} reports that the cluster is down"
+        - alert: RedisRegionLinkDown
+          expr: redis_standby_link_up == 0 or redis_region_peer_link_up == 0
+          for: 2m
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ $labels.instance }} is not replicating with another region"
+        - alert: RedisRegionLagHigh
+          expr: redis_standby_lag_seconds > 10 or redis_region_peer_lag_seconds > 10
+          for: 2m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Replication between {{ $labels.instance }} and another region lags by {{ $value | humanizeDuration }}"
+        - alert: RedisRegionFenced
+          expr: redis_standby_fenced == 1
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ $labels.instance }} rejects writes because another region was promoted"
         - alert: RedisNotSaved
           expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
           for: 1m

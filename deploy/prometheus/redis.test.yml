@@ -216,3 +216,21 @@ tests:
       - eval_time: 10m
         alertname: RedisBackupUnverified
         exp_alerts: []
+  - name: "links between regions"
+    interval: 1m
+    input_series:
+      - { series: 'redis_standby_link_up{instance="a"}', values: '1x5' }
+      - { series: 'redis_standby_lag_seconds{instance="a"}', values: '0.3x5' }
+      - { series: 'redis_region_peer_link_up{instance="b",peer="paris"}', values: '0x5' }
+      - { series: 'redis_region_peer_lag_seconds{instance="b",peer="paris"}', values: '60x5' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RedisRegionLinkDown
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: b, peer: paris }
+            exp_annotations: { summary: "b is not replicating with another region" }
+      - eval_time: 3m
+        alertname: RedisRegionLagHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, peer: paris }
+            exp_annotations: { summary: "Replication between b and another region lags by 1m 0s" }

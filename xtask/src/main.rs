@@ -48,6 +48,9 @@ cargo xtask drill --partitions [--sample N] [--program PATH] [--kind redoubt|sto
 cargo xtask workers [--switchovers 20] [--program PATH]
                                  Celery, RQ and BullMQ workers run through switchovers and a rolling
                                  restart: none may exit, and no job may be lost
+cargo xtask regions [--rounds 20] [--only PREFIX] [--program PATH]
+                                 replication between regions with 40 ms of latency: lag, switchovers,
+                                 failovers and promotions
 cargo xtask crash [--cycles 30] [--seed 1] [--program PATH] [--kind redoubt|stock]
                                  kill -9 under 50 clients with appendfsync always: no write may
                                  be lost
@@ -162,6 +165,7 @@ fn perform(task: &str, mut arguments: Arguments, argv: &[String]) -> Outcome {
         "drill" => drill::task(arguments),
         "linearizability" => linearizability::task(arguments),
         "manual" => manual::task(arguments),
+        "regions" => blackbox::regions::task(arguments),
         "workers" => workers::task(arguments),
         "interop" => interop::task(arguments),
         "kubernetes" => kubernetes::task(arguments),

@@ -62,6 +62,7 @@ pub const LONG: &[Suite] = &[
     suite("switchovers", "drill --handovers 400 --program SERVER"),
     suite("workers", "workers --program SERVER"),
     suite("partitions", "drill --partitions --program SERVER"),
+    suite("regions-passive", "regions --only passive --program SERVER"),
     suite("backups-directory", "backups --store directory --cycles 40 --program SERVER"),
     suite("backups-s3", "backups --store s3 --cycles 30 --program SERVER"),
     suite("backups-azure", "backups --store azure --cycles 30 --program SERVER"),
@@ -98,6 +99,7 @@ pub const LONG: &[Suite] = &[
         "kubernetes-backups",
         "kubernetes --program SERVER --only backup,backup-s3,backup-cluster,other-site,bootstrap-node",
     ),
+    suite("kubernetes-regions", "kubernetes --program SERVER --only standby-group,standby-cluster"),
     suite("kubernetes-scale", "kubernetes --program SERVER --only many-deployments"),
 ];
 

@@ -9,7 +9,7 @@ mod definition;
 mod documents;
 mod usage;
 
-use admin::{doctor, drill, plan, up};
+use admin::{doctor, drill, plan, region, up};
 use base::output::{print_error, print_output};
 use persist::check;
 use server::title;
@@ -34,6 +34,7 @@ enum Role {
     Drill,
     Doctor,
     Plan,
+    Region,
     Backup,
     Exporter,
     Operator,
@@ -68,6 +69,7 @@ fn role_of(name: &str, first: Option<&str>) -> (Role, usize) {
         Some("drill") => Role::Drill,
         Some("doctor") => Role::Doctor,
         Some("plan") => Role::Plan,
+        Some("region") => Role::Region,
         Some("backup") => Role::Backup,
         Some("exporter") => Role::Exporter,
         Some("operator" | "instance" | "kubectl") => Role::Operator,
@@ -125,6 +127,7 @@ fn main() -> ExitCode {
         Role::Drill => drill::run(&name, &rest),
         Role::Doctor => doctor::run(&name, &rest),
         Role::Plan => plan::run(&name, &rest),
+        Role::Region => region::run(&name, &rest),
         Role::Backup => backup::run(&name, &rest),
         Role::Exporter => exporter::run(&name, &rest),
         Role::Operator => print_error(&companion::become_operator(&arguments[1..])),

@@ -78,6 +78,69 @@
                 "default": {},
                 "description": "The desired state of the group. An empty spec gives a primary and two replicas with a generated password and no volumes.",
                 "properties": {
+                  "activeActive": {
+                    "description": "Makes the group one of several regions that all accept writes.",
+                    "properties": {
+                      "password": {
+                        "description": "The password of the default user in the other regions. The default is this group's password.",
+                        "properties": {
+                          "key": {
+                            "description": "The key in the secret.",
+                            "type": "string"
+                          },
+                          "secret": {
+                            "description": "The name of a secret in this namespace.",
+                            "type": "string"
+                          }
+                        },
+                        "required": [
+                          "secret"
+                        ],
+                        "type": "object"
+                      },
+                      "peers": {
+                        "description": "The other regions.",
+                        "items": {
+                          "description": "Another region of an active-active deployment.",
+                          "properties": {
+                            "addresses": {
+                              "description": "Services or servers of the region, as HOST:PORT.",
+                              "items": {
+                                "pattern": "^[^/ ]+:[0-9]+$",
+                                "type": "string"
+                              },
+                              "maxItems": 32,
+                              "minItems": 1,
+                              "type": "array"
+                            },
+                            "name": {
+                              "description": "The name of the region.",
+                              "pattern": "^[A-Za-z0-9._-]+$",
+                              "type": "string"
+                            }
+                          },
+                          "required": [
+                            "name",
+                            "addresses"
+                          ],
+                          "type": "object"
+                        },
+                        "maxItems": 4,
+                        "type": "array"
+                      },
+                      "region": {
+                        "description": "The name of this region. It must be unique, and cannot be changed.",
+                        "maxLength": 64,
+                        "pattern": "^[A-Za-z0-9._-]+$",
+                        "type": "string"
+                      }
+                    },
+                    "required": [
+                      "region",
+                      "peers"
+                    ],
+                    "type": "object"
+                  },
                   "affinity": {
                     "description": "The affinity of the pods. By default, the servers of a shard prefer different nodes and zones.",
                     "type": "object",
@@ -339,6 +402,10 @@
                         "minItems": 1,
                         "type": "array"
                       },
+                      "discard": {
+                        "description": "With `standby`, replaces data that the source does not have, after saving a snapshot. Remove it after the sync.",
+                        "type": "boolean"
+                      },
                       "masterName": {
                         "description": "The name of the other group in its sentinels. Required if they monitor several groups.",
                         "type": "string"
@@ -359,6 +426,10 @@
                           "secret"
                         ],
                         "type": "object"
+                      },
+                      "standby": {
+                        "description": "Makes the group a passive region with its own failover, which supports switchover and failback. The source must be Redoubt, and `addresses` must list servers. The default is true with shards, and false otherwise.",
+                        "type": "boolean"
                       }
                     },
                     "required": [
@@ -671,16 +742,28 @@
                 "rule": "!has(self.spec.shards) || self.spec.shards != 2"
               },
               {
-                "message": "replicaOf is not supported for a group with shards",
-                "rule": "!has(self.spec.shards) || self.spec.shards < 2 || !has(self.spec.replicaOf)"
+                "message": "replicaOf needs standby in a group with shards",
+                "rule": "!has(self.spec.shards) || self.spec.shards < 2 || !has(self.spec.replicaOf) || !has(self.spec.replicaOf.standby) || self.spec.replicaOf.standby"
               },
               {
                 "message": "replicaOf and restore are mutually exclusive",
                 "rule": "!(has(self.spec.replicaOf) && has(self.spec.restore))"
               },
               {
-                "message": "replicaOf cannot be added to an existing group; create a new group",
-                "rule": "!has(self.spec.replicaOf) || has(oldSelf.spec.replicaOf)"
+                "message": "replicaOf cannot be added to an existing group without standby: true",
+                "rule": "!has(self.spec.replicaOf) || has(oldSelf.spec.replicaOf) || (has(self.spec.shards) && self.spec.shards > 1) || (has(self.spec.replicaOf.standby) && self.spec.replicaOf.standby)"
+              },
+              {
+                "message": "replicaOf.standby cannot be changed",
+                "rule": "!has(self.spec.replicaOf) || !has(oldSelf.spec.replicaOf) || (has(self.spec.shards) && self.spec.shards > 1) || (has(self.spec.replicaOf.standby) && self.spec.replicaOf.standby) == (has(oldSelf.spec.replicaOf.standby) && oldSelf.spec.replicaOf.standby)"
+              },
+              {
+                "message": "replicaOf and activeActive are mutually exclusive",
+                "rule": "!(has(self.spec.replicaOf) && has(self.spec.activeActive))"
+              },
+              {
+                "message": "activeActive.region cannot be changed",
+                "rule": "!has(self.spec.activeActive) || !has(oldSelf.spec.activeActive) || self.spec.activeActive.region == oldSelf.spec.activeActive.region"
               },
               {
                 "message": "restore cannot be added to an existing group; create a new group",

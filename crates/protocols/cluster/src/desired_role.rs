@@ -39,18 +39,19 @@ impl Cluster {
             let is_known = |id: &NodeId| self.moved.is_none_or(|moved| moved.id != *id);
             let primary = self.myself.primary().filter(is_known);
             let primary = primary.and_then(|id| self.peers.get(&id));
-            let at = |primary: &Node| {
-                let (plain, encrypted) = self.ports(primary);
-                let (wanted, other) = if self.settings.replication_uses_tls {
-                    (encrypted, plain)
-                } else {
-                    (plain, encrypted)
-                };
-                let port = if wanted == 0 { other } else { wanted };
-                HostPort::new(primary.address.ip.clone(), port)
-            };
-            primary.map_or_else(|| HostPort::new("", 0), at)
+            primary.map_or_else(|| HostPort::new("", 0), |node| self.replication_address(node))
         })
+    }
+
+    /// Returns the address at which replicas connect to `node`.
+    pub(crate) fn replication_address(&self, node: &Node) -> HostPort {
+        let (plain, encrypted) = self.ports(node);
+        let (wanted, other) = if self.settings.replication_uses_tls {
+            (encrypted, plain)
+        } else {
+            (plain, encrypted)
+        };
+        HostPort::new(node.address.ip.clone(), if wanted == 0 { other } else { wanted })
     }
 
     /// Returns the address of the server that owns `slot`, which may be this node.

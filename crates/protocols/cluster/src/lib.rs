@@ -36,6 +36,7 @@ mod routes;
 mod secret;
 mod settings;
 mod slots;
+mod standby;
 mod successor;
 #[cfg(test)]
 mod tests;
@@ -58,4 +59,5 @@ pub use routes::{
 pub use secret::InternalSecret;
 pub use settings::{Announced, EndpointKind, Facts, KeyCounts, Settings};
 pub use slots::{SLOTS, SlotSet};
+pub use standby::ShardView;
 pub use transfers::{MigrationStop, MigrationTask, Phase, StagedKeyWork};

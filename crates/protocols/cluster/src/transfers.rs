@@ -426,7 +426,7 @@ impl Cluster {
     }
 
     /// Assigns slots to this node, regardless of their current owner.
-    fn claim(&mut self, slots: &SlotSet) {
+    pub(crate) fn claim(&mut self, slots: &SlotSet) {
         for node in self.nodes_mut() {
             node.slots = node.slots.without(slots);
         }
@@ -451,6 +451,11 @@ impl Cluster {
         if self.transfers.grants.len() > GRANTS_MAX {
             self.transfers.grants.pop_front();
         }
+    }
+
+    /// Drops the recorded grants, whose epochs may be those of another region.
+    pub(crate) fn forget_grants(&mut self) {
+        self.transfers.grants.clear();
     }
 
     /// Reconciles slots and keys after this node was promoted or started as a primary. `found` are the slots with keys

@@ -15,6 +15,7 @@
 
 mod encode;
 pub mod failover;
+mod frames;
 pub mod history;
 pub mod identity;
 mod line;
@@ -24,6 +25,7 @@ mod snapshot;
 mod stream_checksum;
 
 pub use failover::Failover;
+pub use frames::FrameEncoder;
 pub use history::{Decision, FullReason, History, Request, Window};
 pub use identity::{Identity, PeerIdentity};
 pub use line::LINE_BYTES_MAX;

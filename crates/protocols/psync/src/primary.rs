@@ -217,6 +217,8 @@ struct ReplicaInfo {
     version: Option<u64>,
     /// The replica requested a snapshot that Redis can load, regardless of its own version.
     needs_redis_rdb: bool,
+    /// The replica is a standby primary in another region.
+    is_standby: bool,
     peer: PeerIdentity,
 }
 

@@ -43,6 +43,7 @@ pub use status::{LinkState, LinkStatus};
 
 use crate::encode::command;
 use crate::failover::ABSENCE_MAX;
+use crate::frames::FrameDecoder;
 use crate::identity::{Identity, PeerIdentity};
 use crate::line::LineBuffer;
 use crate::snapshot::Decoder;
@@ -78,6 +79,17 @@ pub const PENDING_BYTES_MAX: usize = 16 << 20;
 /// The default of [`ReplicaSettings::buffer_bytes_max`], equal to the Redis limit on a replica's output buffer.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 
+/// The position of a replica in active-passive replication.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RegionRole {
+    /// The replica belongs to a region that accepts writes.
+    Active,
+    /// The replica belongs to a passive region, in which a promotion starts no epoch.
+    Passive,
+    /// The replica is a standby primary: its primary is in another region.
+    Standby,
+}
+
 /// The replication settings of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaSettings {
@@ -85,6 +97,8 @@ pub struct ReplicaSettings {
     pub listening_port: u16,
     /// Requests a snapshot that Redis can load from a Redoubt primary. A replica with an `identity` gets one anyway.
     pub needs_redis_rdb: bool,
+    /// The position of the node among regions.
+    pub region: RegionRole,
     /// `replica-announce-ip`.
     pub announce_ip: Option<String>,
     /// `masteruser`.
@@ -106,6 +120,7 @@ impl Default for ReplicaSettings {
         ReplicaSettings {
             listening_port: 6379,
             needs_redis_rdb: false,
+            region: RegionRole::Active,
             announce_ip: None,
             user: None,
             password: None,
@@ -197,6 +212,8 @@ pub struct Replica {
     main_channel: Option<MainChannel>,
     /// Buffered stream bytes that are not yet counted in `received`.
     pending: PendingStream,
+    /// Present if the stream of the current connection is compressed.
+    frames: Option<FrameDecoder>,
     /// The offset up to which the local append-only file is durable, if there is one.
     durable: Option<Offset>,
     /// The offset at the primary's last GETACK, until it has been reported as durable.
@@ -232,6 +249,7 @@ impl Replica {
             checksums: Vec::new(),
             main_channel: None,
             pending: PendingStream::default(),
+            frames: None,
             durable: None,
             pending_fack: None,
             holds_data: false,
@@ -500,12 +518,17 @@ impl Replica {
             State::Loading { .. } if self.pending.bytes() + input.len() > PENDING_BYTES_MAX => {
                 Err(Fault::PendingOverflow)
             }
-            State::Online { .. } if self.pending.is_empty() => {
-                let bytes = std::mem::take(input).to_vec();
-                self.take_stream(bytes)
-            }
             State::Loading { .. } | State::Online { .. } => {
-                self.pending.push(std::mem::take(input));
+                let input = std::mem::take(input);
+                let bytes = match &mut self.frames {
+                    Some(frames) => frames.decode(input),
+                    None => Some(input.to_vec()),
+                };
+                let bytes = bytes.ok_or_else(|| Fault::Protocol("an invalid frame".to_owned()))?;
+                if self.is_link_up() && self.pending.is_empty() {
+                    return self.take_stream(bytes);
+                }
+                self.pending.push(&bytes);
                 Ok(())
             }
             _ => {

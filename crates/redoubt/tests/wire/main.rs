@@ -45,6 +45,7 @@ mod scripts;
 mod search;
 mod server;
 mod settings;
+mod standby;
 mod starts;
 mod stops;
 mod supervised;

@@ -53,6 +53,7 @@ const LEFT_OUT: &[&str] = &[
     "save",
     "shutdown",
     "slaveof",
+    "standby",
     "sync",
 ];
 

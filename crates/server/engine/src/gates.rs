@@ -131,8 +131,8 @@ fn redirect_to_primary(case: &Admission<'_>) -> Result<(), CommandError> {
     let mut queued = queued.flat_map(|queue| &queue.requests).map(OwnedRequest::request);
     let is_redirected = is_for_primary(command)
         || queued.any(|request| node.table().resolve(request).is_some_and(is_for_primary));
-    match &node.role().replication.state().primary {
-        Some(primary) if is_redirected => Err(CommandError::ToPrimary(primary.clone())),
+    match node.role().replication.state().local_primary() {
+        Some(primary) if is_redirected => Err(CommandError::ToPrimary(primary)),
         _ => Ok(()),
     }
 }

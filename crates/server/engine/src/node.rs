@@ -384,12 +384,15 @@ impl Node {
         let failed = self.data.failure.has_failed() && !replica && is_decided;
         set(gates::FAILED, failed);
         set(gates::RESIGNED, failed && self.data.failure.has_resigned());
-        set(gates::READ_ONLY, replica && is_decided && settings.replica_read_only.get());
+        let is_standby = self.role.replication.is_standby();
+        let is_read_only = is_standby || settings.replica_read_only.get();
+        set(gates::READ_ONLY, replica && is_decided && is_read_only);
         let now = base::clock::monotonic();
         let forwards = settings.replica_forward.get() || self.role.pause.is_settling(now);
         let redirects = forwards || self.role.replication.redirects_clients();
-        set(gates::REDIRECT, replica && is_decided && redirects);
-        let stale = replica && !self.role.replication.is_link_up();
+        set(gates::REDIRECT, replica && !is_standby && is_decided && redirects);
+        // Sentinels would replace a standby primary whose PING fails.
+        let stale = replica && !is_standby && !self.role.replication.is_link_up();
         set(gates::STALE, stale && !settings.replica_serve_stale_data.get());
         set(gates::FENCED, !replica && self.role.fence.extent(now).is_some());
         set(gates::BUSY, self.scripts.long_scripts.is_late() && settings.busy_reply_to_all.get());

@@ -4,8 +4,10 @@ pub mod barrier;
 pub mod change;
 pub mod failover;
 pub mod fence;
+pub mod passive;
 pub mod pause;
 pub mod replication;
+pub mod standby;
 
 use barrier::Barrier;
 use base::{Offset, RunId};
@@ -30,6 +32,8 @@ pub struct Role {
     pub barrier: Barrier,
     /// Pauses for `CLIENT PAUSE`, shutdown and switchover.
     pub pause: Pause,
+    /// Active-passive replication between regions.
+    pub standby: self::standby::Standby,
 }
 
 impl Role {
@@ -42,6 +46,7 @@ impl Role {
             fence,
             barrier: Barrier::default(),
             pause: Pause::default(),
+            standby: self::standby::Standby::default(),
         }
     }
 

@@ -4,8 +4,10 @@
 mod cluster;
 mod process;
 mod replication;
+mod standby;
 
 pub use self::cluster::ClusterService;
+pub use self::standby::StandbyService;
 pub use process::{
     DataFiles, DataLock, DirectoryInUse, ProcessService, SettingRefused, ShutdownRequest,
 };
@@ -21,6 +23,7 @@ pub struct Services {
     replication: OnceLock<Arc<dyn ReplicationService>>,
     cluster: OnceLock<Arc<dyn ClusterService>>,
     process: OnceLock<Box<dyn ProcessService>>,
+    standby: OnceLock<Box<dyn StandbyService>>,
 }
 
 impl fmt::Debug for Services {
@@ -44,6 +47,16 @@ impl Services {
     /// Returns the services of the process.
     pub fn process(&self) -> Option<&dyn ProcessService> {
         self.process.get().map(Box::as_ref)
+    }
+
+    /// Returns the driver of active-passive replication.
+    pub fn standby(&self) -> Option<&dyn StandbyService> {
+        self.standby.get().map(Box::as_ref)
+    }
+
+    /// Sets the driver of active-passive replication.
+    pub fn set_standby(&self, service: Box<dyn StandbyService>) {
+        let _first_wins = self.standby.set(service);
     }
 
     /// Sets the replication driver.

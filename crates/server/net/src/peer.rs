@@ -71,9 +71,18 @@ pub struct Login {
 impl Login {
     /// Returns the credentials of `node`, or `None` if it has no password.
     pub fn of(node: &Node) -> Option<Login> {
+        Login::from_settings(&node.settings().masteruser, &node.settings().masterauth)
+    }
+
+    /// Returns the credentials of `node` for servers of other regions.
+    pub fn of_region(node: &Node) -> Option<Login> {
+        Login::from_settings(&node.settings().region_user, &node.settings().region_auth)
+            .or_else(|| Login::of(node))
+    }
+
+    fn from_settings(user: &conf::Text, password: &conf::Text) -> Option<Login> {
         let text = |text: &conf::Text| Some(text.get().to_vec()).filter(|text| !text.is_empty());
-        let settings = node.settings();
-        Some(Login { user: text(&settings.masteruser), password: text(&settings.masterauth)? })
+        Some(Login { user: text(user), password: text(password)? })
     }
 
     /// Returns the AUTH request.

@@ -16,7 +16,8 @@ pub(crate) use delay::Delay;
 pub use load::{Dataset, LoadOptions, Rest, load_file, read_dataset};
 pub use records::{QUEUE_BYTES_MAX, SPILL_BYTES};
 pub use save::{
-    SaveFailure, SaveRefusal, dialect, options, save_at_exit, save_in_background, save_now,
+    SaveFailure, SaveRefusal, dialect, options, save_at_exit, save_copy, save_in_background,
+    save_now,
 };
 
 use base::{Millis, Offset, RunId};

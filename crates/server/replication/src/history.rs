@@ -69,6 +69,11 @@ pub fn replace(
     node.end_failure(exclusive);
     node.connections().invalidate_caches();
     node.data().add_changes(keys.max(1));
+    {
+        let mut standby = role.standby.status();
+        standby.claims.reset(offset);
+        standby.progress = standby::Progress::default();
+    }
     let mut state = role.replication.state();
     state.history = History::new(replid);
     state.link.ever_synced = true;
@@ -85,7 +90,7 @@ pub fn replace(
 pub fn announce(node: &Node, machine: &mut Primary, now: Millis) -> Option<History> {
     let replication = &node.role().replication;
     let history = replication.state().history;
-    machine.set_chained(now, replication.is_replica(), replication.is_link_up());
+    machine.set_chained(now, replication.is_replica(), node.serves_syncs());
     if history == *machine.history() {
         return None;
     }

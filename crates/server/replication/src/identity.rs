@@ -61,6 +61,11 @@ impl Identity {
         Ok(Identity::generate(None))
     }
 
+    /// Returns the path of the identity file, if the identity is stored.
+    pub fn path(&self) -> Option<&Path> {
+        self.storage.as_ref().map(|(path, _)| path.as_path())
+    }
+
     /// Generates a random identity, whose file is `storage` if that is given.
     pub fn generate(storage: Option<(PathBuf, File)>) -> Identity {
         let mut random = Random::from_system();

@@ -173,6 +173,13 @@ impl Inbound<'_> {
         self.shared.role_generation.load(Ordering::Acquire) == self.role_generation
     }
 
+    /// Returns whether a snapshot of the history `replid` may replace the data. A link reconnects on its own, so the
+    /// source of a standby primary may have changed since it was checked.
+    fn may_install(&self, replid: RunId) -> bool {
+        let role = self.node.role();
+        !role.replication.is_standby() || role.standby.status().approved == Some(replid)
+    }
+
     fn perform(&mut self) {
         while let Some(action) = self.machine.poll_action() {
             let now = base::clock::monotonic();
@@ -208,6 +215,9 @@ impl Inbound<'_> {
                     state.epoch = state.epoch.max(epoch);
                     drop(state);
                     self.persist_identity();
+                }
+                Action::StartSnapshot { replid, .. } if !self.may_install(replid) => {
+                    self.machine.handle_closed(now, "the full sync has not been approved");
                 }
                 Action::StartSnapshot { replid, offset, .. } => {
                     self.announced = Some((replid, offset));

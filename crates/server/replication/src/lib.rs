@@ -225,6 +225,8 @@ impl Handle {
     /// Stops the driver's threads after the current contents of the log have been sent to the replicas.
     pub fn stop(&self) {
         self.shared.stopping.store(true, Ordering::Release);
+        // The link thread may be waiting in the middle of the stream.
+        self.shared.role_generation.fetch_add(1, Ordering::AcqRel);
         self.shared.disk_backlog.stop();
         self.shared.inbound.wake.wake();
         self.shared.outbound.wake.wake();

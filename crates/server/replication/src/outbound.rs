@@ -333,6 +333,7 @@ impl<'n> Outbound<'n> {
         let mut links = self.links();
         let Some(link) = links.by_client.get_mut(&id.0) else { return };
         link.is_promotable = self.machine.is_promotable(id);
+        link.frames = self.machine.is_standby(id).then(psync::FrameEncoder::default);
         let held = link.held.take().filter(|held| held.position() == from);
         link.stream = held.or_else(|| {
             let state = self.node.role().replication.state();

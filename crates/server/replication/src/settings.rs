@@ -5,7 +5,7 @@ use conf::{ClassLimit, Settings};
 use engine::Node;
 use net::peer::Login;
 use psync::primary::{MAIN_WAIT_MAX, PrimarySettings};
-use psync::replica::ReplicaSettings;
+use psync::replica::{RegionRole, ReplicaSettings};
 use std::sync::atomic::Ordering;
 
 /// Maximum concurrent snapshot scans for full syncs. Saves and other scans need the remaining capacity.
@@ -40,8 +40,9 @@ pub fn of_replica(node: &Node) -> ReplicaSettings {
     let settings: &Settings = node.settings();
     let announced = settings.replica_announce_port.get();
     let announced = u16::try_from(announced).ok().filter(|&port| port > 0);
-    let (user, password) =
-        Login::of(node).map_or((None, None), |login| (login.user, Some(login.password)));
+    let is_standby = node.role().replication.is_standby();
+    let login = if is_standby { Login::of_region(node) } else { Login::of(node) };
+    let (user, password) = login.map_or((None, None), |login| (login.user, Some(login.password)));
     let limits = [
         settings.replica_full_sync_buffer_limit.get().unsigned_abs(),
         settings.client_output_buffer_limit.get()[1].hard_bytes,
@@ -53,7 +54,13 @@ pub fn of_replica(node: &Node) -> ReplicaSettings {
         user,
         password,
         timeout: seconds(settings.repl_timeout.get()),
-        dual_channel: settings.dual_channel_replication_enabled.get(),
+        // The source would list the snapshot channel of a standby primary as a replica of its own region.
+        dual_channel: settings.dual_channel_replication_enabled.get() && !is_standby,
+        region: match (is_standby, node.role().standby.is_passive()) {
+            (true, _) => RegionRole::Standby,
+            (false, true) => RegionRole::Passive,
+            (false, false) => RegionRole::Active,
+        },
         buffer_bytes_max: capacity
             .and_then(|bytes| usize::try_from(bytes).ok())
             .unwrap_or(usize::MAX),

@@ -2,14 +2,15 @@
 
 use crate::parallel::ApplyThreads;
 use base::Millis;
-use engine::args::Request;
 use engine::connections::client::ClientInfo;
 use engine::pipeline::{ApplyResult, RequestBatch, Stop, Worker};
 use engine::{Node, Session};
 use psync::Replica;
 use resp::request::{Arguments, Limits, Parser};
+use standby::SlotChange;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Maximum size of an incomplete command or transaction, in bytes. A larger one closes the link.
 const INPUT_BYTES_MAX: usize = 2 << 30;
@@ -18,6 +19,8 @@ const INPUT_BYTES_RETAINED: usize = 1 << 20;
 
 /// With this many unapplied bytes, the replica is behind, and applies them on several threads if it can.
 const PARALLEL_BYTES_MIN: usize = 128 << 10;
+/// The interval at which a waiting standby primary checks its slots.
+const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const LIMITS: Limits = Limits { authenticated: true, bulk_bytes_max: usize::MAX };
 
@@ -217,9 +220,13 @@ impl<'n> Stream<'n> {
         for (at, pending) in self.window.pending.iter().enumerate() {
             self.window.prefetch(at, &self.worker.node().data().keyspace);
             let request = self.window.request(pending, &self.input);
-            if is_getack(request) {
-                machine.applied(self.worker.node().role().log.end());
-                machine.handle_getack(now);
+            if request.argument(0).eq_ignore_ascii_case(b"replconf") {
+                if request.argument(1).eq_ignore_ascii_case(b"getack") {
+                    machine.applied(self.worker.node().role().log.end());
+                    machine.handle_getack(now);
+                } else if let Some(change) = SlotChange::parse(&request.arguments()) {
+                    await_claims(&mut self.worker, &change, current);
+                }
             }
             let raw = self.input.get(*done..pending.end).unwrap_or_default();
             let prepared = &pending.prepared;
@@ -243,7 +250,18 @@ fn observes_order(node: &Node) -> bool {
     node.notifies() || node.connections().monitors.any() || node.connections().waiters.any()
 }
 
-fn is_getack(request: Request<'_>) -> bool {
-    request.argument(0).eq_ignore_ascii_case(b"replconf")
-        && request.argument(1).eq_ignore_ascii_case(b"getack")
+/// Makes a standby primary wait until other shards have claimed the slots whose keys the stream deletes next.
+#[cold]
+fn await_claims(worker: &mut Worker<'_>, change: &SlotChange, current: &dyn Fn() -> bool) {
+    let node = worker.node();
+    if current() {
+        node.note_slot_change(change);
+    }
+    while current() && node.holds_stream(&change.released) {
+        worker.leave();
+        node.hand_over();
+        std::thread::sleep(HOLD_POLL_INTERVAL);
+        worker.enter();
+    }
+    node.role().standby.status().held_since = None;
 }

@@ -15,6 +15,7 @@ mod migrate;
 mod resolver;
 mod secrets;
 pub mod sentinel;
+mod standby;
 pub mod supervisor;
 mod syslog;
 pub mod title;

@@ -50,7 +50,7 @@ const UPGRADE: &str = "upgrade";
 type Scenario = (&'static str, fn(&Namespace) -> Outcome);
 
 /// Scenarios that stay within their namespace.
-const CONCURRENT: [Scenario; 34] = [
+const CONCURRENT: [Scenario; 36] = [
     ("quick-start", examples::quick_start),
     ("guide-failover", examples::failover),
     ("guide-cluster", examples::cluster),
@@ -83,6 +83,8 @@ const CONCURRENT: [Scenario; 34] = [
     ("name-conflict", conflicts::name_conflict),
     ("strict-namespace", strict::namespace),
     ("other-site", sites::followed),
+    ("standby-group", sites::standby_group),
+    ("standby-cluster", sites::standby_cluster),
     ("bootstrap-node", sites::bootstrapped),
     ("backup", backups::restored),
 ];

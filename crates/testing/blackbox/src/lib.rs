@@ -18,4 +18,5 @@ mod losses;
 pub mod lua_replies;
 pub mod manual;
 mod partitions;
+pub mod regions;
 pub mod workers;

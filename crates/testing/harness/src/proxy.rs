@@ -1,15 +1,18 @@
 //! A loopback TCP proxy that simulates network faults.
 //!
 //! `freeze` keeps the connections open but holds back all data, including buffered bytes and the end of the stream.
-//! `cut` closes the connections and refuses new ones. `delay` delays every chunk. Each connection uses two threads.
+//! `cut` closes the connections and refuses new ones. `delay` delays every chunk, which also limits the throughput.
+//! A proxy with a latency does not limit it. Each connection uses two threads, or four with a latency.
 
 use crate::failure::Outcome;
 use crate::wait;
 use base::lock::{Mutex, Rank};
+use base::{Millis, clock};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
@@ -18,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The size of the copy buffer.
 const CHUNK: usize = 64 << 10;
 
+/// The maximum number of chunks that wait for their latency.
+const IN_FLIGHT_CHUNKS_MAX: usize = 4_096;
+
 /// The state that is shared with the proxy's threads.
 struct State {
     target: u16,
@@ -25,7 +31,9 @@ struct State {
     cut: AtomicBool,
     closed: AtomicBool,
     delay_ms: AtomicU64,
+    latency: Millis,
     accepted: AtomicU64,
+    forwarded_bytes: AtomicU64,
     streams: Mutex<Vec<TcpStream>>,
 }
 
@@ -42,6 +50,14 @@ impl Proxy {
     /// # Errors
     /// Returns an error if the listener cannot be created.
     pub fn start(target: u16) -> Outcome<Proxy> {
+        Proxy::with_latency(target, 0)
+    }
+
+    /// Like [`Proxy::start`], for a link on which bytes take `latency_ms` in each direction.
+    ///
+    /// # Errors
+    /// Returns an error if the listener cannot be created.
+    pub fn with_latency(target: u16, latency_ms: u64) -> Outcome<Proxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
         let state = Arc::new(State {
@@ -50,7 +66,9 @@ impl Proxy {
             cut: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             delay_ms: AtomicU64::new(0),
+            latency: Millis(latency_ms),
             accepted: AtomicU64::new(0),
+            forwarded_bytes: AtomicU64::new(0),
             streams: Mutex::new(Rank::Leaf, Vec::new()),
         });
         let shared = Arc::clone(&state);
@@ -74,6 +92,11 @@ impl Proxy {
     /// Delays every chunk by `ms` milliseconds.
     pub fn delay(&self, ms: u64) {
         self.state.delay_ms.store(ms, SeqCst);
+    }
+
+    /// Returns the number of bytes that have been forwarded, in both directions.
+    pub fn forwarded_bytes(&self) -> u64 {
+        self.state.forwarded_bytes.load(SeqCst)
     }
 
     /// Returns the number of connections that have been forwarded.
@@ -134,9 +157,40 @@ fn connect(near: TcpStream, state: &Arc<State>) -> Outcome {
     }
     for (from, to) in [(near.try_clone()?, far.try_clone()?), (far, near)] {
         let state = Arc::clone(state);
-        thread::spawn(move || pump(from, to, &state));
+        if state.latency == Millis(0) {
+            thread::spawn(move || pump(from, to, &state));
+        } else {
+            thread::spawn(move || pump_with_latency(from, to, &state));
+        }
     }
     Ok(())
+}
+
+/// Reads ahead on a second thread, and writes each chunk when its latency has passed.
+fn pump_with_latency(mut from: TcpStream, mut to: TcpStream, state: &State) {
+    let (sender, chunks) = sync_channel(IN_FLIGHT_CHUNKS_MAX);
+    let Ok(source) = from.try_clone() else { return };
+    let latency = state.latency;
+    thread::spawn(move || {
+        let mut chunk = vec![0; CHUNK];
+        let _ = from.set_read_timeout(None);
+        while let Ok(length @ 1..) = from.read(&mut chunk) {
+            if sender.send((clock::monotonic() + latency, chunk[..length].to_vec())).is_err() {
+                return;
+            }
+        }
+    });
+    for (due, chunk) in chunks {
+        wait::pause(Duration::from_millis(due.since(clock::monotonic()).0));
+        if !state.passable() || to.write_all(&chunk).is_err() {
+            break;
+        }
+        state.forwarded_bytes.fetch_add(chunk.len() as u64, SeqCst);
+    }
+    // A freeze also holds back the end of the stream.
+    state.passable();
+    let _ = source.shutdown(Shutdown::Both);
+    let _ = to.shutdown(Shutdown::Both);
 }
 
 fn pump(mut from: TcpStream, mut to: TcpStream, state: &State) {
@@ -157,6 +211,7 @@ fn pump(mut from: TcpStream, mut to: TcpStream, state: &State) {
         if !state.passable() || length == 0 || to.write_all(&chunk[..length]).is_err() {
             break;
         }
+        state.forwarded_bytes.fetch_add(length as u64, SeqCst);
     }
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);

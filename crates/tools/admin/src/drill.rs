@@ -14,6 +14,7 @@ mod group;
 mod options;
 mod page;
 mod process;
+mod region;
 mod report;
 mod target;
 mod throwaway;
@@ -55,7 +56,11 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
 fn drill(options: &Options) -> Result<bool, String> {
     let throwaway = options.on_up.then(TemporaryGroup::start).transpose()?;
     let connector = ConnectionConfig::new(&options.login)?;
+    let regions = options.faults.contains(&Fault::Region);
+    let mut regions =
+        regions.then(|| region::Regions::discover(&connector, options)).transpose()?;
     let (mut targets, skipped) = match &throwaway {
+        None if regions.is_some() => (Vec::new(), 0),
         Some(throwaway) => {
             let nodes = std::slice::from_ref(&throwaway.address);
             (vec![group::wait_for_recovery(&connector, nodes, throwaway::REPLICAS, None)?], 0)
@@ -67,7 +72,10 @@ fn drill(options: &Options) -> Result<bool, String> {
         print(&report::header(&targets, skipped))?;
     }
     let mut report = Report::default();
-    let result = rounds(options, &connector, &mut targets, &mut report);
+    let result = rounds(options, &mut report, |index| match &mut regions {
+        Some(regions) => regions.round(index),
+        None => local_round(options, &connector, &mut targets, index),
+    });
     let is_good = result.as_ref().is_ok_and(|()| report.is_good(options.budget_ms));
     let text = if options.json { report.json() } else { report.summary(options.budget_ms) };
     print(&text)?;
@@ -80,20 +88,11 @@ fn drill(options: &Options) -> Result<bool, String> {
 
 fn rounds(
     options: &Options,
-    connector: &ConnectionConfig,
-    targets: &mut [Target],
     report: &mut Report,
+    mut run_round: impl FnMut(usize) -> Result<Round, String>,
 ) -> Result<(), String> {
     for number in 1..=options.count {
-        let fault = options.faults[(number - 1) % options.faults.len()];
-        let target = &mut targets[(number - 1) % targets.len()];
-        // An earlier round may have moved a replica to another shard.
-        target.group = Group::find(connector, &target.group.primary, None)?;
-        target.check(connector)?;
-        let writer = Writer::start(connector, target);
-        let round = round(options, connector, target, &writer, fault);
-        writer.finish(connector, &target.group);
-        let round = round?;
+        let round = run_round(number - 1)?;
         if !options.json {
             print(&report::line(number, &round))?;
         }
@@ -103,6 +102,24 @@ fn rounds(
         }
     }
     Ok(())
+}
+
+/// Runs the round with this index within one region.
+fn local_round(
+    options: &Options,
+    connector: &ConnectionConfig,
+    targets: &mut [Target],
+    index: usize,
+) -> Result<Round, String> {
+    let fault = options.faults[index % options.faults.len()];
+    let target = &mut targets[index % targets.len()];
+    // An earlier round may have moved a replica to another shard.
+    target.group = Group::find(connector, &target.group.primary, None)?;
+    target.check(connector)?;
+    let writer = Writer::start(connector, target);
+    let round = round(options, connector, target, &writer, fault);
+    writer.finish(connector, &target.group);
+    round
 }
 
 /// Injects one fault into a healthy group and waits for it to recover.
@@ -125,6 +142,7 @@ fn round(
         Fault::Switchover => faults::switch_over(connector, group)?,
         Fault::Kill => faults::kill(connector, group)?,
         Fault::Pause => faults::pause(connector, group, writer, options.pause)?,
+        Fault::Region => return Err("a region switchover needs two regions".to_owned()),
     };
     writer.wait_for_more()?;
     let count = group.replicas.len();

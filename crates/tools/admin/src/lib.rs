@@ -3,4 +3,5 @@
 pub mod doctor;
 pub mod drill;
 pub mod plan;
+pub mod region;
 pub mod up;

@@ -14,6 +14,7 @@ mod options;
 mod plan;
 mod process;
 mod process_set;
+mod regions;
 mod rejections;
 mod roll;
 mod screen;
@@ -37,6 +38,10 @@ pub fn main(args: &[OsString]) -> i32 {
     };
     let result = if options.roll {
         roll::run(&options)
+    } else if let Some(count) = options.regions {
+        regions::run(&options, count)
+    } else if options.dir.join("region-1").exists() {
+        Err(format!("{} contains several regions: add --regions", options.dir.display()))
     } else {
         group::prepare(&options).and_then(|(group, left_behind)| {
             if options.cluster {

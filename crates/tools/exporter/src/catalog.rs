@@ -3,6 +3,7 @@
 //! Most names come from the collectors' tables. The others are listed in this file, and a test fails if a collector
 //! passes a literal name that is missing.
 
+use crate::info::regions;
 use crate::page::{Kind, Page};
 use crate::{clients, config, fields, keys, sentinel};
 
@@ -22,6 +23,7 @@ const GAUGES: &str = "\
     last_key_groups_scrape_duration_milliseconds last_slow_execution_duration_seconds \
     latency_spike_duration_seconds latency_spike_last latest_fork_seconds master_last_io_seconds_ago \
     master_link_up master_sync_in_progress module_info number_of_distinct_key_groups rdb_current_size_bytes \
+    region_peer_lag_seconds region_peer_link_up region_peer_pending_keys \
     replication_lag script_result script_values sentinel_config_key_value sentinel_config_value \
     sentinel_last_failover_duration_seconds sentinel_last_failover_timestamp_seconds \
     sentinel_master_ckquorum_status sentinel_master_config_epoch sentinel_master_last_ok_ping_reply_seconds \
@@ -55,6 +57,9 @@ pub fn catalog() -> String {
     let mut page = Page::new("redis");
     // `latest_fork_usec` is exported as `latest_fork_seconds`.
     for (kind, name) in fields::all().filter(|(_, name)| *name != "latest_fork_usec") {
+        page.number(name, kind, 0.0, &[]);
+    }
+    for (_, name, kind, _) in regions::SERIES {
         page.number(name, kind, 0.0, &[]);
     }
     for (_, name) in clients::NUMBERS {

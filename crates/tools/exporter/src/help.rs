@@ -1,6 +1,7 @@
 //! The `# HELP` text of each series, which names the source of its value.
 
 use crate::fields;
+use crate::info::regions;
 
 /// Help texts by name prefix. Where one prefix starts with another, the longer one comes first.
 const ORIGINS: &[(&str, &str)] = &[
@@ -30,6 +31,7 @@ const ORIGINS: &[(&str, &str)] = &[
     ("module_info", "Information about a loaded module; always 1."),
     ("number_of_distinct_key_groups", "Number of distinct key groups."),
     ("rdb_current_size_bytes", "Size of the RDB file, in bytes."),
+    ("region_peer_", "State of the link to each other active region."),
     ("replication_lag", "Lag of the slowest replica, in seconds."),
     ("script_", "Result of a Lua script given with --script."),
     ("sentinel_failovers_total", "Number of failovers that this sentinel has observed."),
@@ -51,7 +53,9 @@ const ORIGINS: &[(&str, &str)] = &[
 
 /// Returns the help text of the series `name`, given without the namespace.
 pub(crate) fn of(name: &str) -> String {
-    if let Some(field) = fields::field(name) {
+    let of_region =
+        || regions::SERIES.iter().find(|series| series.1 == name).map(|series| series.0);
+    if let Some(field) = fields::field(name).or_else(of_region) {
         return format!("Value of the INFO field {field}.");
     }
     let found = ORIGINS.iter().find(|(begin, _)| name.starts_with(begin));

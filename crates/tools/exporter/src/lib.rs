@@ -31,6 +31,8 @@ mod target;
 
 pub use catalog::catalog;
 pub use connection::{Connection, reason};
+pub use info::Info;
+pub use info::regions::RegionLink;
 pub use options::command;
 pub use page::CONTENT_TYPE;
 

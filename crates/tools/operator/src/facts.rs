@@ -63,6 +63,18 @@ pub struct Upstream {
     pub is_direct: bool,
 }
 
+/// The connection to other regions, for active-passive or active-active replication.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RegionLink {
+    /// The comma-separated servers of the source if this group is passive, or else an empty string.
+    pub standby_of: String,
+    /// A sync may replace data that the source does not have.
+    pub discards: bool,
+    /// The secret and the key with the password of the other regions. The default is the group's own password.
+    pub password: Option<(String, String)>,
+}
+
 /// The group configuration that each agent needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -96,6 +108,9 @@ pub struct Facts {
     pub lease: String,
     /// The upstream group that all servers replicate from. If set, no server accepts writes.
     pub follows: Option<Upstream>,
+    /// The connection to other regions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<RegionLink>,
     /// The TLS configuration. If set, all links are encrypted; plaintext connections may also be accepted.
     pub tls: Option<TlsFacts>,
     /// Every pod has [`INTERNAL_USER`]. Until then, during an upgrade, nodes authenticate to each other as `default`.
@@ -172,6 +187,10 @@ pub struct Report {
     pub wants_password: Option<bool>,
     /// The pod's DNS name does not resolve to its address yet, so other nodes and Sentinel clients cannot reach it.
     pub has_stale_name: bool,
+    /// The server is the standby primary of a passive region.
+    pub is_standby: bool,
+    /// Why the standby primary does not replicate.
+    pub standby_error: Option<String>,
     /// Why the agent cannot start its server or cannot label its pod.
     pub problem: Option<String>,
 }

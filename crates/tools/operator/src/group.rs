@@ -5,7 +5,7 @@
 mod names;
 pub(crate) mod sizes;
 
-use crate::facts::Upstream;
+use crate::facts::{RegionLink, Upstream};
 use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, PodSpec, ResourceRequirements};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -244,6 +244,8 @@ pub struct Group {
     pub tls: Option<Tls>,
     /// The upstream group that this group replicates from.
     pub follows: Option<Upstream>,
+    /// The connection to other regions.
+    pub region: Option<RegionLink>,
     /// The backup to restore into a new group.
     pub restore: Option<Restore>,
     /// The backup configuration.
@@ -315,6 +317,7 @@ impl Default for Group {
             users: None,
             tls: None,
             follows: None,
+            region: None,
             restore: None,
             backups: None,
             policy: None,

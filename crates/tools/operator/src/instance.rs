@@ -14,6 +14,7 @@
 //! forwarding  serves clients that the Service still routes to a former primary
 //! dns         checks whether the pod's name resolves to its address yet
 //! upstream    starts and stops replication from another group
+//! region      makes the server passive or promotes it, and sets the password for other regions
 //! cluster     reconnects cluster nodes after all their addresses have changed
 //! listener    serves the probes and the operator's requests
 //! ```
@@ -35,6 +36,7 @@ mod paths;
 mod peers;
 mod previous_run;
 mod probes;
+mod region;
 mod reload;
 mod restore;
 mod sentinels;
@@ -100,6 +102,7 @@ fn run(options: Options) -> Result<ExitCode, String> {
     duty("forwarding", forwarding::run)?;
     duty("dns", dns::run)?;
     duty("upstream", upstream::run)?;
+    duty("region", region::run)?;
     duty("cluster", cluster::run)?;
     let answering = Arc::clone(&agent);
     web::serve(listener, None, move |request| {

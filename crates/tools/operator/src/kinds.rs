@@ -14,6 +14,7 @@ mod failover;
 mod fields;
 mod opstree;
 mod protection;
+mod regions;
 mod scheduling;
 mod schema;
 mod settings;

@@ -9,6 +9,14 @@ macro_rules! replication_settings {
         masterauth: Text = Row::text("masterauth", "").foreign(&["primaryauth"]).sensitive();
         /// ACL username for authenticating with the primary. If empty, the default user is used.
         masteruser: Text = Row::text("masteruser", "").foreign(&["primaryuser"]).sensitive();
+        /// Makes a new server passive: its shard replicates from the region with these servers, as comma-separated
+        /// HOST:PORT. Ignored once `redoubt.region` exists in `dir`; use `redoubt region` from then on.
+        standby_of: Text = Row::text("standby-of", "").hidden().immutable();
+        /// Password for authenticating with servers of other regions. If empty, `masteruser` and
+        /// `masterauth` are used.
+        region_auth: Text = Row::text("region-auth", "").hidden().sensitive();
+        /// ACL username for `region-auth`. If empty, the default user is used.
+        region_user: Text = Row::text("region-user", "").hidden().sensitive();
         /// Lets a replica serve possibly stale data while the link to its primary is down or a sync is in progress.
         replica_serve_stale_data: Flag =
             Row::flag("replica-serve-stale-data", true).aliases(&["slave-serve-stale-data"]);

@@ -365,6 +365,7 @@ impl ReplicaInfo {
                 b"eof" => self.eof = true,
                 b"psync2" => self.psync2 = true,
                 b"dual-channel" => self.dual_channel = true,
+                b"standby" => self.is_standby = true,
                 b"redis-rdb" => self.needs_redis_rdb = true,
                 // Ignore unknown capabilities, for forward compatibility.
                 _ => {}

@@ -52,6 +52,8 @@ pub struct ReplicaRow {
     pub lag: Millis,
     /// The identity that the replica reported, if it is a Redoubt node.
     pub peer: PeerIdentity,
+    /// The replica is a standby primary in another region.
+    pub is_standby: bool,
 }
 
 /// INFO's `sync_full`, `sync_partial_ok` and `sync_partial_err`.
@@ -109,6 +111,7 @@ impl Primary {
                 durable,
                 lag,
                 peer: info.peer,
+                is_standby: info.is_standby,
             })
         });
         let (main, mut rows): (Vec<_>, Vec<_>) =
@@ -140,6 +143,11 @@ impl Primary {
     /// Whether the replication client on this connection can become the primary.
     pub fn is_promotable(&self, id: ReplicaId) -> bool {
         self.links.get(&id).is_some_and(Link::is_promotable)
+    }
+
+    /// Returns whether the connection is that of a standby primary, whose stream is compressed.
+    pub fn is_standby(&self, id: ReplicaId) -> bool {
+        self.links.get(&id).is_some_and(|link| link.info.is_standby)
     }
 
     /// Returns the number of promotable online replicas that have acknowledged at least `least` within `max_lag`, for
@@ -178,6 +186,6 @@ impl Link {
 
     fn is_promotable(&self) -> bool {
         let info = &self.info;
-        is_promotable(info.announced_ip.as_ref().unwrap_or(&info.ip), info.port)
+        !info.is_standby && is_promotable(info.announced_ip.as_ref().unwrap_or(&info.ip), info.port)
     }
 }

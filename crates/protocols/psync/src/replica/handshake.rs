@@ -14,9 +14,10 @@
 //! The requests between PING and PSYNC are pipelined, as in Redis 7.0, and their replies are handled in order. Before
 //! it replies to PSYNC, a primary may send newlines to keep the link alive.
 
-use super::{Action, Fault, FullSync, Replica, ReplicaSettings, Resume, State};
+use super::{Action, Fault, FullSync, RegionRole, Replica, ReplicaSettings, Resume, State};
 use crate::encode::{command, integer};
 use crate::failover::PromotionStatus;
+use crate::frames::FrameDecoder;
 use crate::identity::PeerIdentity;
 use crate::line::LineBuffer;
 use crate::{Level, OFFSET_MAX};
@@ -154,6 +155,10 @@ impl Replica {
         if settings.needs_redis_rdb {
             abilities.extend([&b"capa"[..], b"redis-rdb"]);
         }
+        self.frames = (settings.region == RegionRole::Standby).then(FrameDecoder::default);
+        if self.frames.is_some() {
+            abilities.extend([&b"capa"[..], b"standby"]);
+        }
         command(&abilities, &mut out);
         expected.push_back(Expect::Capa);
         command(&[b"REPLCONF", b"version", VERSION], &mut out);
@@ -202,6 +207,7 @@ impl Replica {
             let takes = has_before || line.starts_with(b"+");
             if takes
                 && !has_before
+                && self.settings.region == RegionRole::Active
                 && let State::Handshake(Handshake { peer: Some(peer), .. }) = &mut self.state
             {
                 // The target reported its epoch as a replica, and its promotion started the next one.

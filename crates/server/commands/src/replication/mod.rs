@@ -6,6 +6,7 @@ mod psync;
 mod replconf;
 mod replicaof;
 mod role;
+mod standby;
 mod wait;
 mod waitaof;
 
@@ -21,6 +22,7 @@ pub const COMMANDS: &[&Command] = &[
     &replicaof::REPLICAOF,
     &replicaof::SLAVEOF,
     &role::ROLE,
+    &standby::STANDBY,
     &wait::WAIT,
     &waitaof::WAITAOF,
 ];

@@ -52,9 +52,7 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("NOMASTERLINK Can't SYNC while failing over"));
     }
     // A replica that is being promoted does not need a link to a primary.
-    let is_link_down =
-        cx.node.role().replication.is_replica() && !cx.node.role().replication.is_link_up();
-    if is_link_down && !requests_takeover {
+    if !cx.node.serves_syncs() && !requests_takeover {
         return Err(CommandError::text(
             "NOMASTERLINK Can't SYNC while not connected with my master",
         ));

@@ -59,7 +59,11 @@ fn replconf(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     replica.options.extend(options);
     if requests_identity {
         let history = cx.node.role().replication.state().history;
-        let primary_history = (!cx.node.role().replication.is_replica()).then_some(&history);
+        let replication = &cx.node.role().replication;
+        // A standby primary that has restarted may have less data than its replicas.
+        let is_origin =
+            !replication.is_replica() || replication.is_standby() && history.is_reloaded;
+        let primary_history = is_origin.then_some(&history);
         cx.reply.simple(cx.node.role().identity().replconf_reply(primary_history));
     } else {
         cx.reply.ok();

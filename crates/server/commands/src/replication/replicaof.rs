@@ -68,19 +68,25 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
     let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
+    let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
+    if primary.is_none() && cx.node.role().replication.is_standby() && !by_sentinel {
+        return Err(CommandError::text(
+            "ERR This server is the standby primary of a passive region. Use redoubt region promote",
+        ));
+    }
     if primary.is_none() && cx.node.data().failure.has_failed() {
         refuse_incomplete_promotion(cx.node)?;
     }
-    let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
     // A sentinel would select this replica again and again, and leave the group without a primary.
     if primary.is_none() && cx.node.role().replication.is_replica() && !by_sentinel {
         let prepared = cx.node.prepare_promotion(exclusive);
         prepared.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
-    if primary.is_none() && cx.node.data().failure.has_failed() {
+    let is_passive = cx.node.role().standby.is_passive();
+    if primary.is_none() && cx.node.data().failure.has_failed() && !is_passive {
         engine::data::recovery::accept(cx.node, exclusive);
     }
-    let present = cx.node.role().replication.state().primary.clone();
+    let present = cx.node.role().replication.state().local_primary();
     if present == primary {
         if present.is_some() {
             engine::role::failover::confirm(cx.node);

@@ -32,7 +32,7 @@ fn role(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let end = i64::try_from(cx.node.role().log.end().0).unwrap_or(i64::MAX);
     let (primary, link, replicas) = {
         let state = cx.node.role().replication.state();
-        (state.primary.clone(), state.link.state, state.replicas.clone())
+        (state.local_primary(), state.link.state, state.replicas.clone())
     };
     let reply = &mut cx.reply;
     if let Some(primary) = primary {

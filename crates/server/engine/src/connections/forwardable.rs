@@ -58,6 +58,7 @@ impl Node {
         };
         self.active_gates() & gates::READ_ONLY != 0
             && !session.runs_locally
+            && !self.role().replication.is_standby()
             && (self.is_switching_over(&session.info) || is_enabled())
     }
 

@@ -57,7 +57,8 @@ impl Node {
         self.active_gates() & gates::IMPORT_MODE != 0
     }
 
-    /// Makes this node a replica of `primary`, or a primary with `None`. Requires the exclusive keyspace lock.
+    /// Makes this node a replica of `primary`, or with `None` a primary, which in a passive region is the standby
+    /// primary. Requires the exclusive keyspace lock.
     pub fn change_role(&self, exclusive: &Exclusive<'_>, primary: Option<HostPort>) {
         self.change_role_with(exclusive, primary, RoleChange::default());
     }
@@ -67,6 +68,10 @@ impl Node {
     /// # Errors
     /// Returns an error if the identity file cannot be written.
     pub fn prepare_promotion(&self, _exclusive: &Exclusive<'_>) -> Result<(), SaveIdentityError> {
+        if self.role().standby.is_passive() {
+            // The history and the epoch remain those of the active region.
+            return Ok(());
+        }
         let present = self.role().identity();
         let promoted = psync::Identity { epoch: present.epoch + 1, ..present };
         self.services().replication().map_or(Ok(()), |service| service.save_identity(promoted))
@@ -80,14 +85,16 @@ impl Node {
         change: RoleChange,
     ) {
         let was_replica = self.role().replication.is_replica();
-        if primary.is_some() != was_replica {
+        let is_standby = primary.is_none() && self.role().standby.is_passive();
+        let is_replica = primary.is_some() || is_standby;
+        if is_replica != was_replica {
             // An extension was granted for the previous term as the primary.
             self.role().fence.extend_lease(base::clock::monotonic(), Millis(0));
-            self.role().barrier.set_ceiling(primary.is_some().then(|| self.role().log.end()));
+            self.role().barrier.set_ceiling(is_replica.then(|| self.role().log.end()));
             // Before the role, which event loops read without the keyspace lock.
             self.role().replication.state().reports_demotion = change.reports_demotion;
         }
-        if primary.is_none() && was_replica {
+        if !is_replica && was_replica {
             if let Err(error) = self.prepare_promotion(exclusive) {
                 // The group has no other primary, and the replication thread retries the save.
                 tracing::error!("{error}. Promoting this node anyway");
@@ -99,9 +106,13 @@ impl Node {
             drop(state);
             self.role().log.force_select();
         }
-        self.role().log.set_mode(if primary.is_some() { Mode::Proxy } else { Mode::Originate });
+        self.role().log.set_mode(if is_replica { Mode::Proxy } else { Mode::Originate });
         self.settings().replicaof.set(primary.clone().map(Arc::new));
-        self.role().replication.set_primary(primary.clone());
+        if is_standby {
+            self.role().replication.set_source(None);
+        } else {
+            self.role().replication.set_primary(primary.clone());
+        }
         self.role().pause.settle_until(Millis(0));
         self.role().replication.state().is_user_request = change.is_user_request;
         self.refresh();
@@ -118,6 +129,9 @@ impl Node {
         }
         if let Some(replication) = self.services().replication() {
             replication.follow(primary);
+        }
+        if let Some(standby) = self.services().standby() {
+            standby.wake();
         }
         self.wake_loops();
     }

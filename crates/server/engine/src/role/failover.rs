@@ -27,11 +27,12 @@ pub fn begin(
     order: FailoverRequest,
 ) -> Result<(), FailoverError> {
     let now = base::clock::monotonic();
-    let is_replica = node.role().replication.is_replica();
+    let is_replica = node.role().replication.has_local_primary();
     let begun = change(node, |failover, replicas| failover.begin(now, order, is_replica, replicas));
     if begun.is_ok() {
         node.notify_clients(Notice::FailingOver);
         node.role().pause.begin_failover();
+        node.link_standby(exclusive, None);
         node.refresh();
         node.role().replication.wake();
     }
@@ -89,7 +90,7 @@ fn perform(node: &Node, exclusive: &Exclusive<'_>) {
             Some(Action::Switchover(successor)) => node.change_role(exclusive, Some(successor)),
             Some(Action::RestorePrimaryRole) => node.change_role(exclusive, None),
             Some(Action::Resume) => {
-                let successor = node.role().replication.state().primary.clone();
+                let successor = node.role().replication.state().local_primary();
                 if successor.is_some() && is_watched(node) {
                     node.role().pause.settle_until(base::clock::monotonic() + SETTLING_MAX);
                 }

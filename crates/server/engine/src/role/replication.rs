@@ -103,6 +103,8 @@ impl ReplicaRow {
 pub struct State {
     /// The primary that this node replicates from, or `None` on a primary.
     pub primary: Option<HostPort>,
+    /// This is a standby primary, and `primary` is its source in another region. Port 0 means that it has none.
+    is_standby: bool,
     /// An operator chose this primary deliberately. A sentinel, by contrast, may have missed a failover while it was
     /// paused.
     pub is_user_request: bool,
@@ -116,6 +118,8 @@ pub struct State {
     pub failover: Failover,
     /// Replicas of this node.
     pub replicas: Vec<ReplicaRow>,
+    /// Standby primaries of other regions that replicate from this node. Sentinels and `WAIT` do not see them.
+    pub standbys: Vec<ReplicaRow>,
     /// Acknowledged offsets of online replicas, highest first.
     pub acked: Vec<Offset>,
     /// Durable AOF offsets of the online replicas that report one, highest first.
@@ -133,6 +137,16 @@ pub struct State {
 }
 
 impl State {
+    /// Returns the primary in this node's own region, or `None` on a primary or standby primary.
+    pub fn local_primary(&self) -> Option<HostPort> {
+        self.primary.clone().filter(|_| !self.is_standby)
+    }
+
+    /// Returns the source of a standby primary, if it has one.
+    pub fn source(&self) -> Option<HostPort> {
+        self.primary.clone().filter(|source| self.is_standby && source.port != 0)
+    }
+
     /// Returns whether a promotable replica is online.
     pub fn is_followed(&self) -> bool {
         self.replicas.iter().filter_map(ReplicaRow::candidate).any(|replica| replica.is_online)
@@ -144,6 +158,7 @@ impl State {
 pub struct Replication {
     state: Mutex<State>,
     is_replica: AtomicBool,
+    is_standby: AtomicBool,
     link_up: AtomicBool,
     waiting: AtomicUsize,
     acks_wanted: AtomicBool,
@@ -164,12 +179,14 @@ impl Replication {
     pub fn new(replid: RunId) -> Replication {
         let state = State {
             primary: None,
+            is_standby: false,
             is_user_request: false,
             reports_demotion: false,
             history: History::new(replid),
             link: Link::default(),
             failover: Failover::default(),
             replicas: Vec::new(),
+            standbys: Vec::new(),
             acked: Vec::new(),
             durable: Vec::new(),
             good_replicas: 0,
@@ -181,6 +198,7 @@ impl Replication {
         Replication {
             state: Mutex::new(Rank::Replication, state),
             is_replica: AtomicBool::new(false),
+            is_standby: AtomicBool::new(false),
             link_up: AtomicBool::new(false),
             waiting: AtomicUsize::new(0),
             acks_wanted: AtomicBool::new(false),
@@ -205,6 +223,16 @@ impl Replication {
         self.is_replica.load(Ordering::Acquire)
     }
 
+    /// Returns whether this node is a standby primary, which is also a replica.
+    pub fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Acquire)
+    }
+
+    /// Returns whether this node is a replica for its sentinels or its cluster.
+    pub fn has_local_primary(&self) -> bool {
+        self.is_replica() && !self.is_standby()
+    }
+
     /// Returns whether the link to the primary is up.
     pub fn is_link_up(&self) -> bool {
         self.link_up.load(Ordering::Acquire)
@@ -212,9 +240,20 @@ impl Replication {
 
     /// Sets the role. Requires the exclusive keyspace lock.
     pub fn set_primary(&self, primary: Option<HostPort>) {
+        self.set_role(primary, false);
+    }
+
+    /// Makes this node a standby primary with the given source. Requires the exclusive keyspace lock.
+    pub(crate) fn set_source(&self, source: Option<HostPort>) {
+        self.set_role(Some(source.unwrap_or_else(|| HostPort::new("", 0))), true);
+    }
+
+    fn set_role(&self, primary: Option<HostPort>, is_standby: bool) {
         self.is_replica.store(primary.is_some(), Ordering::Release);
+        self.is_standby.store(is_standby, Ordering::Release);
         self.link_up.store(false, Ordering::Release);
-        self.state.lock().primary = primary;
+        let mut state = self.state.lock();
+        (state.primary, state.is_standby) = (primary, is_standby);
     }
 
     /// Publishes the link's state.

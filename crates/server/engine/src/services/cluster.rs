@@ -5,7 +5,7 @@ use crate::connections::session::Session;
 use crate::error::CommandError;
 use base::RunId;
 use cluster::wire::Publication;
-use cluster::{Client, CommandOutput, SlotSet};
+use cluster::{Client, CommandOutput, ShardView, SlotSet};
 use keyspace::Exclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,15 @@ pub trait ClusterService: Send + Sync {
 
     /// Handles a grant of slots to this node's primary, which is about to claim them with an epoch above `above`.
     fn granted_to_primary(&self, slots: SlotSet, above: u64);
+
+    /// Returns the shards of the cluster.
+    fn shards(&self) -> Vec<ShardView>;
+
+    /// Claims slots whose keys have arrived from the active region. Returns false if this node may not claim any now.
+    fn claim_replicated(&self, exclusive: &Exclusive<'_>, slots: &SlotSet) -> bool;
+
+    /// Reconciles the keys and slots of a standby primary that has just been promoted.
+    fn region_promoted(&self, exclusive: &Exclusive<'_>);
 
     /// Handles the end of the connection over which another node was sending slots.
     fn import_ended(&self, name: RunId);

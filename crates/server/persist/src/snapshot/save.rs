@@ -212,6 +212,30 @@ pub fn save_at_exit(node: &Node) -> Result<(), SaveFailure> {
     }
 }
 
+/// Saves a snapshot as `name` in `dir`, while the server keeps running. The file is never loaded at startup.
+///
+/// # Errors
+/// Returns an error if the save cannot start or the file cannot be written.
+pub fn save_copy(node: &Node, name: &str) -> Result<(), SaveFailure> {
+    let exclusive = node.data().keyspace.global_lock.exclusive();
+    let point = SnapshotPoint::take(node, &exclusive, dialect(node.settings()));
+    drop(exclusive);
+    let point = point.ok_or(SaveFailure::Refused(SaveRefusal::TooManyWalks))?;
+    let (options, mut point) = (options(node.settings(), &point), Some(point));
+    let write = |writer: &mut _| match point.take() {
+        Some(point) => point.write(node, writer, |_| true),
+        None => Err(io::ErrorKind::InvalidInput.into()),
+    };
+    let (dir, _) = target(node.settings());
+    let announce = |_: &Path| Ok(());
+    let saved = rdb::save_to_file(&*node.persistence().disk, &dir, name, options, write, announce);
+    if let Some(point) = point {
+        // The file could not be created, but the scan must still be unregistered from the shards.
+        point.discard(node);
+    }
+    Ok(saved.map(drop)?)
+}
+
 fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), SaveFailure> {
     let point = point.map_err(SaveFailure::Refused)?;
     run_save(node, point, SaveMode::Foreground)

@@ -9,6 +9,7 @@ use conf::ClassLimit;
 use engine::Node;
 use engine::connections::client::ClientInfo;
 use oplog::{Log, ReadError};
+use psync::FrameEncoder;
 use resp::request::{Arguments, Limits, Parser, Progress};
 use std::io;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ pub(super) struct ReplicaLink {
     pub(super) ip: String,
     /// The replica can become the primary. Set when its stream starts.
     pub(super) is_promotable: bool,
+    /// Compresses the stream for another region.
+    pub(super) frames: Option<FrameEncoder>,
     link: Link,
     parser: Parser,
     arguments: Arguments,
@@ -67,6 +70,7 @@ impl ReplicaLink {
             info,
             ip,
             is_promotable: false,
+            frames: None,
             link: Link::new(socket),
             parser: Parser::new(),
             arguments: Arguments::new(),
@@ -124,6 +128,12 @@ impl ReplicaLink {
         }
         let Some(stream) = &mut self.stream else { return Ok(()) };
         let out = self.link.output();
+        if let Some(frames) = &mut self.frames {
+            let mut bytes = Vec::new();
+            stream.read(FILL_BYTES, &mut bytes)?;
+            frames.encode(&bytes, out);
+            return Ok(());
+        }
         out.reserve_exact(FILL_BYTES + LOW_BYTES - out.len());
         stream.read(FILL_BYTES, out).map(drop)
     }

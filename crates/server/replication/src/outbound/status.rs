@@ -25,7 +25,9 @@ impl Outbound<'_> {
         (self.changed, self.published) = (false, now);
         let end = self.node.role().log.end();
         let (mut acked, mut durable) = (Vec::new(), Vec::new());
-        let rows = self.machine.rows(now).into_iter().map(|row| {
+        let (standbys, rows): (Vec<_>, Vec<_>) =
+            self.machine.rows(now).into_iter().partition(|row| row.is_standby);
+        let rows = rows.into_iter().map(|row| {
             if row.state == ReplicaState::Online {
                 acked.push(row.offset);
                 durable.extend(row.durable);
@@ -48,6 +50,7 @@ impl Outbound<'_> {
             let mut state = self.node.role().replication.state();
             (state.snapshots, state.awaited_replicas) =
                 (self.full_syncs.len(), self.machine.awaited_count());
+            state.standbys = standbys.into_iter().map(|row| status::replica(row, end)).collect();
         }
         self.count();
         if good != self.good {

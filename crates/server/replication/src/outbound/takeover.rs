@@ -89,7 +89,7 @@ impl Outbound<'_> {
     fn successor(&self) -> FailoverTarget {
         let State { history, .. } = *self.node.role().replication.state();
         FailoverTarget {
-            is_replica: self.node.role().replication.is_replica(),
+            is_replica: self.node.role().replication.has_local_primary(),
             history,
             end: self.node.role().log.end(),
         }

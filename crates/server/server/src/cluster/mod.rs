@@ -23,10 +23,11 @@ mod role;
 mod settings;
 mod shared;
 mod slot_keys;
+mod standby;
 mod syncslots;
 
 use ::cluster::wire::Publication;
-use ::cluster::{Client, Cluster, CommandOutput, KeyCounts, SlotSet};
+use ::cluster::{Client, Cluster, CommandOutput, KeyCounts, ShardView, SlotSet};
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis, RunId};
 use conf::Settings;
@@ -129,8 +130,12 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         stopping: AtomicBool::new(false),
     });
     // This must happen before any client is served.
-    let (with_keys, _) = role::slots_with_keys(&shared.node);
-    shared.machine.lock().handle_loaded(&with_keys);
+    if shared.node.role().standby.is_passive() {
+        shared.machine.lock().set_settings(standby::machine_settings(&shared.node));
+    } else {
+        let (with_keys, _) = role::slots_with_keys(&shared.node);
+        shared.machine.lock().handle_loaded(&with_keys);
+    }
     shared.report_keys();
     shared.save().map_err(io::Error::other)?;
     shared.apply_role(&shared.node.data().keyspace.global_lock.exclusive());
@@ -168,6 +173,9 @@ impl Shared {
         client: &Client,
         exclusive: Option<&Exclusive<'_>>,
     ) -> CommandOutput {
+        if let Some(error) = standby::refusal(&self.node, arguments) {
+            return resp::Value::Error(error.into()).into();
+        }
         let keys = Counts(&self.node);
         let mut machine = self.machine.lock();
         let now = self.learn(&mut machine);
@@ -238,13 +246,33 @@ impl ClusterService for Handle {
         self.shared.machine.lock().note_grant(slots, above);
     }
 
+    fn shards(&self) -> Vec<ShardView> {
+        self.shared.machine.lock().shard_views()
+    }
+
+    fn claim_replicated(&self, exclusive: &Exclusive<'_>, slots: &SlotSet) -> bool {
+        let now = base::clock::monotonic();
+        let is_claimed = self.shared.machine.lock().claim_replicated(now, slots);
+        self.shared.apply_role(exclusive);
+        self.shared.wake.wake();
+        is_claimed
+    }
+
+    fn region_promoted(&self, exclusive: &Exclusive<'_>) {
+        let (found, staged) = role::slots_with_keys(&self.shared.node);
+        let now = base::clock::monotonic();
+        self.shared.machine.lock().handle_region_promoted(now, &found, &staged);
+        self.shared.apply_role(exclusive);
+        self.shared.wake.wake();
+    }
+
     fn import_ended(&self, name: RunId) {
         self.shared.machine.lock().handle_import_ended(name);
         self.shared.wake.wake();
     }
 
     fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>) {
-        let settings = settings::of_machine(self.shared.node.settings());
+        let settings = standby::machine_settings(&self.shared.node);
         self.shared.machine.lock().set_settings(settings);
         if let Some(exclusive) = exclusive {
             self.shared.apply_slot_losses(exclusive);

@@ -26,14 +26,17 @@ impl Shared {
         let node = &self.node;
         let (link, history, primary) = {
             let state = node.role().replication.state();
-            (state.link.clone(), state.history.replid, state.primary.clone())
+            (state.link.clone(), state.history.replid, state.local_primary())
         };
         // The server may still be replicating from its previous primary.
         let is_replica = primary.is_some() && primary == machine.followed();
         // A link that went up and down since the last check has left the primary's replication history on this node.
         let is_linked = node.role().replication.is_link_up();
         let is_synced = is_linked || history != *self.history_before.lock();
-        let last_heard = link.down_since.or(link.last_io);
+        // A standby primary without a source sends no PING.
+        let is_idle = is_linked && node.role().standby.is_passive();
+        let last_heard =
+            if is_idle { Some(clock::monotonic()) } else { link.down_since.or(link.last_io) };
         let facts = Facts {
             unix: base::clock::unix(),
             offset: node.role().log.end().0,
@@ -64,7 +67,8 @@ impl Shared {
     /// Reports to the state machine which slots of a promoted node have keys. Some may have arrived in a slot
     /// migration.
     pub(super) fn report_keys(&self) {
-        if self.machine.lock().followed().is_none() {
+        // In a passive region, only the stream changes keys.
+        if !self.node.role().standby.is_passive() && self.machine.lock().followed().is_none() {
             let (found, staged) = slots_with_keys(&self.node);
             self.machine.lock().handle_promoted(clock::monotonic(), &found, &staged);
         }
@@ -89,6 +93,7 @@ impl Shared {
         let DesiredRole { primary, holds_writes, routes } = self.machine.lock().desired_role();
         if holds_writes && !node.role().pause.is_failing_over() {
             node.role().pause.begin_failover();
+            node.link_standby(exclusive, None);
             node.refresh();
         }
         // The order matters: a replica owns no slots, and only a primary may own any.
@@ -97,6 +102,7 @@ impl Shared {
             self.change_role(exclusive, primary);
         } else {
             self.change_role(exclusive, primary);
+            super::standby::log_slot_change(node, &routes);
             node.change_routes(exclusive, routes);
         }
         if !holds_writes && node.role().pause.is_failing_over() {
@@ -109,7 +115,7 @@ impl Shared {
     fn change_role(&self, exclusive: &Exclusive<'_>, primary: Option<HostPort>) {
         let (present, history) = {
             let state = self.node.role().replication.state();
-            (state.primary.clone(), state.history.replid)
+            (state.local_primary(), state.history.replid)
         };
         if present != primary {
             *self.history_before.lock() = history;
@@ -121,6 +127,7 @@ impl Shared {
     /// lock.
     pub(super) fn apply_routes(&self) {
         let routes = self.machine.lock().desired_role().routes;
+        super::standby::log_slot_change(&self.node, &routes);
         self.node.set_routes(routes);
     }
 }

@@ -71,7 +71,7 @@ fn hand_over(
     is_aborted: &dyn Fn() -> bool,
 ) {
     let is_time_left = || base::clock::monotonic() < deadline;
-    if node.role().replication.is_replica() || !is_time_left() {
+    if node.role().replication.has_local_primary() || !is_time_left() {
         return;
     }
     let over = sentinel.hand_over(node.process().run_id);
@@ -80,8 +80,9 @@ fn hand_over(
         result == Err(RecvTimeoutError::Timeout)
     };
     // When the entire group shuts down, no replica remains to take over.
-    let has_failover_target =
-        || node.role().replication.is_replica() || node.role().replication.state().is_followed();
+    let has_failover_target = || {
+        node.role().replication.has_local_primary() || node.role().replication.state().is_followed()
+    };
     while has_failover_target() && continues() && is_time_left() && !is_aborted() {}
     disconnect_forwarded_clients(node);
 }
@@ -273,7 +274,9 @@ fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> boo
     let lagging = || {
         let end = node.role().log.end();
         let state = node.role().replication.state();
-        state.acked.iter().any(|&acked| acked < end)
+        let standbys = state.standbys.iter().filter(|standby| standby.state == "online");
+        let mut acked = state.acked.iter().chain(standbys.map(|standby| &standby.offset));
+        acked.any(|&acked| acked < end)
     };
     if node.role().replication.is_replica() || !lagging() {
         return true;

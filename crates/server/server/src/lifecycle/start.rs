@@ -212,8 +212,10 @@ fn load_and_activate(
     (cluster, registry): (Option<cluster::StartupResources>, engine::extension::Registry),
 ) -> Result<(), String> {
     let node = &running.node;
-    let follows =
-        primary.is_some() || cluster.as_ref().is_some_and(cluster::StartupResources::follows);
+    let region_file = identity.path().unwrap_or("./redoubt.id".as_ref()).with_extension("region");
+    crate::standby::prepare(node, region_file)?;
+    let replicates = primary.is_some() || node.role().standby.is_passive();
+    let follows = replicates || cluster.as_ref().is_some_and(cluster::StartupResources::follows);
     let is_restored = !follows && found.head().is_restored;
     if is_restored {
         // The higher epoch makes replicas and sentinels accept the restored data, even if theirs has a higher offset.
@@ -231,7 +233,7 @@ fn load_and_activate(
     let handle = replication::start(Arc::clone(node), identity);
     let handle = handle.map_err(|error| format!("Cannot start replication: {error}"))?;
     running.replication = Some(handle);
-    if primary.is_some() {
+    if replicates {
         let exclusive = node.data().keyspace.global_lock.exclusive();
         node.change_role(&exclusive, primary);
     }
@@ -244,6 +246,9 @@ fn load_and_activate(
         node.role().fence.request_recheck(base::clock::monotonic());
     }
     node.set_loading(false);
+    if let Some(standby) = node.services().standby() {
+        standby.wake();
+    }
     // The event loops may not be accepting connections yet.
     node.wake_loops();
     Ok(())
@@ -251,7 +256,7 @@ fn load_and_activate(
 
 /// Returns the status text of a running server for the service manager.
 fn status(node: &Node) -> String {
-    let primary = node.role().replication.state().primary.clone();
+    let primary = node.role().replication.state().local_primary();
     status_as(primary.as_ref())
 }
 

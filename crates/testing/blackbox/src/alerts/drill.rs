@@ -58,7 +58,8 @@ pub fn execute(program: &Program) -> Outcome {
         // This backup has no reachable server.
         Backup::start(program, &directory, "vain", None)?,
     ];
-    sites.extend([overloaded, pair, cluster, lost]);
+    let regions = regions(program, &directory, &lost)?;
+    sites.extend([overloaded, pair, cluster, lost].into_iter().chain(regions));
     let calm = [sites[0].targets(), vec![backups[0].target()]].concat();
     let prometheus = Prometheus::start(&directory, &sites, &backups)?;
     prometheus.sees(&calm)?;
@@ -80,6 +81,20 @@ pub fn execute(program: &Program) -> Outcome {
     })?;
     drop((causes, sites, backups));
     wait::until(ABSENT, ALL_MS, || prometheus.fired("").ok()?.contains(ABSENT).then_some(()))
+}
+
+/// Starts a passive region whose source will be `lost`, and a fenced region.
+fn regions(program: &Program, directory: &Path, lost: &Site) -> Outcome<Vec<Site>> {
+    let source = format!("standby-of 127.0.0.1:{}", lost.port);
+    let passive = Site::start(program, directory, "passive", 1, &[&source])?;
+    wait::until("a passive region", ALL_MS, || {
+        (!passive.nodes[0].info("replication", "standby_lag_ms").is_empty()).then_some(())
+    })?;
+    let fenced = Site::start(program, directory, "fenced", 1, &[])?;
+    let state = fenced.nodes[0].query(&["STANDBY", "STATE"])?;
+    let group = client::info::field(&state, "group").unwrap_or_default();
+    fenced.nodes[0].query(&["STANDBY", "FENCE", "2", group])?;
+    Ok(vec![passive, fenced])
 }
 
 /// Settings of a server with too little memory and too few connections.

@@ -4,7 +4,7 @@ use super::drills;
 use super::login::Login;
 use super::namespace::{Namespace, READY_MS};
 use super::writer::{Route, Writer};
-use harness::failure::{Failure, Outcome};
+use harness::failure::{Failure, Outcome, ensure};
 use harness::wait;
 
 /// The maximum write gap during a failover.
@@ -12,7 +12,7 @@ const GAP_MS_MAX: u64 = 10_000;
 
 /// Specs that the API server must reject, with part of the expected message.
 const REFUSED: [(&str, &str); 4] = [
-    ("{shards: 3, replicaOf: {addresses: ['a:1']}}", "not supported for a group with shards"),
+    ("{shards: 3, replicaOf: {standby: false, addresses: ['a:1']}}", "needs standby"),
     ("{backup: {store: 's3://a/b', claim: a}}", "either a store or a persistentVolumeClaim"),
     ("{restore: {claim: a}, replicaOf: {addresses: ['a:1']}}", "mutually exclusive"),
     ("{replicaOf: {addresses: [berlin]}}", "addresses"),
@@ -98,4 +98,55 @@ fn is_refused(answer: Outcome, why: &str) -> Outcome {
 
 fn primary(namespace: &Namespace, site: &str) -> Outcome<String> {
     namespace.pod(&format!("redoubt.io/group={site},redoubt.io/role=primary"))
+}
+
+/// Two groups exchange their roles through their manifests, without losing a write.
+///
+/// # Errors
+/// Returns an error if a step times out or a write is lost.
+pub fn standby_group(namespace: &Namespace) -> Outcome {
+    switch_over(namespace, "servers: 3")
+}
+
+/// Like [`standby_group`], for clusters.
+///
+/// # Errors
+/// Returns an error if a step times out or a write is lost.
+pub fn standby_cluster(namespace: &Namespace) -> Outcome {
+    switch_over(namespace, "shards: 3, servers: 1, settings: {cluster-forward: 'yes'}")
+}
+
+fn switch_over(namespace: &Namespace, shape: &str) -> Outcome {
+    let replica_of = |source: &str| {
+        let (host, secret) = (namespace.host(source), format!("{source}-password"));
+        format!(
+            "replicaOf: {{standby: true, addresses: ['{host}:6379'], password: {{secret: {secret}}}}}"
+        )
+    };
+    namespace.group("berlin", shape)?;
+    namespace.group("paris", &format!("{shape}, {}", replica_of("berlin")))?;
+    namespace.condition("redoubt/berlin", "Ready", "True")?;
+    let mut count = 0;
+    for (active, passive) in [("berlin", "paris"), ("paris", "berlin")] {
+        let (old, new) = (format!("redoubt/{active}"), format!("redoubt/{passive}"));
+        namespace.condition(&new, "Replicating", "True")?;
+        // The promotion must wait for the demotion, even if its change comes first.
+        namespace.patch(&new, "{spec: {replicaOf: null}}")?;
+        count = increment(namespace, active, count)?;
+        namespace.patch(&old, &format!("{{spec: {{{}}}}}", replica_of(passive)))?;
+        namespace.condition(&old, "PrimaryAvailable", "False")?;
+        namespace.condition(&new, "PrimaryAvailable", "True")?;
+        count = increment(namespace, passive, count)?;
+    }
+    namespace.condition("redoubt/paris", "Replicating", "True")
+}
+
+/// Increments a counter in `group`, checks that it was `before`, and returns the new value.
+fn increment(namespace: &Namespace, group: &str, before: u64) -> Outcome<u64> {
+    let (login, host) = (namespace.login(group)?, namespace.host(group));
+    let reply = wait::until("a write", READY_MS, || login.query(&host, &["INCR", "count"]).ok())?;
+    ensure(reply.ends_with(&(before + 1).to_string()), || {
+        format!("{group}: {reply} after {before}")
+    })?;
+    Ok(before + 1)
 }

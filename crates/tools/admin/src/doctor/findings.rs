@@ -6,6 +6,7 @@
 mod cluster;
 mod memory;
 mod migration;
+mod regions;
 mod search;
 mod sentinels;
 mod settings;
@@ -74,6 +75,7 @@ const RULES: &[Rule] = &[
     split_brain::two_primaries,
     tls::mismatch,
     unreachable::failed_nodes,
+    regions::modes,
     cluster::slots,
     cluster::primaries_without_replicas,
     sentinels::no_quorum,
@@ -87,6 +89,8 @@ const RULES: &[Rule] = &[
     syncs::endless,
     syncs::repeated_resyncs,
     syncs::broken_link,
+    regions::links,
+    regions::conflicts,
     memory::full,
     memory::no_limit,
     memory::fragmented,

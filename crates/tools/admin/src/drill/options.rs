@@ -28,7 +28,8 @@ struct CommandLine {
     /// Comma-separated faults, used in rotation:
     /// handover: switch over to a replica;
     /// kill: kill -9 the primary, which must run on this host;
-    /// pause: suspend the primary's process temporarily
+    /// pause: suspend the primary's process temporarily;
+    /// region: switch over to the passive region at ADDRESS, and back in the next round
     #[arg(long = "fault", default_value = "handover", verbatim_doc_comment)]
     #[arg(action = ArgAction::Set, value_delimiter = ',', value_parser = fault)]
     faults: Vec<Fault>,
@@ -63,10 +64,11 @@ pub(crate) enum Fault {
     Switchover,
     Kill,
     Pause,
+    Region,
 }
 
 impl Fault {
-    const ALL: [Fault; 3] = [Fault::Switchover, Fault::Kill, Fault::Pause];
+    const ALL: [Fault; 4] = [Fault::Switchover, Fault::Kill, Fault::Pause, Fault::Region];
 
     /// Returns the name used on the command line.
     pub(crate) fn name(self) -> &'static str {
@@ -74,6 +76,7 @@ impl Fault {
             Fault::Switchover => "handover",
             Fault::Kill => "kill",
             Fault::Pause => "pause",
+            Fault::Region => "region",
         }
     }
 }
@@ -106,6 +109,9 @@ pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<Options, Error> 
             .login
             .with_addresses(matches, "addresses", |_| true)
             .map_err(arguments::invalid)?;
+        if line.faults.contains(&Fault::Region) && (line.faults.len() > 1 || line.on_up) {
+            return Err(arguments::invalid("--fault region excludes other faults and --on-up"));
+        }
         Ok(Options {
             address: addresses.last().cloned().unwrap_or_else(|| HostPort::new("127.0.0.1", 6379)),
             faults: line.faults,
@@ -123,7 +129,7 @@ pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<Options, Error> 
 
 fn fault(name: &str) -> Result<Fault, &'static str> {
     let found = Fault::ALL.into_iter().find(|fault| fault.name() == name.trim());
-    found.ok_or("expected handover, kill or pause")
+    found.ok_or("expected handover, kill, pause or region")
 }
 
 #[cfg(test)]

@@ -68,6 +68,14 @@ pub(super) struct Options {
     /// Number of replicas per shard [default: 1]
     #[arg(long, requires = "cluster", conflicts_with_all = GROUP_ONLY)]
     pub(super) replicas: Option<u16>,
+    /// Run N regions, in redoubt-regions on ports 100 apart; the first one is active
+    /// and the others replicate from it; cannot be used with --tls or --roll
+    #[arg(long, value_name = "N", conflicts_with_all = ["tls", "roll"], verbatim_doc_comment)]
+    #[arg(value_parser = clap::value_parser!(u16).range(2..=5))]
+    pub(super) regions: Option<u16>,
+    /// Accept writes in all regions, and merge them
+    #[arg(long, requires = "regions")]
+    pub(super) active_active: bool,
     /// Do not restart nodes that exit
     #[arg(long)]
     pub(super) no_restart: bool,
@@ -86,7 +94,8 @@ pub fn command() -> Command {
 pub(super) fn parse(args: &[OsString]) -> Result<Options, Error> {
     let mut options = arguments::parse(command(), "redoubt up", args, Options::from_arg_matches)?;
     if options.dir.as_os_str().is_empty() {
-        options.dir = if options.cluster { "redoubt-cluster" } else { "redoubt-group" }.into();
+        let single = if options.cluster { "redoubt-cluster" } else { "redoubt-group" };
+        options.dir = if options.regions.is_some() { "redoubt-regions" } else { single }.into();
     }
     Ok(options)
 }

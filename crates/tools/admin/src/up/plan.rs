@@ -11,10 +11,10 @@ use std::net::{IpAddr, ToSocketAddrs};
 /// The maximum number of nodes in a group.
 pub(super) const NODES_MAX: u16 = 16;
 const NODES: u16 = 3;
-const PORT: u16 = 6379;
-const SENTINEL_PORT: u16 = 26379;
+pub(super) const PORT: u16 = 6379;
+pub(super) const SENTINEL_PORT: u16 = 26379;
 const NAME: &str = "mymaster";
-const CLUSTER_PORT: u16 = 7000;
+pub(super) const CLUSTER_PORT: u16 = 7000;
 const SHARDS: u16 = 3;
 /// The default number of replicas per shard.
 pub(super) const REPLICAS: u16 = 1;

@@ -108,3 +108,19 @@ fn malformed_lines_are_skipped() {
     let selection = InfoSelection { key_sizes: true, ..InfoSelection::default() };
     assert!(!page(lines, selection).contains("keysizes"));
 }
+
+#[test]
+fn links_to_other_regions_have_series() {
+    check(
+        "# Replication\r\nstandby_link_up:1\r\nstandby_lag_ms:1500\r\n# Region\r\nregion_conflicts:3\r\n\
+         region_peer0:name=paris,addr=h:1,link=down,lag_ms=250,pending=7,last_io_seconds=9,error=x\r\n",
+        &[
+            "redis_standby_link_up 1",
+            "redis_standby_lag_seconds 1.5",
+            "redis_region_conflicts_total 3",
+            "redis_region_peer_link_up{peer=\"paris\"} 0",
+            "redis_region_peer_lag_seconds{peer=\"paris\"} 0.25",
+            "redis_region_peer_pending_keys{peer=\"paris\"} 7",
+        ],
+    );
+}

@@ -2,7 +2,7 @@
 
 use super::{CLIENT_NAME, others, writes};
 use crate::connection::{Connection, number};
-use crate::info::{Info, part};
+use crate::info::{Info, part, regions};
 use base::HostPort;
 use resp::Value;
 use serde_json::json;
@@ -78,6 +78,7 @@ impl Node {
                 "rejects_writes",
                 json!(writes::rejection(&text, |arguments| connection.query(arguments).ok())),
             ),
+            ("regions", json!(regions::summary(&info))),
             ("rejected", writes::counters(&info)),
             ("slow", slow(connection)),
         ] {

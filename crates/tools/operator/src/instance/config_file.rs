@@ -81,6 +81,10 @@ impl Writer<'_> {
             lines.add(&["appendfilename", &name]);
         }
         lines.add(&["replica-announce-ip", &known_as]);
+        if let Some(link) = facts.region.as_ref().filter(|link| !link.standby_of.is_empty()) {
+            // A new server must not accept writes until the `region` thread reaches it.
+            lines.add(&["standby-of", &link.standby_of]);
+        }
         if facts.is_sharded {
             lines.add(&["cluster-enabled", "yes"]);
             lines.add(&["cluster-config-file", "nodes.conf"]);

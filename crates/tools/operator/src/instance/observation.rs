@@ -8,6 +8,7 @@ use resp::Value;
 
 /// The latest observation of the pod's server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Observation {
     /// The server responds, even if it is still loading its data.
     pub(super) responds: bool,
@@ -29,6 +30,10 @@ pub(super) struct Observation {
     pub(super) lease_ms: Option<u64>,
     /// The primary according to the sentinel.
     pub(super) named: Option<HostPort>,
+    /// The server is a standby primary.
+    pub(super) is_standby: bool,
+    /// Why the standby primary does not replicate.
+    pub(super) standby_error: Option<String>,
     /// The version of the server.
     pub(super) version: String,
 }
@@ -60,6 +65,9 @@ impl Observation {
             _ => self.role = Role::Unknown,
         }
         self.was_in_sync |= self.is_in_sync;
+        self.is_standby = info::field(text, "standby_link_up").is_some();
+        let syncing = is_on("standby_link_up", "0").then_some("the sync is not complete");
+        self.standby_error = info::field(text, "standby_last_error").or(syncing).map(str::to_owned);
         self.lease_ms = number("redoubt_lease_ms");
     }
 

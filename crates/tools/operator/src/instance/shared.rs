@@ -184,6 +184,8 @@ impl SharedState {
             version: state.seen.version.clone(),
             wants_password: (state.started.number > 0).then(|| !state.passwords.wanted.is_empty()),
             has_stale_name: state.has_stale_name,
+            is_standby: state.seen.is_standby,
+            standby_error: state.seen.standby_error.clone(),
             problem: state.problem.clone(),
         };
         let is_silent = |at: Millis| base::clock::monotonic().since(at) > SILENCE_MAX;

@@ -49,6 +49,8 @@ pub struct Spec {
     pub service: Option<Service>,
     /// Makes the group a read-only replica of another group. Remove the field to promote the group.
     pub replica_of: Option<ReplicaOf>,
+    /// Makes the group one of several regions that all accept writes.
+    pub active_active: Option<ActiveActive>,
     /// Continuous backup, with point-in-time recovery.
     pub backup: Option<Backup>,
     /// The backup that a new group starts from.
@@ -160,6 +162,35 @@ pub struct ReplicaOf {
     pub master_name: Option<String>,
     /// The password of the other group. The default key is "password".
     pub password: Option<SecretKey>,
+    /// Makes the group a passive region with its own failover, which supports switchover and failback. The source must be
+    /// Redoubt, and `addresses` must list servers. The default is true with shards, and false otherwise.
+    pub standby: Option<bool>,
+    /// With `standby`, replaces data that the source does not have, after saving a snapshot. Remove it after the sync.
+    pub discard: Option<bool>,
+}
+
+/// The regions of an active-active deployment.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct ActiveActive {
+    /// The name of this region. It must be unique, and cannot be changed.
+    #[schemars(pattern("^[A-Za-z0-9._-]+$"), length(max = 64))]
+    pub region: String,
+    /// The other regions.
+    #[schemars(length(max = 4))]
+    pub peers: Vec<RegionPeer>,
+    /// The password of the default user in the other regions. The default is this group's password.
+    pub password: Option<SecretKey>,
+}
+
+/// Another region of an active-active deployment.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct RegionPeer {
+    /// The name of the region.
+    #[schemars(pattern("^[A-Za-z0-9._-]+$"))]
+    pub name: String,
+    /// Services or servers of the region, as HOST:PORT.
+    #[schemars(length(min = 1, max = 32), inner(pattern("^[^/ ]+:[0-9]+$")))]
+    pub addresses: Vec<String>,
 }
 
 /// A key of a secret.

@@ -14,7 +14,8 @@ use serde_json::Value;
 
 pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestError> {
     let mut spec: Spec = fields.take_all()?;
-    let settings = read_settings(fields, "settings", spec.settings.as_ref())?;
+    let mut settings = read_settings(fields, "settings", spec.settings.as_ref())?;
+    let region = super::regions::read(fields, &mut spec, &mut settings)?;
     let sentinel_settings =
         read_settings(fields, "sentinelSettings", spec.sentinel_settings.as_ref())?;
     let metadata = spec.pod_template.as_ref().and_then(|template| template.metadata.clone());
@@ -46,6 +47,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestE
         }),
         tls: tls(spec.tls.unwrap_or_default(), &owner),
         follows: spec.replica_of.map(|other| upstream(fields, other)).transpose()?,
+        region,
         restore: spec
             .restore
             .map(|restore| backups::restore(fields, restore, &owner))
@@ -89,8 +91,7 @@ fn shape(fields: &Fields, spec: &Spec, settings: &Settings) -> Result<Shape, Man
         // A group that replicates from another group holds no elections.
         (servers, 1, true) => Ok(Shape::Replicated { servers, witnesses: 0 }),
         (servers, 1, false) => Ok(Shape::replicated(servers, 0)),
-        (.., true) => Err(fields.refused("replicaOf", "is not supported for a group with shards")),
-        (servers, shards, false) => Ok(Shape::Sharded { shards, replicas: servers - 1, forwards }),
+        (servers, shards, _) => Ok(Shape::Sharded { shards, replicas: servers - 1, forwards }),
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) type Settings = Vec<(String, String)>;
 
 /// The settings that the operator derives from the rest of the manifest. Overriding them would disconnect a server from
 /// its group.
-const MANAGED: [&str; 21] = [
+const MANAGED: [&str; 22] = [
     "bind",
     "port",
     "tls-port",
@@ -22,6 +22,7 @@ const MANAGED: [&str; 21] = [
     "logfile",
     "replicaof",
     "slaveof",
+    "standby-of",
     "cluster-enabled",
     "cluster-config-file",
     "cluster-port",
@@ -35,7 +36,9 @@ const MANAGED: [&str; 21] = [
     "cluster-announce-ip",
 ];
 /// Credential settings. They would be exposed in a config map, and the agents would not use them.
-const SECRET: [&str; 6] = [
+const SECRET: [&str; 8] = [
+    "region-auth",
+    "region-user",
     "requirepass",
     "masterauth",
     "masteruser",

@@ -208,6 +208,20 @@ fn protective_fields_are_enforced_or_rejected() {
 }
 
 #[test]
+fn regions_keep_their_own_elections() {
+    for shape in ["servers: 2, replicaOf: {standby: true, ", "shards: 3, replicaOf: {"] {
+        let group = own(&format!("{{{shape}addresses: ['a:1', 'b:2']}}}}")).unwrap();
+        assert_eq!((group.follows, group.region.unwrap().standby_of), (None, "a:1,b:2".into()));
+        assert_ne!(group.shape, Shape::Replicated { servers: 2, witnesses: 0 });
+    }
+    let peers = "[{name: b, addresses: ['b:1', 'b:2']}, {name: c, addresses: ['c:1']}]";
+    let group = own(&format!("{{activeActive: {{region: a, peers: {peers}}}}}")).unwrap();
+    let settings: Vec<_> =
+        group.settings.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    assert_eq!(settings, ["region-name a", "region-peers b=b:1,b:2 c=c:1"]);
+}
+
+#[test]
 fn replica_of_and_backups_are_validated() {
     let spec = "{servers: 2, replicaOf: {addresses: ['berlin:26379'], masterName: a, password: {secret: b}},
         backup: {store: 's3://a/b', keep: 7d}}";
@@ -227,7 +241,13 @@ fn replica_of_and_backups_are_validated() {
     for (spec, path) in [
         ("{replicaOf: {addresses: []}}", "spec.replicaOf.addresses"),
         ("{replicaOf: {addresses: [berlin]}}", "spec.replicaOf.addresses"),
-        ("{shards: 3, replicaOf: {addresses: ['a:1']}}", "spec.replicaOf"),
+        ("{shards: 3, replicaOf: {standby: false, addresses: ['a:1']}}", "spec.replicaOf.standby"),
+        ("{shards: 3, replicaOf: {addresses: [berlin]}}", "spec.replicaOf.addresses"),
+        ("{replicaOf: {discard: true, addresses: ['a:1']}}", "spec.replicaOf.discard"),
+        (
+            "{activeActive: {region: a, peers: [{name: a, addresses: ['a:1']}]}}",
+            "spec.activeActive.peers",
+        ),
         ("{backup: {store: 's3://a', claim: a}}", "spec.backup"),
         ("{backup: {store: /a}}", "spec.backup"),
         ("{backup: {claim: a, every: often}}", "spec.backup.every"),

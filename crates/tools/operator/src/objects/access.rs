@@ -24,6 +24,7 @@ pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
         { "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create"] },
     ]});
     let password = group.follows.as_ref().and_then(|upstream| upstream.password.as_ref());
+    let password = password.or_else(|| group.region.as_ref()?.password.as_ref());
     if let (Some((secret, _)), Some(rules)) = (password, role["rules"].as_array_mut()) {
         // The secret is not mounted, so that promoting the group does not require new pods.
         rules.push(json!({

@@ -71,6 +71,7 @@ fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
         fenced: group.fenced.clone(),
         lease: group.lease(),
         follows: group.follows.clone(),
+        region: group.region.clone(),
         tls: group.tls.as_ref().map(|_| TlsFacts::default()),
         has_internal_user: !group.has_pods_without_internal_user,
         acl_file: match &group.users {

@@ -61,7 +61,8 @@ fn ingress(group: &Group, policy: &Policy) -> Vec<Value> {
 
 fn egress(group: &Group) -> Vec<Value> {
     // The first pod downloads the backup itself. The primary of another group can be at any address.
-    if group.follows.is_some() || group.restore.is_some() && !group.is_sharded() {
+    let has_other_site = group.follows.is_some() || group.region.is_some();
+    if has_other_site || group.restore.is_some() && !group.is_sharded() {
         return vec![json!({})];
     }
     let services =

@@ -317,6 +317,13 @@ impl<'a> Cluster<'a> {
         let is_primary =
             |node: &Node<'_>| primaries.iter().any(|primary| primary.name == node.name);
         let leaving = self.nodes.iter().find(|node| node.slots() > 0 && !is_primary(node));
+        if self.cx.is_passive() {
+            // The slots follow those of the active region.
+            let wait = |node: &Node<'_>| {
+                format!("waiting for the source to migrate the slots of {}", node.name)
+            };
+            return leaving.map(|node| Step::Wait(wait(node)));
+        }
         let is_shared_out = usize::from(memory.shards) == self.shards;
         let largest = primaries.iter().max_by_key(|node| (node.slots(), Reverse(node.name)));
         let from = leaving.or(largest.filter(|_| !is_shared_out))?;

@@ -40,6 +40,15 @@ impl<'a> PlanContext<'a> {
         self.serving().filter_map(|member| Some((member, self.pod(&member.name)?)))
     }
 
+    /// Returns whether a primary reports that it belongs to a passive region.
+    pub(super) fn is_passive(&self) -> bool {
+        self.seen
+            .pods
+            .values()
+            .filter_map(|pod| pod.report.as_ref())
+            .any(|report| report.is_standby)
+    }
+
     /// Returns the templates for new pods: the previous ones if the current version has failed.
     pub(super) fn templates(&self) -> &'a Templates {
         match &self.wanted.former {

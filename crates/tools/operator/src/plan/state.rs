@@ -63,7 +63,16 @@ pub fn conditions(wanted: &DesiredState, seen: &ObservedState, step: &Step) -> V
         ),
     ];
     all.extend(wanted.restore.is_some().then(|| restored(&cx)));
+    all.extend(cx.is_passive().then(|| replicating(&cx)));
     all
+}
+
+/// Returns the `Replicating` condition of a passive region.
+fn replicating(cx: &PlanContext<'_>) -> Condition {
+    let error = cx.seen.pods.iter().find_map(|(name, pod)| {
+        Some(format!("{name}: {}", pod.report.as_ref()?.standby_error.as_ref()?))
+    });
+    condition_if("Replicating", "LinkDown", error).inverted("LinkDown")
 }
 
 /// Returns the `Restored` condition of a cluster that starts from a backup.
@@ -92,6 +101,10 @@ fn condition_if(kind: &'static str, reason: &'static str, message: Option<String
 }
 
 fn primary_available(cx: &PlanContext<'_>) -> Condition {
+    if cx.is_passive() {
+        let message = "the group is a passive region and does not accept writes".to_owned();
+        return Condition { kind: "PrimaryAvailable", holds: false, reason: "Passive", message };
+    }
     let Some(followed) = &cx.wanted.follows else {
         return condition_if("PrimaryAvailable", "Serves", primary_problem(cx))
             .inverted("NoPrimary");

@@ -49,6 +49,7 @@ pub(in crate::server) struct ReplicationFacts {
     pub(in crate::server) history: History,
     pub(in crate::server) link: Link,
     pub(in crate::server) replicas: Vec<ReplicaRow>,
+    pub(in crate::server) standbys: Vec<ReplicaRow>,
     pub(in crate::server) good_replicas: usize,
     pub(in crate::server) snapshots: usize,
     pub(in crate::server) awaited_replicas: usize,
@@ -113,10 +114,11 @@ impl<'a> InfoContext<'a> {
         self.replication.get_or_init(|| {
             let state = self.node.role().replication.state();
             ReplicationFacts {
-                primary: state.primary.clone(),
+                primary: state.local_primary(),
                 history: state.history,
                 link: state.link.clone(),
                 replicas: state.replicas.clone(),
+                standbys: state.standbys.clone(),
                 good_replicas: state.good_replicas,
                 snapshots: state.snapshots,
                 awaited_replicas: state.awaited_replicas,

@@ -2,8 +2,9 @@
 
 use super::Field::{self, Always, Lines, When};
 use super::context::{InfoContext, flag, ratio};
-use base::{Millis, Offset};
+use base::{HostPort, Millis, Offset};
 use engine::role::replication::{ApplyErrors, LinkState};
+use standby::{LinkReport, RegionState};
 use std::fmt::Write;
 
 pub(super) const FIELDS: &[Field] = &[
@@ -120,7 +121,46 @@ pub(super) const FIELDS: &[Field] = &[
         (bytes > 0 || info.node.settings().repl_backlog_disk_size.get() > 0)
             .then(|| bytes.to_string())
     }),
+    // Redoubt-specific: active-passive replication between regions.
+    When("standby_mode", |info| of_region(info, |state| state.mode().into())),
+    When("standby_passive", |info| of_region(info, |state| flag(state.is_passive))),
+    When("standby_fenced", |info| of_region(info, |state| flag(state.is_fenced()))),
+    When("standby_generation", |info| of_region(info, |state| state.generation.to_string())),
+    When("standby_source", |info| standby_link(info)?.source.map(|at| at.to_string())),
+    When("standby_link_up", |info| Some(flag(standby_link(info)?.is_up))),
+    When("standby_lag_ms", |info| standby_link(info)?.lag.map(|lag| lag.0.to_string())),
+    When("standby_lag_bytes", |info| Some(standby_link(info)?.lag_bytes.to_string())),
+    When("standby_last_error", |info| {
+        Some(standby_link(info)?.error?.replace(char::is_control, " "))
+    }),
+    When("connected_standbys", |info| {
+        of_region(info, |_| info.replication().standbys.len().to_string())
+    }),
+    Lines(&["standby<n>:addr=,link=,offset=,lag="], standbys),
 ];
+
+fn of_region(info: &InfoContext<'_>, value: impl FnOnce(&RegionState) -> String) -> Option<String> {
+    let standby = &info.node.role().standby;
+    standby.is_regional().then(|| value(&standby.state()))
+}
+
+fn standby_link(info: &InfoContext<'_>) -> Option<LinkReport> {
+    info.node.role().replication.is_standby().then(|| info.node.standby_link())
+}
+
+/// Writes a line for each standby primary that replicates from this node. Slot migration and scripts count replicas by
+/// `state=online`, so the names differ.
+fn standbys(info: &InfoContext<'_>, text: &mut String) {
+    for (number, standby) in info.replication().standbys.iter().enumerate() {
+        let (address, state) = (HostPort::new(&standby.host, standby.port), standby.state);
+        let (offset, lag) = (standby.offset, standby.lag_ms / 1000);
+        // Writing to a string cannot fail.
+        let _ = write!(
+            text,
+            "standby{number}:addr={address},link={state},offset={offset},lag={lag}\r\n"
+        );
+    }
+}
 
 /// Writes a line for each replica.
 fn replicas(info: &InfoContext<'_>, text: &mut String) {

@@ -20,8 +20,12 @@ const LINK_DOWN_MAX_S: u64 = 10;
 /// Reports primaries whose backlog is too small for partial resyncs.
 pub(super) fn repeated_resyncs(topology: &Topology, findings: &mut Vec<Finding>) {
     // Each replica needs one full sync. A Redis replica that used to be a primary even tries a partial resync first.
-    let has_repeated =
-        |server: &&Server| server.number("sync_full") > server.replicas().len() as u64;
+    let has_repeated = |server: &&Server| {
+        // The first sync between regions also replaces the data of the passive region's replicas.
+        let per_replica = if server.text("standby_mode").is_empty() { 1 } else { 2 };
+        let expected = per_replica * server.replicas().len() as u64;
+        server.number("sync_full") > expected + server.number("connected_standbys")
+    };
     for primary in topology.servers.iter().filter(has_repeated) {
         let (failed, backlog) =
             (primary.number("sync_partial_err"), primary.number("repl_backlog_size"));

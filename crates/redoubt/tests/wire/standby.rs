@@ -1,0 +1,192 @@
+//! Active-passive replication between single servers and small clusters. `cargo xtask regions` covers failovers.
+
+use crate::cluster;
+use crate::server::{Server, ask, wait_until};
+use std::process::Command;
+
+const OPTIONS: &[&str] = &["--repl-diskless-sync-delay", "0"];
+
+fn address(server: &Server) -> String {
+    format!("127.0.0.1:{}", server.port)
+}
+
+fn query(server: &Server, line: &str) -> String {
+    ask(&mut server.connect(), line)
+}
+
+#[track_caller]
+fn wait(server: &Server, line: &str, part: &str) {
+    wait_until(
+        || query(server, line).contains(part),
+        || format!("{line}: {}", query(server, line)),
+    );
+}
+
+/// Runs `redoubt` with `words` and the addresses of `servers`. Returns its output, as an error if it fails.
+fn run(words: &str, servers: &[&Server]) -> Result<String, String> {
+    let mut command = Command::new(Server::program());
+    command.args(words.split(' ')).args(servers.iter().map(|server| address(server)));
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+#[track_caller]
+fn assert_refused(words: &str, servers: &[&Server], part: &str) {
+    let error = run(words, servers).unwrap_err();
+    assert!(error.contains(part), "{error}");
+}
+
+/// Returns an active server with the key `k`, and a passive one.
+fn pair() -> (Server, Server) {
+    let (berlin, paris) = (Server::start(OPTIONS), Server::start(OPTIONS));
+    assert_eq!(query(&berlin, "set k 1"), "OK");
+    run("region replicate", &[&paris, &berlin]).unwrap();
+    (berlin, paris)
+}
+
+fn restart(server: Server) -> Server {
+    let port = server.port.to_string();
+    Server::start_in(server.kill(), &[OPTIONS, &["--port", &port]].concat()).expect("a server")
+}
+
+#[test]
+fn a_standby_primary_is_a_read_only_primary_that_its_source_does_not_count() {
+    let (berlin, paris) = pair();
+    assert_eq!(query(&paris, "config set replica-read-only no replica-forward yes"), "OK");
+    assert_eq!(query(&paris, "get k"), "1");
+    assert!(query(&paris, "set k 2").contains("READONLY"));
+    assert!(query(&paris, "replicaof no one").contains("redoubt region promote"));
+    assert!(query(&paris, "info replication").contains("role:master\r\n"));
+    assert_eq!(berlin.infos(["connected_slaves", "connected_standbys"]), [0, 1]);
+    assert_eq!(query(&berlin, "wait 1 1"), "Integer(0)");
+    assert!(query(&berlin, "failover").contains("requires connected replicas"));
+    assert_eq!(query(&berlin, "config set min-replicas-to-write 1"), "OK");
+    assert!(query(&berlin, "set k 2").contains("NOREPLICAS"));
+}
+
+#[test]
+fn switchovers_lose_nothing_and_need_no_full_sync() {
+    let (berlin, paris) = pair();
+    assert_refused("region switchover", &[&berlin], "already active");
+    let report = run("drill --json --fault region --count 2", &[&paris]).unwrap();
+    assert_eq!(
+        report.matches("\"lost\":0,\"stale_reads\":0,\"full_syncs\":0").count(),
+        2,
+        "{report}"
+    );
+    run("region switchover --timeout 60000", &[&paris]).unwrap();
+    assert_eq!(query(&paris, "incr k"), "Integer(2)");
+    assert!(query(&berlin, "incr k").contains("READONLY"));
+    wait(&berlin, "get k", "2");
+    assert_eq!((berlin.info("sync_full"), paris.info("sync_full")), (1, 0));
+}
+
+#[test]
+fn an_interrupted_switchover_is_completed_by_the_next() {
+    let (berlin, paris) = pair();
+    query(&berlin, &format!("standby of {}", address(&paris)));
+    assert!(query(&berlin, "incr k").contains("READONLY"));
+    run("region switchover --timeout 60000", &[&paris]).unwrap();
+    assert_eq!(query(&paris, "incr k"), "Integer(2)");
+}
+
+#[test]
+fn the_old_region_is_fenced_and_rejoins_only_with_a_snapshot_of_its_writes() {
+    let (berlin, paris) = pair();
+    // The source becomes unreachable for the standby primary, and accepts a write.
+    assert_eq!(query(&paris, "config set region-user absent region-auth wrong"), "OK");
+    query(&berlin, "client kill type normal");
+    query(&paris, "client kill type master");
+    paris.wait_for_info("standby_link_up", 0);
+    assert_eq!(query(&berlin, "set unreplicated 1"), "OK");
+    assert_refused("region status", &[&paris], "is not replicating");
+    assert!(run("region promote", &[&paris]).unwrap().contains("has all writes up to"));
+    assert_eq!(query(&paris, "incr k"), "Integer(2)");
+    assert_eq!(paris.connect().call(&["config", "set", "region-auth", ""]).as_error(), None);
+    berlin.wait_for_info("standby_fenced", 1);
+    assert_eq!(query(&berlin, "save"), "OK");
+    let berlin = restart(berlin);
+    assert!(query(&berlin, "incr k").contains("READONLY"));
+    assert_refused("region promote", &[&berlin], "was fenced");
+    assert_refused("region replicate", &[&berlin, &paris], "--discard");
+    run("region replicate --discard", &[&berlin, &paris]).unwrap();
+    assert_eq!(query(&berlin, "get k"), "2");
+    assert_eq!(query(&berlin, "exists unreplicated"), "Integer(0)");
+    let saved = berlin.names().into_iter().find(|name| name.starts_with("discarded-")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::copy(berlin.dir.path().join(saved), dir.path().join("dump.rdb")).unwrap();
+    assert_eq!(query(&Server::start_in(dir, &[]).expect("a server"), "get unreplicated"), "1");
+}
+
+#[test]
+fn a_source_that_restarts_empty_does_not_erase_the_passive_region() {
+    let (berlin, paris) = pair();
+    let berlin = restart(berlin);
+    wait(&paris, "info replication", "restarted with less data");
+    // A new replica gets the data and the region state without the source.
+    let replica = Server::start(&["--replicaof", "127.0.0.1", &paris.port.to_string()]);
+    wait(&replica, "get k", "1");
+    wait(&replica, "info replication", "standby_mode:passive");
+    run("region promote", &[&paris]).unwrap();
+    run("region replicate", &[&berlin, &paris]).unwrap();
+    assert_eq!(query(&berlin, "get k"), "1");
+}
+
+#[test]
+fn a_detached_copy_does_not_fence_its_source() {
+    let berlin = Server::start(OPTIONS);
+    let paris = Server::start(&["--standby-of", &address(&berlin)]);
+    assert!(query(&paris, "set k 2").contains("READONLY"));
+    assert_eq!(query(&berlin, "set k 1"), "OK");
+    wait(&paris, "get k", "1");
+    run("region detach", &[&paris]).unwrap();
+    let paris =
+        Server::start_in(paris.kill(), &["--standby-of", &address(&berlin)]).expect("a server");
+    assert_eq!([&berlin, &paris].map(|server| query(server, "set k 2")), ["OK", "OK"]);
+}
+
+#[test]
+fn misconfigurations_are_refused_and_change_nothing() {
+    let (one, other) = (Server::start(OPTIONS), Server::start(OPTIONS));
+    let (three, single) = (cluster::cluster(), cluster::start_in(tempfile::tempdir().unwrap()));
+    single.ok("cluster addslotsrange 0 16383");
+    assert_eq!(query(&one, "set k 1"), "OK");
+    assert_refused("region replicate", &[&one, &other], "--discard");
+    assert_refused("region replicate", &[&one, &one], "belongs to this region");
+    assert_refused("region replicate", &[&one, &single.server], "only one of the regions");
+    assert_refused("region replicate", &[&single.server, &three[0].server], "it has 3 shards");
+    assert_refused("region promote", &[&one], "does not replicate");
+    assert!(query(&one, "standby of nowhere").contains("expected HOST:PORT"));
+    assert_eq!(query(&one, "incr k"), "Integer(2)");
+    // The server applies the same rules without the tool.
+    query(&one, &format!("standby of {}", address(&other)));
+    wait(&one, "info replication", "has data that it does not have");
+    assert_eq!(query(&one, "get k"), "2");
+}
+
+#[test]
+fn a_passive_cluster_adopts_and_follows_the_slots_of_its_source() {
+    let (berlin, paris) = (cluster::cluster(), cluster::cluster());
+    let migrate = |from: usize, range: &str, to: usize| {
+        let id = berlin[to].ask("cluster myid");
+        berlin[from].ok(&format!("cluster migrateslots slotsrange {range} node {id}"));
+    };
+    // Slot 866 belongs to the first node.
+    berlin[0].ok("set hello world");
+    migrate(0, "0 999", 1);
+    berlin[1].wait("get hello", |text| text == "world");
+    run("region replicate", &[&paris[0].server, &berlin[0].server]).unwrap();
+    paris[1].wait("get hello", |text| text == "world");
+    migrate(1, "800 899", 2);
+    paris[2].wait("get hello", |text| text == "world");
+    paris[1].wait("dbsize", |text| text == "Integer(0)");
+    let id = paris[0].ask("cluster myid");
+    let refused = paris[2].ask(&format!("cluster migrateslots slotsrange 866 866 node {id}"));
+    assert!(refused.contains("follow the active region"), "{refused}");
+    let id = berlin[0].ask("cluster myid");
+    assert!(berlin[2].ask(&format!("cluster setslot 866 migrating {id}")).contains("Key-by-key"));
+    run("region switchover --timeout 60000", &[&paris[0].server]).unwrap();
+    paris[2].ok("set hello again");
+    berlin[2].wait("get hello", |text| text == "again");
+}

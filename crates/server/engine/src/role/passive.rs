@@ -1,0 +1,185 @@
+//! The node's part in active-passive replication between regions (see the `standby` crate).
+//!
+//! In a passive region, a node that would become the primary becomes the *standby primary*. It is a replica for the
+//! engine, and a primary for clients, sentinels and the cluster bus. Its link is set by [`Node::link_standby`].
+//!
+//! The region state and the role change only under the exclusive keyspace lock.
+
+use crate::node::Node;
+use crate::role::replication::{LinkState, ReplicaRow};
+use crate::services::ClusterService;
+use base::HostPort;
+use cluster::{Owner, SlotSet};
+use keyspace::Exclusive;
+use standby::{LinkReport, RegionState, Report, SlotChange};
+use std::io;
+
+/// The reason why the region state cannot change.
+#[derive(Debug, thiserror::Error)]
+pub enum RegionError {
+    /// The node is in the middle of a switchover within its region.
+    #[error("TRYAGAIN A failover is in progress")]
+    FailingOver,
+    /// A promotion would accept damaged data.
+    #[error(
+        "ERR Cannot promote this region: the data of this server is incomplete ({0}). Fail over to \
+         a replica, or accept the loss with CONFIG SET replica-allow-incomplete-promotion yes"
+    )]
+    Incomplete(String),
+    /// The state cannot be made durable.
+    #[error("ERR Cannot save the region state: {0}")]
+    Save(#[from] io::Error),
+}
+
+impl Node {
+    /// Saves and applies a new region state. A primary is demoted or promoted accordingly.
+    ///
+    /// # Errors
+    /// Returns the reason why the state is unchanged.
+    pub fn change_region(
+        &self,
+        exclusive: &Exclusive<'_>,
+        state: RegionState,
+    ) -> Result<(), RegionError> {
+        let (role, before) = (self.role(), self.role().standby.state());
+        if before == state {
+            return Ok(());
+        }
+        let changes_mode = before.is_passive != state.is_passive;
+        if changes_mode && role.pause.is_failing_over() {
+            return Err(RegionError::FailingOver);
+        }
+        let is_promotion = changes_mode && role.replication.is_standby();
+        let accepts_damage = is_promotion && self.data().failure.has_failed();
+        if accepts_damage && !self.settings().replica_allow_incomplete_promotion.get() {
+            return Err(RegionError::Incomplete(self.data().failure.reason().unwrap_or_default()));
+        }
+        if let Some(service) = self.services().standby() {
+            service.save(&state)?;
+        }
+        if before.mode() != state.mode() {
+            tracing::warn!("This region is now {} (generation {})", state.mode(), state.highest);
+        }
+        let changes_source = before.peers != state.peers;
+        role.standby.set(state);
+        if accepts_damage {
+            crate::data::recovery::accept(self, exclusive);
+        }
+        if changes_mode && !role.replication.has_local_primary() {
+            self.change_role(exclusive, None);
+        } else if changes_source {
+            self.link_standby(exclusive, None);
+        }
+        if changes_mode {
+            self.services().settings_changed(Some(exclusive));
+        }
+        if let Some(cluster) = self.services().cluster().filter(|_| is_promotion) {
+            cluster.region_promoted(exclusive);
+        }
+        if let Some(service) = self.services().standby() {
+            service.wake();
+        }
+        Ok(())
+    }
+
+    /// Makes a standby primary replicate from `source`, or stop. Does nothing on other nodes.
+    pub fn link_standby(&self, _exclusive: &Exclusive<'_>, source: Option<HostPort>) {
+        let replication = &self.role().replication;
+        // A switchover within the region waits for the end of the log, which must not move.
+        let source = source.filter(|_| !self.role().pause.is_failing_over());
+        if !replication.is_standby() || replication.state().source() == source {
+            return;
+        }
+        replication.set_source(source.clone());
+        // The driver has compared the positions. Epochs do not order the primaries of different regions.
+        replication.state().is_user_request = true;
+        self.refresh();
+        if let Some(service) = self.services().replication() {
+            service.follow(source);
+        }
+    }
+
+    /// Returns whether the node can sync its replicas. A standby primary with data does so even without a source.
+    pub fn serves_syncs(&self) -> bool {
+        let replication = &self.role().replication;
+        let has_data = || self.role().log.end().0 > 0 || replication.state().link.ever_synced;
+        !replication.is_replica()
+            || replication.is_link_up()
+            || replication.is_standby() && has_data() && !self.data().failure.has_failed()
+    }
+
+    /// Handles a slot record of the stream, inside a request batch and before it is applied.
+    pub fn note_slot_change(&self, change: &SlotChange) {
+        if self.role().replication.is_standby() {
+            let mut status = self.role().standby.status();
+            status.claims.handle_record(self.role().log.end(), change);
+            status.held_since = Some(base::clock::monotonic());
+        }
+    }
+
+    /// Returns whether the stream must wait at a record, because this standby primary still owns a released slot.
+    pub fn holds_stream(&self, released: &SlotSet) -> bool {
+        let routes = self.data().slots.routes();
+        let is_owner = released.iter().any(|slot| routes.owner(slot) == Owner::Me);
+        let mut status = self.role().standby.status();
+        status.held_since = status.held_since.filter(|_| is_owner);
+        status.held_since.is_some() && self.role().replication.is_standby()
+    }
+
+    /// Returns the status of a standby primary's link, or the default on other nodes.
+    pub fn standby_link(&self) -> LinkReport {
+        let replication = &self.role().replication;
+        if !replication.is_standby() {
+            return LinkReport::default();
+        }
+        let (source, fault) = {
+            let state = replication.state();
+            // The cause of an earlier failure is irrelevant once a snapshot arrives.
+            (
+                state.source(),
+                state.link.fault.clone().filter(|_| state.link.state != LinkState::Sync),
+            )
+        };
+        let (applied, is_up) = (self.role().log.end(), replication.is_link_up());
+        let (now, status) = (base::clock::monotonic(), self.role().standby.status());
+        LinkReport {
+            error: status.error.clone().or(fault.filter(|_| source.is_some() && !is_up)),
+            source,
+            is_up,
+            is_drained: status.is_drained,
+            lag: status.progress.lag(now, applied),
+            lag_bytes: status.progress.lag_bytes(applied),
+        }
+    }
+
+    /// Returns the reply to `STANDBY STATE`. The caller holds no shard lock.
+    pub fn standby_report(&self) -> Report {
+        let role = self.role();
+        let shards = || self.services().cluster().map(ClusterService::shards).unwrap_or_default();
+        let own = |shards: &[cluster::ShardView]| {
+            let own = shards.iter().find(|shard| shard.is_own);
+            own.map(|shard| shard.slots.clone()).unwrap_or_default()
+        };
+        // The state comes first: the offset of a passive region is then final.
+        let (region, before) = (role.standby.state(), shards());
+        let state = role.replication.state();
+        let (history, offset, primary) = (state.history, role.log.end(), state.local_primary());
+        let replicas = state.replicas.iter().filter_map(ReplicaRow::candidate);
+        let replicas: Vec<_> = replicas.map(|one| HostPort::new(one.host, one.port)).collect();
+        drop(state);
+        let shards = shards();
+        Report {
+            state: region,
+            identity: role.identity(),
+            is_primary: primary.is_none(),
+            history,
+            offset,
+            has_keys: self.data().key_count() > 0,
+            neighbors: primary.into_iter().chain(replicas).collect(),
+            // The node has owned these slots both before and after the offset was read.
+            slots: own(&before).and(&own(&shards)),
+            shards,
+            link: self.standby_link(),
+        }
+    }
+}

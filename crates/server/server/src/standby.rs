@@ -1,0 +1,129 @@
+//! The driver of active-passive replication between regions: the state file and the `standby` thread.
+//!
+//! The thread starts when the node first has a region state, and acts only on a primary or standby primary. It finds
+//! the source ([`follower`]), passes the state to the local replicas ([`replicas`]), and fences the formerly active
+//! region after a promotion ([`fencer`]). It never waits for another server ([`calls`]).
+
+mod calls;
+mod discovery;
+mod fencer;
+mod follower;
+mod replicas;
+
+use ::standby::{PEERS_MAX, RegionState, parse_addresses};
+use engine::Node;
+use engine::services::StandbyService;
+use fencer::Fencer;
+use follower::Follower;
+use replicas::Replicas;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+/// The maximum sleep time.
+const SLEEP_MAX: Duration = Duration::from_millis(250);
+/// The maximum sleep time of a standby primary, which delays its slot claims.
+const STANDBY_SLEEP_MAX: Duration = Duration::from_millis(50);
+
+struct Service {
+    node: Weak<Node>,
+    path: PathBuf,
+    thread: OnceLock<Option<Thread>>,
+}
+
+/// Loads the region state from `path`, or takes it from `standby-of` if there is no file. Called before data is loaded.
+///
+/// # Errors
+/// Returns a message if the file or the setting is invalid.
+pub(crate) fn prepare(node: &Arc<Node>, path: PathBuf) -> Result<(), String> {
+    let peers = parse_addresses(&node.settings().standby_of.string())
+        .map_err(|error| format!("Cannot use standby-of: {error}"))?;
+    if peers.len() > PEERS_MAX {
+        return Err(format!("Cannot use standby-of: it has more than {PEERS_MAX} addresses"));
+    }
+    let unreadable = |cause: String| format!("Cannot read {}: {cause}", path.display());
+    let state = match fs::read_to_string(&path) {
+        Ok(text) => RegionState::parse(&text).map_err(|error| unreadable(error.to_string()))?,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(unreadable(base::reason(&error)));
+        }
+        Err(_) if peers.is_empty() => RegionState::default(),
+        Err(_) => RegionState::default().demoted(peers, false),
+    };
+    if state.is_regional() {
+        tracing::info!("This region is {} (generation {})", state.mode(), state.highest);
+    }
+    node.role().standby.set(state);
+    let service = Service { node: Arc::downgrade(node), path, thread: OnceLock::new() };
+    node.services().set_standby(Box::new(service));
+    Ok(())
+}
+
+impl StandbyService for Service {
+    fn save(&self, state: &RegionState) -> io::Result<()> {
+        replace(&self.path, &state.to_string()).map_err(|error| {
+            io::Error::other(format!("{}: {}", self.path.display(), base::reason(&error)))
+        })
+    }
+
+    fn wake(&self) {
+        let Some(node) = self.node.upgrade().filter(|node| node.role().standby.is_regional())
+        else {
+            return;
+        };
+        if let Some(thread) = self.thread.get_or_init(|| spawn(&node)) {
+            thread.unpark();
+        }
+    }
+}
+
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_extension("region.tmp");
+    let mut file = File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+}
+
+fn spawn(node: &Arc<Node>) -> Option<Thread> {
+    let of_thread = Arc::clone(node);
+    let spawned = thread::Builder::new().name("standby".to_owned()).spawn(move || {
+        // Otherwise the region would silently stop replicating.
+        if catch_unwind(AssertUnwindSafe(|| run(&of_thread))).is_err() {
+            of_thread.services().thread_failed("standby");
+        }
+    });
+    let failed = |error: &io::Error| {
+        tracing::error!("Cannot start the thread that replicates between regions: {error}");
+        node.services().thread_failed("standby");
+    };
+    spawned.inspect_err(failed).ok().map(|handle| handle.thread().clone())
+}
+
+fn run(node: &Arc<Node>) {
+    let (mut follower, mut fencer, mut replicas) = (None, None, None);
+    loop {
+        let state = node.role().standby.state();
+        let is_primary = state.is_regional()
+            && !node.is_loading()
+            && !node.role().replication.has_local_primary();
+        let is_standby = is_primary && state.is_passive;
+        follower = follower.filter(|one: &Follower| is_standby && one.peers() == state.peers);
+        fencer = fencer.filter(|one: &Fencer| is_primary && *one.state() == state);
+        replicas = replicas.filter(|_| is_primary);
+        if is_primary {
+            replicas.get_or_insert_with(|| Replicas::new(node)).poll(&state);
+        }
+        if is_standby {
+            follower.get_or_insert_with(|| Follower::new(node, &state.peers)).poll();
+        } else if is_primary {
+            fencer.get_or_insert_with(|| Fencer::new(node, &state)).poll();
+        }
+        thread::park_timeout(if is_standby { STANDBY_SLEEP_MAX } else { SLEEP_MAX });
+    }
+}

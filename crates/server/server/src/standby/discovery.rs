@@ -1,0 +1,110 @@
+//! Selects the source of a standby primary from the reports of the active region's servers.
+
+use super::calls::Reply;
+use base::HostPort;
+use standby::{Report, counterpart};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The latest reply of each server of the other region.
+pub(super) struct Discovery {
+    /// The configured addresses. They are preferred to announced ones, which may be unreachable from this region.
+    pub(super) seeds: Vec<HostPort>,
+    pub(super) replies: BTreeMap<HostPort, Reply>,
+    /// The announced addresses, which remain useful when all seeds have failed.
+    announced: BTreeSet<HostPort>,
+}
+
+impl Discovery {
+    pub(super) fn new(seeds: &[HostPort]) -> Discovery {
+        Discovery { seeds: seeds.to_vec(), replies: BTreeMap::new(), announced: BTreeSet::new() }
+    }
+
+    fn reports(&self) -> impl Iterator<Item = (&HostPort, &Report)> {
+        self.replies.iter().filter_map(|(address, reply)| Some((address, reply.as_ref().ok()?)))
+    }
+
+    /// Returns all addresses to query, and forgets those that no server lists any more.
+    pub(super) fn addresses(&mut self) -> Vec<HostPort> {
+        let listed = self.reports().flat_map(|(_, report)| report.members()).cloned().collect();
+        if self.reports().any(|(_, report)| report.is_primary) {
+            self.announced = listed;
+        } else {
+            self.announced.extend::<BTreeSet<_>>(listed);
+        }
+        let Discovery { seeds, replies, announced } = self;
+        replies.retain(|address, _| seeds.contains(address) || announced.contains(address));
+        seeds.iter().chain(announced.iter().filter(|one| !seeds.contains(one))).cloned().collect()
+    }
+
+    /// Returns the addresses that may belong to a successor of `source`.
+    pub(super) fn successors(&mut self, source: &Report) -> Vec<HostPort> {
+        let mut addresses = self.addresses();
+        addresses.retain(|address| match self.replies.get(address) {
+            Some(Ok(report)) => report.identity.group == source.identity.group,
+            _ => true,
+        });
+        addresses
+    }
+
+    /// Returns the primary that `local` should replicate from.
+    ///
+    /// # Errors
+    /// Returns the reason why there is none, or `None` if the first replies are still pending.
+    pub(super) fn select(&self, local: &Report) -> Result<(&HostPort, &Report), Option<String>> {
+        let is_own_group = |report: &Report| report.identity.group == local.identity.group;
+        let is_cluster = |report: &Report| !report.shards.is_empty();
+        let topology = self.reports().map(|(_, report)| report).find(|report| is_cluster(report));
+        // In a cluster, a shard that has synced before has the group ID of its source.
+        let is_paired = self.reports().any(|(_, report)| is_own_group(report));
+        let topology = topology.filter(|_| is_cluster(local));
+        let shard = match topology.filter(|_| !is_paired) {
+            Some(topology) => {
+                let shard = counterpart(&local.shards, &topology.shards);
+                let shard =
+                    shard.map_err(|refusal| Some(format!("the other region: {refusal}")))?;
+                // A shard that has not replied may have this node's group ID.
+                let has_replied = |id| self.reports().any(|(_, one)| own_shard(one) == Some(id));
+                if !topology.shards.iter().all(|shard| has_replied(shard.id)) {
+                    return Err(self.failure());
+                }
+                Some(shard.id)
+            }
+            None => None,
+        };
+        let is_candidate = |report: &Report| match shard {
+            Some(id) => own_shard(report) == Some(id),
+            None => topology.is_none() || is_own_group(report),
+        };
+        let rank = |(address, report): &(&HostPort, &Report)| {
+            let has_slots = !report.slots.is_empty();
+            let (generation, epoch) = (report.state.generation.max(1), report.identity.epoch);
+            // Fewer seeds than shards may be a load balancer, which routes each connection to any shard.
+            let is_direct = if self.seeds.len() < report.shards.len() {
+                self.announced.contains(*address)
+            } else {
+                self.seeds.contains(address)
+            };
+            let is_current = local.link.source.as_ref() == Some(address);
+            (is_own_group(report), has_slots, generation, epoch, is_direct, is_current)
+        };
+        let candidates = self.reports().filter(|(_, one)| one.is_primary && is_candidate(one));
+        candidates.max_by_key(rank).ok_or_else(|| self.failure())
+    }
+
+    fn failure(&self) -> Option<String> {
+        let mut addresses = self.seeds.iter().chain(&self.announced);
+        let failed = addresses.find_map(|one| Some((one, self.replies.get(one)?.as_ref().err()?)));
+        let is_complete = || {
+            let mut listed = self.reports().flat_map(|(_, report)| report.members());
+            !self.replies.is_empty() && listed.all(|address| self.replies.contains_key(address))
+        };
+        match failed {
+            Some((address, error)) => Some(format!("{address}: {error}")),
+            None => is_complete().then(|| "the other region: it has no primary".to_owned()),
+        }
+    }
+}
+
+fn own_shard(report: &Report) -> Option<base::NodeId> {
+    report.shards.iter().find(|shard| shard.is_own).map(|shard| shard.id)
+}

@@ -1,0 +1,172 @@
+//! A region under test: a group of 3 or a cluster of 3 shards, with a slow link in front of every server.
+
+use harness::failure::{During, Outcome};
+use harness::node::Node;
+use harness::program::Program;
+use harness::proxy::Proxy;
+use harness::wire::{ValueExt, Wire};
+use harness::{run, shards, wait};
+use std::path::Path;
+
+/// The timeout of every wait.
+pub(super) const LIMIT_MS: u64 = 90_000;
+/// The latency of a link in each direction.
+const LATENCY_MS: u64 = 40;
+const GROUP_NODES: u16 = 3;
+
+/// The servers of a region.
+pub(super) struct Site {
+    pub(super) nodes: Vec<Node>,
+    /// The other region reaches each node through its proxy.
+    pub(super) proxies: Vec<Proxy>,
+    program: Program,
+    /// The port of the first sentinel, or `None` in a cluster.
+    sentinel_port: Option<u16>,
+}
+
+impl Site {
+    /// Starts an active region and a passive one that replicates from it.
+    pub(super) fn pair(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<[Site; 2]> {
+        let active = Site::start(program, &dir.join("berlin"), is_cluster)?;
+        let passive = Site::start(program, &dir.join("paris"), is_cluster)?;
+        passive.run(&["replicate", &passive.local(), &active.remote()])?;
+        Ok([active, passive])
+    }
+
+    fn start(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<Site> {
+        let sentinel_port = (!is_cluster).then(|| ports::free(GROUP_NODES)).transpose()?;
+        let nodes = match sentinel_port {
+            Some(sentinel_port) => group(program, dir, sentinel_port)?,
+            None => shards::start(dir, [program; 6], false)?,
+        };
+        let mut proxies = Vec::new();
+        for node in &nodes {
+            node.query(&["CONFIG", "SET", "repl-backlog-size", "64mb"])?;
+            node.query(&["CONFIG", "REWRITE"])?;
+            proxies.push(Proxy::with_latency(node.port, LATENCY_MS)?);
+        }
+        let site = Site { nodes, proxies, program: program.clone(), sentinel_port };
+        site.await_health()?;
+        Ok(site)
+    }
+
+    pub(super) fn ports(&self) -> Vec<u16> {
+        self.nodes.iter().map(|node| node.port).collect()
+    }
+
+    /// Returns the addresses of the servers within their region.
+    pub(super) fn local(&self) -> String {
+        addresses(self.ports())
+    }
+
+    /// Returns the addresses of the servers as seen from the other region.
+    pub(super) fn remote(&self) -> String {
+        addresses(self.proxies.iter().map(|proxy| proxy.port))
+    }
+
+    /// Runs `redoubt region`, and returns its output.
+    pub(super) fn run(&self, arguments: &[&str]) -> Outcome<String> {
+        run::output(self.program.command().arg("region").args(arguments))
+    }
+
+    /// Connects to the sentinel of a node.
+    pub(super) fn sentinel(&self, index: usize) -> Outcome<Wire> {
+        Wire::open(self.sentinel_port.unwrap_or(0) + u16::try_from(index)?, 5_000, None)
+    }
+
+    /// Returns the indexes of the nodes that report the primary role.
+    pub(super) fn primaries(&self) -> Vec<usize> {
+        let is_primary = |&index: &usize| self.nodes[index].info("replication", "role") == "master";
+        (0..self.nodes.len()).filter(is_primary).collect()
+    }
+
+    pub(super) fn full_syncs(&self) -> u64 {
+        self.nodes
+            .iter()
+            .filter_map(|node| node.info("stats", "sync_full").parse::<u64>().ok())
+            .sum()
+    }
+
+    /// Waits until every shard has one primary, and could lose it.
+    pub(super) fn await_health(&self) -> Outcome {
+        let shards = if self.sentinel_port.is_some() { 1 } else { shards::SHARDS };
+        let is_ready = |index: usize, primaries: &[usize]| -> Outcome<bool> {
+            let node = &self.nodes[index];
+            let follows = |&primary: &usize| {
+                node.info("replication", "master_port") == self.nodes[primary].port.to_string()
+                    && node.info("replication", "master_link_status") == "up"
+            };
+            let is_known = if self.sentinel_port.is_some() {
+                let group = self.sentinel(index)?.ok(&["SENTINEL", "MASTER", "mymaster"])?;
+                let port = self.nodes[primaries[0]].port.to_string();
+                let fields = ["num-slaves", "num-other-sentinels", "flags", "port"];
+                fields.map(|name| group.field(name)) == ["2", "2", "master", &port]
+            } else {
+                let members = node.query(&["CLUSTER", "NODES"])?;
+                node.query(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")
+                    && members.matches("slave").count() == shards
+                    && !members.contains("fail")
+            };
+            Ok(is_known && (primaries.contains(&index) || primaries.iter().any(follows)))
+        };
+        wait::until("a healthy region", LIMIT_MS, || {
+            let primaries = self.primaries();
+            let are_ready =
+                || (0..self.nodes.len()).all(|at| is_ready(at, &primaries).unwrap_or(false));
+            (primaries.len() == shards && are_ready()).then_some(())
+        })
+    }
+
+    /// Kills a primary, waits for its successor, and restarts it.
+    pub(super) fn crash_primary(&mut self, rank: usize) -> Outcome {
+        let before = self.primaries();
+        self.nodes[before[rank]].kill();
+        wait::until("a failover", LIMIT_MS, || {
+            (self.primaries().len() == before.len()).then_some(())
+        })?;
+        self.nodes[before[rank]].start()?;
+        self.await_health()
+    }
+
+    /// Waits until this passive region and its replicas have the streams and the slots of the idle region `active`.
+    pub(super) fn settle(&self, active: &Site) -> Outcome {
+        let describe = |site: &Site| {
+            let position = |node: &Node| {
+                let state = node.query(&["STANDBY", "STATE"]).unwrap_or_default();
+                let is_shared = |line: &&str| {
+                    let name = line.split(':').next().unwrap_or_default();
+                    ["generation", "group", "replid", "offset", "slots"].contains(&name)
+                };
+                let keys = node.query(&["DBSIZE"]).unwrap_or_default();
+                format!("{:?} {keys}", state.lines().filter(is_shared).collect::<Vec<_>>())
+            };
+            let mut positions: Vec<String> = site.nodes.iter().map(position).collect();
+            positions.sort();
+            positions
+        };
+        self.await_health()?;
+        wait::until("equal regions", LIMIT_MS, || {
+            (describe(self) == describe(active)).then_some(())
+        })
+        .during(|| format!("passive {:#?}, active {:#?}", describe(self), describe(active)))
+    }
+}
+
+fn addresses(ports: impl IntoIterator<Item = u16>) -> String {
+    ports.into_iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
+}
+
+fn group(program: &Program, dir: &Path, sentinel_port: u16) -> Outcome<Vec<Node>> {
+    let port = ports::free(GROUP_NODES)?;
+    let start = |index: u16| {
+        let mut settings = vec![
+            format!("sentinel-port {}", sentinel_port + index),
+            format!("sentinel monitor mymaster 127.0.0.1 {port} 2"),
+            "sentinel down-after-milliseconds mymaster 2000".to_owned(),
+            "sentinel failover-timeout mymaster 10000".to_owned(),
+        ];
+        settings.extend((index > 0).then(|| format!("replicaof 127.0.0.1 {port}")));
+        Node::server(program, &dir.join(index.to_string()), port + index, &settings)
+    };
+    (0..GROUP_NODES).map(start).collect()
+}
