@@ -151,13 +151,20 @@ spec:
     - name: redis-performance
       rules:
         - alert: RedisMemoryUsageHigh
-          # Skip servers without maxmemory.
-          expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
+          # Skip servers without maxmemory, and those that can offload values to tiered storage.
+          expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 unless redis_tier_status == 1
           for: 5m
           labels:
             severity: warning
           annotations:
             summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of maxmemory"
+        - alert: RedisTieredStorageFull
+          expr: redis_tier_status == 0 or redis_tier_live_bytes / redis_tier_max_bytes > 0.75
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The tiered storage of {{ $labels.instance }} is nearly full, or accepts no more values"
         - alert: RedisEvictionsHigh
           expr: rate(redis_evicted_keys_total[5m]) > 100
           for: 5m

@@ -234,3 +234,26 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: b, peer: paris }
             exp_annotations: { summary: "Replication between b and another region lags by 1m 0s" }
+  - name: "tiered storage"
+    interval: 1m
+    input_series:
+      - { series: 'redis_tier_status{instance="a"}', values: '1x10' }
+      - { series: 'redis_tier_live_bytes{instance="a"}', values: '50x10' }
+      - { series: 'redis_tier_max_bytes{instance="a"}', values: '100x10' }
+      - { series: 'redis_memory_used_bytes{instance="a"}', values: '95x10' }
+      - { series: 'redis_memory_max_bytes{instance="a"}', values: '100x10' }
+      - { series: 'redis_tier_status{instance="b"}', values: '1x10' }
+      - { series: 'redis_tier_live_bytes{instance="b"}', values: '80x10' }
+      - { series: 'redis_tier_max_bytes{instance="b"}', values: '100x10' }
+      - { series: 'redis_tier_status{instance="c"}', values: '0x10' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RedisTieredStorageFull
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b }
+            exp_annotations: { summary: "The tiered storage of b is nearly full, or accepts no more values" }
+          - exp_labels: { severity: warning, instance: c }
+            exp_annotations: { summary: "The tiered storage of c is nearly full, or accepts no more values" }
+      - eval_time: 6m
+        alertname: RedisMemoryUsageHigh
+        exp_alerts: []

@@ -75,11 +75,11 @@ cargo xtask kubernetes [--only NAME,...] [--quick] [--list] [--image ARCHIVE] [-
                   [--program PATH] [--no-build] [--shell]
                                  scenarios on a three-node Kubernetes cluster on this host; requires root.
                                  --quick runs those of CI; --shell opens a shell in the cluster instead
-cargo xtask differential [--commands 1000000] [--seed 1] [--types lists,sets] [--replicated]
+cargo xtask differential [--commands 1000000] [--seed 1] [--types lists,sets] [--replicated] [--tiered]
                   [--program PATH] [--kind redoubt|stock]
                                  compares Redoubt and Redis under the same random commands,
-                                 or a primary and its replicas
-cargo xtask linearizability [--rounds 20000] [--seed 1] [--program PATH] [--kind redoubt|stock]
+                                 or a primary and its replicas; --tiered moves every value to disk between commands
+cargo xtask linearizability [--rounds 20000] [--seed 1] [--tiered] [--program PATH] [--kind redoubt|stock]
                                  checks that the histories of 8 concurrent connections are linearizable
 cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [--rounds 5]
                   [--window 2500] [--keys 1000000]
@@ -110,6 +110,7 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
     --joining                    a replica joins a primary at 80% of its maximum write throughput
     --failovers                  write downtime of a cluster shard after its primary is killed
     --moves                      the time to migrate 1 million keys to another cluster node
+    --tier                       a dataset of 5 times maxmemory in tiered storage, next to kvrocks
     --instructions [--check] [--write-reference]
                                  instructions of GET and SET under callgrind
 cargo xtask package [--target x86_64-unknown-linux-musl] [--test]

@@ -54,6 +54,8 @@ pub const LONG: &[Suite] = &[
     suite("simulated-clusters", "simulate --failovers 0 --clusters 4000"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),
+    suite("differential-tiered", "differential --tiered --commands 300000 --program SERVER"),
+    suite("linearizability-tiered", "linearizability --tiered --rounds 4000 --program SERVER"),
     suite("linearizability", "linearizability --program SERVER"),
     suite("crash", "crash --cycles 200 --seed 2 --program SERVER"),
     suite("kills", "drill --runs 100 --program SERVER"),

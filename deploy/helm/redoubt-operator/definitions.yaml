@@ -317,6 +317,23 @@
                     },
                     "type": "object"
                   },
+                  "flash": {
+                    "description": "Tiered storage: a volume for each server that holds the values that do not fit into maxmemory. It is deleted with the pod.",
+                    "properties": {
+                      "size": {
+                        "description": "The size of each volume, such as 100Gi. Allow 2.5 times the size of the values. A change replaces the pods.",
+                        "type": "string"
+                      },
+                      "storageClassName": {
+                        "description": "The storage class, preferably of local SSDs. The default is the cluster's default class.",
+                        "type": "string"
+                      }
+                    },
+                    "required": [
+                      "size"
+                    ],
+                    "type": "object"
+                  },
                   "image": {
                     "description": "The image of the pods. The default is the operator's image, so upgrading the operator upgrades the group.",
                     "type": "string"

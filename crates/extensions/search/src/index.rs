@@ -28,9 +28,10 @@ pub(crate) mod view;
 
 use crate::arguments::Bytes;
 use crate::schema::definition::Definition;
+use crate::schema::locator::KeyType;
 use base::lock::{Mutex, Rank, RwLock};
 use contents::Contents;
-use keyspace::{Keyspace, ObserverLoad, SHARD_COUNT};
+use keyspace::{ColdValue, Entry, Keyspace, ObserverLoad, SHARD_COUNT, Stub};
 use queue::{Queue, Scan};
 use record::Record;
 use std::collections::BTreeMap;
@@ -195,33 +196,74 @@ impl Index {
     }
 
     fn scan_step(&self, keyspace: &Keyspace, scan: Scan) {
-        let shard = keyspace.lock(scan.shard);
-        let mut queue = self.queue.lock();
-        if queue.scan != Some(scan) {
-            return;
+        // The documents that have been read from disk for this step, without a lock. `None` marks a failed read, which
+        // has failed the node.
+        let mut loaded: Vec<(Stub, Option<Entry>)> = Vec::new();
+        loop {
+            let cold = self.try_scan_step(keyspace, scan, &loaded);
+            if cold.is_empty() {
+                return;
+            }
+            loaded.extend(cold.iter().map(|value| (value.stub(), value.read().ok())));
         }
-        queue.awaits_scan = false;
-        let (definition, generation, mut cursor) =
-            (Arc::clone(&queue.definition), queue.generation, scan.cursor);
+    }
+
+    /// Queues the documents of one step or, if some are on disk and not in `loaded`, returns these instead.
+    fn try_scan_step(
+        &self,
+        keyspace: &Keyspace,
+        scan: Scan,
+        loaded: &[(Stub, Option<Entry>)],
+    ) -> Vec<ColdValue> {
+        let shard = keyspace.lock(scan.shard);
+        let (definition, generation) = self.versioned_definition();
+        let (mut records, mut cold, mut cursor) = (Vec::new(), Vec::new(), scan.cursor);
         for _ in 0..SCAN_STEP_BUCKETS {
             cursor = shard.scan(self.db, cursor, |entry| {
-                if let Some(record) = definition
-                    .covers(entry.key())
-                    .then(|| Record::of(entry, &definition, generation))
-                    .flatten()
+                if !definition.covers(entry.key())
+                    || KeyType::of(entry) != Some(definition.key_type)
                 {
-                    queue.push(entry.key(), Some(record));
+                    return;
                 }
+                let copy;
+                let entry = match Stub::of(entry)
+                    .map(|stub| loaded.iter().find(|(known, _)| *known == stub))
+                {
+                    None => entry,
+                    Some(None) => return cold.extend(ColdValue::of(entry)),
+                    Some(Some((_, None))) => return,
+                    Some(Some((_, Some(document)))) => {
+                        // The expiry may have changed since the read.
+                        let mut document = document.copied(entry.key());
+                        document.set_expire_at(entry.expire_at());
+                        copy = document;
+                        &copy
+                    }
+                };
+                let record = Record::of(entry, &definition, generation);
+                records.extend(record.map(|record| (entry.key().to_vec(), record)));
             });
             if cursor == 0 {
                 break;
             }
+        }
+        let mut queue = self.queue.lock();
+        if queue.scan != Some(scan) || queue.generation != generation {
+            return Vec::new();
+        }
+        if !cold.is_empty() {
+            return cold;
+        }
+        queue.awaits_scan = false;
+        for (key, record) in records {
+            queue.push(&key, Some(record));
         }
         queue.scan = Some(Scan { shard: scan.shard + u16::from(cursor == 0), cursor })
             .filter(|next| next.shard < SHARD_COUNT);
         if queue.scan.is_none() {
             queue.complete_at = queue.end;
         }
+        Vec::new()
     }
 }
 

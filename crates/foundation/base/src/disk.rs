@@ -5,7 +5,10 @@
 //! the calls whose order determines durability: data is durable once its file is synced, and a file name once its
 //! directory is synced.
 
+mod block;
 pub mod memory;
+
+pub use block::{BLOCK_BYTES, BlockFile, SeekingFile};
 
 use crate::Millis;
 use rustix::fs::{Advice, fadvise, statfs};
@@ -85,6 +88,15 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// Returns any I/O error.
     fn scratch(&self, directory: &Path) -> io::Result<Box<dyn Scratch>>;
+
+    /// Creates an unnamed temporary file in `directory` for reads and writes at given offsets. The default accesses a
+    /// [`Disk::scratch`] file, one call at a time.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    fn block_file(&self, directory: &Path) -> io::Result<Box<dyn BlockFile>> {
+        Ok(Box::new(SeekingFile::new(self.scratch(directory)?)))
+    }
 
     /// Returns the free space in `directory`, in bytes, or 0 if its file system is backed by memory.
     ///
@@ -169,6 +181,10 @@ impl Disk for SystemDisk {
 
     fn scratch(&self, directory: &Path) -> io::Result<Box<dyn Scratch>> {
         Ok(Box::new(tempfile::tempfile_in(directory)?))
+    }
+
+    fn block_file(&self, directory: &Path) -> io::Result<Box<dyn BlockFile>> {
+        Ok(Box::new(block::DirectFile::create(directory)?))
     }
 
     fn free_bytes(&self, directory: &Path) -> io::Result<u64> {

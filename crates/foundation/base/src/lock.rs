@@ -22,6 +22,8 @@ pub enum Rank {
     Cluster,
     /// The cached key counts of the shards.
     Census,
+    /// The right to append to the files of tiered storage.
+    TierWriter,
     /// Keyspace shards. Several can be held at once, in ascending order.
     Shard,
     /// A large collection whose key was removed while a snapshot scan is still saving it.
@@ -32,6 +34,10 @@ pub enum Rank {
     SpoolFile,
     /// The encoded output of a snapshot scan, in memory and in the spool file.
     Spool,
+    /// The part of a tier file that has not been written yet.
+    TierBuffer,
+    /// A temporary file that is accessed by offset.
+    BlockFile,
     /// The connections of this node's replicas.
     Replicas,
     /// Role, primary address and replica list of the node.

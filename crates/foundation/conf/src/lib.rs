@@ -26,6 +26,7 @@ mod sample;
 pub mod schedule;
 mod split;
 pub mod table;
+mod tier;
 
 pub use access::{Caller, Change, SetError};
 pub use action::{Action, ServerAction};
@@ -47,3 +48,4 @@ pub use row::{Kind, Mutability, Part, Row, Status, TextCanon, Unit, WordsCanon};
 pub use sample::sample;
 pub use schedule::Schedule;
 pub use table::Settings;
+pub use tier::TierConfig;

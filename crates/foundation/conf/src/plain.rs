@@ -2,6 +2,7 @@
 //!
 //! Loading, CONFIG SET and CONFIG REWRITE all use [`Plain`], so that each kind of value has one parser and one format.
 
+pub(crate) mod flash;
 pub(crate) mod newer;
 pub mod parse;
 pub mod show;

@@ -160,7 +160,7 @@ pub enum Part {
     SecondCertificate,
     Sockets,
     Threads,
-    Tiering,
+    ObjectSnapshots,
 }
 
 impl Part {
@@ -185,7 +185,7 @@ impl Part {
             Part::SecondCertificate => "a second certificate",
             Part::Sockets => "this socket option",
             Part::Threads => "this threading option",
-            Part::Tiering => "tiered storage",
+            Part::ObjectSnapshots => "snapshots in an object store",
         }
     }
 }

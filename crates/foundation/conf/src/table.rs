@@ -35,6 +35,8 @@ mod security;
 #[macro_use]
 mod threads;
 #[macro_use]
+mod tier;
+#[macro_use]
 mod tls;
 #[macro_use]
 mod redis8;
@@ -53,7 +55,7 @@ use crate::choice::{
     Supervised, SyslogFacility, TlsAuthClients, TlsClientUser,
 };
 use crate::extension::ExtensionSettings;
-use crate::plain::{newer, parse};
+use crate::plain::{flash, newer, parse};
 use crate::row::{Kind, Part, Row, Unit};
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -121,7 +123,7 @@ macro_rules! collect {
 
 collect! { [
     network_settings clients_settings security_settings threads_settings lifecycle_settings
-    logging_settings memory_settings persistence_settings replication_settings latency_settings
+    logging_settings memory_settings tier_settings persistence_settings replication_settings latency_settings
     tls_settings cluster_settings scripting_settings encoding_settings debug_settings
     valkey_settings redis8_settings foreign_settings
 ] }

@@ -51,6 +51,7 @@ mod stops;
 mod supervised;
 mod switchover;
 mod syncs;
+mod tier;
 mod tls;
 mod together;
 mod transfers;

@@ -106,3 +106,20 @@ fn a_cluster_is_planned_with_all_its_shards() {
     assert!(report.contains(" in 3 keys") && !report.contains("sentinel"), "{report}");
     assert!(report.contains("hosts: 6, a cluster of 3 primaries"), "{report}");
 }
+
+#[test]
+fn the_tiering_estimate_matches_a_server_whose_values_are_on_disk() {
+    let report = plan(&["--json", "--keys", "20000", "--key-bytes", "9", "--value-bytes", "1100"]);
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    let offloadable = report["tiering"]["offloadable"].as_u64().unwrap();
+    let server =
+        Server::start(&["--storage-provider", "flash", "tier", "--enable-debug-command", "yes"]);
+    let mut client = server.connect();
+    client.call(&["debug", "populate", "20000", "key", "1100"]);
+    let before = server.info("used_memory");
+    client.set("tier-offload-all", "yes");
+    // The offloading itself uses memory for a moment.
+    let is_near = |used: u64| before.saturating_sub(used).abs_diff(offloadable) < offloadable / 10;
+    server.wait_for_info_that("used_memory", is_near);
+    assert!(plan(&["--keys", "1m", "--value-bytes", "64"]).contains("saves no memory"));
+}

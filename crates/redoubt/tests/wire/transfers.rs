@@ -314,3 +314,16 @@ fn slots_stay_at_the_source_if_a_replica_of_the_target_stops_acknowledging() {
         nodes[1].wait("dbsize", |text| text == "Integer(0)");
     }
 }
+
+#[test]
+fn values_in_tiered_storage_migrate_under_writes() {
+    let nodes = cluster_with(&["--storage-provider", "flash", "tier", "--tier-offload-all", "yes"]);
+    let mut writer = Writer::new(&nodes);
+    writer.round("cold");
+    nodes[0].start_migration(MOVING, &nodes[1].ask("cluster myid"));
+    writer.round("cold");
+    nodes[0].wait_for_transfer("success");
+    nodes[1].wait_for_transfer("success");
+    writer.round("cold");
+    assert_eq!(nodes[1].server.info("tier_keys"), KEYS as u64);
+}

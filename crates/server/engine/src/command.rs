@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::error::CommandResult;
 use crate::gates::{self, GateSet};
 use crate::key_use::KeyUse;
+use crate::value_use::ValueUse;
 use ahash::AHashMap;
 use spec::{BeginSearch, CommandSpec, FindKeys, Flag, FlagSet, KeySpec};
 
@@ -67,6 +68,8 @@ pub struct CommandEntry {
     pub key_uses: Vec<KeyUse>,
     /// The databases that the command accesses, for ACL database permissions.
     pub(crate) database_use: DatabaseUse,
+    /// Whether the command accesses values, for tiered storage.
+    pub(crate) value_use: ValueUse,
     /// The number of arguments that form the name: 1, or 2 for a subcommand.
     pub name_words: usize,
     /// Subcommands by lower-case name.
@@ -241,6 +244,7 @@ impl CommandTable {
             gates: gates::concerned(spec),
             key_uses: KeyUse::of(spec),
             database_use: DatabaseUse::of(&full_name, spec),
+            value_use: ValueUse::of(&full_name),
             full_name,
             name_words,
             subcommands,

@@ -153,6 +153,16 @@ impl From<values::StringError> for CommandError {
 }
 
 impl CommandError {
+    /// Returns the error for a value that cannot be read from tiered storage.
+    pub fn unreadable(error: &keyspace::ReadError) -> CommandError {
+        CommandError::Text(format!("IOERR Cannot read a value from tiered storage: {error}"))
+    }
+
+    /// Returns the error for a command that has unwound with `payload`.
+    pub(crate) fn of_panic(payload: &(dyn std::any::Any + Send)) -> CommandError {
+        payload.downcast_ref().map_or(CommandError::Internal, CommandError::unreadable)
+    }
+
     /// Creates an error from a message that starts with its code, such as `ERR ...`.
     pub fn text(text: impl Into<String>) -> CommandError {
         CommandError::Text(text.into())

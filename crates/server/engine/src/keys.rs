@@ -3,6 +3,9 @@
 //! A lookup treats an expired key as absent. A primary removes the key immediately and logs the deletion before the
 //! command's own effects. A lookup in an undeclared shard finds nothing, and indicates a bug in the command's
 //! specification.
+//!
+//! With tiered storage, a lookup moves a cold value into memory. Only the lookups for metadata, and the removal of a
+//! key, can return a stub.
 
 mod collection;
 mod extension;
@@ -15,6 +18,7 @@ pub(crate) use collection::edit;
 pub use collection::{EditResult, new_entry, view};
 pub use extension::extension_value;
 pub(crate) use extension::module_entry;
+pub(crate) use inline::inline_type;
 pub use inline::{InlineType, inline_value};
 pub(crate) use string::new_value as new_text;
 pub use string::{INLINE_BYTES_MAX, StringChange, Text};
@@ -26,7 +30,7 @@ use crate::event::Event;
 use crate::node::Node;
 use crate::telemetry::access_flags;
 use base::Millis;
-use keyspace::{Change, Entry, LockSet, Shard};
+use keyspace::{Change, Entry, LockSet, Shard, Stub};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
@@ -36,9 +40,10 @@ use values::{Kind, Object, Opaque};
 /// The type tag of strings in an entry.
 pub const TAG_STRING: u8 = 0;
 
-/// Returns the type of an entry's value.
+/// Returns the type of an entry's value, which may be on disk.
+#[inline]
 pub fn kind_of(entry: &Entry) -> Kind {
-    Kind::of_tag(entry.tag()).0
+    Stub::of(entry).map_or_else(|| Kind::of_tag(entry.tag()).0, |stub| stub.kind)
 }
 
 /// Returns the value of `entry` if it is an opaque module value.
@@ -54,9 +59,10 @@ pub fn type_name(entry: &Entry) -> Cow<'static, str> {
     match entry.value() {
         ValueRef::Boxed(Object::Module(value)) => value.type_name().into(),
         ValueRef::Boxed(Object::Extension(value)) => value.module_type().name().into(),
-        _ => match inline_value(entry) {
-            Some((inline, _)) => inline.id.name().into(),
-            None => kind_of(entry).name().into(),
+        // The inline type is also the only type of an extension that is offloaded.
+        _ => match (kind_of(entry), inline_type()) {
+            (Kind::Module, Some(inline)) => inline.id.name().into(),
+            (kind, _) => kind.name().into(),
         },
     }
 }
@@ -265,7 +271,7 @@ impl<'a> Keys<'a> {
     /// Records a change of `key`, if changes are tracked and the key exists.
     #[inline]
     fn note_change(&mut self, key: &[u8]) {
-        if self.access_flags & access_flags::CHANGES != 0 && self.peek(key).is_some() {
+        if self.access_flags & access_flags::CHANGES != 0 && self.peek_metadata(key).is_some() {
             self.left.noted().changed.push(key.into());
         }
     }
@@ -301,6 +307,29 @@ impl<'a> Keys<'a> {
         Some((shard, hash))
     }
 
+    /// Moves the value of `key` into memory if it is on disk. Costs one check without tiered storage.
+    #[inline]
+    fn load(&mut self, db: u32, key: &[u8]) {
+        if self.access_flags & access_flags::TIER != 0 {
+            self.load_cold(db, key);
+        }
+    }
+
+    /// A failed read unwinds to the pipeline, which replies with the error. Handlers treat many errors like a missing
+    /// key, and must not continue without the value.
+    #[inline(never)]
+    fn load_cold(&mut self, db: u32, key: &[u8]) {
+        let (location, now) = (self.location(key), self.fields_now());
+        let is_cold =
+            |entry: &Entry| Stub::is(entry) && entry.expire_at().is_none_or(|at| at > now);
+        if let Some(shard) = self.locks.shard(location.shard())
+            && shard.find(db, location.hash, key).is_some_and(is_cold)
+            && let Err(error) = shard.load(db, location.hash, key)
+        {
+            std::panic::resume_unwind(Box::new(error));
+        }
+    }
+
     /// Removes the expired members of a set or sorted set (`kind`), if this node expires data. Expired hash fields are
     /// only skipped. Costs one check unless something in the shard expired recently.
     #[inline]
@@ -323,12 +352,21 @@ impl<'a> Keys<'a> {
     /// Looks up `key`, counts a hit or miss, and updates the access clock.
     #[inline]
     pub fn find(&mut self, key: &[u8]) -> Option<&Entry> {
+        self.load(self.db, key);
         self.lookup(key, self.touches)
     }
 
-    /// Looks up `key` and counts a hit or miss without updating the access clock. For commands that read metadata.
+    /// Like [`Keys::find`] or, without `touches`, [`Keys::find_untouched`], for a command that does not access the
+    /// value. The entry may be a stub.
+    #[inline]
+    pub fn find_metadata(&mut self, key: &[u8], touches: bool) -> Option<&Entry> {
+        self.lookup(key, touches && self.touches)
+    }
+
+    /// Looks up `key` and counts a hit or miss without updating the access clock.
     #[inline]
     pub fn find_untouched(&mut self, key: &[u8]) -> Option<&Entry> {
+        self.load(self.db, key);
         self.lookup(key, false)
     }
 
@@ -357,11 +395,18 @@ impl<'a> Keys<'a> {
 
     /// Looks up `key` without updating statistics or the access clock.
     pub fn peek(&mut self, key: &[u8]) -> Option<&Entry> {
-        self.peek_in(self.db, key)
+        self.load(self.db, key);
+        self.peek_metadata(key)
     }
 
-    /// Looks up `key` in another database, which uses the same shard.
-    pub fn peek_in(&mut self, db: u32, key: &[u8]) -> Option<&Entry> {
+    /// Like [`Keys::peek`], for a command that does not access the value. The entry may be a stub.
+    #[inline]
+    pub fn peek_metadata(&mut self, key: &[u8]) -> Option<&Entry> {
+        self.peek_metadata_in(self.db, key)
+    }
+
+    /// Like [`Keys::peek_metadata`], in another database, which uses the same shard.
+    pub fn peek_metadata_in(&mut self, db: u32, key: &[u8]) -> Option<&Entry> {
         let (shard, hash) = self.shard(db, key)?;
         shard.find(db, hash, key)
     }
@@ -371,6 +416,7 @@ impl<'a> Keys<'a> {
         let db = self.db;
         let clock = self.node.access_clock();
         self.note_change(key);
+        self.load(db, key);
         let (shard, hash) = self.shard(db, key)?;
         let change = shard.change(db, hash, key)?;
         change.entry().set_access(clock.touched(change.entry().access()));
@@ -412,12 +458,12 @@ impl<'a> Keys<'a> {
         if self.access_flags & access_flags::CHANGES != 0 {
             self.left.noted().changed.push(key.into());
         }
-        if self.peek_in(db, key).is_none() {
+        if self.peek_metadata_in(db, key).is_none() {
             self.note(access_flags::NEW, db, Event::New, key);
         }
     }
 
-    /// Removes `key` and returns its entry, for the caller to free. In a script, the entry may lack its value.
+    /// Removes `key` and returns its entry, for the caller to free. The entry may lack its value.
     pub fn discard(&mut self, key: &[u8]) -> Option<Entry> {
         let db = self.db;
         self.note_change(key);
@@ -429,6 +475,7 @@ impl<'a> Keys<'a> {
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let db = self.db;
         self.note_change(key);
+        self.load(db, key);
         let (shard, hash) = self.shard(db, key)?;
         shard.remove(db, hash, key)
     }
@@ -491,6 +538,7 @@ impl<'a> Keys<'a> {
         if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
+        self.load(db, key);
         // An expired key that is still stored (on a replica, or during a pause) is also recreated.
         if self.shard(db, key).is_none_or(|(shard, hash)| shard.find(db, hash, key).is_none()) {
             let entry = Entry::new(key, NewValue::Bytes(b""), None);

@@ -32,6 +32,8 @@ pub mod role;
 pub mod scripts;
 pub mod services;
 pub mod telemetry;
+pub mod tiering;
+mod value_use;
 mod waker;
 
 pub use args::{Args, Request};

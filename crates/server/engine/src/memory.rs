@@ -5,10 +5,11 @@ pub mod evict;
 pub mod lazyfree;
 pub mod usage;
 
+use crate::tiering::Tier;
 use conf::Settings;
 use defrag::Defrag;
 use lazyfree::LazyFree;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use usage::MemoryUsage;
 
 /// The state of memory management.
@@ -20,6 +21,8 @@ pub struct Memory {
     pub lazyfree: LazyFree,
     /// Active defragmentation.
     pub defrag: Defrag,
+    /// Tiered storage, if it is enabled.
+    pub(crate) tier: OnceLock<Box<Tier>>,
 }
 
 impl Memory {
@@ -28,6 +31,7 @@ impl Memory {
             usage: MemoryUsage::default(),
             lazyfree: LazyFree::new(settings),
             defrag: Defrag::default(),
+            tier: OnceLock::new(),
         }
     }
 }

@@ -25,6 +25,7 @@ use crate::role::pause::Extent;
 use crate::scripts::Scripts;
 use crate::services::Services;
 use crate::telemetry::{Telemetry, access_flags};
+use crate::tiering::Tier;
 use base::disk::{Disk, SystemDisk};
 use base::random::Random;
 use base::{Millis, Offset, RunId};
@@ -209,6 +210,12 @@ impl Node {
         &self.memory
     }
 
+    /// Returns the state of tiered storage, if it is enabled.
+    #[inline]
+    pub fn tier(&self) -> Option<&Tier> {
+        self.memory.tier.get().map(|tier| &**tier)
+    }
+
     /// Returns the scripts and functions.
     #[inline]
     pub fn scripts(&self) -> &Scripts {
@@ -335,6 +342,7 @@ impl Node {
         self.telemetry.access_flags.set(access_flags::MISSES, notifies && has(b'm'));
         self.telemetry.access_flags.set(access_flags::NEW, notifies && has(b'n'));
         self.telemetry.access_flags.set(access_flags::HOT_KEYS, self.telemetry.hotkeys.is_active());
+        self.telemetry.access_flags.set(access_flags::TIER, settings.has_tier());
         let counts_slots = self.data.slots.is_on() && settings.cluster_slot_stats_enabled.get();
         self.telemetry.access_flags.set(access_flags::SLOTS, counts_slots);
         let examines =
@@ -365,7 +373,10 @@ impl Node {
         set(gates::MUTE, is_mute);
         set(gates::IMPORT_MODE, settings.import_mode.get() && !is_mute);
         set(gates::SLOTS, self.data.slots.is_on());
-        set(gates::LIMITED, settings.maxmemory.get() > 0 && !is_mute);
+        set(
+            gates::LIMITED,
+            settings.maxmemory.get() > 0 && !is_mute || settings.tier_offload_all.get(),
+        );
         set(gates::CLIENTS, self.clients_limit().is_some());
         set(
             gates::DISK,

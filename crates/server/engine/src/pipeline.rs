@@ -10,6 +10,7 @@ mod apply;
 mod batch;
 mod call;
 mod caller;
+mod cold_keys;
 mod debugger;
 mod exec;
 mod fan_out;

@@ -4,6 +4,7 @@
 //! starts the scan. [`SnapshotPoint::write`] then runs the scan on the calling thread and writes a snapshot of that instant to
 //! any sink, such as a file or a replica's socket, while writes continue.
 
+mod cold;
 mod delay;
 mod fragmented;
 mod load;
@@ -217,8 +218,13 @@ impl SnapshotPoint {
         writer: &mut rdb::Writer<W>,
         mut progress: impl FnMut(u64) -> bool,
     ) -> io::Result<u64> {
-        let mut sink =
-            Sink { cut: self, writer, compressor: self.records.form.compressor(), db: None };
+        let mut sink = Sink {
+            cut: self,
+            writer,
+            compressor: self.records.form.compressor(),
+            db: None,
+            reduced_streams: 0,
+        };
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
         let mut delay = Delay::new(&node.settings().rdb_key_save_delay);
         let complete = node.data().keyspace.run_scan(&self.scan, |step| {
@@ -237,7 +243,9 @@ impl SnapshotPoint {
             return Err(io::ErrorKind::Interrupted.into());
         }
         sink.finish()?;
-        let reduced_streams = sink.compressor.reduced_streams() + self.records.reduced_streams();
+        let reduced_streams = sink.reduced_streams
+            + sink.compressor.reduced_streams()
+            + self.records.reduced_streams();
         report_reduced_streams("The snapshot", reduced_streams);
         self.aux_data.write_after_keys(writer)?;
         Ok(self.records.keys())
@@ -277,6 +285,8 @@ struct Sink<'a, W> {
     compressor: Encoder,
     /// The currently selected database.
     db: Option<u32>,
+    /// [`Encoder::reduced_streams`] for the values that were on disk.
+    reduced_streams: u64,
 }
 
 impl<W: io::Write> Sink<'_, W> {
@@ -288,6 +298,7 @@ impl<W: io::Write> Sink<'_, W> {
                     self.flush()?;
                 }
                 self.write_shared()?;
+                self.write_cold(false)?;
             }
             Step::Fragments(record) => self.write(record.db(), &record.take())?,
             Step::LastFragments(record) => self.end_record(record)?,
@@ -313,6 +324,7 @@ impl<W: io::Write> Sink<'_, W> {
     /// Writes all records that are pending at the end of the scan.
     fn finish(&mut self) -> io::Result<()> {
         self.write_shared()?;
+        while self.write_cold(true)? {}
         let spool = &self.cut.records.spool;
         spool.take_rest(|piece| self.write_piece(piece))?;
         if spool.has_overflowed() {
@@ -334,6 +346,18 @@ impl<W: io::Write> Sink<'_, W> {
             written?;
         }
         Ok(())
+    }
+
+    /// Writes one batch of the values that are on disk, and returns whether there was one.
+    fn write_cold(&mut self, has_ended: bool) -> io::Result<bool> {
+        let records = &self.cut.records;
+        let Some(batch) = records.cold.lock().next_batch(has_ended) else { return Ok(false) };
+        records.spool.release(batch.queued_bytes);
+        for key in batch.encode(|| records.form.compressor())? {
+            self.reduced_streams += key.reduced_streams;
+            self.write(key.db, &key.bytes)?;
+        }
+        Ok(true)
     }
 
     /// Writes the records that are buffered in memory.

@@ -162,6 +162,7 @@ impl<'n> Stream<'n> {
         let session = self.session.as_ref().filter(|session| session.queue.is_none());
         let Some(db) = session.map(|session| session.db) else { return Ok(()) };
         let is_possible = self.input.len() - *done >= PARALLEL_BYTES_MIN
+            && node.tier().is_none()
             && self.window.is_full()
             && self.window.is_independent()
             && !observes_order(node)
@@ -215,6 +216,7 @@ impl<'n> Stream<'n> {
             }
             return Ok(());
         }
+        self.worker.prepare_stream_batch(&self.window, &self.input, session.db);
         self.worker.enter();
         let mut result = Ok(());
         for (at, pending) in self.window.pending.iter().enumerate() {

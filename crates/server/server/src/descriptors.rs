@@ -37,8 +37,9 @@ pub(crate) fn of_server(settings: &Settings) -> Shares {
     let sentinel = if has_sentinel { SENTINEL_CLIENTS + SENTINEL_LINKS } else { 0 };
     let clients = settings.maxclients.count();
     let pages = if settings.metrics_port.get() != 0 { PAGES } else { 0 };
-    let limit = raise(clients + sentinel + pages + RESERVED);
-    share(clients, sentinel, limit.saturating_sub(pages))
+    let others = pages + if settings.has_tier() { engine::tiering::FILES_MAX } else { 0 };
+    let limit = raise(clients + sentinel + others + RESERVED);
+    share(clients, sentinel, limit.saturating_sub(others))
 }
 
 /// Raises the limit for a standalone sentinel that monitors `groups` groups, and returns the shares. Its `clients` are

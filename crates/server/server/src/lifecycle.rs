@@ -16,6 +16,7 @@ mod services;
 mod shutdown;
 mod signals;
 mod start;
+mod tier;
 mod users;
 
 use crate::supervisor::Supervisor;

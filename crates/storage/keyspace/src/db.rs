@@ -8,6 +8,7 @@ use crate::Entry;
 use crate::census::{Counted, KeyCounts, ShardCounts};
 use crate::opaque::OpaqueCounts;
 use crate::slot_keys::SlotKeys;
+use crate::stub::StubCounts;
 use base::Millis;
 use smallvec::SmallVec;
 use std::fmt;
@@ -26,6 +27,7 @@ pub struct Db {
     /// The index of keys by slot. Empty unless the shard indexes slots.
     pub(crate) slots: SlotKeys,
     pub(crate) opaque: OpaqueCounts,
+    pub(crate) stubs: StubCounts,
 }
 
 /// A lower bound on the next expiry in a [`Db`].
@@ -58,7 +60,22 @@ impl Default for Db {
     fn default() -> Db {
         let expiry_bound = ExpiryBound { soonest: NEVER, pass_min: None };
         let (slots, opaque) = (SlotKeys::default(), OpaqueCounts::default());
-        Db { table: Table::new(), volatile: 0, expiry_bound, slots, opaque }
+        Db {
+            table: Table::new(),
+            volatile: 0,
+            expiry_bound,
+            slots,
+            opaque,
+            stubs: StubCounts::default(),
+        }
+    }
+}
+
+impl Drop for Db {
+    fn drop(&mut self) {
+        if self.stubs.all > 0 {
+            self.table.iter().for_each(|entry| self.stubs.remove(Some(entry)));
+        }
     }
 }
 
@@ -76,6 +93,11 @@ impl Db {
     /// Returns the number of keys with an expiry.
     pub fn volatile(&self) -> usize {
         self.volatile
+    }
+
+    /// Returns the number of keys whose values are in memory.
+    pub fn resident(&self) -> usize {
+        self.len() - self.stubs.all
     }
 
     /// Iterates over the entries in arbitrary order.
@@ -190,7 +212,7 @@ impl Databases {
         let occupied = self.iter().filter(|(_, db)| !db.is_empty());
         ShardCounts {
             dbs: occupied.map(|(number, db)| (number, counts(db))).collect(),
-            has_opaque: self.iter().any(|(_, db)| !db.opaque.is_empty()),
+            has_opaque: self.iter().any(|(_, db)| !db.opaque.is_empty() || db.stubs.arrays > 0),
         }
     }
 

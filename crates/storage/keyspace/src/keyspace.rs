@@ -1,10 +1,10 @@
 //! The keyspace of a node: 1024 shards, the global keyspace lock and the running snapshot scans.
 
 use crate::census::{Census, KeyCounts};
+use crate::db::Db;
 use crate::fragments::{CollectionScan, Visit};
 use crate::global_lock::{Exclusive, GlobalLock};
 use crate::observer_load::ObserverLoad;
-use crate::opaque::OpaqueCounts;
 use crate::shard::Shard;
 use crate::slot::{SHARD_COUNT, Slot};
 use crate::snapshot_scan::{Recorder, SCANS_MAX, SnapshotScan, Step};
@@ -120,21 +120,21 @@ impl Keyspace {
     /// Returns the number of keys that hold arrays, in all databases.
     pub fn array_keys(&self) -> u64 {
         let mut total = 0;
-        self.each_opaque(|counts| total += counts.arrays);
+        self.each_opaque(|db| total += db.opaque.arrays + db.stubs.arrays);
         total
     }
 
     /// Returns the number of keys of each opaque type, in all databases.
     pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
         let mut totals = BTreeMap::new();
-        self.each_opaque(|counts| counts.add_to(&mut totals));
+        self.each_opaque(|db| db.opaque.add_to(&mut totals));
         totals
     }
 
-    fn each_opaque(&self, mut visit: impl FnMut(&OpaqueCounts)) {
+    fn each_opaque(&self, mut visit: impl FnMut(&Db)) {
         let shards = self.census().opaque_shards();
         for index in shards {
-            self.lock(index).dbs().for_each(|(_, db)| visit(&db.opaque));
+            self.lock(index).dbs().for_each(|(_, db)| visit(db));
         }
     }
 

@@ -6,6 +6,7 @@
 //! and the replication log.
 
 mod census;
+mod cold;
 mod db;
 mod fragments;
 pub mod global_lock;
@@ -13,6 +14,7 @@ mod keyspace;
 mod lockset;
 mod observer;
 mod observer_load;
+mod offload;
 mod opaque;
 mod relocate;
 mod shard;
@@ -20,11 +22,13 @@ mod shard_slots;
 mod slot;
 mod slot_keys;
 mod snapshot_scan;
+mod stub;
 mod sync;
 mod undo_log;
 mod watch;
 
 pub use census::{Census, KeyCounts};
+pub use cold::{ColdValue, ValueDecoder};
 pub use db::Db;
 pub use global_lock::{Exclusive, GlobalLock, ReaderSlot, Reservation};
 pub use keyspace::Keyspace;
@@ -35,6 +39,8 @@ pub use relocate::PendingRelocation;
 pub use shard::{Change, ExpiredItem, Shard};
 pub use slot::{SHARD_COUNT, SLOT_COUNT, Slot, first_stage};
 pub use snapshot_scan::{Record, Recorder, SCANS_MAX, SnapshotScan, Step, Visitor};
+pub use stub::Stub;
+pub use tier::ReadError;
 pub use watch::WatchFlag;
 
 /// An entry of the keyspace: a key with its value, in one allocation.

@@ -209,6 +209,7 @@ impl Shard {
             database.expiry_bound.note(object.soonest());
             database.opaque.add(object);
         }
+        database.stubs.add(&entry);
         let (slots, has_slot_index) = (&mut database.slots, self.has_slot_index);
         let old = database.table.insert_with(hash, entry, &KeyHash, |key| {
             if has_slot_index {
@@ -217,6 +218,7 @@ impl Shard {
         });
         database.note_expiry(old.as_ref().and_then(Entry::expire_at), after);
         database.opaque.remove(old.as_ref());
+        database.stubs.remove(old.as_ref());
         match &mut self.undo_log {
             Some(undo_log) => old.map(|old| undo_log.log_removed(db, hash, old, false)),
             None => old,
@@ -245,6 +247,7 @@ impl Shard {
         database.slots.remove(&database.table, key);
         database.note_expiry(entry.expire_at(), None);
         database.opaque.remove(Some(&entry));
+        database.stubs.remove(Some(&entry));
         self.dbs.drop_empty(db);
         self.watchers.gone(db, key);
         self.observers.changed(db, Some(&entry), None);
@@ -362,6 +365,7 @@ impl Shard {
         for entry in &gone {
             database.slots.remove(&database.table, entry.key());
             database.opaque.remove(Some(entry));
+            database.stubs.remove(Some(entry));
         }
         self.dbs.drop_empty(db);
         for entry in &gone {

@@ -63,7 +63,12 @@ impl ModuleTypeId {
 
     /// Returns whether this type reads data with the ID `stored`: the same name, and the same or an older version.
     pub fn reads(self, stored: ModuleTypeId) -> bool {
-        self.0 >> VERSION_BITS == stored.0 >> VERSION_BITS && stored.version() <= self.version()
+        self.has_name_of(stored) && stored.version() <= self.version()
+    }
+
+    /// Returns whether `other` is a version of the same type.
+    pub fn has_name_of(self, other: ModuleTypeId) -> bool {
+        self.0 >> VERSION_BITS == other.0 >> VERSION_BITS
     }
 
     /// Returns whether a module type can have this name.

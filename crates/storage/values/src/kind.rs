@@ -22,7 +22,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The tag that is reserved for entries whose value is on disk. No type may use it.
+    /// The tag of entries whose value is on disk. No type may use it.
     pub const TIERED_TAG: u8 = 15;
 
     /// Returns the name that TYPE reports and that the TYPE option of SCAN accepts. Module values use their own type

@@ -32,6 +32,7 @@ mod saving;
 mod search;
 mod server;
 mod syncing;
+mod tier;
 pub mod training;
 mod turns;
 mod types;
@@ -100,7 +101,7 @@ struct Benchmark {
 }
 
 /// All benchmarks. The first is the default.
-const BENCHMARKS: [Benchmark; 24] = [
+const BENCHMARKS: [Benchmark; 25] = [
     Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
     Benchmark { name: "broad", keys: 100_000, run: broad::measure },
     Benchmark { name: "growth", keys: 5_000, run: growth::measure },
@@ -124,6 +125,7 @@ const BENCHMARKS: [Benchmark; 24] = [
     Benchmark { name: "syncing", keys: 2_000_000, run: syncing::measure },
     Benchmark { name: "joining", keys: 1_000_000, run: joining::measure },
     Benchmark { name: "failovers", keys: 0, run: failovers::measure },
+    Benchmark { name: "tier", keys: 2_000_000, run: tier::measure },
     Benchmark { name: "moves", keys: 1_000_000, run: moves::measure },
 ];
 
@@ -156,7 +158,7 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     let redoubt = Program::chosen(path.as_deref(), &kind)?;
     let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
     match measure.name {
-        "broad" | "cores" | "growth" | "search" => {}
+        "broad" | "cores" | "growth" | "search" | "tier" => {}
         "memory" => {
             programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?));
             programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
@@ -184,6 +186,7 @@ fn plan(arguments: &mut Arguments, measure: &Benchmark) -> Outcome<Plan> {
         ("broad", true) => (3, 100),
         ("broad", false) => (5, 200),
         ("cores" | "growth", _) => (3, 500),
+        ("tier", _) => (1, if quick { 1000 } else { 5000 }),
         ("search", true) => (1, 1000),
         ("search", false) => (5, 2000),
         (_, true) => (5, 400),

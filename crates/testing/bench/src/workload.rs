@@ -64,7 +64,8 @@ const STRINGS: Data = Data { request: "SET key:{key} {value}", count: None };
 const COUNTERS: Data = Data { request: "INCR cnt:{key}", count: None };
 
 impl Workload {
-    const fn new(
+    /// Creates a workload of weighted `requests` that need `data`.
+    pub const fn new(
         name: &'static str,
         requests: &'static [(u64, &'static str)],
         data: &'static [Data],

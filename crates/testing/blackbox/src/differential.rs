@@ -55,8 +55,9 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let seed = arguments.number("--seed", 1)?;
     let types = arguments.text("--types")?.unwrap_or_default();
     let replicated = arguments.flag("--replicated");
+    let tiered = arguments.flag("--tiered");
     arguments.finish()?;
-    let redoubt = Program::chosen(path.as_deref(), &kind)?;
+    let redoubt = Program::chosen(path.as_deref(), &kind)?.offloading_all(tiered);
     let context = CaseContext::new(&redoubt, Peer::Redis7, workspace::scratch("differential")?);
     if replicated {
         return replicas(&context, commands, seed, &types);

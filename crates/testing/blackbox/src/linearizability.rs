@@ -39,8 +39,9 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
     let rounds = arguments.number("--rounds", 20_000)?;
     let seed = arguments.number("--seed", 1)?;
+    let tiered = arguments.flag("--tiered");
     arguments.finish()?;
-    let redoubt = Program::chosen(path.as_deref(), &kind)?;
+    let redoubt = Program::chosen(path.as_deref(), &kind)?.offloading_all(tiered);
     rounds_of(
         &CaseContext::new(&redoubt, Peer::Redis7, workspace::scratch("linear")?),
         rounds,

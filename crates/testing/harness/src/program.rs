@@ -24,6 +24,8 @@ pub struct Program {
     redis: Option<Redis>,
     /// A wrapper command and its options, or empty.
     under: Vec<String>,
+    /// Whether a server moves every value to tiered storage between commands.
+    offloads_all: bool,
 }
 
 impl Program {
@@ -38,12 +40,19 @@ impl Program {
             path: redis.server(),
             redis: Some(redis),
             under: Vec::new(),
+            offloads_all: false,
         })
     }
 
     /// Returns a placeholder for the uninstalled tool `name`. Tests that start it are skipped.
     pub fn absent(name: &str) -> Program {
-        Program { kind: Kind::Redis, path: name.into(), redis: None, under: Vec::new() }
+        Program {
+            kind: Kind::Redis,
+            path: name.into(),
+            redis: None,
+            under: Vec::new(),
+            offloads_all: false,
+        }
     }
 
     /// Returns the release build of Redoubt, building it if necessary.
@@ -61,7 +70,13 @@ impl Program {
     /// Returns an error if the file does not exist.
     pub fn at(kind: Kind, path: &Path) -> Outcome<Program> {
         ensure(path.is_file(), || format!("{} does not exist", path.display()))?;
-        Ok(Program { kind, path: std::path::absolute(path)?, redis: None, under: Vec::new() })
+        Ok(Program {
+            kind,
+            path: std::path::absolute(path)?,
+            redis: None,
+            under: Vec::new(),
+            offloads_all: false,
+        })
     }
 
     /// Returns the program selected by `--program PATH --kind redoubt|stock`. Without a path, it is built or fetched.
@@ -94,6 +109,12 @@ impl Program {
         Program { under: arguments, ..self.clone() }
     }
 
+    /// Returns the same program. If `offloads_all` is set, its servers run with `tier-offload-all`.
+    #[must_use]
+    pub fn offloading_all(self, offloads_all: bool) -> Program {
+        Program { offloads_all, ..self }
+    }
+
     /// Returns the command that runs the program without arguments.
     pub fn command(&self) -> Command {
         let start = |first: &Path| match &self.redis {
@@ -113,6 +134,9 @@ impl Program {
             command.arg("server");
         }
         command.arg(settings);
+        if self.offloads_all {
+            command.args(["--storage-provider", "flash", "tier", "--tier-offload-all", "yes"]);
+        }
         command
     }
 

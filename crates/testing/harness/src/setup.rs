@@ -9,6 +9,7 @@
 pub mod clients;
 mod conda;
 pub mod kubernetes;
+pub mod kvrocks;
 pub mod peers;
 pub mod promtool;
 pub mod redis;

@@ -30,6 +30,8 @@ use tempfile::TempDir;
 pub(crate) const SUBCOMMAND: &str = "internal-scratch-server";
 const SOCKET: &str = "redoubt.sock";
 const RDB_FILE: &str = "dump.rdb";
+/// The environment variable that overrides the `maxmemory` of the server.
+const MAXMEMORY_VARIABLE: &str = "REDOUBT_RESTORE_MAXMEMORY";
 /// The interval between two checks whether the server has loaded the data.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 /// How long a reply may take.
@@ -78,6 +80,17 @@ pub(crate) fn exec_server(parent: &OsStr, arguments: &[OsString]) -> io::Error {
         |error| error,
         |program| Command::new(program).arg("server").args(arguments).exec(),
     )
+}
+
+/// Returns two thirds of the memory that the host has available or the container may use, in bytes.
+fn default_maxmemory() -> Option<OsString> {
+    let number = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
+    let host = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let available =
+        host.lines().find_map(|line| Some(number(line.strip_prefix("MemAvailable:")?)? << 10));
+    let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+    let limits = limits.into_iter().filter_map(|path| number(&fs::read_to_string(path).ok()?));
+    Some((limits.chain(available).min()? / 3 * 2).to_string().into())
 }
 
 /// Makes the signals that end the process remove the current scratch directory first.
@@ -194,6 +207,10 @@ impl ScratchServer {
             command.args(["--aof-load-truncated", "no", "--enable-debug-command", "local"]);
             // The number of databases of the source is unknown, and empty ones cost nothing.
             command.args(["--databases", &i32::MAX.to_string()]);
+            // Values that do not fit into memory go to unnamed files in the same directory.
+            if let Some(maxmemory) = env::var_os(MAXMEMORY_VARIABLE).or_else(default_maxmemory) {
+                command.args(["--storage-provider", "flash", ".", "--maxmemory"]).arg(maxmemory);
+            }
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
         };
         let mut process = spawn().map_err(|error| format!("cannot start a server: {error}"))?;

@@ -103,7 +103,7 @@ pub(crate) fn collect(page: &mut Page, info: &Info<'_>, selection: InfoSelection
 pub(crate) fn plain(page: &mut Page, field: &str, value: &str, with_system: bool) {
     let number = match value {
         "ok" | "true" => 1.0,
-        "err" | "fail" | "false" => 0.0,
+        "err" | "fail" | "false" | "disk_full" | "write_error" | "no_candidates" => 0.0,
         other => match other.parse() {
             Ok(number) => number,
             Err(_) => return,

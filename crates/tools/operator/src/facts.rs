@@ -33,6 +33,8 @@ pub const MEMORY_LIMIT_COMMENT: &str = "# memory limit: ";
 pub const TLS_DIR: &str = "/etc/redoubt/tls";
 /// The data directory.
 pub const DATA_DIR: &str = "/data";
+/// The directory of tiered storage. It is within [`DATA_DIR`], so a pod that does not have its volume yet can restart.
+pub const FLASH_DIR: &str = "/data/flash";
 /// The HTTP port of the agent.
 pub const AGENT_PORT: u16 = 8181;
 /// The port of a pod's sentinel.

@@ -232,6 +232,8 @@ pub struct Group {
     pub pod_annotations: BTreeMap<String, String>,
     /// The PVC template of each server. Without one, data is stored in the pod.
     pub claim: Option<PersistentVolumeClaim>,
+    /// The PVC template for the tiered storage of each server. Such a PVC is deleted with its pod.
+    pub flash: Option<PersistentVolumeClaim>,
     /// The PVCs are deleted together with the custom resource. This requires an explicit opt-in.
     pub deletes_claims: bool,
     /// The exporter sidecar of each server, as specified in the manifest.
@@ -311,6 +313,7 @@ impl Default for Group {
             pod_labels: BTreeMap::new(),
             pod_annotations: BTreeMap::new(),
             claim: None,
+            flash: None,
             deletes_claims: false,
             exporter: None,
             password: None,

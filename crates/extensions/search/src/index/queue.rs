@@ -5,7 +5,7 @@ use super::record::Record;
 use crate::schema::definition::Definition;
 use ahash::AHashMap;
 use fixedbitset::FixedBitSet;
-use keyspace::{Entry, Keyspace, ObserverLoad, SHARD_COUNT};
+use keyspace::{ColdValue, Entry, Keyspace, ObserverLoad, SHARD_COUNT};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,7 +25,13 @@ impl Change {
 }
 
 /// The value that a key had before the change with this number.
-type Image = (u64, Arc<Entry>);
+type Image = (u64, Arc<Preserved>);
+
+/// A copy of a value that a write has replaced.
+pub(super) enum Preserved {
+    Resident(Entry),
+    Cold(ColdValue),
+}
 
 /// The progress of a scan of the existing keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -181,20 +187,22 @@ impl Queue {
         }
     }
 
-    /// Retains the value of `entry` for running queries, before the change that is pushed next.
-    pub(super) fn preserve(&mut self, entry: &Entry) {
+    /// Retains the value of `entry` for running queries, before the change that is pushed next. `cold` refers to the
+    /// value if it is on disk.
+    pub(super) fn preserve(&mut self, entry: &Entry, cold: Option<ColdValue>) {
         if self.readers.is_empty() {
             return;
         }
         let versions = self.images.entry(entry.key().into()).or_default();
         // Queries see only cuts, so they need only the first value after each.
         if versions.last().is_none_or(|(number, _)| *number < self.cut) {
-            versions.push((self.end, Arc::new(entry.copied(entry.key()))));
+            let resident = || Preserved::Resident(entry.copied(entry.key()));
+            versions.push((self.end, Arc::new(cold.map_or_else(resident, Preserved::Cold))));
         }
     }
 
     /// Returns the value that `key` had at `cut`, if it has changed since.
-    pub(super) fn image(&self, key: &[u8], cut: u64) -> Option<Arc<Entry>> {
+    pub(super) fn image(&self, key: &[u8], cut: u64) -> Option<Arc<Preserved>> {
         let versions = self.images.get(key)?;
         versions.iter().find(|(number, _)| *number >= cut).map(|(_, entry)| Arc::clone(entry))
     }

@@ -5,9 +5,9 @@ use super::Index;
 use super::record::Record;
 use crate::arguments::Bytes;
 use crate::schema::definition::Definition;
-use crate::schema::locator::Document;
+use crate::schema::locator::KeyType;
 use ahash::AHashMap;
-use keyspace::{Db, Entry, KeyObserver, Keyspace};
+use keyspace::{ColdValue, Db, Entry, KeyObserver, Keyspace};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,7 +56,7 @@ impl Router {
     }
 
     fn each_route(&self, db: u32, entry: &Entry, visit: impl FnMut(&Route)) {
-        let Some(key_type) = Document::of(entry).map(Document::key_type) else { return };
+        let Some(key_type) = KeyType::of(entry) else { return };
         let prefixes = self.prefix_lengths.iter().map_while(|&len| entry.key().get(..len));
         let routes = prefixes
             .filter_map(|prefix| self.by_prefix.get(prefix))
@@ -71,14 +71,20 @@ impl Router {
 impl KeyObserver for Router {
     fn removed(&self, db: u32, entry: &Entry) {
         self.each_route(db, entry, |route| {
+            let cold = ColdValue::of(entry);
             let mut queue = route.index.queue.lock();
-            queue.preserve(entry);
+            queue.preserve(entry, cold);
             queue.push(entry.key(), None);
         });
     }
 
     fn added(&self, db: u32, entry: &Entry) {
         self.each_route(db, entry, |route| {
+            // A stub is added when its expiry changes. A failed read has failed the node.
+            let Ok(loaded) = ColdValue::of(entry).map(|cold| cold.read()).transpose() else {
+                return;
+            };
+            let entry = loaded.as_ref().unwrap_or(entry);
             if let Some(record) = Record::of(entry, &route.definition, route.generation) {
                 route.index.queue.lock().push(entry.key(), Some(record));
             }

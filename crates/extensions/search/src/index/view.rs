@@ -1,14 +1,15 @@
 //! Brings an index up to date for a query, and reads it and its documents at one point in time.
 
 use super::contents::Contents;
+use super::queue::Preserved;
 use super::{Applied, Index};
 use crate::clock::{Clock, Thread};
 use crate::error::{Error, Result};
 use crate::schema::locator::Document;
 use base::clock::monotonic_us;
 use base::lock::ReadGuard;
-use engine::Node;
-use keyspace::Keyspace;
+use engine::{CommandError, Node};
+use keyspace::{ColdValue, Keyspace};
 use smallvec::SmallVec;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub(crate) struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    /// Passes the document of `key` to `read`.
+    /// Passes the document of `key` to `read`. A document on disk is read without loading it into the keyspace.
     pub(crate) fn with<T>(
         &self,
         key: &[u8],
@@ -61,9 +62,31 @@ impl Loader<'_> {
         let queue = self.index.queue.lock();
         let (image, is_current) = (queue.image(key, self.cut), queue.epoch == self.epoch);
         drop(queue);
-        let entry =
-            image.as_deref().or_else(|| shard.find(self.index.db, Keyspace::hash(key), key));
-        read(entry.filter(|_| is_current).and_then(Document::of).ok_or(Error::Restart)?)
+        if !is_current {
+            return Err(Error::Restart);
+        }
+        let current;
+        let cold = match image.as_deref() {
+            Some(Preserved::Resident(entry)) => {
+                return read(Document::of(entry).ok_or(Error::Restart)?);
+            }
+            Some(Preserved::Cold(cold)) => cold,
+            None => {
+                let entry =
+                    shard.find(self.index.db, Keyspace::hash(key), key).ok_or(Error::Restart)?;
+                let Some(cold) = ColdValue::of(entry) else {
+                    return read(Document::of(entry).ok_or(Error::Restart)?);
+                };
+                current = cold;
+                &current
+            }
+        };
+        drop(shard);
+        if clock.thread == Thread::EventLoop {
+            return Err(Error::Busy);
+        }
+        let entry = cold.read().map_err(|error| CommandError::unreadable(&error))?;
+        read(Document::of(&entry).ok_or(Error::Restart)?)
     }
 }
 

@@ -46,7 +46,21 @@ pub(crate) struct Locator {
     path: Option<Arc<Path>>,
 }
 
+impl KeyType {
+    /// Returns the type of the document in `entry`, which may be on disk.
+    pub(crate) fn of(entry: &Entry) -> Option<KeyType> {
+        match keyspace::Stub::of(entry).map(|stub| stub.kind) {
+            Some(values::Kind::Hash) => Some(KeyType::Hash),
+            // JSON is the only type of an extension that is offloaded.
+            Some(values::Kind::Module) => Some(KeyType::Json),
+            Some(_) => None,
+            None => Document::of(entry).map(Document::key_type),
+        }
+    }
+}
+
 impl<'a> Document<'a> {
+    /// Returns the document in `entry`, whose value must be in memory.
     pub(crate) fn of(entry: &'a Entry) -> Option<Document<'a>> {
         match engine::keys::kind_of(entry) {
             values::Kind::Hash => engine::keys::view::<Hash>(entry).ok().map(Document::Hash),

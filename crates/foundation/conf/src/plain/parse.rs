@@ -228,11 +228,6 @@ pub(crate) fn any_text(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(word.to_vec())
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "all validators in the table share this signature")]
-pub(crate) fn any_words(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
-    Ok(words.to_vec())
-}
-
 pub(crate) fn bind_addresses(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
     if words.len() > BIND_ADDRESSES_MAX {
         return Err(ValueError::BindCount);

@@ -14,6 +14,8 @@ macro_rules! debug_settings {
         /// receiving a LOADING error.
         loading_process_events_interval_bytes: Number =
             Row::number("loading-process-events-interval-bytes", 2 * MB, KB, INT).hidden();
+        /// With tiered storage, moves every value up to `tier-max-size` to disk between any two commands.
+        tier_offload_all: Flag = Row::flag("tier-offload-all", false).acts(&[Gates]).hidden();
         /// Accepted for compatibility; has no effect. After an internal error, the node gives up its role instead of
         /// exiting.
         use_exit_on_panic: Flag = Row::flag("use-exit-on-panic", false).hidden();

@@ -13,13 +13,9 @@ macro_rules! foreign_settings {
         /// Stops a node from forwarding writes that it received from another primary.
         multi_master_no_forward: Flag =
             Row::flag("multi-master-no-forward", false).hidden().not_built(Part::ActiveActive);
-        /// Secondary storage tier: provider, path and options.
-        storage_provider: List =
-            Row::list("storage-provider", &[], parse::any_words)
-            .hidden().not_built(Part::Tiering);
         /// S3 object in which snapshots are stored.
         db_s3_object: Text =
-            Row::text("db-s3-object", "").hidden().not_built(Part::Tiering);
+            Row::text("db-s3-object", "").hidden().not_built(Part::ObjectSnapshots);
         /// Pins each thread to a CPU.
         server_thread_affinity: Flag =
             Row::flag("server-thread-affinity", false).hidden().not_built(Part::CpuAffinity);
@@ -47,9 +43,8 @@ macro_rules! foreign_settings {
         /// Serves HTTP on the main port.
         primary_port_http_enabled: Text =
             Row::text("primary_port_http_enabled", "").hidden().not_built(Part::Http);
-        /// Path prefix of the files used for tiered storage.
-        tiered_prefix: Text =
-            Row::text("tiered_prefix", "").hidden().not_built(Part::Tiering);
+        /// Enables tiered storage in the directory of this path prefix, like `storage-provider flash`.
+        tiered_prefix: Text = Row::text("tiered_prefix", "").immutable().hidden();
         /// Number of threads that only handle connections.
         conn_io_threads: Text =
             Row::text("conn_io_threads", "").hidden().not_built(Part::Threads);

@@ -83,7 +83,7 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(same_object_error());
     }
     let copied = cx.keys.find(from).map(|entry| entry.copied(to));
-    let free = replace || cx.keys.peek_in(db, to).is_none();
+    let free = replace || cx.keys.peek_metadata_in(db, to).is_none();
     let done = match copied.filter(|_| free) {
         Some(entry) => {
             // Redis cannot copy a vector set, so the key would be missing on a Redis replica.
@@ -118,7 +118,7 @@ fn move_key(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if from == to {
         return Err(same_object_error());
     }
-    let is_free = cx.keys.peek(key).is_some() && cx.keys.peek_in(to, key).is_none();
+    let is_free = cx.keys.peek(key).is_some() && cx.keys.peek_metadata_in(to, key).is_none();
     let done = match is_free.then(|| cx.keys.remove(key)).flatten() {
         Some(entry) => {
             cx.keys.put_entry(to, entry);

@@ -217,7 +217,7 @@ fn deserialize_entry(
 fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, ttl, bytes) = (args.key()?, args.bytes()?, args.bytes()?);
     let options = Options::parse(args)?;
-    if !options.replace && cx.keys.peek(key).is_some() {
+    if !options.replace && cx.keys.peek_metadata(key).is_some() {
         return Err(CommandError::text("BUSYKEY Target key name already exists."));
     }
     let expire_at = expiry(cx, ttl, options.absolute)?;
@@ -234,7 +234,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     cx.keys.put_entry(db, entry);
     let access = cx.node.access_clock().restored(&options.used);
-    if let (Some(access), Some(entry)) = (access, cx.keys.peek(key)) {
+    if let (Some(access), Some(entry)) = (access, cx.keys.peek_metadata(key)) {
         entry.set_access(access);
     }
     cx.effects.changed(db, key, Event::Restore);

@@ -39,7 +39,7 @@ pub const TOUCH: Command = Command {
 fn exists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut found = 0;
     while let Some(key) = args.next() {
-        found += i64::from(cx.keys.find_untouched(key).is_some());
+        found += i64::from(cx.keys.find_metadata(key, false).is_some());
     }
     cx.reply.integer(found);
     Ok(())
@@ -48,7 +48,7 @@ fn exists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn touch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut found = 0;
     while let Some(key) = args.next() {
-        found += i64::from(cx.keys.find(key).is_some());
+        found += i64::from(cx.keys.find_metadata(key, true).is_some());
     }
     cx.reply.integer(found);
     Ok(())

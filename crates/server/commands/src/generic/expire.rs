@@ -163,7 +163,7 @@ fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResul
     let condition = Condition::parse(args)?;
     let number = values::string::parse_i64(number).ok_or(CommandError::NotInteger)?;
     let instant = form.instant(number, cx.now, cx.command.command.spec.name)?;
-    let before = cx.keys.peek(key).map(Entry::expire_at);
+    let before = cx.keys.peek_metadata(key).map(Entry::expire_at);
     let holds = before.is_some_and(|before| condition.holds(before, instant));
     if holds {
         expire_key(cx, key, millis(instant));
@@ -193,7 +193,7 @@ pub(crate) fn expire_key(cx: &mut Context<'_>, key: &[u8], at: Millis) {
 
 /// Removes the expiry of `key` and returns whether it had one.
 pub(crate) fn persist_key(cx: &mut Context<'_>, key: &[u8]) -> bool {
-    let had = cx.keys.peek(key).and_then(Entry::expire_at).is_some();
+    let had = cx.keys.peek_metadata(key).and_then(Entry::expire_at).is_some();
     if had {
         cx.keys.set_expire_at(key, None);
         cx.effects.changed(cx.keys.db, key, Event::Persist);

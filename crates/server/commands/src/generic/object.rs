@@ -140,7 +140,7 @@ fn write_reply(
     args: &mut Args<'_>,
     number: impl Fn(&Context<'_>, u32) -> Result<i64, CommandError>,
 ) -> CommandResult {
-    let Some(access) = cx.keys.find_untouched(args.key()?).map(Entry::access) else {
+    let Some(access) = cx.keys.find_metadata(args.key()?, false).map(Entry::access) else {
         cx.reply.null();
         return Ok(());
     };

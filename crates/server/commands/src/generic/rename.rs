@@ -61,7 +61,7 @@ fn rename(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (from, to) = (args.key()?, args.key()?);
     if from != to {
         move_value(cx, from, to)?;
-    } else if cx.keys.peek(from).is_none() {
+    } else if cx.keys.peek_metadata(from).is_none() {
         return Err(CommandError::NoSuchKey);
     }
     cx.reply.ok();
@@ -70,10 +70,10 @@ fn rename(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn renamenx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (from, to) = (args.key()?, args.key()?);
-    if cx.keys.peek(from).is_none() {
+    if cx.keys.peek_metadata(from).is_none() {
         return Err(CommandError::NoSuchKey);
     }
-    let free = from != to && cx.keys.peek(to).is_none();
+    let free = from != to && cx.keys.peek_metadata(to).is_none();
     if free {
         move_value(cx, from, to)?;
     }

@@ -79,7 +79,7 @@ fn write_reply(
     shown: impl Fn(Millis, Millis) -> Millis,
 ) -> CommandResult {
     let now = cx.now;
-    let time = match cx.keys.find_untouched(args.key()?).map(Entry::expire_at) {
+    let time = match cx.keys.find_metadata(args.key()?, false).map(Entry::expire_at) {
         None => ABSENT,
         Some(None) => FOREVER,
         Some(Some(at)) => i64::try_from(shown(at, now).0).unwrap_or(i64::MAX),

@@ -104,7 +104,7 @@ fn msetnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     check_pairs(cx, args)?;
     let mut pairs = *args;
     while let (Some(key), Some(_)) = (pairs.next(), pairs.next()) {
-        if cx.keys.peek(key).is_some() {
+        if cx.keys.peek_metadata(key).is_some() {
             cx.reply.integer(0);
             return Ok(());
         }

@@ -73,13 +73,13 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<Request<'a>, CommandError> {
 fn msetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let Request { pairs, must_exist, expiry } = parse(args)?;
     let explicit = expiry.explicit(cx.now, "msetex")?;
-    let mut held = pairs.iter().map(|(key, _)| cx.keys.peek(key).is_some());
+    let mut held = pairs.iter().map(|(key, _)| cx.keys.peek_metadata(key).is_some());
     if must_exist.is_some_and(|required| !held.all(|held| held == required)) {
         cx.reply.integer(0);
         return Ok(());
     }
     for &(key, value) in &pairs {
-        let kept = cx.keys.peek(key).and_then(keyspace::Entry::expire_at);
+        let kept = cx.keys.peek_metadata(key).and_then(keyspace::Entry::expire_at);
         let kept = kept.filter(|_| expiry == Expiry::Unchanged);
         cx.put_argument(key, value, explicit.or(kept));
         cx.effects.changed(cx.keys.db, key, Event::Set);

@@ -193,8 +193,8 @@ impl<'a> Options<'a> {
     fn allow(&self, cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
         Ok(match self.condition {
             None => true,
-            Some(Condition::Absent) => cx.keys.peek(key).is_none(),
-            Some(Condition::Present) => cx.keys.peek(key).is_some(),
+            Some(Condition::Absent) => cx.keys.peek_metadata(key).is_none(),
+            Some(Condition::Present) => cx.keys.peek_metadata(key).is_some(),
             Some(Condition::Compares(comparison)) => match cx.keys.peek_string(key)? {
                 Some(text) => comparison.holds(text.bytes(&mut itoa::Buffer::new()))?,
                 None => comparison.holds_for_missing_key(),
@@ -223,7 +223,7 @@ fn set_with_options(
     let options = Options::parse(args)?;
     let explicit = options.expiry.explicit(cx.now, "set")?;
     // Look up the key first, so that an expired key is removed before it is read and set again.
-    let before = cx.keys.peek(key).map(keyspace::Entry::expire_at);
+    let before = cx.keys.peek_metadata(key).map(keyspace::Entry::expire_at);
     let allowed = options.allow(cx, key)?;
     if options.get {
         reply_with_string(cx, key)?;

@@ -66,7 +66,7 @@ fn set_expiring(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> Comman
 
 fn setnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, value) = (args.key()?, args.bytes()?);
-    let absent = cx.keys.peek(key).is_none();
+    let absent = cx.keys.peek_metadata(key).is_none();
     if absent {
         cx.put_argument(key, value, None);
         cx.effects.changed(cx.keys.db, key, Event::Set);

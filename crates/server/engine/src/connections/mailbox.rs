@@ -78,6 +78,8 @@ pub enum Message {
     Recheck,
     /// Finish a wait that the sender has claimed. The offset is the end of the log after the served command.
     Answer(Arc<Waiter>, Answer, Offset),
+    /// Retry a connection that was parked until its values had been read from disk.
+    Loaded(u64),
     /// The time of the connection's timed retry has changed.
     Timed(u64),
     /// Unsubscribe a client from a shard channel and notify it.

@@ -200,6 +200,8 @@ pub struct Session {
     pub no_touch: bool,
     /// The next command is delayed by a pause or by a key migration.
     pub postponed: bool,
+    /// How often the current request has been parked for values on disk.
+    pub(crate) cold_parks: u8,
     /// The primary could not run the current request with the user's rights, so it is not forwarded again.
     pub(crate) runs_locally: bool,
     /// Inside EXEC.
@@ -247,6 +249,7 @@ impl Session {
             debug: None,
             no_touch: false,
             postponed: false,
+            cold_parks: 0,
             runs_locally: false,
             executing: false,
             served: false,

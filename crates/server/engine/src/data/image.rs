@@ -12,7 +12,7 @@ mod stream;
 
 pub use stream::rest as stream_rest;
 
-use crate::keys::{INLINE_BYTES_MAX, Text, edit, kind_of, module_entry, new_entry, new_text, view};
+use crate::keys::{INLINE_BYTES_MAX, Text, edit, module_entry, new_entry, new_text, view};
 use base::Millis;
 use conf::Settings;
 use keyspace::{Change, Entry};
@@ -117,9 +117,26 @@ trait Image: Boxed {
     fn digest(value: Self::Ref<'_>, begun: ValueDigest) -> ValueDigest;
 }
 
+/// Returns the type of a value that is in memory. A stub here is a bug, and panics instead of yielding a wrong value.
+fn resident_kind(entry: &Entry) -> Kind {
+    Kind::of_tag(entry.tag()).0
+}
+
+/// Returns the length of a string in bytes, or the number of elements of a list, set, sorted set or hash. O(1).
+pub fn length(entry: &Entry) -> Option<usize> {
+    match resident_kind(entry) {
+        Kind::String => Text::of(entry).ok().map(|text| text.len()),
+        Kind::List => view::<List>(entry).ok().map(values::ListRef::len),
+        Kind::Set => view::<Set>(entry).ok().map(values::SetRef::len),
+        Kind::SortedSet => view::<SortedSet>(entry).ok().map(values::SortedSetRef::len),
+        Kind::Hash => view::<Hash>(entry).ok().map(values::HashRef::len),
+        Kind::Stream | Kind::Array | Kind::Module => None,
+    }
+}
+
 /// Returns the value of `entry` in the form to save.
 pub fn saved(entry: &Entry) -> SavedValue<'_> {
-    match kind_of(entry) {
+    match resident_kind(entry) {
         Kind::List => saved_as::<List>(entry),
         Kind::Set => saved_as::<Set>(entry),
         Kind::Hash => saved_as::<Hash>(entry),
@@ -154,7 +171,7 @@ fn saved_text(entry: &Entry) -> SavedValue<'_> {
 
 /// Returns the name that `OBJECT ENCODING` reports for `entry`. O(1).
 pub fn encoding(entry: &Entry) -> &'static str {
-    match kind_of(entry) {
+    match resident_kind(entry) {
         Kind::List => encoding_as::<List>(entry),
         Kind::Set => encoding_as::<Set>(entry),
         Kind::Hash => encoding_as::<Hash>(entry),
@@ -189,7 +206,7 @@ pub fn expiring_members(entry: &Entry) -> impl Iterator<Item = (&[u8], Millis)> 
 
 /// Sets the expiration of a set member, sorted set member or hash field. Does nothing for other types.
 pub fn expire_member(change: Change<'_>, member: &[u8], at: Millis) {
-    match kind_of(change.entry()) {
+    match resident_kind(change.entry()) {
         Kind::Set => edit(change, |set: &mut Set| set.set_expire_at(member, Some(at))),
         Kind::SortedSet => {
             edit(change, |set: &mut SortedSet| set.set_expire_at(member, Some(at)));
@@ -201,7 +218,7 @@ pub fn expire_member(change: Change<'_>, member: &[u8], at: Millis) {
 
 /// Adds the value of `entry` to a digest that was initialized with its type. O(elements).
 pub fn digest(begun: ValueDigest, entry: &Entry) -> ValueDigest {
-    match kind_of(entry) {
+    match resident_kind(entry) {
         Kind::List => digest_as::<List>(begun, entry),
         Kind::Set => digest_as::<Set>(begun, entry),
         Kind::Hash => digest_as::<Hash>(begun, entry),

@@ -1,6 +1,6 @@
 //! Reservations: keys and shards that commands must avoid even though they are not locked. These are keys being
 //! migrated to another server, and shards that a long-running script has accessed or declared. The same word also
-//! records whether cluster slots are open, so one load shows that a command needs no further checks under its locks.
+//! records whether slots are open or values may be on disk, so one load shows that a command needs no further checks under its locks.
 //!
 //! Invariants:
 //! - A reservation is made and checked under the lock of its shard.
@@ -18,13 +18,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 const SCRIPT: usize = 1 << (usize::BITS - 1);
 /// The bit of [`Reservations::count`] that is set while slots are open.
 const OPEN_SLOTS: usize = SCRIPT >> 1;
+/// The bit of [`Reservations::count`] that is set if values may be on disk.
+const TIER: usize = OPEN_SLOTS >> 1;
 /// The number of words in the shard bitmap.
 const WORDS: usize = SHARD_COUNT as usize / u64::BITS as usize;
 
 /// The reservations of a node.
 #[derive(Debug)]
 pub struct Reservations {
-    /// The number of migrating keys, combined with [`SCRIPT`] and [`OPEN_SLOTS`].
+    /// The number of migrating keys, combined with [`SCRIPT`], [`OPEN_SLOTS`] and [`TIER`].
     count: AtomicUsize,
     moving: Mutex<HashSet<Box<[u8]>>>,
     shards: [AtomicU64; WORDS],
@@ -47,12 +49,23 @@ impl Reservations {
     /// Returns whether there are reservations or open slots. Costs one load, and is exact for locked shards.
     #[inline]
     pub fn any(&self) -> bool {
+        self.count.load(Ordering::Acquire) & !TIER > 0
+    }
+
+    /// Like [`Reservations::any`], but also true if values may be on disk.
+    #[inline]
+    pub(crate) fn need_check(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
+    }
+
+    /// Records that values may be on disk.
+    pub(crate) fn note_tier(&self) {
+        self.count.fetch_or(TIER, Ordering::AcqRel);
     }
 
     /// Returns whether any key is being migrated.
     pub fn any_moves(&self) -> bool {
-        self.count.load(Ordering::Acquire) & !(SCRIPT | OPEN_SLOTS) > 0
+        self.count.load(Ordering::Acquire) & !(SCRIPT | OPEN_SLOTS | TIER) > 0
     }
 
     /// Returns whether this cluster node has migrating or importing slots.

@@ -138,6 +138,7 @@ impl Keys<'_> {
         let (db, clock) = (self.db, self.node.access_clock());
         self.end_members(key, C::KIND);
         self.note_change(key);
+        self.load(db, key);
         let Some((shard, hash)) = self.shard(db, key) else { return Ok(None) };
         let Some(entry) = shard.find(db, hash, key) else { return Ok(None) };
         view::<C>(entry)?;

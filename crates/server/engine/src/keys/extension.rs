@@ -68,6 +68,7 @@ impl Keys<'_> {
     ) -> Option<R> {
         let (db, clock) = (self.db, self.node.access_clock());
         self.note_change(key);
+        self.load(db, key);
         let (shard, hash) = self.shard(db, key)?;
         let mut change = shard.change_unobserved(db, hash, key)?;
         change.entry().set_access(clock.touched(change.entry().access()));

@@ -32,6 +32,11 @@ impl InlineType {
     }
 }
 
+/// Returns the inline type of the process, if it has one.
+pub(crate) fn inline_type() -> Option<&'static InlineType> {
+    INLINE_TYPE.get()
+}
+
 /// Returns the type and the bytes of `entry` if it holds an inline value of an extension.
 #[inline]
 pub fn inline_value(entry: &Entry) -> Option<(&'static InlineType, &[u8])> {

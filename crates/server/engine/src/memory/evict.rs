@@ -14,6 +14,7 @@ use crate::keys::KeyLocation;
 use crate::memory::usage::balance;
 use crate::node::Node;
 use crate::pipeline::Worker;
+use crate::tiering::Tier;
 use base::random::Random;
 use conf::MaxmemoryPolicy;
 use keyspace::{Entry, SHARD_COUNT, Shard};
@@ -37,6 +38,8 @@ pub enum EvictionResult {
     Enough,
     /// Memory usage is still too high; eviction continues later.
     Later,
+    /// Memory usage is too high, and writers wait while values move to disk.
+    Offloading,
     /// Memory usage is too high, and no key can be evicted.
     None,
 }
@@ -273,6 +276,9 @@ impl Worker<'_> {
         if limit <= 0 || node.memory().usage.publish() <= limit {
             return EvictionResult::Enough;
         }
+        if node.tier().is_some_and(Tier::request_memory) {
+            return EvictionResult::Offloading;
+        }
         let is_in_import_mode = node.is_in_import_mode();
         if !node.expires() && !is_in_import_mode {
             return EvictionResult::Enough;
@@ -280,6 +286,9 @@ impl Worker<'_> {
         let over = excess(node, limit);
         if over == 0 {
             return EvictionResult::Enough;
+        }
+        if node.tier().is_some_and(Tier::request_counted_memory) {
+            return EvictionResult::Offloading;
         }
         if is_in_import_mode
             || node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction
@@ -338,9 +347,12 @@ pub fn not_counted(node: &Node) -> u64 {
     (log + pushes + node.persistence().snapshot_queues.bytes()) as u64
 }
 
-/// Returns the bytes of deleted keys that background threads have yet to free, including those in indexes.
+/// Returns the bytes that background threads have yet to free: deleted keys, also in indexes, and values that were
+/// loaded from disk.
 fn pending_free_bytes(node: &Node) -> u64 {
-    node.memory().lazyfree.pending_bytes() + node.data().keyspace.observer_load.reclaimable_bytes()
+    node.memory().lazyfree.pending_bytes()
+        + node.data().keyspace.observer_load.reclaimable_bytes()
+        + node.tier().map_or(0, Tier::loaded_bytes)
 }
 
 /// Returns the bytes above the limit, excluding uncounted memory and pending lazy frees.

@@ -97,6 +97,13 @@ pub fn purge_in_background(on: bool) -> bool {
     tikv_jemalloc_ctl::background_thread::write(on).is_ok()
 }
 
+/// Makes the calling thread allocate from the first arena. With tiered storage, values constantly leave memory and are
+/// allocated again by other threads. In separate arenas, those could not reuse the space that has become free.
+pub fn use_shared_arena() {
+    // After a failure, only fragmentation is higher.
+    let _ = b"thread.arena\0".name().write(0u32);
+}
+
 /// Returns unused pages to the operating system. Returns false if this is unsupported.
 ///
 /// The purge call requires `unsafe`, so this briefly sets each arena's decay time to 0, which purges immediately.

@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::scripts::debug_session::{Console, DebugRequest};
 use crate::scripts::interpreter::Interpreter;
 use ahash::AHashSet;
-use keyspace::{Entry, SHARD_COUNT};
+use keyspace::{ColdValue, Entry, SHARD_COUNT};
 use scripting::DebuggerInput;
 use spec::Flag;
 use std::fmt;
@@ -93,6 +93,9 @@ impl CopySource {
     ) -> Result<(), CommandError> {
         let mut copies: Vec<(u32, Entry)> = Vec::new();
         let mut copy = |db: u32, entry: &Entry| {
+            let cold = ColdValue::of(entry).map(|cold| cold.read()).transpose();
+            let cold = cold.map_err(|error| CommandError::unreadable(&error))?;
+            let entry = cold.as_ref().unwrap_or(entry);
             self.copied_bytes += entry.allocated_bytes();
             if self.copied_bytes > COPIED_BYTES_MAX {
                 let text = "ERR The script accesses too much data to debug on a copy; use SCRIPT DEBUG SYNC instead";

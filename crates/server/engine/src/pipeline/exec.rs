@@ -38,6 +38,9 @@ impl Worker<'_> {
         if let Some(error) = self.exec_refusal(session) {
             return self.refuse(session, Some(command), &error, out);
         }
+        if let Some(outcome) = self.check_cold_keys(session, (command, request), None, out) {
+            return outcome;
+        }
         let Some(queue) = &session.queue else { return Outcome::Done };
         if queue.runs_script {
             return self.send_to_script_thread(session, command, request, out);

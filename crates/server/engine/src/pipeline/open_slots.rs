@@ -80,8 +80,8 @@ impl Call<'_, '_> {
 }
 
 impl<'n> Worker<'n> {
-    /// Returns the outcome of a command that holds its locks but cannot run, because one of its keys is reserved or has
-    /// moved to another cluster node.
+    /// Returns the outcome of a command that holds its locks but cannot run, because one of its keys is reserved, has
+    /// moved to another cluster node or has its value on disk.
     #[cold]
     pub(super) fn check_locked_keys(
         &mut self,
@@ -94,8 +94,10 @@ impl<'n> Worker<'n> {
         if let Some(reserved_by) = self.reserved_by(command, request) {
             return Some(self.hold_back(reserved_by, session, command, out));
         }
-        let met = self.call(session, locks, None, out).check_open_slots(command, request);
-        let error = met.err()?;
+        let Err(error) = self.call(session, locks, None, out).check_open_slots(command, request)
+        else {
+            return self.check_cold_keys(session, (command, request), Some(locks), out);
+        };
         let passed = self.forward_in_cluster(session, command, request, &error, out);
         Some(passed.unwrap_or_else(|| self.refuse(session, Some(command), &error, out)))
     }

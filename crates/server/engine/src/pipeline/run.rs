@@ -38,10 +38,10 @@ impl Worker<'_> {
             session.reply_mode = ReplyMode::SkipThis;
         }
         let ran = catch_unwind(AssertUnwindSafe(|| self.dispatch(session, prepared, request, out)));
-        let outcome = ran.unwrap_or_else(|_| {
+        let outcome = ran.unwrap_or_else(|panic| {
             self.recover(session);
             out.truncate(start);
-            Writer::new(out, session.protocol).error(CommandError::Internal.wire());
+            Writer::new(out, session.protocol).error(CommandError::of_panic(&*panic).wire());
             Outcome::Done
         });
         if !self.deferred.is_empty() {
@@ -121,10 +121,17 @@ impl Worker<'_> {
     #[inline]
     pub(super) fn update_own_gates(&mut self, command: &CommandEntry) {
         self.own_gates = 0;
-        if self.node.active_gates() & gates::LIMITED != 0
-            && self.enforce_maxmemory() == EvictionResult::None
-        {
-            self.own_gates = gates::MEMORY;
+        if self.node.active_gates() & gates::LIMITED != 0 {
+            if self.node.settings().tier_offload_all.get()
+                && !std::mem::take(&mut self.has_parked_for_values)
+            {
+                self.node.offload_all();
+            }
+            self.own_gates = match self.enforce_maxmemory() {
+                EvictionResult::None => gates::MEMORY,
+                EvictionResult::Offloading => command.gates.0 & gates::FULL,
+                EvictionResult::Enough | EvictionResult::Later => 0,
+            };
         }
         if command.gates.0 & gates::FULL != 0 && self.node.is_full() {
             self.own_gates |= gates::FULL;
@@ -154,6 +161,9 @@ impl Worker<'_> {
         let keyspace = &self.node.data().keyspace;
         let scope = command.scope_of(request);
         if scope == Scope::All {
+            if let Some(outcome) = self.check_cold_keys(session, (command, request), None, out) {
+                return outcome;
+            }
             return if command.flags.has(Flag::RunsScript) {
                 self.run_script(session, command, (prepared, request), out)
             } else {
@@ -170,7 +180,7 @@ impl Worker<'_> {
             Some(LockSet::none(keyspace))
         };
         let Some(mut locks) = locks else { return Outcome::Parked };
-        if self.node.data().reservations.any()
+        if self.node.data().reservations.need_check()
             && let Some(outcome) =
                 self.check_locked_keys(session, command, request, &mut locks, out)
         {

@@ -186,9 +186,9 @@ impl<'n> Worker<'n> {
         let run =
             || self.call(&mut session, locks, exclusive, &mut reply).run(command, request, None);
         // The waiter is claimed, so no other thread can reply to it.
-        let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
+        let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
             self.forget_effects();
-            reply = CommandError::Internal.reply();
+            reply = CommandError::of_panic(&*panic).reply();
             Outcome::Done
         });
         let tag = self.effects.log_and_publish(self.node, true).unwrap_or(Offset(0));

@@ -157,7 +157,12 @@ impl LoopState<'_> {
             let caches = session.info.tracks(flag::ON);
             let subscribes = !session.subscriptions.is_empty() || caches;
             if matches!(outcome, Outcome::Parked) {
-                self.hold(pending.slot, Suspension::Parked);
+                if self.worker.load_cold_keys(session, &window, at, &connection.input) {
+                    connection.hold = Suspension::Parked;
+                    connection.rewind();
+                } else {
+                    self.hold(pending.slot, Suspension::Parked);
+                }
             } else {
                 connection.parse_held = false;
                 self.after(pending.slot, &outcome);

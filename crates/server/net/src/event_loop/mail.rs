@@ -32,6 +32,11 @@ impl LoopState<'_> {
                         self.end_wait(slot, &waiting, answer, tag);
                     }
                 }
+                Message::Loaded(id) => {
+                    if let Some(slot) = self.slot_of(id) {
+                        self.resume_if_parked(slot);
+                    }
+                }
                 Message::Timed(id) => {
                     if let Some(slot) = self.slot_of(id) {
                         self.schedule_recheck(slot);

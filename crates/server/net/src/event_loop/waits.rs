@@ -22,7 +22,7 @@ const ROLE_CHANGED: &str = "UNBLOCKED force unblock from blocking operation, ins
 const PAUSED_SLEEP_MS: u64 = 10;
 
 /// Suspended connections, indexed by what resumes them, so that waiting connections cost nothing per iteration. A
-/// connection that has reached its output limit for the iteration is in none of the lists.
+/// connection that has reached its output limit for the iteration, or waits for values on disk, is in none of the lists.
 #[derive(Debug, Default)]
 pub(super) struct WaitLists {
     /// Connections parked on a briefly held lock. They are retried in the next iteration.
@@ -111,6 +111,13 @@ impl LoopState<'_> {
         }
     }
 
+    /// Retries the request of a connection, unless it no longer waits for that.
+    pub(super) fn resume_if_parked(&mut self, slot: usize) {
+        if self.slots[slot].as_ref().is_some_and(|one| one.hold == Suspension::Parked) {
+            self.resume(slot);
+        }
+    }
+
     /// Retries parked connections, and rechecks the blocked connections that are due.
     pub(super) fn retry_held(&mut self) {
         let mut again = std::mem::take(&mut self.waits.parked);
@@ -118,6 +125,7 @@ impl LoopState<'_> {
             again.append(&mut self.waits.postponed);
             let is_pausing = self.node.is_paused(self.now)
                 || self.node.is_full()
+                || self.node.tier().is_some()
                 || self.node.data().reservations.any()
                 || self.node.data().slots.hold_some();
             if is_pausing {
@@ -125,12 +133,7 @@ impl LoopState<'_> {
             }
         }
         for slot in again {
-            if self.slots[slot]
-                .as_ref()
-                .is_some_and(|connection| connection.hold == Suspension::Parked)
-            {
-                self.resume(slot);
-            }
+            self.resume_if_parked(slot);
         }
         while let Some(&(at, slot)) = self.waits.by_time.first()
             && at <= self.now

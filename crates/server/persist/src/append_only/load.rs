@@ -17,6 +17,7 @@ use engine::args::OwnedRequest;
 use engine::connections::client::Origin;
 use engine::connections::session::Session;
 use engine::pipeline::{ApplyResult, Worker};
+use engine::tiering::Offloader;
 use rdb::LoadError;
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -177,6 +178,7 @@ pub fn load(
 ) -> Result<LoadedAof, AofError> {
     let scratch = node.staging_node();
     let mut loading = AofLoader::new(&scratch, directory, options)?;
+    loading.offloader = node.tier().map(|tier| Offloader::new(tier, &scratch));
     let ScannedAof { manifest, surveys, until, .. } = found;
     loading.until = until;
     let count = surveys.len();
@@ -244,6 +246,8 @@ struct AofLoader<'n> {
     read: u64,
     /// Data written after this Unix second is not loaded.
     until: Option<u64>,
+    /// Moves the values of the staging node to tiered storage.
+    offloader: Option<Offloader<'n>>,
 }
 
 impl<'n> AofLoader<'n> {
@@ -266,6 +270,7 @@ impl<'n> AofLoader<'n> {
             dataset: Dataset::empty(),
             read: 0,
             until: None,
+            offloader: None,
         })
     }
 
@@ -354,6 +359,7 @@ impl<'n> AofLoader<'n> {
                         let (file, offset) = (piece.name.clone(), records.offset());
                         break Err(AofError::Refused { file, offset, reason });
                     }
+                    self.offloader.iter_mut().for_each(Offloader::free_memory);
                     if let Some(delay) = &mut delay {
                         delay.wait(1, || true);
                     }

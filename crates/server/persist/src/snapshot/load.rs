@@ -82,6 +82,8 @@ pub struct LoadOptions<'a> {
     pub delay: Option<&'a Number>,
     /// A cancellation flag that ends the delay.
     pub given_up: Option<&'a AtomicBool>,
+    /// The node, if values that do not fit into memory go to its tiered storage.
+    pub tiered: Option<&'a Node>,
 }
 
 impl LoadOptions<'_> {
@@ -99,6 +101,7 @@ impl LoadOptions<'_> {
             hides_keys: settings.hide_user_data_from_log.get(),
             clock: node.access_clock(),
             delay: Some(&settings.key_load_delay),
+            tiered: node.tier().map(|_| node),
             given_up: None,
         }
     }
@@ -125,6 +128,7 @@ impl Default for LoadOptions<'_> {
             hides_keys: false,
             clock: AccessClock::new(0, None),
             delay: None,
+            tiered: None,
             given_up: None,
         }
     }

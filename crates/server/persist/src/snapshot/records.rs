@@ -1,6 +1,7 @@
 //! The records produced by a snapshot scan. Keys are encoded under their shard lock, and their long strings are
 //! compressed later, without the lock, when they are written.
 
+use super::cold::{self, ColdQueue};
 use super::fragmented::FragmentedRecord;
 use super::shared::SharedRecord;
 use super::spool::{Limits, Spool};
@@ -8,7 +9,7 @@ use base::lock::{Mutex, Rank};
 use engine::data::access::AccessClock;
 use engine::data::image;
 use engine::persistence::snapshot_queues::SnapshotQueues;
-use keyspace::{Entry, Record, Recorder, Visitor};
+use keyspace::{ColdValue, Entry, Record, Recorder, Visitor};
 use rdb::{Attributes, Dialect, Encoder};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -61,6 +62,7 @@ pub(super) struct Records {
     clock: Option<AccessClock>,
     pub(super) spool: Spool,
     shared: Mutex<VecDeque<SharedRecord>>,
+    pub(super) cold: Mutex<ColdQueue>,
 }
 
 impl Records {
@@ -79,6 +81,7 @@ impl Records {
             clock,
             spool: Spool::new(limits, queues),
             shared: Mutex::new(Rank::SnapshotScan, VecDeque::new()),
+            cold: Mutex::new(Rank::SnapshotScan, ColdQueue::default()),
         }
     }
 
@@ -124,6 +127,10 @@ impl Recorder for RecordSink {
     fn record(&self, db: u32, entry: &mut Entry, visitor: Visitor) {
         self.0.keys.fetch_add(1, Ordering::AcqRel);
         let attributes = self.0.attributes(entry);
+        if let Some(value) = ColdValue::of(entry) {
+            self.0.spool.hold(cold::queued_bytes(&value));
+            return self.0.cold.lock().push(db, attributes, value);
+        }
         if let Some(shared) = SharedRecord::of(db, entry, attributes) {
             return self.0.queue_shared(shared, visitor);
         }
@@ -139,7 +146,9 @@ impl Recorder for RecordSink {
     }
 
     fn is_full(&self) -> bool {
-        self.0.spool.memory_bytes() >= FLUSH_BYTES || !self.0.shared.lock().is_empty()
+        self.0.spool.memory_bytes() >= FLUSH_BYTES
+            || !self.0.shared.lock().is_empty()
+            || self.0.cold.lock().has_full_batch()
     }
 }
 

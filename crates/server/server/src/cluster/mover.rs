@@ -242,7 +242,7 @@ impl<'s, S: Sink> Mover<'s, S> {
             let mut after = None;
             while after != Some(u64::MAX) {
                 let portion = self.shared.node.serialize_slot_batch(slot, after, &mut self.encoder);
-                let Some(KeyBatch { keys, through, at }) = portion else {
+                let Some(KeyBatch { keys, through, at }) = portion.map_err(unreadable)? else {
                     self.carry_on(Phase::Copying)?;
                     thread::sleep(POLL_INTERVAL);
                     continue;
@@ -389,7 +389,8 @@ impl<S: Sink> Relay<'_, '_, S> {
     fn copy_again(&mut self, key: &[u8]) -> Result<(), String> {
         let (node, mut group) = (&self.shared.node, self.links.group(key));
         let (mut serialized_keys, at) = loop {
-            let Some(packed) = node.serialize_keys(Slot::of(key), &mut group, self.encoder) else {
+            let packed = node.serialize_keys(Slot::of(key), &mut group, self.encoder);
+            let Some(packed) = packed.map_err(unreadable)? else {
                 thread::sleep(POLL_INTERVAL);
                 continue;
             };
@@ -408,4 +409,9 @@ impl<S: Sink> Relay<'_, '_, S> {
         }
         Ok(())
     }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "passed to map_err")]
+fn unreadable(error: keyspace::ReadError) -> String {
+    format!("Cannot read a value from tiered storage: {error}")
 }

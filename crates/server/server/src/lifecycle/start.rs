@@ -87,6 +87,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     purge_in_background(settings);
     let count = loop_count(settings, ready.loaded.has_io_threads);
     let node = make_node(ready, count, &identity, &tls, fence, accounts);
+    super::tier::start(&node)?;
     if cluster.is_some() {
         node.enter_cluster();
     }

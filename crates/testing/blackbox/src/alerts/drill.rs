@@ -52,6 +52,8 @@ pub fn execute(program: &Program) -> Outcome {
     let pair = Site::start(program, &directory, "pair", 2, &[])?;
     let cluster = Site::start(program, &directory, "cluster", 1, &["cluster-enabled yes"])?;
     let lost = Site::start(program, &directory, "lost", 1, &[])?;
+    let tiered = Site::start(program, &directory, "tiered", 1, &TIERED)?;
+    Wire::open(tiered.port, ALL_MS, None)?.ok(&["DEBUG", "POPULATE", "40000", "key", "1000"])?;
     let backups = [
         Backup::start(program, &directory, "calm", Some(sites[0].port))?,
         Backup::start(program, &directory, "lost", Some(lost.port))?,
@@ -59,7 +61,7 @@ pub fn execute(program: &Program) -> Outcome {
         Backup::start(program, &directory, "vain", None)?,
     ];
     let regions = regions(program, &directory, &lost)?;
-    sites.extend([overloaded, pair, cluster, lost].into_iter().chain(regions));
+    sites.extend([overloaded, pair, cluster, lost].into_iter().chain(regions).chain([tiered]));
     let calm = [sites[0].targets(), vec![backups[0].target()]].concat();
     let prometheus = Prometheus::start(&directory, &sites, &backups)?;
     prometheus.sees(&calm)?;
@@ -105,6 +107,10 @@ const OVERLOADED: [&str; 5] = [
     "slowlog-log-slower-than 0",
     "enable-debug-command yes",
 ];
+
+/// Settings of a server with too little tiered storage.
+const TIERED: [&str; 3] =
+    ["storage-provider flash tier 16mb", "maxmemory 20mb", "enable-debug-command yes"];
 
 /// Returns the rules with scaled durations after `for:` and in range selectors.
 fn shortened(rules: &str) -> String {

@@ -13,6 +13,7 @@ mod settings;
 mod slow;
 mod split_brain;
 mod syncs;
+mod tier;
 mod tls;
 mod unreachable;
 
@@ -91,6 +92,8 @@ const RULES: &[Rule] = &[
     syncs::broken_link,
     regions::links,
     regions::conflicts,
+    tier::blocked,
+    tier::untiered_replica,
     memory::full,
     memory::no_limit,
     memory::fragmented,

@@ -8,6 +8,7 @@ use crate::plan::sizing::Load;
 use base::{HostPort, Millis, clock};
 use client::shard::Shard;
 use client::{ConnectionConfig, Group, Login, info};
+use conf::Settings;
 use engine::data::image::{self, Limits};
 use rdb::{HashField, Item, LoadedNode, LoadedValue, Loader};
 use std::fs::File;
@@ -18,6 +19,8 @@ use std::time::Duration;
 
 /// The hash table overhead per key.
 const SLOT_BYTES: u64 = 10;
+/// The memory of a key with a short name whose value is on disk.
+const COLD_KEY_BYTES: u64 = 64;
 /// The period over which a live server is sampled.
 const SPAN: Duration = Duration::from_secs(1);
 /// The timeout for connecting and for each reply.
@@ -27,12 +30,15 @@ const WRITE_RATE_MIN: u64 = 1000;
 /// The size of the read buffer for snapshots.
 const READ_BYTES: usize = 256 << 10;
 
-/// Returns the memory usage of a key with this value, or `None` if a server would reject it.
-fn key_bytes(key: &[u8], value: LoadedValue, limits: &Limits) -> Option<u64> {
-    let entry = image::entry(key, value, None, limits).ok()?.entry;
+/// Returns the memory usage of a key with this value and the part of it that tiered storage can free, or `None` if a
+/// server would reject the value.
+fn key_bytes(key: &[u8], value: LoadedValue, settings: &Settings) -> Option<(u64, u64)> {
+    let entry = image::entry(key, value, None, &Limits::of(settings)).ok()?.entry;
+    let stub = engine::tiering::stub_bytes(settings, &entry);
     let held = engine::memory::usage::balance();
     drop(entry);
-    u64::try_from(held - engine::memory::usage::balance()).ok().map(|bytes| bytes + SLOT_BYTES)
+    let bytes = u64::try_from(held - engine::memory::usage::balance()).ok()?;
+    Some((bytes + SLOT_BYTES, stub.map_or(0, |stub| bytes.saturating_sub(stub as u64))))
 }
 
 /// Measures the dataset in a snapshot.
@@ -41,13 +47,14 @@ pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
     let file = File::open(path).map_err(|error| cannot(&error))?;
     let mut loader = Loader::new(BufReader::with_capacity(READ_BYTES, file))
         .keep_modules(bundle::registry().module_policy());
-    let (mut load, limits) = (Load::default(), Limits::default());
+    let (mut load, settings) = (Load::default(), Settings::new());
     while let Some(item) = loader.next_item().map_err(|error| cannot(&error))? {
         if let Item::Key(key) = item
-            && let Some(bytes) = key_bytes(&key.key, key.value, &limits)
+            && let Some((bytes, offloadable)) = key_bytes(&key.key, key.value, &settings)
         {
             load.data += bytes;
             load.keys += 1;
+            *load.offloadable.get_or_insert(0) += offloadable;
         }
     }
     Ok(load)
@@ -55,9 +62,15 @@ pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
 
 /// Measures a dataset of uniform keys.
 pub(crate) fn shape(shape: &Shape) -> Load {
-    let each = key_bytes(&unique_string(0, shape.key_bytes), value(shape), &Limits::default());
-    let each = each.unwrap_or(0);
-    Load { data: each * shape.keys, keys: shape.keys, backlog_min: 2 * each, ..Load::default() }
+    let each = key_bytes(&unique_string(0, shape.key_bytes), value(shape), &Settings::new());
+    let (each, offloadable) = each.unwrap_or_default();
+    Load {
+        data: each * shape.keys,
+        keys: shape.keys,
+        offloadable: Some(offloadable * shape.keys),
+        backlog_min: 2 * each,
+        ..Load::default()
+    }
 }
 
 fn value(shape: &Shape) -> LoadedValue {
@@ -140,9 +153,15 @@ fn load(((began, before), (ended, after)): (Sample, Sample)) -> Load {
     let overhead = ["used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal"];
     let databases = after.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
     let keys = databases.filter_map(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
+    let in_memory = now("used_memory").saturating_sub(overhead.into_iter().map(now).sum());
+    let (data, keys) = (in_memory + now("tier_live_bytes"), keys.sum());
+    // INFO has no sizes of individual values, so all keys count as average ones.
+    let value_bytes = data.saturating_sub(keys * COLD_KEY_BYTES);
+    let is_eligible = value_bytes >= keys * Settings::new().tier_min_size.count();
     Load {
-        data: now("used_memory").saturating_sub(overhead.into_iter().map(now).sum()),
-        keys: keys.sum(),
+        data,
+        keys,
+        offloadable: (keys > 0).then_some(if is_eligible { value_bytes } else { 0 }),
         ops: rate("total_commands_processed"),
         client_rate: (rate("total_net_input_bytes") + rate("total_net_output_bytes"))
             .saturating_sub(rate("total_net_repl_output_bytes")),
@@ -166,6 +185,10 @@ fn total(shards: &[Load]) -> Load {
     Load {
         data: sum(|shard| shard.data),
         keys: sum(|shard| shard.keys),
+        offloadable: shards
+            .iter()
+            .filter_map(|shard| shard.offloadable)
+            .reduce(|sum, bytes| sum + bytes),
         ops: sum(|shard| shard.ops),
         client_rate: sum(|shard| shard.client_rate),
         write_rate: Some(sum(write_rate)).filter(|rate| *rate > 0),

@@ -142,6 +142,7 @@ impl Overrides {
         Load {
             data: or(self.data, measured.data, 0),
             keys: if self.data.is_some() { 0 } else { measured.keys },
+            offloadable: measured.offloadable.filter(|_| self.data.is_none()),
             ops,
             client_rate: if uses_measured { measured.client_rate } else { client_rate },
             write_rate: if uses_measured { measured.write_rate } else { write_rate },

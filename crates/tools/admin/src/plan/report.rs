@@ -1,6 +1,6 @@
 //! Formats a plan as text and as JSON.
 
-use crate::plan::sizing::{CLUSTER_SHARDS_MIN, Load, RuleOfThumb, Sizing};
+use crate::plan::sizing::{CLUSTER_SHARDS_MIN, HOT_PERCENT, Load, RuleOfThumb, Sizing, Tiering};
 use client::bytes;
 use std::fmt::Write;
 
@@ -46,7 +46,7 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
         let _ = writeln!(out, "{}", format!("{name:<24}{plan:<14}{rule}").trim_end());
     }
     out.push('\n');
-    for line in advice(load, sizing) {
+    for line in advice(load, sizing).into_iter().chain(tiering(load)) {
         let _ = writeln!(out, "{line}");
     }
     out
@@ -98,15 +98,42 @@ fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
     lines
 }
 
+/// Returns the lines on tiered storage, if the sizes of the values are known.
+fn tiering(load: &Load) -> Vec<String> {
+    let Some(Tiering { offloadable, maxmemory, disk }) = Tiering::of(load) else {
+        return Vec::new();
+    };
+    let saved_percent = load.data.saturating_sub(maxmemory) * 100 / load.data.max(1);
+    if saved_percent == 0 {
+        return vec![format!(
+            "tiered storage: saves no memory; only {} can move to disk",
+            bytes(offloadable)
+        )];
+    }
+    vec![
+        format!(
+            "tiered storage: saves {saved_percent}% of the memory; {} can move to disk. With {HOT_PERCENT}% of that in memory, \
+             all primaries together need",
+            bytes(offloadable)
+        ),
+        format!("                maxmemory {}mb", maxmemory >> 20),
+        format!("                storage-provider flash DIRECTORY {}", disk >> 30),
+    ]
+}
+
 /// Formats the JSON report. Values are bytes, bytes per second or counts.
 pub(crate) fn json(load: &Load, sizing: &Sizing) -> String {
     let rule = RuleOfThumb::of(load);
+    let tiering =
+        Tiering::of(load).map_or("null".to_owned(), |Tiering { offloadable, maxmemory, disk }| {
+            format!("{{\"offloadable\":{offloadable},\"maxmemory\":{maxmemory},\"disk\":{disk}}}")
+        });
     format!(
         "{{\"data\":{},\"keys\":{},\"requests\":{},\"shards\":{},\"replicas\":{},\"node\":{{\"data\":{},\"memory\":{},\
          \"maxmemory\":{},\"stream\":{},\"cores\":{},\"network\":{},\"sync_s\":{},\"backlog\":{}}},\
          \"rule_of_thumb\":{{\"buffers\":{},\
          \"memory\":{},\"maxmemory\":{},\"cores\":{},\"network\":{}}},\
-         \"cluster\":{},\"write_rate_known\":{}}}\n",
+         \"cluster\":{},\"write_rate_known\":{},\"tiering\":{tiering}}}\n",
         load.data,
         load.keys,
         load.ops,

@@ -28,6 +28,8 @@ const BACKLOG_BYTES_MIN: u64 = 64 << 20;
 const OUTPUT_LIMIT_BYTES_MIN: u64 = 256 << 20;
 /// A cluster with fewer primaries has no majority after it loses one, so it cannot fail over.
 pub(crate) const CLUSTER_SHARDS_MIN: u64 = 3;
+/// The share of the offloadable values that a plan with tiered storage leaves in memory.
+pub(crate) const HOT_PERCENT: u64 = 10;
 
 /// The dataset and traffic to plan for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +38,8 @@ pub(crate) struct Load {
     pub(crate) data: u64,
     /// The number of keys, or 0 if it is unknown.
     pub(crate) keys: u64,
+    /// The part of `data` that tiered storage can move to disk, or `None` if that is unknown.
+    pub(crate) offloadable: Option<u64>,
     /// Requests per second.
     pub(crate) ops: u64,
     /// Bytes per second to and from clients.
@@ -141,6 +145,30 @@ impl Sizing {
             write_rate,
             sync_s,
         }
+    }
+}
+
+/// The memory and disk space of the entire dataset with tiered storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tiering {
+    pub(crate) offloadable: u64,
+    /// The `maxmemory` at which [`HOT_PERCENT`] of the offloadable values are in memory.
+    pub(crate) maxmemory: u64,
+    /// The size for `storage-provider`. It holds two copies during a full sync, and dead records.
+    pub(crate) disk: u64,
+}
+
+impl Tiering {
+    pub(crate) fn of(load: &Load) -> Option<Tiering> {
+        let offloadable = load.offloadable?.min(load.data);
+        let resident = load.data - offloadable + offloadable / 100 * HOT_PERCENT;
+        // Offloading starts at 90% of `maxmemory`.
+        let maxmemory = (resident / 9 * 10).next_multiple_of(1 << 20);
+        Some(Tiering {
+            offloadable,
+            maxmemory,
+            disk: (offloadable / 2 * 5).next_multiple_of(1 << 30),
+        })
     }
 }
 

@@ -29,6 +29,8 @@ pub struct Spec {
     pub shards: Option<u16>,
     /// A persistent volume for each server. It also enables the append-only file. Without it, data is lost with the last pod.
     pub storage: Option<Storage>,
+    /// Tiered storage: a volume for each server that holds the values that do not fit into maxmemory. It is deleted with the pod.
+    pub flash: Option<Flash>,
     /// Settings of redis.conf by name, such as "maxmemory-policy: allkeys-lru". A list repeats a setting. maxmemory defaults to
     /// three quarters of the memory limit.
     #[schemars(with = "Option<BTreeMap<String, Any>>")]
@@ -98,6 +100,16 @@ pub struct Storage {
     pub storage_class_name: Option<String>,
     /// What happens to the volumes when this object is deleted. The default is Retain.
     pub reclaim: Option<Reclaim>,
+}
+
+/// The volume for the tiered storage of each server.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Flash {
+    /// The size of each volume, such as 100Gi. Allow 2.5 times the size of the values. A change replaces the pods.
+    pub size: String,
+    /// The storage class, preferably of local SSDs. The default is the cluster's default class.
+    pub storage_class_name: Option<String>,
 }
 
 /// A retention policy for volumes.

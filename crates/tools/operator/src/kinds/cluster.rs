@@ -60,6 +60,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestE
         ..Group::default()
     };
     add_defaults(&mut group);
+    spec.flash.map(|flash| add_flash(fields, flash, &mut group)).transpose()?;
     Ok(group)
 }
 
@@ -130,6 +131,23 @@ fn claim(fields: &Fields, storage: api::Storage) -> Result<PersistentVolumeClaim
         return Err(fields.refused("storage.size", reason));
     }
     Ok(claims::of_size(storage.size, given(storage.storage_class_name)))
+}
+
+fn add_flash(fields: &Fields, flash: api::Flash, group: &mut Group) -> Result<(), ManifestError> {
+    let bytes =
+        sizes::of_quantity(&flash.size).filter(|bytes| *bytes >= 16 << 20).ok_or_else(|| {
+            fields.refused("flash.size", format!("`{}` is not a size of at least 16Mi", flash.size))
+        })?;
+    if !settings::has(&group.settings, "maxmemory") {
+        return Err(
+            fields.refused("flash", "requires resources.limits.memory or the setting maxmemory")
+        );
+    }
+    if settings::has(&group.settings, "storage-provider") {
+        return Err(fields.refused("flash", "cannot be combined with the setting storage-provider"));
+    }
+    claims::add_flash(group, bytes, given(flash.storage_class_name));
+    Ok(())
 }
 
 fn password(password: api::Password, owner: &Owner) -> Option<SecretKey> {

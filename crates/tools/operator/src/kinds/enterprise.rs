@@ -66,7 +66,9 @@ pub(super) fn read(
         Shape::Replicated { servers, .. } => servers,
         Shape::Sharded { shards, replicas, .. } => shards * (replicas + 1),
     };
-    let memory = memory(fields)? / u64::from(pods);
+    let total = memory(fields)?;
+    let ram = ram(fields, total)?;
+    let (data, memory) = (total / u64::from(pods), ram.unwrap_or(total) / u64::from(pods));
     let mut group = Group {
         sentinel_service: format!("{}-sentinel", owner.name),
         naming: Naming::Enterprise,
@@ -91,7 +93,7 @@ pub(super) fn read(
             fields.unserved(&format!("modulesList.{name}.config"));
         }
     }
-    of_cluster(&cluster, &mut group, memory)?;
+    of_cluster(&cluster, &mut group, data, ram.is_some())?;
     Ok(group)
 }
 
@@ -136,6 +138,39 @@ fn memory(fields: &mut Fields) -> Result<u64, ManifestError> {
     bytes.ok_or_else(|| {
         fields.refused("memorySize", format!("`{text}` is not a size of at least 100MB"))
     })
+}
+
+/// Returns the part of `total` that is in memory, if the database uses Auto Tiering.
+fn ram(fields: &mut Fields, total: u64) -> Result<Option<u64>, ManifestError> {
+    let text = fields.text("rofRamSize")?;
+    if fields.flag("isRof")? != Some(true) {
+        return Ok(None);
+    }
+    let Some(text) = text else { return Ok(Some(total / 5)) };
+    let bytes = sizes::of_memory(&text).filter(|bytes| (total / 10..=total).contains(bytes));
+    let reason = format!("`{text}` is not a size between 10% and 100% of memorySize");
+    bytes.map(Some).ok_or_else(|| fields.refused("rofRamSize", reason))
+}
+
+/// Adds a volume for the tiered storage of `data` bytes, with space for a full sync and limited to a node's flash size.
+fn flash(fields: &mut Fields, group: &mut Group, data: u64) -> Result<(), ManifestError> {
+    if fields.flag("redisOnFlashSpec.enabled")? != Some(true) {
+        return Err(
+            fields.refused("redisOnFlashSpec.enabled", "must be true for a database with isRof")
+        );
+    }
+    let mut bytes = (data / 2 * 5).next_multiple_of(GIB);
+    if let Some(text) = fields.text("redisOnFlashSpec.flashDiskSize")? {
+        let most = sizes::of_quantity(&text).filter(|most| *most >= data.max(16 * MIB));
+        let reason = format!("`{text}` is not a size that holds one shard of the database");
+        bytes = bytes
+            .min(most.ok_or_else(|| fields.refused("redisOnFlashSpec.flashDiskSize", reason))?);
+    }
+    claims::add_flash(group, bytes, fields.text("redisOnFlashSpec.storageClassName")?);
+    // Redoubt has a single storage engine.
+    fields.take("redisOnFlashSpec.bigStoreDriver");
+    fields.take("redisOnFlashSpec.flashStorageEngine");
+    Ok(())
 }
 
 fn settings(fields: &mut Fields, memory: u64) -> Result<Vec<(String, String)>, ManifestError> {
@@ -196,15 +231,22 @@ fn tls(fields: &mut Fields, owner: &Owner) -> Result<Option<Tls>, ManifestError>
     }
 }
 
-/// Applies the pod settings of the cluster's manifest to a database.
+/// Applies the pod settings of the cluster's manifest to a database whose servers each hold `data` bytes.
 fn of_cluster(
     cluster: &DynamicObject,
     group: &mut Group,
-    memory: u64,
+    data: u64,
+    is_tiered: bool,
 ) -> Result<(), ManifestError> {
     let name = cluster.metadata.name.clone().unwrap_or_default();
     let mut fields = Fields::of(cluster, &format!("RedisEnterpriseCluster {name}: spec"));
-    group.claim = claim(&mut fields, memory)?;
+    group.claim = claim(&mut fields, data)?;
+    if is_tiered {
+        flash(&mut fields, group, data)?;
+    } else {
+        // It applies to other databases.
+        fields.take("redisOnFlashSpec");
+    }
     group.pod = PodSpec {
         node_selector: fields.part("nodeSelector")?,
         tolerations: fields.part("podTolerations")?,

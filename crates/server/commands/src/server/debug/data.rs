@@ -6,7 +6,7 @@ use engine::data::image;
 use engine::keys::{KeyLocation, kind_of};
 use engine::scripts::functions::Libraries;
 use engine::{Args, CommandError, CommandResult, Context};
-use keyspace::{Entry, Keyspace, Shard};
+use keyspace::{ColdValue, Entry, Keyspace, SHARD_COUNT, Shard};
 use persist::append_only::{self, load};
 use persist::snapshot::{LoadOptions, load_file, save_now};
 use rdb::{Encoder, payload};
@@ -24,14 +24,23 @@ fn digest_of(initial: ValueDigest, entry: &Entry) -> Digest {
 
 pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let mut dbs: BTreeMap<u32, KeysDigest> = BTreeMap::new();
-    cx.node.data().keyspace.each_shard(|_, shard| {
+    let of_key = |entry: &Entry| digest_of(ValueDigest::of_key(entry.key(), kind_of(entry)), entry);
+    for index in 0..SHARD_COUNT {
+        let shard = cx.node.data().keyspace.lock(index);
         for (number, db) in shard.dbs().filter(|(_, db)| !db.is_empty()) {
-            let keys = dbs.entry(number).or_default();
+            let (keys, mut cold) = (dbs.entry(number).or_default(), Vec::new());
             for entry in db.iter() {
-                keys.add(digest_of(ValueDigest::of_key(entry.key(), kind_of(entry)), entry));
+                match ColdValue::of(entry) {
+                    Some(value) => cold.push(value),
+                    None => keys.add(of_key(entry)),
+                }
+            }
+            let digests = ColdValue::read_all(&cold, |_, entry| of_key(&entry));
+            for digest in digests.map_err(|error| CommandError::unreadable(&error))? {
+                keys.add(digest);
             }
         }
-    });
+    }
     let mut sum = DatasetDigest::default();
     for (number, keys) in dbs {
         sum.add_db(number, keys);
@@ -73,9 +82,9 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     // Include expired keys.
     let (db, place) = (cx.keys.db, KeyLocation::of(key));
-    let shard = cx.keys.shard_at(place.shard());
-    let entry = shard.and_then(|shard| shard.find(db, place.hash, key));
-    let entry = entry.ok_or(CommandError::NoSuchKey)?;
+    let shard = cx.keys.shard_at(place.shard()).ok_or(CommandError::NoSuchKey)?;
+    shard.load(db, place.hash, key).map_err(|error| CommandError::unreadable(&error))?;
+    let entry = shard.find(db, place.hash, key).ok_or(CommandError::NoSuchKey)?;
     let references = references(entry, cx.node.settings());
     let encoding = image::encoding(entry);
     // Exclude the leading type byte and the trailer.
@@ -114,7 +123,7 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
     }
     for number in 0..count {
         let key = format!("{prefix}:{number}");
-        if cx.keys.peek(key.as_bytes()).is_none() {
+        if cx.keys.peek_metadata(key.as_bytes()).is_none() {
             let mut value = format!("value:{number}").into_bytes();
             if let Some(size) = size.filter(|&size| size > 0) {
                 value.resize(size, 0);
@@ -122,6 +131,7 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
             cx.keys.put_string(key.as_bytes(), &value, None);
         }
         cx.keys.release();
+        cx.node.await_tier_memory();
     }
     cx.reply.ok();
     Ok(())
@@ -200,8 +210,9 @@ fn merge_previous(
     node.scripts().functions.replace(joined);
     for (index, db, key) in keys {
         let hash = Keyspace::hash(&key);
-        let entry = before.get_mut(usize::from(index)).and_then(|old| old.remove(db, hash, &key));
+        // A stub may be outside a database only under the lock.
         let mut shard = node.data().keyspace.lock(index);
+        let entry = before.get_mut(usize::from(index)).and_then(|old| old.remove(db, hash, &key));
         if let Some(entry) = entry.filter(|_| shard.find(db, hash, &key).is_none()) {
             shard.insert(db, hash, entry);
         }

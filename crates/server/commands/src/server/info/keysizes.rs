@@ -6,11 +6,12 @@
 //! event loop that received the request. The section is therefore not part of INFO ALL.
 
 use super::context::InfoContext;
-use engine::keys::{Text, kind_of, view};
-use keyspace::Entry;
+use engine::data::image;
+use engine::keys::kind_of;
+use keyspace::{Entry, Stub};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use values::{Hash, HashRef, Kind, List, ListRef, Set, SetRef, SortedSet, SortedSetRef};
+use values::Kind;
 
 /// The field name of each type, which also indicates whether it counts elements or bytes.
 const NAMES: &[(Kind, &str)] = &[
@@ -30,8 +31,8 @@ pub(super) fn distributions(info: &InfoContext<'_>, text: &mut String) {
             for entry in db.iter() {
                 let kind = kind_of(entry);
                 let at = NAMES.iter().position(|(known, _)| *known == kind);
-                let (Some(at), Some(len)) = (at, length(kind, entry)) else { continue };
-                *counts.entry((number, at)).or_default().entry(floor(len as u64)).or_default() += 1;
+                let (Some(at), Some(bucket)) = (at, bucket(entry)) else { continue };
+                *counts.entry((number, at)).or_default().entry(bucket).or_default() += 1;
             }
         }
     });
@@ -46,16 +47,11 @@ pub(super) fn distributions(info: &InfoContext<'_>, text: &mut String) {
     }
 }
 
-/// Returns the length of a string in bytes, or the number of elements in a collection.
-fn length(kind: Kind, entry: &Entry) -> Option<usize> {
-    match kind {
-        Kind::String => Text::of(entry).ok().map(|text| text.len()),
-        Kind::List => view::<List>(entry).ok().map(ListRef::len),
-        Kind::Set => view::<Set>(entry).ok().map(SetRef::len),
-        Kind::SortedSet => view::<SortedSet>(entry).ok().map(SortedSetRef::len),
-        Kind::Hash => view::<Hash>(entry).ok().map(HashRef::len),
-        // Redis does not report these types.
-        Kind::Stream | Kind::Array | Kind::Module => None,
+/// Returns the bucket of a value, which may be on disk.
+fn bucket(entry: &Entry) -> Option<u64> {
+    match Stub::of(entry) {
+        Some(stub) => Some((1 << stub.size_class) >> 1),
+        None => image::length(entry).map(|len| floor(len as u64)),
     }
 }
 

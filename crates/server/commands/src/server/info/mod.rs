@@ -16,6 +16,7 @@ mod persistence;
 mod replication;
 mod server;
 mod stats;
+mod tier;
 mod tls;
 
 use context::InfoContext;
@@ -95,6 +96,7 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["modules", "module_list"], "Modules")
     },
     Section { by_default: false, fields: tls::FIELDS, ..Section::new(&["tls"], "TLS") },
+    Section { by_default: false, fields: tier::FIELDS, ..Section::new(&["tier"], "Tier") },
     Section {
         by_default: false,
         fields: &[Field::Lines(

@@ -41,7 +41,7 @@ fn sections_are_chosen_as_in_redis() {
     assert_eq!(headings(&mut server, "info"), default);
     assert_eq!(headings(&mut server, "info default"), default);
     let all = headings(&mut server, "info all");
-    assert_eq!(all.len(), 14);
+    assert_eq!(all.len(), 15);
     assert_eq!(all, headings(&mut server, "INFO everything"));
     assert_eq!(headings(&mut server, "info KEYSPACE cpu cpu"), ["CPU", "Keyspace"]);
     assert_eq!(headings(&mut server, "info modules"), ["Modules"]);

@@ -1,13 +1,13 @@
 //! Serializes the keys of a slot for migration to another node.
 //!
 //! Keys are serialized in batches under their shard's lock. Each batch reflects one log offset, and later changes to
-//! its keys follow that offset in the log.
+//! its keys follow that offset in the log. Values that are on disk are read after the shard is unlocked.
 
 use crate::data::key_location::KeyLocation;
 use crate::data::{image, links};
 use crate::node::Node;
 use base::{Millis, Offset};
-use keyspace::{Shard, Slot};
+use keyspace::{ColdValue, Entry, ReadError, Shard, Slot};
 use rdb::{Encoder, payload};
 use std::collections::BTreeSet;
 
@@ -45,15 +45,18 @@ pub struct KeyBatch {
 impl Node {
     /// Serializes the next batch of `slot`, starting after the hash `after`. The last batch ends at the maximum hash.
     /// Returns `None` while a script has reserved the shard, because its changes are not in the log yet.
+    ///
+    /// # Errors
+    /// Returns an error if a value cannot be read from tiered storage.
     pub fn serialize_slot_batch(
         &self,
         slot: Slot,
         after: Option<u64>,
         encoder: &mut Encoder,
-    ) -> Option<KeyBatch> {
+    ) -> Result<Option<KeyBatch>, ReadError> {
         let shard = self.data().keyspace.lock(slot.shard());
         if self.data().reservations.holds(slot.shard()) {
-            return None;
+            return Ok(None);
         }
         // A batch is one hash range across all databases. It ends at the lowest hash at which a database reaches the
         // limit.
@@ -68,40 +71,43 @@ impl Node {
         names.retain(|(hash, ..)| *hash <= end);
         names.sort_unstable_by_key(|(hash, ..)| *hash);
         let (mut is_last, mut through) = (end == u64::MAX, None);
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut serializer = Serializer::new(encoder);
         for (hash, db, name) in names {
             // Keys that share a hash stay together.
-            if bytes > BYTES_MAX && through != Some(hash) {
+            if serializer.bytes > BYTES_MAX && through != Some(hash) {
                 is_last = false;
                 break;
             }
-            if let Some(serialized) = serialize_key(&shard, db, &name, encoder) {
-                bytes += serialized.payload.len();
-                keys.push(serialized);
-            }
+            serializer.add(&shard, db, &name);
             through = Some(hash);
         }
         let through = through.filter(|_| !is_last).unwrap_or(u64::MAX);
-        Some(KeyBatch { keys, through, at: self.role().log.end() })
+        let at = self.role().log.end();
+        drop(shard);
+        Ok(Some(KeyBatch { keys: serializer.finish()?, through, at }))
     }
 
     /// Serializes `keys`, which are in `slot`, in every database in which they exist, and returns the end of the log at
     /// that time. Keys that are linked to them are added to `keys` and serialized too. Returns `None` while a script
     /// has reserved the shard.
+    ///
+    /// # Errors
+    /// Same as [`Node::serialize_slot_batch`].
     pub fn serialize_keys(
         &self,
         slot: Slot,
         keys: &mut BTreeSet<Box<[u8]>>,
         encoder: &mut Encoder,
-    ) -> Option<(Vec<SerializedKey>, Offset)> {
+    ) -> Result<Option<(Vec<SerializedKey>, Offset)>, ReadError> {
         let shard = self.data().keyspace.lock(slot.shard());
         if self.data().reservations.holds(slot.shard()) {
-            return None;
+            return Ok(None);
         }
-        let (mut pending, mut serialized_keys) = (Vec::from_iter(keys.clone()), Vec::new());
+        let (mut pending, mut serializer) =
+            (Vec::from_iter(keys.clone()), Serializer::new(encoder));
         while let Some(key) = pending.pop() {
             for db in self.visible_databases(&shard) {
-                serialized_keys.extend(serialize_key(&shard, db, &key, encoder));
+                serializer.add(&shard, db, &key);
                 for other in links::group(&shard, db, &key) {
                     if Slot::of(&other) == slot && keys.insert(other.clone()) {
                         pending.push(other);
@@ -109,7 +115,9 @@ impl Node {
                 }
             }
         }
-        Some((serialized_keys, self.role().log.end()))
+        let at = self.role().log.end();
+        drop(shard);
+        Ok(Some((serializer.finish()?, at)))
     }
 
     /// Returns the shard's databases that are visible to clients.
@@ -118,20 +126,52 @@ impl Node {
     }
 }
 
-fn serialize_key(
-    shard: &Shard,
-    db: u32,
-    key: &[u8],
-    encoder: &mut Encoder,
-) -> Option<SerializedKey> {
-    let entry = shard.find(db, KeyLocation::of(key).hash, key)?;
-    let expire_at = entry.expire_at();
-    let is_there = expire_at.is_none_or(|at| at > base::clock::unix());
-    is_there.then(|| SerializedKey {
-        db,
-        key: key.into(),
-        expire_at,
-        has_links: !links::linked_keys(entry).is_empty(),
-        payload: payload::dump(encoder, image::saved(entry)),
-    })
+/// Collects serialized keys.
+struct Serializer<'a> {
+    encoder: &'a mut Encoder,
+    keys: Vec<SerializedKey>,
+    /// The positions in `keys` of the keys that have no payload yet.
+    cold_positions: Vec<usize>,
+    cold_values: Vec<ColdValue>,
+    /// The approximate size of the payloads.
+    bytes: usize,
+}
+
+impl<'a> Serializer<'a> {
+    fn new(encoder: &'a mut Encoder) -> Serializer<'a> {
+        Serializer {
+            encoder,
+            keys: Vec::new(),
+            cold_positions: Vec::new(),
+            cold_values: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Adds `key`, unless it does not exist or has expired.
+    fn add(&mut self, shard: &Shard, db: u32, key: &[u8]) {
+        let entry = shard.find(db, KeyLocation::of(key).hash, key);
+        let is_live = |entry: &&Entry| entry.expire_at().is_none_or(|at| at > base::clock::unix());
+        let Some(entry) = entry.filter(is_live) else { return };
+        let payload = if let Some(cold) = ColdValue::of(entry) {
+            self.bytes += cold.stub().address.len as usize;
+            self.cold_positions.push(self.keys.len());
+            self.cold_values.push(cold);
+            Vec::new()
+        } else {
+            payload::dump(self.encoder, image::saved(entry))
+        };
+        self.bytes += payload.len();
+        let (expire_at, has_links) = (entry.expire_at(), !links::linked_keys(entry).is_empty());
+        self.keys.push(SerializedKey { db, key: key.into(), expire_at, payload, has_links });
+    }
+
+    /// Reads the values that are on disk, and returns the keys.
+    fn finish(mut self) -> Result<Vec<SerializedKey>, ReadError> {
+        let entries = ColdValue::read_all(&self.cold_values, |_, entry| entry)?;
+        for (at, entry) in self.cold_positions.into_iter().zip(entries) {
+            self.keys[at].payload = payload::dump(self.encoder, image::saved(&entry));
+        }
+        Ok(self.keys)
+    }
 }

@@ -9,6 +9,7 @@
 
 use super::LoadOptions;
 use base::lock::{Mutex, Rank};
+use base::random::Random;
 use engine::data::image::{self, BadValue, LoadedEntry};
 use engine::keys::KeyLocation;
 use keyspace::{Entry, SHARD_COUNT, Shard};
@@ -169,13 +170,25 @@ pub(super) struct Builder<'a> {
     key: Option<Vec<u8>>,
     /// The parser of the member expiry fields for that key.
     expiry: MemberExpiry,
+    random: Random,
 }
 
 impl<'a> Builder<'a> {
     pub(super) fn new(context: &'a LoadContext<'a>) -> Builder<'a> {
+        if context.options.tiered.is_some() {
+            engine::memory::usage::use_shared_arena();
+        }
         let gathered = (0..SHARD_COUNT).map(|_| Vec::new()).collect();
         let (counts, expiry) = (Counts::default(), MemberExpiry::default());
-        Builder { context, db: 0, gathered, counts, key: None, expiry }
+        Builder {
+            context,
+            db: 0,
+            gathered,
+            counts,
+            key: None,
+            expiry,
+            random: Random::from_system(),
+        }
     }
 
     /// Builds the keys of `batch`, up to the first error.
@@ -252,9 +265,12 @@ impl<'a> Builder<'a> {
         let shard = usize::from(place.shard());
         if let Some(gathered) = self.gathered.get_mut(shard) {
             gathered.push(PendingEntry { hash: place.hash, offset, entry });
-            if gathered.len() >= GATHERED_MAX {
+            if gathered.len() >= GATHERED_MAX || self.context.options.tiered.is_some() {
                 self.put(shard);
             }
+        }
+        if let Some(node) = self.context.options.tiered {
+            node.offload_staged(&self.context.shards, db, &key, &mut self.random);
         }
         self.key = Some(key);
     }
@@ -268,7 +284,9 @@ impl<'a> Builder<'a> {
         self.put(index);
         if let Some(shard) = self.context.shards.get(index) {
             let mut shard = shard.lock();
-            if let Some(change) = shard.change(self.db, place.hash, &key) {
+            if let Err(error) = shard.load(self.db, place.hash, &key) {
+                self.context.record_error(0, invalid(0, error));
+            } else if let Some(change) = shard.change(self.db, place.hash, &key) {
                 image::expire_member(change, &member, at);
             }
         }

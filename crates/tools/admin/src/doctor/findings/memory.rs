@@ -48,7 +48,7 @@ pub(super) fn full(topology: &Topology, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Returns whether the server is close to `maxmemory` and cannot evict. A full cache that can evict is healthy.
+/// Returns whether the server is close to `maxmemory` and can neither evict nor offload. A full cache that can evict is healthy.
 fn is_full(server: &Server) -> bool {
     let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
     let (keys, expiring) = (server.keyspace("keys"), server.keyspace("expires"));
@@ -59,7 +59,8 @@ fn is_full(server: &Server) -> bool {
         Some("volatile") => expiring > 0,
         _ => false,
     };
-    limit > 0 && !can_evict && is_above(used, limit, FULL_PERCENT)
+    let can_offload = server.text("tier_status") == "ok";
+    limit > 0 && !can_evict && !can_offload && is_above(used, limit, FULL_PERCENT)
 }
 
 /// Returns a higher `maxmemory` for a full server, if its host has enough memory.

@@ -3,11 +3,12 @@
 use super::super::config;
 use super::containers::{add_env, secret_variable};
 use crate::facts::{
-    DATA_DIR, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, PASSWORD_DIR, TLS_DIR, USERS_DIR,
+    DATA_DIR, FLASH_DIR, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, PASSWORD_DIR, TLS_DIR, USERS_DIR,
 };
 use crate::group::{Group, Member, Naming, SERVER_CONTAINER as SERVER, SecretKey, Tls, Users};
 use k8s_openapi::api::core::v1::{
-    ConfigMapVolumeSource, EmptyDirVolumeSource, KeyToPath, PersistentVolumeClaimVolumeSource, Pod,
+    ConfigMapVolumeSource, EmptyDirVolumeSource, EphemeralVolumeSource, KeyToPath,
+    PersistentVolumeClaim, PersistentVolumeClaimTemplate, PersistentVolumeClaimVolumeSource, Pod,
     PodSpec, ProjectedVolumeSource, SecretProjection, SecretVolumeSource, Volume, VolumeMount,
     VolumeProjection,
 };
@@ -24,6 +25,9 @@ pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
         (claim_volume(&data, member.claim.as_ref()), DATA_DIR),
         (facts(group, member), GROUP_DIR),
     ];
+    if let Some(flash) = group.flash.as_ref().filter(|_| !member.is_witness) {
+        owned.push((ephemeral_volume("flash", flash), FLASH_DIR));
+    }
     if let Some(password) = &group.password {
         owned.push((one_key(PASSWORD, password, "password"), PASSWORD_DIR));
     }
@@ -101,7 +105,8 @@ fn projected(sources: Vec<VolumeProjection>) -> ProjectedVolumeSource {
 }
 
 fn mount(volume: &Volume, directory: &str) -> VolumeMount {
-    let is_writable = directory == DATA_DIR || volume.persistent_volume_claim.is_some();
+    let is_writable =
+        [DATA_DIR, FLASH_DIR].contains(&directory) || volume.persistent_volume_claim.is_some();
     VolumeMount {
         name: volume.name.clone(),
         mount_path: directory.into(),
@@ -139,6 +144,16 @@ fn claim_volume(name: &str, claim: Option<&String>) -> Volume {
         persistent_volume_claim: claim,
         ..Volume::default()
     }
+}
+
+/// Returns a volume whose PVC Kubernetes creates and deletes together with the pod.
+fn ephemeral_volume(name: &str, claim: &PersistentVolumeClaim) -> Volume {
+    let template = PersistentVolumeClaimTemplate {
+        metadata: None,
+        spec: claim.spec.clone().unwrap_or_default(),
+    };
+    let ephemeral = Some(EphemeralVolumeSource { volume_claim_template: Some(template) });
+    Volume { name: name.into(), ephemeral, ..Volume::default() }
 }
 
 fn facts(group: &Group, member: &Member) -> Volume {

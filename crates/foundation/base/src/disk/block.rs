@@ -1,0 +1,80 @@
+//! Temporary files that several threads access by offset, for tiered storage.
+//!
+//! The host's files bypass the page cache where the file system supports that, because cached pages would duplicate
+//! data that the server has already decided not to hold in memory.
+
+use super::Scratch;
+use crate::lock::{Mutex, Rank};
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use std::fmt::Debug;
+use std::fs::File;
+use std::io::{self, SeekFrom};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// The alignment of offsets, lengths and buffers that direct I/O requires.
+pub const BLOCK_BYTES: usize = 4096;
+
+/// An unnamed temporary file, which is deleted when dropped. Offsets and lengths are multiples of [`BLOCK_BYTES`].
+pub trait BlockFile: Debug + Send + Sync {
+    /// Fills `blocks` from `offset`. The buffer's address must be a multiple of [`BLOCK_BYTES`].
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    fn read_blocks(&self, offset: u64, blocks: &mut [u8]) -> io::Result<()>;
+
+    /// Writes `blocks` at `offset`. The buffer's address must be a multiple of [`BLOCK_BYTES`].
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    fn write_blocks(&self, offset: u64, blocks: &[u8]) -> io::Result<()>;
+}
+
+/// A file of the host.
+#[derive(Debug)]
+pub(super) struct DirectFile(File);
+
+impl DirectFile {
+    pub(super) fn create(directory: &Path) -> io::Result<DirectFile> {
+        let file = tempfile::tempfile_in(directory)?;
+        // A file system without direct I/O rejects the flag, and uses the page cache.
+        let _ = fcntl_setfl(&file, fcntl_getfl(&file)? | OFlags::DIRECT);
+        Ok(DirectFile(file))
+    }
+}
+
+impl BlockFile for DirectFile {
+    fn read_blocks(&self, offset: u64, blocks: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(blocks, offset)
+    }
+
+    fn write_blocks(&self, offset: u64, blocks: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(blocks, offset)
+    }
+}
+
+/// A [`BlockFile`] on top of a file that has a single position, and so serves one call at a time.
+#[derive(Debug)]
+pub struct SeekingFile(Mutex<Box<dyn Scratch>>);
+
+impl SeekingFile {
+    /// Wraps `file`.
+    pub fn new(file: Box<dyn Scratch>) -> SeekingFile {
+        SeekingFile(Mutex::new(Rank::BlockFile, file))
+    }
+}
+
+impl BlockFile for SeekingFile {
+    fn read_blocks(&self, offset: u64, blocks: &mut [u8]) -> io::Result<()> {
+        let mut file = self.0.lock();
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(blocks)
+    }
+
+    fn write_blocks(&self, offset: u64, blocks: &[u8]) -> io::Result<()> {
+        let mut file = self.0.lock();
+        file.seek(SeekFrom::Start(offset))?;
+        file.write_all(blocks)?;
+        file.flush()
+    }
+}

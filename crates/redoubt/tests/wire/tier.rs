@@ -1,0 +1,352 @@
+//! Tiered storage. The expected replies are those of a server without it.
+
+use crate::backup;
+use crate::server::{Client, Server, ask, request, wait_until};
+use resp::value::Value;
+use std::fs::{self, OpenOptions};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+
+const DEBUG: &str = "--enable-debug-command yes --repl-diskless-sync-delay 0 --rdbcompression no";
+/// Every value is on disk between commands.
+const ALL_COLD: &str = "--storage-provider flash tier --tier-offload-all yes";
+const SMALL_MEMORY: &str = "--storage-provider flash tier 1 --maxmemory 16mb";
+const MAXMEMORY: u64 = 16 << 20;
+/// The number of keys whose values need about 3 times `maxmemory`.
+const KEYS: usize = 6_000;
+const VALUE_BYTES: usize = 8_000;
+
+fn options(options: &str) -> Vec<&str> {
+    DEBUG.split(' ').chain(options.split_whitespace()).collect()
+}
+
+fn start(line: &str) -> Server {
+    Server::start(&options(line))
+}
+
+fn value(key: usize, version: usize) -> String {
+    format!("{key:09}:{version:09};").repeat(VALUE_BYTES / 20)
+}
+
+/// Sends a request for each key in pipelines, and passes each reply to `check`.
+fn each_key(
+    server: &Server,
+    keys: Range<usize>,
+    make: impl Fn(usize) -> Vec<u8>,
+    mut check: impl FnMut(usize, Value),
+) {
+    let mut client = server.connect();
+    for batch in Vec::from_iter(keys).chunks(20) {
+        client.send(&batch.iter().flat_map(|&key| make(key)).collect::<Vec<u8>>());
+        batch.iter().for_each(|&key| check(key, client.reply()));
+    }
+}
+
+fn write(server: &Server, keys: Range<usize>, version: usize) {
+    let set = |key: usize| request(&["set", &key.to_string(), &value(key, version)]);
+    each_key(server, keys, set, |_, reply| assert_eq!(reply.as_error(), None));
+}
+
+fn verify(server: &Server, keys: Range<usize>, version: impl Fn(usize) -> usize) {
+    let get = |key: usize| request(&["get", &key.to_string()]);
+    each_key(server, keys, get, |key, reply| {
+        assert!(reply.as_bytes() == Some(value(key, version(key)).as_bytes()), "key {key}");
+    });
+}
+
+#[track_caller]
+fn assert_within_memory(server: &Server) {
+    let [peak, on_disk] = server.infos(["used_memory_peak", "tier_keys"]);
+    assert!(
+        peak < MAXMEMORY * 5 / 2 && on_disk > KEYS as u64 / 2,
+        "{peak} bytes, {on_disk} on disk"
+    );
+}
+
+/// Sends each line to both servers, and compares the replies.
+fn compare(clients: &mut [Client<TcpStream>; 2], lines: &str) {
+    for line in lines.split([';', '\n']).map(str::trim).filter(|line| !line.is_empty()) {
+        let [tiered, plain] = clients.each_mut().map(|client| ask(client, line));
+        assert_eq!(tiered, plain, "{}", &line[..line.len().min(80)]);
+    }
+}
+
+#[test]
+fn commands_return_the_same_replies_for_cold_values() {
+    let servers = [start(ALL_COLD), start("")];
+    let mut clients = servers.each_ref().map(Server::connect);
+    let many = |item: &dyn Fn(usize) -> String| (0..600).map(item).collect::<Vec<_>>().join(" ");
+    let (long, members) = ("x".repeat(9000), many(&|at| format!("member-number-{at}")));
+    let (pairs, numbers) = (many(&|at| format!("{at} v{at}")), many(&|at| at.to_string()));
+    let document =
+        format!("[{}]", many(&|at| format!("\"element-number-{at}\"")).replace(' ', ","));
+    let create = format!(
+        "set int 5; set text hello; set long {long}; set raw a; append raw b; pfadd hll a b c
+         rpush list 3 1 2; rpush biglist {members}; sadd ints 1 2 3; sadd set a b; sadd bigset {numbers}
+         hset hash a 1; hset bighash {pairs}; zadd zset 1 a 2 b; zadd bigzset {pairs}
+         hset shrunk a {long} b 1; hdel shrunk a; rpush widelist {long}; arset array 5 five
+         xadd stream 1-1 a b; xadd stream 2-1 c d; xgroup create stream group 0
+         json.set json $ {{\"a\":[1,2]}}; json.set bigjson $ {document}; ts.add series 1 1
+         hset volatile a 1; hpexpireat volatile 9999999999999 fields 1 a"
+    );
+    compare(&mut clients, &create);
+    assert_eq!(servers[0].info("tier_keys"), 20, "all but the series and the hash with an expiry");
+    let keys = "int text long raw hll list biglist ints set bigset hash bighash zset bigzset shrunk widelist array \
+                stream json bigjson series volatile";
+    for key in keys.split(' ') {
+        let inspect = "type K; object encoding K; debug digest-value K; pexpireat K 99999999999999; pexpiretime K
+            copy K copy replace; rename copy K; move K 1; select 1; object encoding K; move K 0; select 0; persist K";
+        compare(&mut clients, &inspect.replace('K', key));
+    }
+    compare(
+        &mut clients,
+        "incr int; append text !; getrange long 5 9; mget int text hash absent; set text new get; setnx text no
+         set text again ifeq new; pfcount hll; lpush text a; lrange biglist 598 -1; lmove biglist list left right
+         sinterstore common ints bigset; sunion ints; hincrby bighash 599x 1; zrange bigzset 0 2 withscores
+         zunionstore union 2 zset set; arget array 5; xreadgroup group group reader count 1 streams stream >
+         xpending stream group; json.arrappend json $.a 3; json.get json; json.get bigjson $[599]
+         mset w1 3 w2 2 w3 1; sort ints by w* get w*; scan 0 count 9999 type ReJSON-RL match j*; info keysizes
+         watch text; get text; multi; get text; select 1; set text other; select 0; hgetall hash; exec
+         eval return{redis.call('incr','int'),redis.call('llen','biglist')} 0
+         eval redis.call('expireat',KEYS[1],4e9)redis.call('lpop',KEYS[1])redis.call('flushdb','x') 1 list
+         swapdb 0 1; get text; swapdb 0 1; debug digest; debug reload; debug digest; lrange list 0 -1; dbsize",
+    );
+    ask(&mut clients[0], "xgroup createconsumer stream group a-new-consumer");
+    assert!(
+        ask(&mut clients[0], "xinfo consumers stream group").contains("Integer(-1)"),
+        "never active"
+    );
+    let mut blocked = servers[0].connect();
+    blocked.send(&request(&["blmove", "queue", "biglist", "left", "left", "0"]));
+    servers[0].wait_for_parked(1);
+    ask(&mut clients[0], "rpush queue job");
+    blocked.expect(b"$3\r\njob\r\n");
+    assert_eq!(ask(&mut clients[0], "llen biglist"), "Integer(600)");
+}
+
+#[test]
+fn a_dataset_larger_than_memory_is_complete_and_its_files_are_bounded() {
+    let server = start(&format!("{SMALL_MEMORY} --maxmemory-policy allkeys-lru"));
+    write(&server, 0..KEYS, 0);
+    for command in
+        ["exists K", "type K", "expire K 9999", "ttl K", "persist K", "touch K", "set K x nx"]
+    {
+        let line =
+            |key: usize| format!("{}\r\n", command.replace('K', &key.to_string())).into_bytes();
+        each_key(&server, 0..KEYS, line, |_, reply| assert_eq!(reply.as_error(), None));
+    }
+    assert_eq!(server.infos(["tier_loaded_values", "tier_reads"]), [0, 0]);
+    verify(&server, 0..KEYS, |_| 0);
+    let [loaded, blocking] = server.infos(["tier_loaded_values", "tier_blocking_reads"]);
+    assert!(loaded > KEYS as u64 / 2 && blocking < loaded / 2, "{blocking} of {loaded}");
+    // Overwriting 90% of the keys leaves every file sparse, and none empty.
+    for version in 1..=2 {
+        (0..KEYS).step_by(20).for_each(|key| write(&server, key + 2..key + 20, version));
+    }
+    let sizes = || server.infos(["tier_disk_bytes", "tier_live_bytes", "tier_compacted_bytes"]);
+    wait_until(
+        || matches!(sizes(), [disk, live, compacted] if compacted > 0 && disk < 2 * live),
+        || format!("{:?}", sizes()),
+    );
+    verify(&server, 0..KEYS, |key| if key % 20 < 2 { 0 } else { 2 });
+    assert_within_memory(&server);
+    assert_eq!(server.info("evicted_keys"), 0);
+    assert_eq!(ask(&mut server.connect(), "flushall async"), "OK");
+    server.wait_for_info("tier_disk_bytes", 0);
+}
+
+#[test]
+fn a_snapshot_has_the_values_of_its_instant_and_loads_within_the_limit() {
+    let server = start(SMALL_MEMORY);
+    write(&server, 0..KEYS, 0);
+    let mut client = server.connect();
+    client.set("rdb-key-save-delay", "1000000");
+    assert_eq!(ask(&mut client, "bgsave"), "Background saving started");
+    write(&server, 0..KEYS / 2, 1);
+    verify(&server, KEYS / 2..KEYS * 3 / 4, |_| 0);
+    assert_eq!(server.info("rdb_bgsave_in_progress"), 1);
+    client.set("rdb-key-save-delay", "0");
+    server.wait_for_info("rdb_bgsave_in_progress", 0);
+    let server = Server::start_in(server.kill(), &options(SMALL_MEMORY)).unwrap();
+    verify(&server, 0..KEYS, |_| 0);
+    assert_within_memory(&server);
+}
+
+#[test]
+fn the_append_only_file_restores_a_large_dataset_after_a_kill() {
+    let line = format!("{SMALL_MEMORY} --appendonly yes --auto-aof-rewrite-percentage 0");
+    let server = start(&line);
+    write(&server, 0..KEYS, 0);
+    ask(&mut server.connect(), "bgrewriteaof");
+    server.wait_for_info("aof_rewrite_in_progress", 0);
+    write(&server, KEYS / 2..KEYS * 3 / 2, 1);
+    let server = Server::start_in(server.kill(), &options(&line)).unwrap();
+    verify(&server, 0..KEYS * 3 / 2, |key| usize::from(key >= KEYS / 2));
+    assert_within_memory(&server);
+}
+
+#[test]
+fn a_replica_replaces_a_large_dataset_and_applies_writes_to_cold_values() {
+    let (primary, replica) = (start(SMALL_MEMORY), start(SMALL_MEMORY));
+    write(&primary, 0..KEYS, 0);
+    write(&replica, 0..KEYS / 2, 9);
+    ask(&mut replica.connect(), &format!("replicaof 127.0.0.1 {}", primary.port));
+    write(&primary, 0..KEYS / 4, 1);
+    let edit = |key: usize| request(&["setrange", &key.to_string(), "0", "0"]);
+    each_key(&primary, KEYS / 2..KEYS, edit, |_, reply| assert_eq!(reply.as_error(), None));
+    let mut client = primary.connect();
+    ask(&mut client, "incr last");
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
+    verify(&replica, 0..KEYS, |key| usize::from(key < KEYS / 4));
+    assert_within_memory(&replica);
+}
+
+#[test]
+fn a_backup_is_taken_and_verified_with_little_memory() {
+    let (server, store) = (start(SMALL_MEMORY), tempfile::tempdir().unwrap());
+    write(&server, 0..KEYS / 2, 0);
+    backup::backup(&["run", &format!("127.0.0.1:{}", server.port), "--once"], store.path());
+    let mut verify = backup::command(&["verify"], store.path());
+    let output = verify.env("REDOUBT_RESTORE_MAXMEMORY", "16mb").output().unwrap();
+    let expected =
+        format!("{} keys, digest {}", KEYS / 2, ask(&mut server.connect(), "debug digest"));
+    assert!(String::from_utf8_lossy(&output.stdout).contains(&expected), "{output:?}");
+}
+
+#[test]
+fn a_full_disk_falls_back_to_the_eviction_policy() {
+    let server = start("--storage-provider flash tier 16mb --maxmemory 16mb");
+    let mut client = server.connect();
+    let is_rejected = |key: &usize| {
+        client
+            .call(&["set", &key.to_string(), &value(*key, 0)])
+            .as_error()
+            .is_some_and(|error| error.starts_with("OOM"))
+    };
+    let stored = (0..KEYS).find(is_rejected).expect("an OOM error");
+    assert!(stored * VALUE_BYTES > 20 << 20, "{stored}");
+    assert!(ask(&mut client, "info tier").contains("tier_status:disk_full"));
+    verify(&server, 0..stored, |_| 0);
+    server.wait_for_info_that("used_memory", |used| used < MAXMEMORY * 5 / 4);
+    client.set("maxmemory-policy", "allkeys-lru");
+    write(&server, stored..KEYS, 0);
+    let [evicted, disk] = server.infos(["evicted_keys", "tier_disk_bytes"]);
+    assert!(evicted > 0 && disk <= 16 << 20, "{evicted} keys, {disk} bytes");
+}
+
+/// Flips a bit in every record of the server's files that contains `text`.
+fn corrupt(server: &Server, text: &[u8]) {
+    let mut flipped = 0;
+    for descriptor in fs::read_dir(format!("/proc/{}/fd", server.info("process_id"))).unwrap() {
+        let path = descriptor.unwrap().path();
+        if fs::read_link(&path).is_ok_and(|target| target.to_string_lossy().contains("/tier/")) {
+            let (bytes, file) =
+                (fs::read(&path).unwrap(), OpenOptions::new().write(true).open(&path).unwrap());
+            for at in (0..bytes.len()).filter(|&at| bytes[at..].starts_with(text)) {
+                file.write_all_at(&[text[0] ^ 1], at as u64).unwrap();
+                flipped += 1;
+            }
+            file.sync_all().unwrap();
+        }
+    }
+    assert!(flipped > 0);
+}
+
+#[test]
+fn a_corrupt_value_is_an_error_and_stops_writes() {
+    let server = start(ALL_COLD);
+    let mut client = server.connect();
+    ask(&mut client, "mset bad precious good intact");
+    ask(&mut client, "sadd names bad");
+    corrupt(&server, b"precious");
+    for line in
+        ["get bad", "mget good bad", "dump bad", "sort_ro names by nosort get *", "debug digest"]
+    {
+        assert!(ask(&mut client, line).starts_with("IOERR "), "{line}");
+    }
+    for line in ["eval_ro return(redis.pcall('get','bad')) 0", "save", "set other 1"] {
+        assert!(client.call(&Vec::from_iter(line.split(' '))).as_error().is_some(), "{line}");
+    }
+    assert_eq!(ask(&mut client, "get good"), "intact");
+    assert!(server.info("tier_read_errors") > 0);
+}
+
+#[test]
+fn a_replica_takes_over_after_a_failed_read() {
+    let primary = start(ALL_COLD);
+    let replica = start(&format!("{ALL_COLD} --replicaof 127.0.0.1 {}", primary.port));
+    let mut client = primary.connect();
+    ask(&mut client, "set key precious");
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
+    corrupt(&primary, b"precious");
+    assert!(ask(&mut client, "get key").starts_with("IOERR "));
+    let role = || ask(&mut replica.connect(), "info replication");
+    wait_until(|| role().contains("role:master"), role);
+    assert_eq!(ask(&mut replica.connect(), "get key"), "precious");
+}
+
+#[test]
+fn search_indexes_cover_cold_documents() {
+    let servers = [start(ALL_COLD), start("")];
+    let mut clients = servers.each_ref().map(Server::connect);
+    for number in 0..20 {
+        compare(
+            &mut clients,
+            &format!("hset h:{number} n {number}; json.set j:{number} $ {{\"n\":{number}}}"),
+        );
+    }
+    let queries = "ft.search hashes @n:[0,99] sortby n limit 0 99 dialect 2; ft.search documents * sortby n limit 0 99
+                   ft.aggregate hashes * load 1 n groupby 0 reduce sum 1 @n as total";
+    let await_indexes = || {
+        for (server, name) in
+            servers.iter().flat_map(|server| [(server, "hashes"), (server, "documents")])
+        {
+            let info = || server.connect().call(&["ft.info", name]);
+            let is_complete = |fields: &[Value]| {
+                fields[0].as_bytes() == Some(b"indexing") && matches!(fields[1], Value::Integer(0))
+            };
+            wait_until(
+                || info().as_array().unwrap().windows(2).any(is_complete),
+                || format!("{:?}", info()),
+            );
+        }
+    };
+    compare(
+        &mut clients,
+        "ft.create hashes prefix 1 h: schema n numeric; ft.create documents on json prefix 1 j: schema $.n as n numeric",
+    );
+    await_indexes();
+    compare(&mut clients, queries);
+    compare(
+        &mut clients,
+        "del h:1 j:1; set h:2 text; expire h:3 9999; expire j:3 9999; hset h:4 n 50; rename j:5 j:55",
+    );
+    compare(&mut clients, queries);
+    assert!(ask(&mut clients[0], "ft.search hashes * limit 0 0").contains("Integer(18)"));
+    compare(&mut clients, "debug reload");
+    await_indexes();
+    compare(&mut clients, queries);
+}
+
+#[test]
+fn the_directory_is_checked_at_startup() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["CURRENT", "MANIFEST-000004"] {
+        fs::write(dir.path().join(name), "").unwrap();
+    }
+    let Err((dir, output)) = Server::start_in(dir, &options("--storage-provider flash . 100"))
+    else {
+        panic!("started")
+    };
+    assert!(output.contains("RocksDB"), "{output}");
+    let Err((_, output)) =
+        Server::start_in(dir, &options("--storage-provider flash tier write_buffer_size=1"))
+    else {
+        panic!("started")
+    };
+    assert!(output.contains("number of gigabytes"), "{output}");
+    let dragonfly = start("--tiered_prefix ssd/dragonfly");
+    assert_eq!(dragonfly.info("tier_enabled"), 1);
+    assert!(dragonfly.names().contains(&"ssd".to_owned()));
+}

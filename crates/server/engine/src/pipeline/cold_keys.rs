@@ -1,0 +1,198 @@
+//! Commands whose values are on disk, with tiered storage.
+//!
+//! Such a command is parked before it has done anything. Its event loop passes its cold keys, and those of the
+//! connection's later requests in the batch, to the reader threads, and retries it when all have been read. A value may
+//! be offloaded again before that, so the third attempt reads the remaining values itself.
+
+use super::batch::RequestBatch;
+use super::worker::Worker;
+use crate::args::Request;
+use crate::command::CommandEntry;
+use crate::connections::mailbox::{Mailbox, Message};
+use crate::connections::session::Session;
+use crate::context::Outcome;
+use crate::error::CommandError;
+use crate::keys::KeyLocation;
+use crate::tiering::TierKey;
+use keyspace::{LockSet, ReadError, Shard, Stub};
+use spec::Flag;
+use std::sync::{Arc, mpsc};
+
+/// How often a command is parked for its values.
+const PARKS_MAX: u8 = 2;
+/// The size of the values that are read ahead for later requests, at most.
+const READ_AHEAD_BYTES_MAX: u64 = 2 << 20;
+
+/// Resumes a parked connection when it is dropped.
+struct Resumption {
+    mailbox: Arc<Mailbox>,
+    client: u64,
+}
+
+impl Drop for Resumption {
+    fn drop(&mut self) {
+        self.mailbox.send(Message::Loaded(self.client));
+    }
+}
+
+/// Returns the keys whose values `request` accesses.
+fn needed_keys<'a>(
+    command: &'static CommandEntry,
+    request: Request<'a>,
+) -> impl Iterator<Item = &'a [u8]> {
+    let keys = command.keys(request);
+    keys.filter_map(move |(spec, key)| command.value_use.accesses(spec, request).then_some(key))
+}
+
+/// Returns the database that is selected after `request`, if `db` was selected before.
+fn db_after(command: &CommandEntry, request: Request<'_>, db: u32) -> u32 {
+    let number =
+        (command.full_name == "select").then(|| values::string::parse_i64(request.argument(1)));
+    number.flatten().and_then(|number| u32::try_from(number).ok()).unwrap_or(db)
+}
+
+impl<'n> Worker<'n> {
+    /// Returns the outcome of a command or transaction that cannot run, because a value is on disk or cannot be read.
+    /// `locks` holds the shards of its keys; without it, the thread must hold none.
+    #[inline]
+    pub(super) fn check_cold_keys(
+        &mut self,
+        session: &mut Session,
+        (command, request): (&'static CommandEntry, Request<'_>),
+        locks: Option<&mut LockSet<'n>>,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        self.node.tier()?;
+        match self.find_cold_keys(session, (command, request), locks) {
+            Ok(()) if !self.cold_keys.is_empty() => {
+                session.cold_parks += 1;
+                self.has_parked_for_values = true;
+                Some(Outcome::Parked)
+            }
+            Ok(()) => {
+                session.cold_parks = 0;
+                None
+            }
+            Err(error) => {
+                session.cold_parks = 0;
+                Some(self.refuse(session, Some(command), &CommandError::unreadable(&error), out))
+            }
+        }
+    }
+
+    /// Collects the cold keys or, at the last attempt, loads their values.
+    fn find_cold_keys(
+        &mut self,
+        session: &Session,
+        (command, request): (&'static CommandEntry, Request<'_>),
+        mut locks: Option<&mut LockSet<'n>>,
+    ) -> Result<(), ReadError> {
+        self.cold_keys.clear();
+        let (node, now, mut db) = (self.node, self.now, session.db);
+        let own = (!command.flags.has(Flag::RunsQueued)).then_some((command, request));
+        for (command, request) in own.into_iter().chain(node.queued_commands(session, command)) {
+            for key in needed_keys(command, request) {
+                let location = KeyLocation::of(key);
+                let mut guard = None;
+                let shard = if let Some(locks) = &mut locks {
+                    locks.shard(location.shard())
+                } else {
+                    guard = node.data().keyspace.try_lock(location.shard());
+                    guard.as_deref_mut()
+                };
+                // A busy shard is skipped: the command reads the value itself.
+                let is_cold = |shard: &&mut Shard| stub_of(shard, db, location, key, now).is_some();
+                match shard.filter(is_cold) {
+                    Some(shard) if session.cold_parks >= PARKS_MAX => {
+                        shard.load(db, location.hash, key)?
+                    }
+                    Some(_) => self.cold_keys.push(TierKey { db, location, name: key.into() }),
+                    None => {}
+                }
+                drop(guard);
+            }
+            db = db_after(command, request, db);
+        }
+        Ok(())
+    }
+
+    /// Adds the cold keys of the requests of one connection in `batch`, from position `from`.
+    fn read_ahead(
+        &mut self,
+        batch: &RequestBatch,
+        from: usize,
+        (slot, input): (usize, &[u8]),
+        mut db: u32,
+    ) {
+        let mut bytes = 0;
+        for pending in batch.pending.iter().skip(from).filter(|pending| pending.slot == slot) {
+            let request = batch.request(pending, input);
+            let command = pending.prepared.command.filter(|command| command.fits(request.len()));
+            let Some(command) = command else { continue };
+            for key in needed_keys(command, request) {
+                let location = KeyLocation::known(key, pending.prepared.first(request));
+                let shard = self.node.data().keyspace.try_lock(location.shard());
+                let Some(stub) =
+                    shard.and_then(|shard| stub_of(&shard, db, location, key, self.now))
+                else {
+                    continue;
+                };
+                bytes += u64::from(stub.address.len);
+                if bytes > READ_AHEAD_BYTES_MAX {
+                    return;
+                }
+                if !self.cold_keys.iter().any(|known| known.location.hash == location.hash) {
+                    self.cold_keys.push(TierKey { db, location, name: key.into() });
+                }
+            }
+            db = db_after(command, request, db);
+        }
+    }
+
+    /// Starts the reads for the request at position `at` in `batch`, which has just been parked, and for the later
+    /// requests in `input`. Returns whether it waits for values, in which case [`Message::Loaded`] ends the wait.
+    pub fn load_cold_keys(
+        &mut self,
+        session: &Session,
+        batch: &RequestBatch,
+        at: usize,
+        input: &[u8],
+    ) -> bool {
+        let mailbox = self.node.mailboxes().get(session.info.loop_index);
+        let tier = self.node.tier().filter(|_| !self.cold_keys.is_empty());
+        let (Some(tier), Some(mailbox), Some(parked)) = (tier, mailbox, batch.pending.get(at))
+        else {
+            return false;
+        };
+        self.read_ahead(batch, at + 1, (parked.slot, input), session.db);
+        let resumption = Resumption { mailbox: Arc::clone(mailbox), client: session.info.id };
+        tier.load(std::mem::take(&mut self.cold_keys).into_iter(), resumption);
+        true
+    }
+
+    /// Waits for free memory, and then loads the values that a batch of the replication stream needs, in parallel. Must
+    /// be called outside a request batch.
+    #[inline]
+    pub fn prepare_stream_batch(&mut self, batch: &RequestBatch, input: &[u8], db: u32) {
+        let Some(tier) = self.node.tier() else { return };
+        self.node.await_tier_memory();
+        self.read_ahead(batch, 0, (0, input), db);
+        if !self.cold_keys.is_empty() {
+            let (sender, completion) = mpsc::channel::<()>();
+            tier.load(self.cold_keys.drain(..), sender);
+            let _disconnected = completion.recv();
+        }
+    }
+}
+
+/// Returns the stub of `key`, unless it has expired by `now`.
+fn stub_of(
+    shard: &Shard,
+    db: u32,
+    location: KeyLocation,
+    key: &[u8],
+    now: base::Millis,
+) -> Option<Stub> {
+    let entry = shard.find(db, location.hash, key)?;
+    Stub::of(entry).filter(|_| entry.expire_at().is_none_or(|at| at > now))
+}

@@ -1,0 +1,218 @@
+//! Tiered storage: values that do not fit into `maxmemory` are on disk, and their entries are stubs.
+//!
+//! The `tier` thread [offloads](offload) values and [compacts](compact) the files. A command whose keys are cold is parked
+//! while the [reader threads](readers) load them. Any other access to a cold value reads it under the shard lock.
+//!
+//! This file holds the state that these threads share.
+
+mod codec;
+mod compact;
+mod load;
+mod offload;
+mod readers;
+mod start;
+
+pub use codec::stub_bytes;
+pub use offload::Offloader;
+
+use crate::data::key_location::KeyLocation;
+use base::Millis;
+use base::lock::{Mutex, Rank};
+use keyspace::Stub;
+use std::any::Any;
+use std::collections::VecDeque;
+use std::hash::RandomState;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
+use tier::Store;
+pub use tier::{FILES_MAX, Stats};
+
+/// The maximum number of loaded values that are remembered.
+const LOADED_VALUES_MAX: usize = 16 << 10;
+/// How long a loaded value stays in memory, so that the command that requested it can run.
+const GRACE: Millis = Millis(20);
+/// The number of slots in the table of recent loads.
+const RECENT_LOADS: usize = 4096;
+
+/// Whether values can be offloaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// Values can be offloaded.
+    Ok,
+    /// The files have reached their size limit or filled the file system.
+    DiskFull,
+    /// A file cannot be created or written.
+    WriteError,
+    /// Memory is filled by keys, and by values that cannot be offloaded.
+    NoCandidates,
+    /// No values are left to offload, because buffers that do not count toward `maxmemory` use the memory.
+    Drained,
+}
+
+impl Status {
+    /// Returns the name that INFO reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Status::Ok | Status::Drained => "ok",
+            Status::DiskFull => "disk_full",
+            Status::WriteError => "write_error",
+            Status::NoCandidates => "no_candidates",
+        }
+    }
+}
+
+/// The counters that the store does not have.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Values that were moved to disk.
+    pub offloaded_values: AtomicU64,
+    /// Values that were moved into memory.
+    pub loaded_values: AtomicU64,
+    /// Values that were read under a shard lock.
+    pub blocking_reads: AtomicU64,
+    /// Failed reads and checksum mismatches.
+    pub read_errors: AtomicU64,
+}
+
+/// A key in a database.
+#[derive(Debug)]
+pub(crate) struct TierKey {
+    pub(crate) db: u32,
+    pub(crate) location: KeyLocation,
+    pub(crate) name: Box<[u8]>,
+}
+
+/// A value that was recently moved into memory. If it is offloaded unchanged, its old record is used again.
+#[derive(Debug)]
+struct LoadedValue {
+    key: TierKey,
+    stub: Stub,
+    fingerprint: u64,
+    /// The access clock of the entry before the load.
+    access: u32,
+    /// The monotonic time of the load.
+    at: Millis,
+}
+
+/// A request to load a value. The requester is notified when the last copy of `completion` is dropped.
+#[derive(Debug)]
+struct ReadJob {
+    key: TierKey,
+    completion: Arc<dyn Any + Send + Sync>,
+}
+
+#[derive(Debug, Default)]
+struct ReadQueue {
+    /// Each parked connection has at most one group of jobs.
+    jobs: VecDeque<ReadJob>,
+    idle_threads: Vec<Thread>,
+}
+
+/// The state of tiered storage.
+#[derive(Debug)]
+pub struct Tier {
+    store: Store,
+    /// The counters of values.
+    pub counters: Counters,
+    status: AtomicU8,
+    thread: OnceLock<Thread>,
+    /// Writers are waiting for free memory.
+    has_waiters: AtomicBool,
+    /// The number of staging nodes that hold stubs. The `tier` thread removes no files meanwhile.
+    staging_nodes: AtomicUsize,
+    reads: Mutex<ReadQueue>,
+    loaded: Mutex<VecDeque<LoadedValue>>,
+    /// The size of the records in `loaded`.
+    loaded_bytes: AtomicU64,
+    /// The monotonic time of the last load, by the hash of the key.
+    recent_loads: Box<[AtomicU64]>,
+    /// The secret key of the fingerprints.
+    fingerprints: RandomState,
+}
+
+impl Tier {
+    fn new(store: Store) -> Tier {
+        Tier {
+            store,
+            counters: Counters::default(),
+            status: AtomicU8::new(Status::Ok as u8),
+            thread: OnceLock::new(),
+            has_waiters: AtomicBool::new(false),
+            staging_nodes: AtomicUsize::new(0),
+            reads: Mutex::new(Rank::Leaf, ReadQueue::default()),
+            loaded: Mutex::new(Rank::Leaf, VecDeque::new()),
+            loaded_bytes: AtomicU64::new(0),
+            recent_loads: (0..RECENT_LOADS).map(|_| AtomicU64::new(0)).collect(),
+            fingerprints: RandomState::new(),
+        }
+    }
+
+    /// Returns the files.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Returns whether values can be offloaded.
+    pub fn status(&self) -> Status {
+        let all = [
+            Status::Ok,
+            Status::DiskFull,
+            Status::WriteError,
+            Status::NoCandidates,
+            Status::Drained,
+        ];
+        all.get(usize::from(self.status.load(Relaxed))).copied().unwrap_or(Status::Ok)
+    }
+
+    /// Wakes the `tier` thread because memory is full. Returns whether it can free memory, in which case the caller's
+    /// event loop is woken when it has.
+    pub(crate) fn request_memory(&self) -> bool {
+        let can_offload = self.status() == Status::Ok;
+        if can_offload && !self.has_waiters.swap(true, Relaxed) {
+            self.wake();
+        }
+        can_offload
+    }
+
+    /// Like [`Tier::request_memory`], when the limit is exceeded even without the buffers that do not count toward it.
+    pub(crate) fn request_counted_memory(&self) -> bool {
+        let _if_drained =
+            self.status.compare_exchange(Status::Drained as u8, Status::Ok as u8, Relaxed, Relaxed);
+        self.request_memory()
+    }
+
+    /// Returns the size of the recently loaded values, which can be offloaded even if the disk is full.
+    pub(crate) fn loaded_bytes(&self) -> u64 {
+        self.loaded_bytes.load(Relaxed)
+    }
+
+    fn wake(&self) {
+        self.thread.get().inspect(|thread| thread.unpark());
+    }
+
+    fn recent_load(&self, hash: u64) -> &AtomicU64 {
+        &self.recent_loads[usize::try_from(hash % RECENT_LOADS as u64).unwrap_or(0)]
+    }
+
+    fn remember(&self, value: LoadedValue) {
+        self.counters.loaded_values.fetch_add(1, Relaxed);
+        self.recent_load(value.key.location.hash).store(value.at.0, Relaxed);
+        self.loaded_bytes.fetch_add(value.stub.address.len.into(), Relaxed);
+        let mut loaded = self.loaded.lock();
+        loaded.push_back(value);
+        let forgotten = if loaded.len() > LOADED_VALUES_MAX { loaded.pop_front() } else { None };
+        drop(loaded);
+        if let Some(forgotten) = forgotten {
+            self.loaded_bytes.fetch_sub(forgotten.stub.address.len.into(), Relaxed);
+        }
+    }
+
+    /// Removes the oldest loaded value, if its command has had time to run.
+    fn next_loaded(&self, now: Millis) -> Option<LoadedValue> {
+        let value = self.loaded.lock().pop_front_if(|value| value.at + GRACE <= now)?;
+        self.loaded_bytes.fetch_sub(value.stub.address.len.into(), Relaxed);
+        Some(value)
+    }
+}

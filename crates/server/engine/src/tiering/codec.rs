@@ -1,0 +1,182 @@
+//! The form of a value in a tier record, and which values are offloaded.
+//!
+//! ```text
+//!  0        1           2
+//!  | layout | entry tag | bytes |
+//! ```
+//!
+//! A value that is already a byte string in memory is copied as it is. Any other is a `DUMP` payload. A loaded value has
+//! the encoding that it had before, whatever the size limits are by then.
+
+use crate::data::image::{self, Limits};
+use crate::keys::{inline_type, kind_of};
+use crate::node::Node;
+use base::Millis;
+use conf::Settings;
+use keyspace::{Entry, Stub};
+use rdb::format::value_type::STREAM_3;
+use rdb::{Dialect, Encoder, SavedValue, payload};
+use std::hash::{BuildHasher, RandomState};
+use structures::{NewValue, ValueMut, ValueRef};
+use values::{
+    Boxed, Collection, Hash, HashLimits, Kind, List, Object, Set, SetLimits, SortedSet,
+    SortedSetLimits,
+};
+
+/// The bytes are the value of the entry.
+const INLINE: u8 = 0;
+/// The bytes are a little-endian integer.
+const INTEGER: u8 = 1;
+/// The bytes are a boxed string or a boxed packed collection.
+const BOXED: u8 = 2;
+/// The bytes are a `DUMP` payload.
+const PAYLOAD: u8 = 3;
+/// A key that expires within this time stays in memory.
+const EXPIRY_MARGIN: Millis = Millis(10_000);
+
+/// The conditions under which a value is offloaded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Eligibility {
+    bytes_min: usize,
+    bytes_max: usize,
+    expires_after: Millis,
+}
+
+impl Eligibility {
+    pub(super) fn of(settings: &Settings) -> Eligibility {
+        let bytes_max = settings.tier_max_size.size();
+        if settings.tier_offload_all.get() {
+            return Eligibility { bytes_min: 0, bytes_max, expires_after: Millis(0) };
+        }
+        let expires_after = base::clock::unix() + EXPIRY_MARGIN;
+        Eligibility { bytes_min: settings.tier_min_size.size(), bytes_max, expires_after }
+    }
+
+    /// Returns the memory that the value of `entry` uses, if it can be offloaded. O(1).
+    pub(super) fn bytes(self, entry: &Entry) -> Option<usize> {
+        let bytes = match entry.value() {
+            _ if Stub::is(entry) => return None,
+            ValueRef::Int(_) => size_of::<i64>(),
+            ValueRef::Bytes(bytes) => bytes.len(),
+            ValueRef::Boxed(object) => is_movable(object).then(|| object.heap_bytes())?,
+        };
+        let is_eligible = (self.bytes_min..=self.bytes_max).contains(&bytes)
+            && entry.key().len() <= self.bytes_max
+            && entry.expire_at().is_none_or(|at| at > self.expires_after);
+        is_eligible.then_some(bytes)
+    }
+}
+
+/// Returns the size of the stub that would replace `entry`, or `None` if its value would stay in memory.
+pub fn stub_bytes(settings: &Settings, entry: &Entry) -> Option<usize> {
+    Eligibility::of(settings).bytes(entry)?;
+    let address = tier::Address { file: 0, offset: 0, len: 0 };
+    Some(Stub { address, kind: kind_of(entry), size_class: 0 }.entry(entry.key()).allocated_bytes())
+}
+
+/// Returns whether no background task needs `object`: the expiry of members, a snapshot scan or an extension.
+fn is_movable(object: &Object) -> bool {
+    match object {
+        Object::Module(_) => false,
+        Object::Extension(value) => {
+            inline_type().is_some_and(|one| one.id.has_name_of(value.module_type()))
+        }
+        _ => {
+            object.soonest().is_none()
+                && object.fragmented().is_none_or(|collection| collection.sinks().is_empty())
+        }
+    }
+}
+
+/// Replaces the contents of `out` with the record form of the value of `entry`.
+pub(super) fn encode(entry: &Entry, out: &mut Vec<u8>) {
+    out.clear();
+    let mut push = |layout: u8, tag: u8, bytes: &[u8]| {
+        out.extend_from_slice(&[layout, tag]);
+        out.extend_from_slice(bytes);
+    };
+    let object = match entry.value() {
+        ValueRef::Int(number) => return push(INTEGER, entry.tag(), &number.to_le_bytes()),
+        ValueRef::Bytes(bytes) => return push(INLINE, entry.tag(), bytes),
+        ValueRef::Boxed(object) => object,
+    };
+    let packed = match object {
+        Object::Text(text) => Some((0, &text[..])),
+        Object::List(list) => list.packed(),
+        Object::Set(set) => set.packed(),
+        Object::Hash(hash) => hash.packed(),
+        Object::SortedSet(set) => set.packed(),
+        _ => None,
+    };
+    match packed {
+        Some((form, bytes)) => push(BOXED, kind_of(entry).tag(form), bytes),
+        None => push(PAYLOAD, entry.tag(), &dump(entry)),
+    }
+}
+
+fn dump(entry: &Entry) -> Vec<u8> {
+    let value = image::saved(entry);
+    // The oldest stream type that Redis reads lacks the active times of consumers. Valkey's has them.
+    let is_old_stream =
+        matches!(&value, SavedValue::Stream(stream) if stream.kind(Dialect::Redis) < STREAM_3);
+    let dialect = if is_old_stream { Dialect::Valkey } else { Dialect::Redis };
+    payload::dump(&mut Encoder::new(false).with_dialect(dialect), value)
+}
+
+/// Returns a keyed hash of the output of [`encode`], which shows whether a value has changed.
+pub(super) fn fingerprint(key: &RandomState, encoded: &[u8]) -> u64 {
+    key.hash_one(encoded)
+}
+
+/// Returns the size class for the stub of `entry`.
+pub(super) fn size_class(entry: &Entry) -> u8 {
+    let bits = image::length(entry).and_then(usize::checked_ilog2).map_or(0, |power| power + 1);
+    u8::try_from(bits).unwrap_or(u8::MAX)
+}
+
+/// Builds an entry from the output of [`encode`], whose checksum has been verified.
+pub(super) fn decode(node: &Node, key: &[u8], encoded: &[u8]) -> Option<Entry> {
+    let (&[layout, tag], bytes) = encoded.split_first_chunk()?;
+    let (kind, form) = Kind::of_tag(tag);
+    let (value, tag) = match layout {
+        INLINE => (NewValue::Bytes(bytes), tag),
+        INTEGER => (NewValue::Int(i64::from_le_bytes(bytes.try_into().ok()?)), tag),
+        BOXED => (NewValue::Boxed(unpack(kind, form, bytes)?), kind.tag(0)),
+        _ => return restore(node, key, kind, bytes),
+    };
+    let mut entry = Entry::new(key, value, None);
+    entry.set_tag(tag);
+    Some(entry)
+}
+
+fn unpack(kind: Kind, form: u8, bytes: &[u8]) -> Option<Object> {
+    Some(match kind {
+        Kind::String => Object::Text(bytes.to_vec().into()),
+        Kind::List => List::unpack(form, bytes).into_object(),
+        Kind::Set => Set::unpack(form, bytes).into_object(),
+        Kind::Hash => Hash::unpack(form, bytes).into_object(),
+        Kind::SortedSet => SortedSet::unpack(form, bytes).into_object(),
+        Kind::Stream | Kind::Array | Kind::Module => return None,
+    })
+}
+
+/// Builds a value that was not packed, without packing it.
+fn restore(node: &Node, key: &[u8], kind: Kind, bytes: &[u8]) -> Option<Entry> {
+    let limits = Limits {
+        set: SetLimits { intset_entries: 0, listpack_entries: 0, listpack_value: 0 },
+        hash: HashLimits { entries: 0, value: 0 },
+        sorted_set: SortedSetLimits { entries: 0, value: 0 },
+        ..Limits::of(node.settings())
+    };
+    let value = payload::restore(bytes, false, node.module_policy()).ok()?;
+    let mut entry = image::entry(key, value, None, &limits).ok()?.entry;
+    if kind == Kind::List {
+        if let ValueRef::Bytes(packed) = entry.value() {
+            entry.set_value(NewValue::Boxed(List::unpack(0, packed).into_object()));
+        }
+        if let ValueMut::Boxed(Object::List(list)) = entry.value_mut() {
+            list.grow(usize::MAX, u32::MAX as usize, limits.list);
+        }
+    }
+    Some(entry)
+}

@@ -1,0 +1,398 @@
+//! Moves the least-used values to disk.
+//!
+//! Offloading starts at 90% of `maxmemory`. There are two sources of candidates:
+//!
+//! - A sweep goes through the keyspace in scan order. The least-used quarter of each sample is offloaded.
+//! - A value that was loaded is ranked by its access *before* the load. If that is older than the median of the sample,
+//!   the value leaves memory again. One pass over all keys therefore does not displace the hot values. If the value is
+//!   unchanged, its stub gets the old address and nothing is written.
+//!
+//! A value is encoded into the write buffer and replaced by its stub under one shard lock. All I/O happens without it.
+
+use super::codec::{self, Eligibility};
+use super::compact::Compactor;
+use super::{GRACE, LoadedValue, Status, Tier, TierKey};
+use crate::data::access::AccessClock;
+use crate::data::key_location::KeyLocation;
+use crate::keys::kind_of;
+use crate::memory::evict::not_counted;
+use crate::node::Node;
+use base::Millis;
+use keyspace::{Entry, Keyspace, SHARD_COUNT, Shard, Stub};
+use std::io;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use tier::{Address, Purpose, Record, Writer};
+
+/// The percentage of `maxmemory` at which offloading starts.
+pub(super) const START_PERCENT: u64 = 90;
+/// The percentage of `maxmemory` at which offloading stops.
+const STOP_PERCENT: u64 = 89;
+/// The number of values in a sample, and of loaded values that one step examines.
+const SAMPLE_VALUES: usize = 128;
+/// The number of buckets that one step scans at most.
+const SAMPLE_BUCKETS_MAX: usize = 1024;
+/// The number of buckets that are scanned under one lock.
+const BUCKETS_PER_LOCK: usize = 16;
+/// The sweep advances at least once in this many steps, so that the median stays current.
+const STEPS_PER_SAMPLE_MAX: u32 = 16;
+/// There are no candidates if they fill less than this percentage of `maxmemory`, until they fill twice as much.
+const CANDIDATES_PERCENT_MIN: u64 = 2;
+/// The capacity retained for encoding values.
+const BUFFER_BYTES_RETAINED: usize = 64 << 10;
+/// The minimum time between two warnings.
+const WARNING_INTERVAL: Millis = Millis(60_000);
+
+/// The reason why a value cannot be written.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WriteError {
+    #[error("{0}")]
+    Full(#[from] tier::Full),
+    #[error("{0}")]
+    Io(#[from] io::Error),
+}
+
+/// Returns the memory in use above `percent` of `maxmemory`.
+pub(super) fn bytes_above(node: &Node, percent: u64) -> u64 {
+    let used = u64::try_from(node.memory().usage.publish()).unwrap_or(0);
+    match node.settings().maxmemory.count() {
+        0 => 0,
+        limit => used.saturating_sub(limit / 100 * percent),
+    }
+}
+
+/// Replaces values by stubs. It holds the writer, so it is created before a shard is locked.
+pub(super) struct ValueWriter<'a> {
+    tier: &'a Tier,
+    pub(super) writer: Writer<'a>,
+    pub(super) eligibility: Eligibility,
+    buffer: Vec<u8>,
+}
+
+impl<'a> ValueWriter<'a> {
+    pub(super) fn new(tier: &'a Tier, node: &Node) -> ValueWriter<'a> {
+        let eligibility = Eligibility::of(node.settings());
+        ValueWriter { tier, writer: tier.store.writer(), eligibility, buffer: Vec::new() }
+    }
+
+    /// Offloads the value of `key` from the shard that `lock` returns, if it is eligible. Returns the bytes freed.
+    pub(super) fn offload<S: std::ops::DerefMut<Target = Shard>>(
+        &mut self,
+        key: &TierKey,
+        lock: impl FnOnce() -> S,
+    ) -> Result<usize, WriteError> {
+        self.writer.prepare()?;
+        self.replace(key, lock, |this, entry| {
+            let record = Record { key: entry.key(), value: &this.buffer };
+            Ok(Some(this.writer.append(record, Purpose::Offload)?))
+        })
+    }
+
+    /// Offloads a loaded value if it is unchanged and `is_idle` holds for its entry. Returns the bytes freed.
+    fn offload_unchanged(
+        &mut self,
+        keyspace: &Keyspace,
+        loaded: &LoadedValue,
+        is_idle: impl FnOnce(&Entry) -> bool,
+    ) -> Result<usize, WriteError> {
+        let file = loaded.stub.address.file().filter(|file| !file.is_retired());
+        if file.is_none() {
+            self.writer.prepare()?;
+        }
+        let lock = || keyspace.lock(loaded.key.location.shard());
+        self.replace(&loaded.key, lock, |this, entry| {
+            let fingerprint = codec::fingerprint(&this.tier.fingerprints, &this.buffer);
+            if fingerprint != loaded.fingerprint || !is_idle(entry) {
+                return Ok(None);
+            }
+            let record = Record { key: entry.key(), value: &this.buffer };
+            Ok(Some(match file {
+                Some(_) => loaded.stub.address,
+                None => this.writer.append(record, Purpose::Compaction)?,
+            }))
+        })
+    }
+
+    /// Encodes the value of `key` into the buffer, and installs a stub with the address that `store` returns.
+    fn replace<S: std::ops::DerefMut<Target = Shard>>(
+        &mut self,
+        key: &TierKey,
+        lock: impl FnOnce() -> S,
+        store: impl FnOnce(&mut Self, &Entry) -> Result<Option<Address>, WriteError>,
+    ) -> Result<usize, WriteError> {
+        let mut shard = lock();
+        let Some(entry) = shard.find(key.db, key.location.hash, &key.name) else { return Ok(0) };
+        let Some(bytes) = self.eligibility.bytes(entry) else { return Ok(0) };
+        codec::encode(entry, &mut self.buffer);
+        let Some(address) = store(self, entry)? else { return Ok(0) };
+        let stub = Stub { address, kind: kind_of(entry), size_class: codec::size_class(entry) };
+        let value = shard.exchange(key.db, key.location.hash, stub.entry(&key.name));
+        drop(shard);
+        drop(value);
+        self.buffer.clear();
+        self.buffer.shrink_to(BUFFER_BYTES_RETAINED);
+        self.tier.counters.offloaded_values.fetch_add(1, Relaxed);
+        Ok(bytes)
+    }
+}
+
+impl TierKey {
+    pub(crate) fn new(db: u32, name: &[u8]) -> TierKey {
+        TierKey { db, location: KeyLocation::of(name), name: name.into() }
+    }
+}
+
+/// Returns the rank of an entry with the access clock `access`. The highest is offloaded first.
+fn rank(clock: AccessClock, access: u32) -> u64 {
+    if clock.is_lfu() {
+        255 - u64::from(clock.frequency(access).min(255))
+    } else {
+        clock.idle_s(access)
+    }
+}
+
+/// The position of the sweep, and what it has seen since memory became scarce or its last pass ended.
+#[derive(Debug, Default)]
+struct Sweep {
+    shard: u16,
+    db: u32,
+    cursor: u64,
+    shards_seen: u16,
+    bytes_seen: u64,
+}
+
+/// Frees the memory and the disk space of one dataset, in short steps.
+#[derive(Debug)]
+pub struct Offloader<'a> {
+    tier: &'a Tier,
+    node: &'a Node,
+    pub(super) compactor: Compactor<'a>,
+    sweep: Sweep,
+    is_active: bool,
+    /// The last status that this offloader has set is [`Status::Drained`], which a writer can end.
+    is_drained: bool,
+    median_rank: u64,
+    steps_since_sample: u32,
+    warned_at: Option<Millis>,
+}
+
+impl<'a> Offloader<'a> {
+    /// Creates an offloader for the dataset of `node`. That is a staging node, or the node that owns `tier`.
+    pub fn new(tier: &'a Tier, node: &'a Node) -> Offloader<'a> {
+        tier.staging_nodes.fetch_add(node.is_staging().into(), SeqCst);
+        Offloader {
+            tier,
+            node,
+            compactor: Compactor::new(tier, node),
+            sweep: Sweep::default(),
+            is_active: false,
+            is_drained: false,
+            median_rank: 0,
+            steps_since_sample: STEPS_PER_SAMPLE_MAX,
+            warned_at: None,
+        }
+    }
+
+    /// Works until enough memory is free, or no more can be freed. The caller must not hold a shard lock.
+    pub fn free_memory(&mut self) {
+        while (self.is_active || bytes_above(self.node, START_PERCENT) > 0)
+            && self.step()
+            && self.tier.status() == Status::Ok
+        {}
+    }
+
+    /// Does a limited amount of work. Returns whether there is more to do at once.
+    pub(super) fn step(&mut self) -> bool {
+        let has_compacted = self.compactor.step(false);
+        let wanted =
+            bytes_above(self.node, if self.is_active { STOP_PERCENT } else { START_PERCENT });
+        self.is_active = wanted > 0;
+        if !self.is_active {
+            (self.sweep.shards_seen, self.sweep.bytes_seen) = (0, 0);
+            self.set_status(Status::Ok);
+            return has_compacted;
+        }
+        if self.is_drained && self.tier.status() == Status::Ok {
+            // The part of the pass that is already done has missed the new values.
+            (self.sweep.shards_seen, self.sweep.bytes_seen, self.is_drained) = (0, 0, false);
+        }
+        let (freed, result) = self.offload(wanted);
+        match result {
+            Ok(()) => freed > 0 || has_compacted || self.tier.status() == Status::Ok,
+            Err(WriteError::Full(_)) if self.compactor.step(true) => true,
+            Err(error) => {
+                self.report(&error);
+                freed > 0 || has_compacted
+            }
+        }
+    }
+
+    /// Offloads values until `wanted` bytes are freed or the candidates of one step are exhausted.
+    fn offload(&mut self, wanted: u64) -> (u64, Result<(), WriteError>) {
+        let (node, clock) = (self.node, self.node.access_clock());
+        let mut writer = ValueWriter::new(self.tier, node);
+        let (mut freed, count) = self.offload_loaded(&mut writer, clock, wanted);
+        self.steps_since_sample += 1;
+        let suffices = freed >= wanted || count >= SAMPLE_VALUES / 4;
+        if suffices && self.steps_since_sample < STEPS_PER_SAMPLE_MAX {
+            return (freed, Ok(()));
+        }
+        self.steps_since_sample = 0;
+        let mut sample = self.sample(writer.eligibility, clock);
+        sample.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
+        self.median_rank = sample.get(sample.len() / 2).map_or(self.median_rank, |(rank, _)| *rank);
+        let is_scarce = matches!(self.tier.status(), Status::NoCandidates | Status::Drained);
+        sample.truncate(if is_scarce { sample.len() } else { sample.len().div_ceil(4) });
+        for (_, key) in &sample {
+            if freed >= wanted {
+                break;
+            }
+            match writer.offload(key, || node.data().keyspace.lock(key.location.shard())) {
+                Ok(0) => continue,
+                Ok(bytes) => freed += bytes as u64,
+                Err(error) => return (freed, Err(error)),
+            }
+            if !is_scarce {
+                self.set_status(Status::Ok);
+            }
+        }
+        (freed, Ok(()))
+    }
+
+    /// Offloads recently loaded values that have not proven to be hot. Returns their size and number.
+    fn offload_loaded(
+        &self,
+        writer: &mut ValueWriter<'_>,
+        clock: AccessClock,
+        wanted: u64,
+    ) -> (u64, usize) {
+        let (now, is_forced) = (base::clock::monotonic(), self.tier.status() != Status::Ok);
+        let (mut freed, mut count) = (0, 0);
+        for _ in 0..SAMPLE_VALUES {
+            let Some(loaded) = self.tier.next_loaded(now) else { break };
+            if !is_forced && rank(clock, loaded.access) <= self.median_rank {
+                continue;
+            }
+            // The command that requested the value has accessed it once. The clock counts whole seconds.
+            let idle_s_min = (now.since(loaded.at).0 / 1000).saturating_sub(1);
+            let is_idle = |entry: &Entry| {
+                is_forced || clock.is_lfu() || clock.idle_s(entry.access()) >= idle_s_min
+            };
+            // After an error, the value stays in memory like any other, and the sweep reports the error.
+            let bytes =
+                writer.offload_unchanged(&self.node.data().keyspace, &loaded, is_idle).unwrap_or(0);
+            (freed, count) = (freed + bytes as u64, count + usize::from(bytes > 0));
+            if freed >= wanted {
+                break;
+            }
+        }
+        (freed, count)
+    }
+
+    /// Advances the sweep, and returns the eligible keys that it has passed with their ranks.
+    fn sample(&mut self, eligibility: Eligibility, clock: AccessClock) -> Vec<(u64, TierKey)> {
+        let (mut sample, mut buckets, now) = (Vec::new(), 0, base::clock::monotonic());
+        while sample.len() < SAMPLE_VALUES && buckets < SAMPLE_BUCKETS_MAX {
+            let Sweep { shard: index, db, cursor, bytes_seen, .. } = &mut self.sweep;
+            let shard = self.node.data().keyspace.lock(*index);
+            let next = shard.dbs().find(|(number, keys)| *number >= *db && keys.resident() > 0);
+            let Some((number, _)) = next else {
+                drop(shard);
+                buckets += 1;
+                if self.next_shard() {
+                    break;
+                }
+                continue;
+            };
+            (*db, *cursor) = (number, if number == *db { *cursor } else { 0 });
+            for _ in 0..BUCKETS_PER_LOCK {
+                buckets += 1;
+                *cursor = shard.scan(number, *cursor, |entry| {
+                    let Some(bytes) = eligibility.bytes(entry) else { return };
+                    *bytes_seen += bytes as u64;
+                    let key = TierKey::new(number, entry.key());
+                    let loaded_at = Millis(self.tier.recent_load(key.location.hash).load(Relaxed));
+                    let is_awaited = loaded_at + GRACE > now;
+                    sample.push((if is_awaited { 0 } else { rank(clock, entry.access()) }, key));
+                });
+                if *cursor == 0 {
+                    *db += 1;
+                    break;
+                }
+            }
+        }
+        sample
+    }
+
+    /// Moves the sweep to the next shard, and updates the status. Returns whether that ends a pass.
+    fn next_shard(&mut self) -> bool {
+        let sweep = &mut self.sweep;
+        (sweep.shard, sweep.db, sweep.cursor) = ((sweep.shard + 1) % SHARD_COUNT, 0, 0);
+        sweep.shards_seen += 1;
+        // The first shard may have been seen only in part.
+        let (ends_pass, seen) = (sweep.shards_seen > SHARD_COUNT, sweep.bytes_seen);
+        if ends_pass {
+            (sweep.shards_seen, sweep.bytes_seen) = (0, 0);
+        }
+        let least = (self.node.settings().maxmemory.count() / 100 * CANDIDATES_PERCENT_MIN).max(1);
+        match self.tier.status() {
+            Status::DiskFull | Status::WriteError => {}
+            _ if ends_pass && seen < least => {
+                let is_full = bytes_above(self.node, STOP_PERCENT) > not_counted(self.node);
+                self.set_status(if is_full { Status::NoCandidates } else { Status::Drained });
+            }
+            _ if seen >= 2 * least => self.set_status(Status::Ok),
+            _ => {}
+        }
+        ends_pass
+    }
+
+    fn set_status(&mut self, status: Status) {
+        self.is_drained = status == Status::Drained;
+        self.tier.status.store(status as u8, Relaxed);
+    }
+
+    fn report(&mut self, error: &WriteError) {
+        self.set_status(match error {
+            WriteError::Io(error) if error.kind() != io::ErrorKind::StorageFull => {
+                Status::WriteError
+            }
+            _ => Status::DiskFull,
+        });
+        let now = base::clock::monotonic();
+        if self.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= now) {
+            self.warned_at = Some(now);
+            tracing::warn!(
+                "Cannot offload values to {}: {error}. maxmemory-policy applies until that is possible \
+                 again; check the disk, or raise the size in storage-provider",
+                self.tier.store.directory().display()
+            );
+        }
+    }
+}
+
+impl Drop for Offloader<'_> {
+    fn drop(&mut self) {
+        self.tier.staging_nodes.fetch_sub(self.node.is_staging().into(), SeqCst);
+    }
+}
+
+impl Node {
+    /// Offloads every eligible value, for `tier-offload-all`. The caller must not hold a shard lock.
+    #[cold]
+    pub(crate) fn offload_all(&self) {
+        let Some(tier) = self.tier() else { return };
+        let (mut writer, keyspace) = (ValueWriter::new(tier, self), &self.data().keyspace);
+        let mut keys = Vec::new();
+        keyspace.each_shard(|_, shard| {
+            for (number, db) in shard.dbs().filter(|(_, db)| db.resident() > 0) {
+                let eligible = db.iter().filter(|entry| writer.eligibility.bytes(entry).is_some());
+                keys.extend(eligible.map(|entry| TierKey::new(number, entry.key())));
+            }
+        });
+        // After an error, the values stay in memory or in the buffer.
+        for key in &keys {
+            let _ = writer.offload(key, || keyspace.lock(key.location.shard()));
+        }
+        let _ = writer.writer.flush();
+    }
+}

@@ -1,0 +1,99 @@
+//! The reader threads, which load values for parked commands and hold no lock while they wait for the disk.
+
+use super::codec;
+use super::offload::bytes_above;
+use super::{LoadedValue, ReadJob, Status, Tier, TierKey};
+use crate::node::Node;
+use base::{Millis, clock};
+use keyspace::{ColdValue, Entry, Stub};
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+/// The number of reader threads, and so of concurrent reads for clients.
+pub(super) const THREADS: usize = 16;
+/// The percentage of `maxmemory` above which a read waits for free memory. Writers stop at 100%, so they cannot starve
+/// readers.
+const READ_PERCENT_MAX: u64 = 103;
+/// The longest wait for free memory.
+const MEMORY_TIMEOUT: Millis = Millis(1_000);
+/// How often a waiting thread checks the memory.
+const MEMORY_POLL: Duration = Duration::from_micros(500);
+
+impl Tier {
+    /// Loads the values of `keys` in the background. `completion` is dropped when all reads have ended.
+    pub(crate) fn load(
+        &self,
+        keys: impl Iterator<Item = TierKey>,
+        completion: impl Any + Send + Sync,
+    ) {
+        let completion: Arc<dyn Any + Send + Sync> = Arc::new(completion);
+        for key in keys {
+            let mut queue = self.reads.lock();
+            queue.jobs.push_back(ReadJob { key, completion: Arc::clone(&completion) });
+            let idle = queue.idle_threads.pop();
+            drop(queue);
+            idle.inspect(thread::Thread::unpark);
+        }
+    }
+
+    /// Describes `entry`, which has been read for `stub`.
+    pub(super) fn describe(&self, key: TierKey, stub: Stub, entry: &Entry) -> LoadedValue {
+        let mut encoded = Vec::new();
+        codec::encode(entry, &mut encoded);
+        let fingerprint = codec::fingerprint(&self.fingerprints, &encoded);
+        LoadedValue { key, stub, fingerprint, access: entry.access(), at: clock::monotonic() }
+    }
+
+    /// Waits until memory usage is at most `percent` of `maxmemory`, as long as offloading can achieve that.
+    pub(super) fn await_memory(&self, node: &Node, percent: u64) {
+        let mut deadline = None;
+        loop {
+            let excess = bytes_above(node, percent);
+            if excess == 0 || self.status() != Status::Ok && excess > self.loaded_bytes() {
+                return;
+            }
+            let now = clock::monotonic();
+            if now > *deadline.get_or_insert(now + MEMORY_TIMEOUT) {
+                return;
+            }
+            self.wake();
+            thread::sleep(MEMORY_POLL);
+        }
+    }
+
+    /// Runs a reader thread.
+    pub(super) fn serve_reads(&self, node: &Node) {
+        let this = thread::current();
+        loop {
+            let mut queue = self.reads.lock();
+            queue.idle_threads.retain(|idle| idle.id() != this.id());
+            let Some(ReadJob { key, completion }) = queue.jobs.pop_front() else {
+                queue.idle_threads.push(this.clone());
+                drop(queue);
+                thread::park();
+                continue;
+            };
+            drop(queue);
+            // After a failure the stub remains, and the command reports the error when it reads the value itself.
+            let _ = catch_unwind(AssertUnwindSafe(|| self.read(node, key)));
+            drop(completion);
+        }
+    }
+
+    fn read(&self, node: &Node, key: TierKey) -> Option<()> {
+        self.await_memory(node, READ_PERCENT_MAX);
+        let (keyspace, db, location) = (&node.data().keyspace, key.db, key.location);
+        let cold =
+            ColdValue::of(keyspace.lock(location.shard()).find(db, location.hash, &key.name)?)?;
+        let entry = cold.read().ok()?;
+        let loaded = self.describe(key, cold.stub(), &entry);
+        let mut shard = keyspace.lock(location.shard());
+        Stub::of(shard.find(db, location.hash, cold.key())?).filter(|stub| *stub == cold.stub())?;
+        shard.exchange(db, location.hash, entry);
+        self.remember(loaded);
+        Some(())
+    }
+}

@@ -1,0 +1,127 @@
+//! Enables tiered storage on a node, and runs its threads.
+
+use super::offload::{Offloader, bytes_above};
+use super::{Status, Tier, TierKey, codec, readers};
+use crate::memory::usage;
+use crate::node::Node;
+use base::{Millis, clock};
+use conf::TierConfig;
+use keyspace::{Entry, ReadError, Stub, ValueDecoder};
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::Duration;
+use tier::Store;
+
+/// The sleep of the `tier` thread after recent work.
+const BUSY_SLEEP: Duration = Duration::from_millis(2);
+/// The sleep of the `tier` thread without recent work, and the interval of its periodic tasks.
+const TICK: Millis = Millis(100);
+/// The percentage of `maxmemory` at which waiting writers are woken.
+const RESUME_PERCENT: u64 = 98;
+/// How long the allocator retains unused pages. Its default of 10 s is too long for the rate at which values are freed.
+const DIRTY_DECAY_MS: i64 = 1_000;
+
+/// The link from the files to the node.
+struct NodeDecoder(Weak<Node>);
+
+impl ValueDecoder for NodeDecoder {
+    fn decode(&self, key: &[u8], value: &[u8]) -> Option<Entry> {
+        codec::decode(&*self.0.upgrade()?, key, value)
+    }
+
+    fn report(&self, error: &ReadError) {
+        let Some(node) = self.0.upgrade() else { return };
+        let Some(tier) = node.tier() else { return };
+        tier.counters.read_errors.fetch_add(1, Relaxed);
+        node.fail(&format!(
+            "Cannot read a value from {}: {error}",
+            tier.store.directory().display()
+        ));
+    }
+
+    fn loaded(&self, db: u32, stub: Stub, entry: &Entry) {
+        let Some(node) = self.0.upgrade() else { return };
+        let Some(tier) = node.tier() else { return };
+        tier.counters.blocking_reads.fetch_add(1, Relaxed);
+        tier.remember(tier.describe(TierKey::new(db, entry.key()), stub, entry));
+    }
+}
+
+impl Node {
+    /// Enables tiered storage and starts its threads, which run until the process exits. Called once, before any data
+    /// is loaded.
+    ///
+    /// # Errors
+    /// Returns an error if no file can be created in the directory, or a thread cannot be started.
+    pub fn start_tier(self: &Arc<Node>, config: &TierConfig) -> io::Result<()> {
+        let decoder: Box<dyn ValueDecoder> = Box::new(NodeDecoder(Arc::downgrade(self)));
+        let (disk, limit) = (Arc::clone(&self.persistence().disk), config.limit_bytes);
+        let store =
+            Store::new(disk, &config.directory, limit.unwrap_or(u64::MAX), Box::new(decoder));
+        store.writer().prepare()?;
+        let tier = self.memory().tier.get_or_init(|| Box::new(Tier::new(store)));
+        self.data().reservations.note_tier();
+        usage::number(b"arena.0.dirty_decay_ms", Some(DIRTY_DECAY_MS));
+        let spawn = |name: &str, run: fn(&Tier, &Node)| {
+            let node = Arc::clone(self);
+            thread::Builder::new().name(name.to_owned()).spawn(move || {
+                usage::use_shared_arena();
+                crate::process::placement::place(&[&node.settings().bio_cpulist]);
+                node.tier().inspect(|tier| run(tier, &node));
+            })
+        };
+        let _only_here = tier.thread.set(spawn("tier", Tier::maintain)?.thread().clone());
+        (0..readers::THREADS).try_for_each(|_| spawn("tier-read", Tier::serve_reads).map(drop))
+    }
+}
+
+impl Tier {
+    /// Runs the `tier` thread.
+    fn maintain(&self, node: &Node) {
+        // A value is replaced only after it has been encoded, so a panic leaves the dataset intact.
+        while catch_unwind(AssertUnwindSafe(|| self.offload_forever(node))).is_err() {
+            self.status.store(Status::WriteError as u8, Relaxed);
+            thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    fn offload_forever(&self, node: &Node) {
+        let mut offloader = Offloader::new(self, node);
+        let (mut ticked_at, mut worked_at) = (Millis(0), Millis(0));
+        loop {
+            let (has_worked, now) = (offloader.step(), clock::monotonic());
+            let may_write = self.status() != Status::Ok || bytes_above(node, RESUME_PERCENT) == 0;
+            if may_write && self.has_waiters.swap(false, Relaxed) {
+                node.wake_loops();
+            }
+            if ticked_at + TICK <= now {
+                ticked_at = now;
+                self.tick(node, worked_at + TICK <= now);
+                offloader.compactor.remove_empty_files();
+            }
+            if has_worked {
+                worked_at = now;
+            } else if worked_at + TICK > now {
+                thread::park_timeout(BUSY_SLEEP);
+            } else {
+                thread::park_timeout(Duration::from_millis(TICK.0));
+            }
+        }
+    }
+
+    fn tick(&self, node: &Node, is_idle: bool) {
+        self.store.measure_capacity();
+        if node.settings().tier_offload_all.get() {
+            node.offload_all();
+        }
+        let mut writer = self.store.writer();
+        writer.seal_if_empty();
+        if is_idle {
+            // The next value that is offloaded reports the error.
+            let _ = writer.flush();
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Checks the directory of tiered storage at startup, and enables it.
+
+use conf::TierConfig;
+use engine::Node;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Enables tiered storage if it is configured.
+pub(super) fn start(node: &Arc<Node>) -> Result<(), String> {
+    let settings = node.settings();
+    let Some(config) = settings.tier() else { return Ok(()) };
+    let failed = |cause: &dyn std::fmt::Display| {
+        format!(
+            "Cannot use {} for tiered storage (storage-provider): {cause}",
+            config.directory.display()
+        )
+    };
+    // The path must be absolute, because CONFIG SET dir changes the working directory.
+    let directory = std::fs::create_dir_all(&config.directory)
+        .and_then(|()| config.directory.canonicalize())
+        .map_err(|error| failed(&error))?;
+    if has_rocksdb(&directory) {
+        return Err(failed(
+            &"it contains a RocksDB database, which Redoubt cannot read. Copy the data from KeyDB by replication or \
+              with a snapshot, and use an empty directory",
+        ));
+    }
+    node.start_tier(&TierConfig { directory: directory.clone(), ..config })
+        .map_err(|error| failed(&error))?;
+    let capacity = node.tier().map_or(0, |tier| tier.store().capacity_bytes());
+    tracing::info!("Tiered storage uses up to {} MB in {}", capacity >> 20, directory.display());
+    if config.limit_bytes.is_some_and(|limit| limit > capacity) {
+        tracing::warn!(
+            "The size in storage-provider exceeds the free space in {}",
+            directory.display()
+        );
+    }
+    if settings.maxmemory.get() == 0 {
+        tracing::warn!("Tiered storage moves no values to disk until maxmemory is set");
+    }
+    if settings.save.get().is_empty()
+        && !settings.appendonly.get()
+        && settings.snapshot_cron.is_empty()
+    {
+        tracing::warn!(
+            "Tiered storage is not persistent: its data is lost when the server stops. To retain it, set \
+             appendonly or save"
+        );
+    }
+    Ok(())
+}
+
+fn has_rocksdb(directory: &Path) -> bool {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    directory.join("CURRENT").exists()
+        && entries
+            .into_iter()
+            .any(|entry| entry.file_name().to_string_lossy().starts_with("MANIFEST-"))
+}

@@ -1,0 +1,146 @@
+//! Reads values that are on disk, without a lock and without changing the keyspace.
+
+use crate::Entry;
+use crate::stub::Stub;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{io, thread};
+use tier::{Blocks, ReadError, TierFile};
+
+/// The number of threads of a bulk read. It is a quarter of those that serve clients, which leaves them most of the
+/// disk's bandwidth.
+const BULK_THREADS: usize = 4;
+/// The number of reads that justifies another thread.
+const READS_PER_THREAD_MIN: usize = 8;
+/// Records are read together if at most this many bytes are between them.
+const GAP_BYTES_MAX: u64 = 16 << 10;
+/// The maximum size of a read of several records.
+const RUN_BYTES_MAX: u64 = 256 << 10;
+
+/// Converts records to entries. The context of a [`tier::Store`] is a `Box<dyn ValueDecoder>`.
+pub trait ValueDecoder: Send + Sync {
+    /// Builds an entry from the value of a record, or returns `None` if it is malformed.
+    fn decode(&self, key: &[u8], value: &[u8]) -> Option<Entry>;
+    /// Reports that a value has been lost. May be called with shards locked.
+    fn report(&self, error: &ReadError);
+    /// Reports that `entry` was read under a lock, and is about to replace `stub` in database `db`.
+    fn loaded(&self, db: u32, stub: Stub, entry: &Entry);
+}
+
+/// A copy of a stub that keeps its file open.
+#[derive(Debug)]
+pub struct ColdValue {
+    entry: Entry,
+    stub: Stub,
+    file: Option<Arc<TierFile>>,
+}
+
+impl ColdValue {
+    /// Returns a reference to the value of `entry` if it is on disk. The shard must be locked.
+    #[inline]
+    pub fn of(entry: &Entry) -> Option<ColdValue> {
+        let stub = Stub::of(entry)?;
+        Some(ColdValue { entry: entry.copied(entry.key()), stub, file: stub.address.file() })
+    }
+
+    /// Returns the key.
+    pub fn key(&self) -> &[u8] {
+        self.entry.key()
+    }
+
+    /// Returns the stub.
+    pub fn stub(&self) -> Stub {
+        self.stub
+    }
+
+    /// Returns the entry with its value, expiry and access clock. Blocks for one disk read.
+    ///
+    /// # Errors
+    /// Returns the error that it has reported to the decoder.
+    pub fn read(&self) -> Result<Entry, ReadError> {
+        self.decode(&self.read_until(self.stub.address.end())?)
+    }
+
+    /// Reads `values` in disk order and in parallel, and passes each to `convert` with its position. Returns the
+    /// results in the order of `values`.
+    ///
+    /// # Errors
+    /// Same as [`ColdValue::read`].
+    pub fn read_all<T: Send>(
+        values: &[ColdValue],
+        convert: impl Fn(usize, Entry) -> T + Sync,
+    ) -> Result<Vec<T>, ReadError> {
+        let mut order: Vec<usize> = (0..values.len()).collect();
+        order.sort_unstable_by_key(|&at| values[at].stub.address);
+        let (runs, next) = (runs(values, &order), AtomicUsize::new(0));
+        let work = || {
+            let mut results = Vec::new();
+            while let Some(&run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                let end = values[run[run.len() - 1]].stub.address.end();
+                let blocks = values[run[0]].read_until(end)?;
+                for &at in run {
+                    results.push((at, convert(at, values[at].decode(&blocks)?)));
+                }
+            }
+            Ok::<_, ReadError>(results)
+        };
+        let mut results = thread::scope(|scope| {
+            let spawn =
+                |_| thread::Builder::new().name("tier-bulk".into()).spawn_scoped(scope, work).ok();
+            let count = (runs.len() / READS_PER_THREAD_MIN).min(BULK_THREADS);
+            let threads: Vec<_> = (1..count).map_while(spawn).collect();
+            let mut results = work()?;
+            for thread in threads {
+                results.extend(
+                    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?,
+                );
+            }
+            Ok::<_, ReadError>(results)
+        })?;
+        results.sort_unstable_by_key(|(at, _)| *at);
+        Ok(results.into_iter().map(|(_, result)| result).collect())
+    }
+
+    pub(crate) fn decoder(&self) -> Option<&dyn ValueDecoder> {
+        let decoder = self.file.as_ref()?.context().downcast_ref::<Box<dyn ValueDecoder>>()?;
+        Some(&**decoder)
+    }
+
+    /// Reads the file from this record up to the position `end`.
+    fn read_until(&self, end: u64) -> Result<Blocks, ReadError> {
+        let file = self.file.as_ref().ok_or_else(|| io::Error::other("the file is closed"))?;
+        file.read(self.stub.address.offset..end).map_err(|error| self.report(error.into()))
+    }
+
+    fn decode(&self, blocks: &Blocks) -> Result<Entry, ReadError> {
+        let record = blocks.record(self.stub.address).ok().filter(|one| one.key == self.key());
+        let entry = record.and_then(|record| self.decoder()?.decode(record.key, record.value));
+        let mut entry = entry.ok_or_else(|| self.report(ReadError::Corrupt))?;
+        entry.set_expire_at(self.entry.expire_at());
+        entry.set_access(self.entry.access());
+        Ok(entry)
+    }
+
+    fn report(&self, error: ReadError) -> ReadError {
+        self.decoder().inspect(|decoder| decoder.report(&error));
+        error
+    }
+}
+
+/// Splits `order`, which sorts `values` by address, into non-empty groups that are read at once.
+fn runs<'a>(values: &[ColdValue], mut order: &'a [usize]) -> Vec<&'a [usize]> {
+    let mut runs = Vec::new();
+    while let Some(&first) = order.first() {
+        let first = values[first].stub.address;
+        let continues = |pair: &&[usize]| {
+            let (before, next) = (values[pair[0]].stub.address, values[pair[1]].stub.address);
+            next.file == first.file
+                && next.offset <= before.end() + GAP_BYTES_MAX
+                && next.end() <= first.offset + RUN_BYTES_MAX
+        };
+        let (run, rest) = order.split_at(1 + order.windows(2).take_while(continues).count());
+        runs.push(run);
+        order = rest;
+    }
+    runs
+}

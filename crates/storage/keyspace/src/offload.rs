@@ -1,0 +1,43 @@
+//! Exchanges values and their stubs.
+//!
+//! This is not a modification. Watchers and observers are not notified, and nothing is saved for snapshot scans or the
+//! undo log, because the entry retains its epoch and its logical value.
+
+use crate::Entry;
+use crate::cold::ColdValue;
+use crate::shard::Shard;
+use structures::{KeyHash, ValueRef};
+use tier::ReadError;
+
+impl Shard {
+    /// Replaces the entry that has the key of `new` with `new`, another form of the same value. Preserves the expiry,
+    /// the access clock and the epoch. Returns the old form, or `None` if the key does not exist.
+    pub fn exchange(&mut self, db: u32, hash: u64, mut new: Entry) -> Option<Entry> {
+        let database = self.dbs.get_mut(db)?;
+        let old = database.table.find(hash, new.key())?;
+        new.set_expire_at(old.expire_at());
+        new.set_access(old.access());
+        new.set_epoch(old.epoch());
+        database.stubs.add(&new);
+        if let ValueRef::Boxed(object) = new.value() {
+            database.opaque.add(object);
+        }
+        let old = database.table.insert(hash, new, &KeyHash);
+        database.stubs.remove(old.as_ref());
+        database.opaque.remove(old.as_ref());
+        old
+    }
+
+    /// Moves the value of `key` into memory if it is on disk. Blocks for the read while the shard is locked.
+    ///
+    /// # Errors
+    /// Same as [`ColdValue::read`]. The stub remains.
+    pub fn load(&mut self, db: u32, hash: u64, key: &[u8]) -> Result<(), ReadError> {
+        if let Some(cold) = self.find(db, hash, key).and_then(ColdValue::of) {
+            let entry = cold.read()?;
+            cold.decoder().inspect(|decoder| decoder.loaded(db, cold.stub(), &entry));
+            self.exchange(db, hash, entry);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+//! Stubs: entries whose value is on disk.
+//!
+//! A stub is an ordinary entry with the tag [`Kind::TIERED_TAG`] and 16 bytes in place of its value:
+//!
+//! ```text
+//!  0           14         15           16
+//!  | address   | type tag | size class |
+//! ```
+//!
+//! Invariant: a database retains the address of each of its stubs, which keeps the file open. A stub outside a database
+//! is valid only while its shard stays locked, or as a [`crate::ColdValue`].
+
+use crate::Entry;
+use structures::{NewValue, ValueRef};
+use tier::Address;
+use values::Kind;
+
+/// The description of a value that is on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stub {
+    /// The location of the value.
+    pub address: Address,
+    /// The type of the value.
+    pub kind: Kind,
+    /// The number of bits in the length of a string, or in the number of elements of a collection.
+    pub size_class: u8,
+}
+
+impl Stub {
+    /// Returns whether `entry` is a stub.
+    #[inline]
+    pub fn is(entry: &Entry) -> bool {
+        entry.tag() == Kind::TIERED_TAG
+    }
+
+    /// Returns the contents of `entry` if it is a stub.
+    #[inline]
+    pub fn of(entry: &Entry) -> Option<Stub> {
+        if Stub::is(entry) { Stub::parse(entry) } else { None }
+    }
+
+    #[cold]
+    fn parse(entry: &Entry) -> Option<Stub> {
+        let ValueRef::Bytes(bytes) = entry.value() else { return None };
+        let (address, &[tag, size_class]) = bytes.split_first_chunk()? else { return None };
+        Some(Stub { address: Address::from_bytes(*address), kind: Kind::of_tag(tag).0, size_class })
+    }
+
+    /// Returns an entry that holds the stub.
+    pub fn entry(self, key: &[u8]) -> Entry {
+        let mut bytes = [0; Address::BYTES + 2];
+        bytes[..Address::BYTES].copy_from_slice(&self.address.to_bytes());
+        bytes[Address::BYTES..].copy_from_slice(&[self.kind.tag(0), self.size_class]);
+        let mut entry = Entry::new(key, NewValue::Bytes(&bytes), None);
+        entry.set_tag(Kind::TIERED_TAG);
+        entry
+    }
+}
+
+/// The numbers of stubs in a database.
+#[derive(Debug, Default)]
+pub(crate) struct StubCounts {
+    pub(crate) all: usize,
+    pub(crate) arrays: u64,
+}
+
+impl StubCounts {
+    /// Counts `entry`, which enters the database, if it is a stub.
+    #[inline]
+    pub(crate) fn add(&mut self, entry: &Entry) {
+        if Stub::is(entry) {
+            self.increment(entry);
+        }
+    }
+
+    /// Stops counting `entry`, which has left the database. One comparison if there are no stubs.
+    #[inline]
+    pub(crate) fn remove(&mut self, entry: Option<&Entry>) {
+        if self.all > 0 {
+            self.decrement(entry);
+        }
+    }
+
+    #[cold]
+    fn increment(&mut self, entry: &Entry) {
+        if let Some(stub) = Stub::of(entry) {
+            stub.address.retain();
+            self.all += 1;
+            self.arrays += u64::from(stub.kind == Kind::Array);
+        }
+    }
+
+    #[cold]
+    fn decrement(&mut self, entry: Option<&Entry>) {
+        if let Some(stub) = entry.and_then(Stub::of) {
+            stub.address.release();
+            self.all -= 1;
+            self.arrays -= u64::from(stub.kind == Kind::Array);
+        }
+    }
+}

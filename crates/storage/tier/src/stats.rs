@@ -1,0 +1,26 @@
+//! The counters of a store.
+
+use std::sync::atomic::AtomicU64;
+
+/// The counters of a store.
+#[derive(Debug, Default)]
+pub struct Stats {
+    /// The number of retained records.
+    pub live_records: AtomicU64,
+    /// The size of the retained records.
+    pub live_bytes: AtomicU64,
+    /// The number of open files.
+    pub files: AtomicU64,
+    /// The size of the open files, including their buffers.
+    pub file_bytes: AtomicU64,
+    /// The number of reads from the disk.
+    pub reads: AtomicU64,
+    /// The total duration of those reads.
+    pub read_us: AtomicU64,
+    /// The bytes written to the disk.
+    pub written_bytes: AtomicU64,
+    /// The bytes of the records that compaction has copied.
+    pub compacted_bytes: AtomicU64,
+    /// The number of failed attempts to create or write a file.
+    pub write_errors: AtomicU64,
+}
