@@ -30,6 +30,9 @@ pub enum Refusal {
         /// The number of shards of the source.
         remote: usize,
     },
+    /// A cluster is still being created, or has lost a shard.
+    #[error("one of the clusters has unassigned slots")]
+    UnassignedSlots,
     /// The source is the node itself.
     #[error("it belongs to this region")]
     SameRegion,

@@ -5,17 +5,22 @@
 //! change no overlap between the other shards.
 
 use crate::decision::Refusal;
-use cluster::ShardView;
+use cluster::{SLOT_COUNT, ShardView};
 use std::cmp::Reverse;
 
 /// Returns the shard of `remote` that the own shard of `local` replicates from. Costs O(shards^2).
 ///
 /// # Errors
-/// Returns an error if the numbers of shards differ.
+/// Returns an error if the numbers of shards differ, or a cluster is incomplete.
 pub fn counterpart<'a>(
     local: &[ShardView],
     remote: &'a [ShardView],
 ) -> Result<&'a ShardView, Refusal> {
+    // Nodes that have not met yet would all choose the same source.
+    let count = |shards: &[ShardView]| shards.iter().map(|shard| shard.slots.len()).sum::<usize>();
+    if count(local) != SLOT_COUNT || count(remote) != SLOT_COUNT {
+        return Err(Refusal::UnassignedSlots);
+    }
     let unequal = Refusal::ShardCount { local: local.len(), remote: remote.len() };
     if local.len() != remote.len() {
         return Err(unequal);

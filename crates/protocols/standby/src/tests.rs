@@ -3,7 +3,7 @@
 use super::*;
 use base::random::Random;
 use base::{HostPort, Millis, Offset, RunId};
-use cluster::{ShardView, SlotSet};
+use cluster::{SLOTS, ShardView, SlotSet};
 use psync::{History, Identity};
 
 fn id(digit: u8) -> RunId {
@@ -154,7 +154,8 @@ fn shards_pair_uniquely_in_any_order_of_claims() {
         let mut random = Random::from_seed(seed);
         let mut layout = || {
             let owners: Vec<usize> = (0..6).map(|_| below(&mut random, 4)).collect();
-            let slots = |index| (0..6).filter(|&slot| owners[usize::from(slot)] == index).collect();
+            let slots =
+                |index| (0..SLOTS).filter(|&slot| owners[usize::from(slot % 6)] == index).collect();
             let shards = (0..4).zip(b'1'..);
             shards
                 .map(|(index, name)| ShardView { slots: slots(index), ..shard(name, []) })
@@ -179,8 +180,10 @@ fn shards_pair_uniquely_in_any_order_of_claims() {
             }
         }
     }
-    let unequal = counterpart(&[shard(b'1', 0..9)], &[]).unwrap_err();
-    assert_eq!(unequal, Refusal::ShardCount { local: 1, remote: 0 });
+    let halves = [shard(b'1', 0..9), shard(b'2', 9..SLOTS)];
+    let unequal = counterpart(&[shard(b'1', 0..SLOTS)], &halves).unwrap_err();
+    assert_eq!(unequal, Refusal::ShardCount { local: 1, remote: 2 });
+    assert_eq!(counterpart(&halves[..1], &halves[1..]), Err(Refusal::UnassignedSlots));
 }
 
 /// One shard in both regions. Each record has one byte, so offsets index the stream.

@@ -61,14 +61,23 @@ impl Follower {
                 // A load balancer may route the next connection to the primary.
                 self.calls.close(&address);
             }
+            let is_source = self.source.as_ref().is_some_and(|(source, _)| *source == address);
+            if let Some(cause) = reply.as_ref().err().filter(|_| is_source) {
+                // Another address of the source may still be selected, because of an earlier reply.
+                self.fail(Some(format!("{address}: {cause}")));
+            }
             self.discovery.replies.insert(address.clone(), reply);
             match self.discovery.select(&local) {
                 Ok((selected, report)) if *selected == address => {
+                    let is_drained = report.state.is_passive
+                        && report.is_prefix_of(&local)
+                        && report.slots == local.slots;
                     let report = report.clone();
                     if let Err(cause) = self.follow(&address, at, &local, report) {
                         self.link(None);
                         self.fail(Some(format!("{address}: {cause}")));
                     }
+                    self.node.role().standby.status().is_drained = is_drained;
                 }
                 // The selected server is queried again, because its report may be outdated.
                 Ok((selected, _)) => {
@@ -143,8 +152,6 @@ impl Follower {
         if history.replid == report.history.replid {
             status.claims.handle_sample(report.offset, &report.slots, &local.slots);
         }
-        status.is_drained =
-            report.state.is_passive && report.is_prefix_of(local) && report.slots == local.slots;
         status.error = None;
         drop(status);
         self.link(Some(address));

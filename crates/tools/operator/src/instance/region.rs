@@ -10,7 +10,7 @@ use super::files::{self, MountedFiles};
 use crate::facts::RegionLink;
 use base::{Millis, clock};
 use client::Client;
-use standby::{LinkReport, Report, parse_addresses};
+use standby::{LinkReport, Refusal, Report, parse_addresses};
 use std::fs;
 use std::thread;
 use std::time::Duration;
@@ -110,7 +110,10 @@ fn reconcile(agent: &Agent, link: Option<&RegionLink>, server: &mut Client) -> R
 
 fn next(link: Option<&RegionLink>, report: &Report) -> Step {
     let (state, LinkReport { is_drained, lag, error, .. }) = (&report.state, &report.link);
-    let is_lost = error.is_some() && lag.is_none_or(|lag| lag >= LOST_AFTER);
+    // A passive source is reachable, so this shard can still get what it is missing.
+    let has_failed =
+        error.as_ref().is_some_and(|error| !error.ends_with(&Refusal::Passive.to_string()));
+    let is_lost = has_failed && lag.is_none_or(|lag| lag >= LOST_AFTER);
     match link {
         _ if !report.is_primary => Step::Nothing,
         Some(link) => {
@@ -150,6 +153,7 @@ mod tests {
         );
         let link =
             |discards| Some(RegionLink { standby_of: "a:1".into(), discards, password: None });
+        let passive = format!("error:{}", Refusal::Passive).replace(' ', "~");
         for (link, fields, expected) in [
             (link(false), "", Step::Nothing),
             (link(false), "passive:0", Step::Demote),
@@ -163,11 +167,15 @@ mod tests {
             (None, "lag_ms:60000", Step::AwaitSource),
             (None, "lag_ms:60000 error:x", Step::Promote),
             (None, "error:x", Step::Promote),
+            (None, &passive, Step::AwaitSource),
             (None, "drained:1", Step::Promote),
             (None, "peers: error:x", Step::Nothing),
         ] {
-            let report =
-                Report::parse(&format!("{}\n{defaults}", fields.replace(' ', "\n"))).unwrap();
+            let report = Report::parse(&format!(
+                "{}\n{defaults}",
+                fields.replace(' ', "\n").replace('~', " ")
+            ))
+            .unwrap();
             assert_eq!(next(link.as_ref(), &report), expected, "{link:?} {fields}");
         }
     }
