@@ -34,7 +34,8 @@ pub const TLS_DIR: &str = "/etc/redoubt/tls";
 /// The data directory.
 pub const DATA_DIR: &str = "/data";
 /// The directory of tiered storage. It is within [`DATA_DIR`], so a pod that does not have its volume yet can restart.
-pub const FLASH_DIR: &str = "/data/flash";
+/// The prefix of its name marks it as not containing data.
+pub const FLASH_DIR: &str = "/data/redoubt.flash";
 /// The HTTP port of the agent.
 pub const AGENT_PORT: u16 = 8181;
 /// The port of a pod's sentinel.

@@ -55,11 +55,10 @@ impl BlockFile for DirectFile {
 
 /// A [`BlockFile`] on top of a file that has a single position, and so serves one call at a time.
 #[derive(Debug)]
-pub struct SeekingFile(Mutex<Box<dyn Scratch>>);
+pub(super) struct SeekingFile(Mutex<Box<dyn Scratch>>);
 
 impl SeekingFile {
-    /// Wraps `file`.
-    pub fn new(file: Box<dyn Scratch>) -> SeekingFile {
+    pub(super) fn new(file: Box<dyn Scratch>) -> SeekingFile {
         SeekingFile(Mutex::new(Rank::BlockFile, file))
     }
 }

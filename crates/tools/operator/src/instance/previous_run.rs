@@ -125,6 +125,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_directory_of_tiered_storage_is_not_data() {
+        let data = tempfile::tempdir().unwrap();
+        let name = Path::new(crate::facts::FLASH_DIR).file_name().unwrap();
+        fs::create_dir(data.path().join(name)).unwrap();
+        assert!(is_empty(data.path()));
+    }
+
+    #[test]
     fn files_of_format_version_2_get_the_current_host_names() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::new(root.path());

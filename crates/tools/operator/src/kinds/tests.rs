@@ -460,7 +460,7 @@ fn backup_fields_are_accepted_under_their_deprecated_names() {
 #[test]
 fn flash_fields_enable_tiered_storage() {
     let group = own("{flash: {size: 100Gi}, resources: {limits: {memory: 4Gi}}}").unwrap();
-    assert_eq!(setting(&group, "storage-provider"), Some("flash /data/flash 102400mb"));
+    assert_eq!(setting(&group, "storage-provider"), Some("flash /data/redoubt.flash 102400mb"));
     assert!(own("{flash: {size: 100Gi}}").unwrap_err().to_string().contains("maxmemory"));
     assert!(own("{flash: {size: big}, settings: {maxmemory: 1gb}}").is_err());
 
@@ -473,7 +473,7 @@ fn flash_fields_enable_tiered_storage() {
     let group = samples::read_with_related(&database, &[&cluster]).unwrap();
     // Six servers share 3 GiB of memory and 10 GiB of data.
     assert_eq!(setting(&group, "maxmemory"), Some("536870912"));
-    assert_eq!(setting(&group, "storage-provider"), Some("flash /data/flash 5120mb"));
+    assert_eq!(setting(&group, "storage-provider"), Some("flash /data/redoubt.flash 5120mb"));
     assert_eq!(group.flash.unwrap().spec.unwrap().storage_class_name.as_deref(), Some("nvme"));
     let plain = samples::read_with_related(DATABASE, &[&cluster]).unwrap();
     assert_eq!((plain.flash, plain.unserved), (None, group.unserved));
