@@ -10,6 +10,8 @@ use std::process::Command;
 const FAILOVERS_PER_PROCESS: u64 = 5_000;
 /// The number of clusters that one process of the simulator runs.
 const CLUSTERS_PER_PROCESS: u64 = 250;
+/// The number of active-active deployments that one process of the simulator runs.
+const REGIONS_PER_PROCESS: u64 = 2_500;
 
 /// Runs the task.
 ///
@@ -18,12 +20,14 @@ const CLUSTERS_PER_PROCESS: u64 = 250;
 pub fn task(mut arguments: Arguments) -> Outcome {
     let failovers = arguments.number("--failovers", FAILOVERS_PER_PROCESS)?;
     let clusters = arguments.number("--clusters", 2 * CLUSTERS_PER_PROCESS)?;
+    let regions = arguments.number("--regions", 2 * REGIONS_PER_PROCESS)?;
     let first_seed: u64 = arguments.number("--seed", 1)?;
     arguments.finish()?;
     run::loudly("cargo", &build::RELEASE)?;
     let mut runs = Vec::new();
     for (option, count, size) in [
         ("--clusters", clusters, CLUSTERS_PER_PROCESS),
+        ("--regions", regions, REGIONS_PER_PROCESS),
         ("--failovers", failovers, FAILOVERS_PER_PROCESS),
     ] {
         if count > 0 {

@@ -28,6 +28,16 @@ pub(crate) const INLINE_TYPE: InlineType = InlineType {
     id: BINARY,
     bytes: |value| value.get::<Document>()?.packed(),
     boxed: |bytes| ExtensionRef::new(Document::from_packed(bytes.to_vec())),
+    members: |value| {
+        let root = value.get::<Document>()?.root();
+        let members = root.object().filter(|_| !root.has_typed_array())?.items();
+        Some(
+            members
+                .map(|(name, value)| (crate::Value::String(name).to_json(), value.to_json()))
+                .collect(),
+        )
+    },
+    parse: |text| Document::parse(text, None).ok().map(ExtensionRef::new),
 };
 
 const INVALID: DecodeError = DecodeError("an invalid JSON document");

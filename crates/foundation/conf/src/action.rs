@@ -16,6 +16,8 @@ pub enum Action {
     Backlog,
     /// Sets or removes the password of the default user.
     DefaultPassword,
+    /// Checks the other regions against the remaining settings of active-active replication.
+    RegionPeers,
     /// Recomputes the admission checks and retries the commands that are waiting on one.
     Gates,
 }

@@ -128,6 +128,15 @@ pub enum ValueError {
     /// An invalid number in an output buffer limit.
     #[error("Error in hard, soft or soft_seconds setting in buffer limit configuration.")]
     LimitValue,
+    /// An invalid name of a region.
+    #[error("a region name consists of at most 64 letters, digits, '-', '_' and '.'")]
+    RegionName,
+    /// An invalid entry in `region-peers`.
+    #[error("each region must have the form name=host:port[,host:port...]")]
+    RegionPeer,
+    /// Too many regions, or one twice.
+    #[error("at most 4 other regions can be listed, each only once")]
+    RegionCount,
     /// Too many addresses to listen on.
     #[error("Too many bind addresses specified.")]
     BindCount,

@@ -27,6 +27,8 @@ mod network;
 #[macro_use]
 mod persistence;
 #[macro_use]
+mod regions;
+#[macro_use]
 mod replication;
 #[macro_use]
 mod scripting;
@@ -125,7 +127,7 @@ collect! { [
     network_settings clients_settings security_settings threads_settings lifecycle_settings
     logging_settings memory_settings tier_settings persistence_settings replication_settings latency_settings
     tls_settings cluster_settings scripting_settings encoding_settings debug_settings
-    valkey_settings redis8_settings foreign_settings
+    regions_settings valkey_settings redis8_settings foreign_settings
 ] }
 
 impl Default for Settings {

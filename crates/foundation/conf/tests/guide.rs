@@ -116,10 +116,11 @@ fn the_memory_optimisation_sample_loads() {
 
 #[test]
 fn the_keydb_sample_loads() {
-    let loaded = check("keydb.conf", &["active-replica"]);
+    let loaded = check("keydb.conf", &[]);
     assert_eq!(loaded.settings.io_threads.get(), 4);
     assert!(loaded.is_set("io-threads"));
-    assert!(loaded.settings.replicaof.get().is_some());
+    assert!(loaded.settings.replicaof_names_a_region());
+    assert_eq!(loaded.primaries(), [base::HostPort::new("peer-host", 6379)]);
 }
 
 #[test]

@@ -40,6 +40,7 @@ mod process;
 mod programs;
 mod pubsub;
 mod recovery;
+mod regions;
 mod requests;
 mod scripts;
 mod search;

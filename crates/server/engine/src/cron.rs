@@ -31,7 +31,7 @@ pub fn tick(node: &Arc<Node>) {
     node.telemetry().stats.peak_memory.fetch_max(used.unsigned_abs(), Ordering::Relaxed);
     defrag::pass::tick(node);
     let limit = node.settings().maxmemory.get();
-    if limit > 0 && used > limit && node.expires() {
+    if limit > 0 && used > limit && node.removes_keys() {
         node.memory().usage.evicting.store(true, Ordering::Relaxed);
     }
 }

@@ -76,8 +76,10 @@ impl Data {
         self.changes.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Returns the number of keys in all databases. The caller must not hold a shard lock.
+    /// Returns the number of keys in all but the internal databases. The caller must not hold a shard lock.
     pub fn key_count(&self) -> usize {
-        self.keyspace.census().dbs().map(|(_, counts)| counts.keys).sum()
+        let census = self.keyspace.census();
+        let dbs = census.dbs().filter(|(db, _)| crate::region::owner_of(*db) == *db);
+        dbs.map(|(_, counts)| counts.keys).sum()
     }
 }

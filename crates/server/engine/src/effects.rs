@@ -7,6 +7,7 @@
 //! deterministic command instead.
 
 mod message;
+mod patches;
 mod propagation;
 
 pub use self::message::Message;
@@ -16,6 +17,7 @@ use crate::connections::blocking::DbKey;
 use crate::connections::tracking::Invalidation;
 pub use crate::event::Event;
 use crate::node::{Node, PanicGuard};
+use crate::region::RegionEffects;
 use crate::telemetry::access_flags;
 use base::Offset;
 use cluster::wire::Publication;
@@ -108,6 +110,8 @@ pub struct Effects {
     cached: Vec<Invalidation>,
     /// An invalidation of all keys is pending.
     all_cached: bool,
+    /// The writes to record for other regions.
+    pub(crate) region: Option<Box<RegionEffects>>,
 }
 
 impl Effects {
@@ -316,6 +320,9 @@ impl Effects {
         let mut words: Vec<&[u8]> = vec![verb, key];
         words.extend(fields.iter().map(Vec::as_slice));
         self.push(db, &words);
+        if node.is_active_active() {
+            self.removed_members((db, key, kind), fields.iter().map(Vec::as_slice), true);
+        }
         self.mark_ready_after_removal(node, db, key);
         if node.telemetry().access_flags.enabled() & access_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
@@ -339,6 +346,10 @@ impl Effects {
     /// Records a deletion by the server itself. It is logged as `words`, whose last element is the key.
     pub(crate) fn delete(&mut self, node: &Node, db: u32, words: &[&[u8]; 2], event: Event) {
         self.push(db, words);
+        // The keys of a lost slot live on in another node of this region.
+        if node.is_active_active() && event != Event::Delete {
+            self.removed_elements(db, words[1], vec![region::Tag::Deletions.name()]);
+        }
         self.mark_ready_after_removal(node, db, words[1]);
         if node.telemetry().access_flags.enabled() & access_flags::CHANGES != 0 {
             self.changed_cached(node, words[1].into(), 0);

@@ -78,6 +78,9 @@ pub const REDIRECT: u32 = 1 << 18;
 /// This primary is in import mode, so keys neither expire nor get evicted. Does not affect replies.
 pub const IMPORT_MODE: u32 = 1 << 19;
 
+/// This primary replicates with other regions, so its writes are recorded. Does not affect replies.
+pub const REGIONS: u32 = 1 << 24;
+
 /// The checks that apply to every write command.
 pub(crate) const WRITES: u32 = FEW_REPLICAS | READ_ONLY | FAILED | DISK | FILE;
 

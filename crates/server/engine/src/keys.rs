@@ -226,6 +226,14 @@ impl<'a> Keys<'a> {
         self.expires = self.node.originates() && !self.node.is_loading();
     }
 
+    /// Records the keys that the command changes, and returns the locked shards.
+    #[cold]
+    pub(crate) fn recording_changes(&mut self) -> &mut dyn LockedShards {
+        self.access_flags |= access_flags::CHANGES;
+        self.left.noted();
+        self.locks
+    }
+
     /// Returns whether expired keys are removed on lookup.
     #[inline]
     pub fn expires(&self) -> bool {

@@ -27,6 +27,7 @@ pub mod outcome;
 pub mod persistence;
 pub mod pipeline;
 pub mod process;
+pub mod region;
 pub mod reply_size;
 pub mod role;
 pub mod scripts;

@@ -372,6 +372,7 @@ impl Node {
         let is_mute = replica || self.is_staging;
         set(gates::MUTE, is_mute);
         set(gates::IMPORT_MODE, settings.import_mode.get() && !is_mute);
+        set(gates::REGIONS, self.services.region().is_some() && !is_mute);
         set(gates::SLOTS, self.data.slots.is_on());
         set(
             gates::LIMITED,
@@ -460,7 +461,7 @@ impl Node {
 
     /// Publishes a keyspace event according to `notify-keyspace-events`.
     pub(crate) fn notify_keyspace(&self, db: u32, event: Event, key: &[u8]) {
-        if self.is_stage(db) {
+        if self.is_hidden(db) {
             return;
         }
         let classes = self.settings.notify_keyspace_events.get();

@@ -20,6 +20,7 @@ mod internal;
 mod migrate;
 mod open_slots;
 mod refusal;
+mod region_keys;
 mod run;
 mod script;
 mod script_thread;

@@ -3,10 +3,12 @@
 
 mod cluster;
 mod process;
+mod region;
 mod replication;
 mod standby;
 
 pub use self::cluster::ClusterService;
+pub use self::region::{PeerStatus, RegionRequest, RegionService, RegionStatus};
 pub use self::standby::StandbyService;
 pub use process::{
     DataFiles, DataLock, DirectoryInUse, ProcessService, SettingRefused, ShutdownRequest,
@@ -24,6 +26,7 @@ pub struct Services {
     cluster: OnceLock<Arc<dyn ClusterService>>,
     process: OnceLock<Box<dyn ProcessService>>,
     standby: OnceLock<Box<dyn StandbyService>>,
+    region: OnceLock<Arc<dyn RegionService>>,
 }
 
 impl fmt::Debug for Services {
@@ -57,6 +60,16 @@ impl Services {
     /// Sets the driver of active-passive replication.
     pub fn set_standby(&self, service: Box<dyn StandbyService>) {
         let _first_wins = self.standby.set(service);
+    }
+
+    /// Returns the driver of active-active replication, if that is enabled.
+    pub fn region(&self) -> Option<&dyn RegionService> {
+        self.region.get().map(Arc::as_ref)
+    }
+
+    /// Sets the driver of active-active replication.
+    pub fn set_region(&self, service: Arc<dyn RegionService>) {
+        let _first_wins = self.region.set(service);
     }
 
     /// Sets the replication driver.

@@ -72,6 +72,8 @@ pub(crate) struct PreparedConfig {
 
 /// The parts of a configuration other than its settings.
 pub(crate) struct ConfigExtras {
+    /// The addresses of all `replicaof` lines.
+    pub(crate) primaries: Vec<base::HostPort>,
     pub(crate) path: Option<PathBuf>,
     pub(crate) sentinel_mode: bool,
     pub(crate) sentinel: sentinel::Config,
@@ -153,6 +155,7 @@ fn prepare(
     let ParsedConfig { loaded, sentinel, users, registry, stdin } = configured;
     let path = loaded.path.clone();
     let has_io_threads = loaded.is_set("io-threads");
+    let primaries = loaded.primaries();
     let settings = Arc::new(loaded.settings);
     let supervisor = Supervisor::find(settings.supervised.get(), |name| std::env::var_os(name));
     if settings.daemonize.get() && !supervisor.is_there() && !daemon::is_daemon() {
@@ -179,6 +182,7 @@ fn prepare(
     let title = Title { name: name.to_owned(), config: path.clone(), mode };
     title.show(&settings);
     let rest = ConfigExtras {
+        primaries,
         path,
         sentinel_mode: loaded.sentinel_mode,
         sentinel,

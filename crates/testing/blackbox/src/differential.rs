@@ -5,6 +5,7 @@
 //! that differs is shrunk to the few commands that cause the difference.
 
 mod generator;
+mod regions;
 mod shapes;
 mod shrink;
 mod state;
@@ -19,6 +20,7 @@ use harness::setup::peers::Peer;
 use harness::wait;
 use harness::wire::{Wire, shown};
 use harness::workspace;
+pub(crate) use regions::regions;
 use resp::Value;
 
 /// The number of commands in a round.

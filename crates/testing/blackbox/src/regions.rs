@@ -1,5 +1,6 @@
 //! `cargo xtask regions`: replication between regions, over links with 40 ms of latency in each direction.
 
+mod active;
 mod passive;
 
 use harness::arguments::Arguments;
@@ -19,5 +20,6 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let program = Program::chosen(path.as_deref(), "redoubt")?;
     let mut verdicts = Verdicts::default();
     passive::execute(&program, rounds, &only, &mut verdicts);
+    active::execute(&program, rounds as u64, &only, &mut verdicts);
     verdicts.finish()
 }

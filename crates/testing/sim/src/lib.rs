@@ -22,6 +22,7 @@ mod node;
 mod persistence;
 mod queue;
 mod redis_sentinel;
+pub mod regions;
 mod replication;
 mod rounds;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 #![allow(clippy::print_stdout, reason = "the results are printed to stdout")]
 
 use sim::campaign::Campaign;
-use sim::{Mutation, Outcome, Trace, cluster, simulate};
+use sim::{Mutation, Outcome, Trace, cluster, regions, simulate};
 use std::io::{self, BufWriter};
 use std::process::ExitCode;
 
@@ -15,10 +15,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const PROGRESS_RUNS: u64 = 250;
 
 const OPTIONS: &str = "\
-sim [--failovers N | --clusters N] [--seed S] [--runs-from S] [--mutation NAME|all] [--trace]
+sim [--failovers N | --clusters N | --regions N] [--seed S] [--runs-from S] [--mutation NAME|all] [--trace]
 
   --failovers N      Simulate replication groups until N failovers have completed [default: 2000]
   --clusters N       Simulate N clusters instead
+  --regions N        Simulate N active-active deployments instead
   --seed S           Run only this seed and print the result
   --runs-from S      First seed of a campaign [default: 1]
   --mutation NAME    Break a protocol rule and expect a violation; `all` tries each in turn
@@ -36,6 +37,9 @@ struct Options {
     /// The number of clusters to simulate, in cluster mode.
     clusters: Option<u64>,
     cluster_mutations: Vec<cluster::Mutation>,
+    /// The number of active-active deployments to simulate.
+    regions: Option<u64>,
+    region_mutations: Vec<regions::Mutation>,
     trace: bool,
 }
 
@@ -61,6 +65,7 @@ fn main() -> ExitCode {
     };
     let passed = match options.seed {
         _ if options.clusters.is_some() => run_clusters(&options),
+        _ if options.regions.is_some() => run_regions(&options),
         Some(seed) => run_one(seed, &options),
         None if options.mutations.is_empty() => run_many(&options),
         None => options.mutations.iter().filter(|&&rule| !is_detected(rule, &options)).count() == 0,
@@ -72,7 +77,11 @@ fn main() -> ExitCode {
 fn help() -> String {
     let groups = Mutation::ALL.map(Mutation::name).join("\n  ");
     let clusters = cluster::Mutation::ALL.map(cluster::Mutation::name).join("\n  ");
-    format!("{OPTIONS}\n\nMutations:\n  {groups}\n\nMutations with --clusters:\n  {clusters}")
+    let regions = regions::Mutation::ALL.map(regions::Mutation::name).join("\n  ");
+    format!(
+        "{OPTIONS}\n\nMutations:\n  {groups}\n\nMutations with --clusters:\n  {clusters}\n\n\
+         Mutations with --regions:\n  {regions}"
+    )
 }
 
 fn parse(arguments: &[String]) -> Result<Options, String> {
@@ -94,7 +103,12 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
             "--seed" => options.seed = Some(number()?),
             "--runs-from" => options.first = number()?,
             "--clusters" => options.clusters = Some(number()?),
+            "--regions" => options.regions = Some(number()?),
+            "--mutation" if let Some(rule) = regions::Mutation::parse(value) => {
+                options.region_mutations.push(rule);
+            }
             "--mutation" if value == "all" => {
+                options.region_mutations = regions::Mutation::ALL.to_vec();
                 options.mutations = Mutation::ALL.to_vec();
                 options.cluster_mutations = cluster::Mutation::ALL.to_vec();
             }
@@ -159,6 +173,40 @@ fn run_clusters(options: &Options) -> bool {
     times.sort_unstable();
     let longest = times.last().copied().unwrap_or(0);
     println!("{count} clusters, {elections} elections, at most {longest} ms to converge");
+    true
+}
+
+/// Simulates active-active deployments, until each mutation is detected if there are any.
+fn run_regions(options: &Options) -> bool {
+    let count = options.regions.unwrap_or(0);
+    let seeds = options.seed.map_or(options.first..options.first + count, |seed| seed..seed + 1);
+    let mut passed = true;
+    for &rule in &options.region_mutations {
+        let violation = |seed| Some((seed, regions::simulate(seed, Some(rule)).violation?));
+        let found = seeds.clone().find_map(violation);
+        passed &= found.is_some();
+        match found {
+            Some((seed, what)) => println!("{}: caught in seed {seed}: {what}", rule.name()),
+            None => println!("{}: NOT caught in {count} runs", rule.name()),
+        }
+    }
+    if !options.region_mutations.is_empty() {
+        return passed;
+    }
+    let (mut crashes, mut full_syncs, mut conflicts) = (0, 0, 0);
+    for seed in seeds {
+        let outcome = regions::simulate(seed, None);
+        crashes += outcome.crashes;
+        full_syncs += outcome.full_syncs;
+        conflicts += outcome.conflicts;
+        if let Some(what) = outcome.violation {
+            println!("violation in seed {seed}: {what}");
+            return false;
+        }
+    }
+    println!(
+        "{count} deployments, {crashes} crashes, {full_syncs} full syncs, {conflicts} conflicts"
+    );
     true
 }
 

@@ -338,10 +338,10 @@ fn unimplemented_settings_warn_once_unless_disabled() {
     let warnings = |lines: &str| -> Vec<&'static str> {
         load(lines).unwrap().warnings.iter().map(Warning::directive).collect()
     };
-    let twice = "active-replica yes\nactive-replica yes\nslaveof a 1";
-    assert_eq!(warnings(twice), ["active-replica"]);
-    assert_eq!(warnings("appendonly yes\nactive-replica no\ntls-port 0"), [""; 0]);
-    assert_eq!(warnings("tls-dh-params-file x\nactive-replica yes").len(), 2);
+    let twice = "server-thread-affinity yes\nserver-thread-affinity yes\nslaveof a 1";
+    assert_eq!(warnings(twice), ["server-thread-affinity"]);
+    assert_eq!(warnings("appendonly yes\nserver-thread-affinity no\ntls-port 0"), [""; 0]);
+    assert_eq!(warnings("tls-dh-params-file x\nserver-thread-affinity yes").len(), 2);
     assert_eq!(warnings("lua-replicate-commands yes"), ["lua-replicate-commands"]);
 }
 

@@ -4,15 +4,6 @@
 
 macro_rules! foreign_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "KeyDB" {
-        /// Allows a replica to accept writes (active-active replication).
-        active_replica: Flag =
-            Row::flag("active-replica", false).hidden().not_built(Part::ActiveActive);
-        /// Allows a replica to replicate from several primaries.
-        multi_master: Flag =
-            Row::flag("multi-master", false).hidden().not_built(Part::ActiveActive);
-        /// Stops a node from forwarding writes that it received from another primary.
-        multi_master_no_forward: Flag =
-            Row::flag("multi-master-no-forward", false).hidden().not_built(Part::ActiveActive);
         /// S3 object in which snapshots are stored.
         db_s3_object: Text =
             Row::text("db-s3-object", "").hidden().not_built(Part::ObjectSnapshots);

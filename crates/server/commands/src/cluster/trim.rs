@@ -118,7 +118,7 @@ fn delete_keys(cx: &mut Context<'_>, slots: &BTreeSet<u16>) {
         let mut keys: Vec<(u32, Box<[u8]>)> = Vec::new();
         let Some(shard) = cx.keys.shard_at(index) else { continue };
         for (db, entries) in shard.dbs() {
-            if node.data().slots.is_on() && node.is_stage(db) {
+            if node.is_hidden(db) {
                 continue;
             }
             let found = entries.iter().filter(|entry| slots.contains(&Slot::of(entry.key()).0));

@@ -69,9 +69,9 @@ fn flushdb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let in_background = is_async(cx, args)?;
     cx.node.persistence().saves.abort();
-    // Staged keys of a slot import are left for the source node to delete.
+    // Staged keys of a slot import are left for the source node to delete, and other regions still need the records.
     let node = cx.node;
-    empty(cx, None, in_background, |shard, freed| clear(shard, freed, |db| !node.is_stage(db)));
+    empty(cx, None, in_background, |shard, freed| clear(shard, freed, |db| !node.is_hidden(db)));
     cx.reply.ok();
     if !cx.node.settings().save.get().is_empty() {
         save(cx);

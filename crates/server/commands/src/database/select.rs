@@ -63,12 +63,16 @@ pub(super) fn existing(cx: &Context<'_>, number: i64) -> Result<u32, CommandErro
     // In a cluster with a single database, commands reject other indexes with their own error messages.
     let is_bound = !cx.session.is_replaying && cx.node.has_cluster_databases();
     let count = if is_bound { cx.node.databases() } else { cx.node.stored_databases() };
-    u32::try_from(number).ok().filter(|db| *db < count).ok_or(CommandError::DbOutOfRange)
+    let owner = |db: u32| if cx.session.is_replaying { cx.node.owning_database(db) } else { db };
+    u32::try_from(number).ok().filter(|db| owner(*db) < count).ok_or(CommandError::DbOutOfRange)
 }
 
 fn select(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let word = args.bytes()?;
-    if values::string::parse_i64(word).is_some_and(|number| number != 0) {
+    let number = values::string::parse_i64(word);
+    let is_internal = |number| u32::try_from(number).is_ok_and(|db| cx.node.is_internal(db));
+    if number.is_some_and(|number| number != 0 && !(cx.session.is_replaying && is_internal(number)))
+    {
         refuse_with_one_database(cx, "SELECT")?;
     }
     let mut db = db_index(cx, word)?;

@@ -30,6 +30,7 @@ fn number(word: &[u8], which: &str) -> Result<i64, CommandError> {
 
 fn swapdb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     refuse_in_cluster(cx, "SWAPDB")?;
+    crate::replication::region::refuse(cx, "SWAPDB")?;
     let (one, other) = (number(args.bytes()?, "first")?, number(args.bytes()?, "second")?);
     let (one, other) = (existing(cx, one)?, existing(cx, other)?);
     cx.keys.release();

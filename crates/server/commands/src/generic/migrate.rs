@@ -93,6 +93,10 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return conclude(cx, args, *delivery);
     }
     let (target, keys) = parse(args)?;
+    if cx.node.data().slots.is_on() {
+        // Other regions would take it for a deletion and a new key. Atomic slot migration moves the records too.
+        crate::replication::region::refuse(cx, "MIGRATE in cluster mode")?;
+    }
     let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
     let mut serialized_keys = Vec::with_capacity(keys.len());
     let mut linked = BTreeSet::new();

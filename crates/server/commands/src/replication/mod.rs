@@ -3,6 +3,7 @@
 mod extend_lease;
 mod failover;
 mod psync;
+pub(crate) mod region;
 mod replconf;
 mod replicaof;
 mod role;
@@ -18,6 +19,7 @@ pub const COMMANDS: &[&Command] = &[
     &failover::FAILOVER,
     &psync::PSYNC,
     &psync::SYNC,
+    &region::REGION,
     &replconf::REPLCONF,
     &replicaof::REPLICAOF,
     &replicaof::SLAVEOF,

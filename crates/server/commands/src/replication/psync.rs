@@ -71,6 +71,15 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if has_option(b"rdb-filter-only", None) && !has_option(b"capa", Some(b"eof")) {
         return Err(CommandError::text("ERR Filtered replica requires EOF capability"));
     }
+    // Other servers would replace their data, and then fail at the first record. Tools announce no port.
+    let is_redoubt = replica.options.iter().any(|(option, _)| option.starts_with(b"redoubt-"));
+    let is_server =
+        has_option(b"listening-port", None) && !has_option(b"listening-port", Some(b"0"));
+    if cx.node.settings().is_active_active() && is_server && !is_redoubt {
+        return Err(CommandError::text(
+            "ERR Only Redoubt servers can replicate from a server with active-active replication",
+        ));
+    }
     replica.request = request.arguments().iter().map(|word| word.to_vec()).collect();
     *cx.outcome = Outcome::Detach;
     Ok(())

@@ -67,6 +67,12 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let port = port.ok_or_else(|| CommandError::text("ERR Invalid master port"))?;
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
+    if cx.node.settings().replicaof_names_a_region() {
+        let changed = cx.node.settings().set_active_replica_peer(primary.as_ref());
+        changed.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+        cx.reply.ok();
+        return Ok(());
+    }
     let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
     if primary.is_none() && cx.node.role().replication.is_standby() && !by_sentinel {

@@ -120,6 +120,11 @@ fn take(
     (len, may_empty): (usize, bool),
 ) -> CommandResult {
     let db = cx.keys.db;
+    if cx.node.is_active_active() {
+        let may_expire = cx.keys.peek_at::<Set>(key)?.is_some_and(|set| set.soonest().is_some());
+        let members = taken.iter().map(Vec::as_slice);
+        cx.effects.removed_members((db, key, values::Kind::Set), members, may_expire);
+    }
     if taken.len() >= len {
         if let Some(entry) = cx.keys.discard(key) {
             let lazy = cx.node.settings().lazyfree_lazy_server_del.get();

@@ -67,7 +67,14 @@ pub(crate) fn limits(cx: &Context<'_>) -> SortedSetLimits {
 
 /// Removes the members at `ranks` from the sorted set at `key`.
 fn take(cx: &mut Context<'_>, key: &[u8], ranks: Range<usize>, event: Event) -> CommandResult {
-    let removed = ranks.len();
+    let (removed, db) = (ranks.len(), cx.keys.db);
+    if cx.node.is_active_active()
+        && let Some(set) = cx.keys.peek_at::<SortedSet>(key)?
+    {
+        let members: Vec<_> = set.iter(ranks.clone()).map(|(member, _)| member.to_vec()).collect();
+        let (location, may_expire) = ((db, key, values::Kind::SortedSet), set.soonest().is_some());
+        cx.effects.removed_members(location, members.iter().map(Vec::as_slice), may_expire);
+    }
     let edited = cx.keys.edit::<SortedSet, _>(key, |set| {
         set.remove_ranks(ranks);
         Ok(())

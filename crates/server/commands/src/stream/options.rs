@@ -80,6 +80,8 @@ pub(super) struct Options<'a> {
     pub id: Option<RequestedId>,
     /// The index of the ID argument.
     pub id_at: usize,
+    /// Other regions need the IDs of the trimmed entries.
+    lists_trimmed: bool,
 }
 
 fn strategy(args: &mut Args<'_>) -> Option<bool> {
@@ -114,7 +116,8 @@ impl<'a> Options<'a> {
         args: &mut Args<'a>,
         adds: bool,
     ) -> Result<Options<'a>, CommandError> {
-        let mut options = Options::default();
+        let mut options =
+            Options { lists_trimmed: cx.node.is_active_active(), ..Options::default() };
         let mut limit = None;
         while let Some(word) = args.peek() {
             if adds && word == b"*" {
@@ -206,6 +209,8 @@ pub(super) struct TrimResult {
     deleted: Vec<StreamId>,
     /// The groups in which removed entries were pending, with those entries.
     released: Vec<(Box<[u8]>, Vec<StreamId>)>,
+    /// The removed entries, with active-active replication.
+    listed: Vec<StreamId>,
 }
 
 impl Options<'_> {
@@ -219,7 +224,11 @@ impl Options<'_> {
             for &id in &trimmed.deleted {
                 stream.delete(id);
             }
+            trimmed.listed.extend(trimmed.deleted.iter().filter(|_| self.lists_trimmed));
             return trimmed;
+        }
+        if self.lists_trimmed {
+            stream.each_trimmed(trimming.trim, |id| trimmed.listed.push(id));
         }
         if self.condition == Condition::DeleteReferences {
             trimmed.release(stream, trimming.trim);
@@ -245,6 +254,14 @@ impl Options<'_> {
 }
 
 impl TrimResult {
+    /// Declares the removed entries for other regions.
+    pub(super) fn declare(&self, cx: &mut Context<'_>, key: &[u8]) {
+        if !self.listed.is_empty() {
+            let names = self.listed.iter().map(|id| region::Tag::Entry.with(&id.to_be_bytes()));
+            cx.effects.removed_elements(cx.keys.db, key, names.collect());
+        }
+    }
+
     /// Removes the entries that a trim will delete from all pending entries lists.
     fn release(&mut self, stream: &mut Stream, trim: Trim) {
         if stream.groups().is_empty() {

@@ -72,6 +72,15 @@ fn next_id(
         }
         RequestedId::AutoSequence(ms) => Some(StreamId::new(ms, 0)),
     };
+    // Each region generates different sequence numbers.
+    let id = match cx.node.services().region().filter(|_| requested == RequestedId::Any) {
+        Some(service) => id.map(|id| {
+            let regions = region::REGIONS_MAX as u64;
+            let skipped = (regions + service.rank() - id.seq % regions) % regions;
+            StreamId::new(id.ms, id.seq.saturating_add(skipped))
+        }),
+        None => id,
+    };
     id.filter(|&id| id > last_id).ok_or_else(|| refused(AddError::NotAbove))
 }
 
@@ -144,6 +153,7 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.effects.changed(db, key, Event::StreamAdd);
     if edited.value.removed_count > 0 {
         cx.effects.notify(db, key, Event::StreamTrim);
+        edited.value.declare(cx, key);
     }
     if let Some(word) = rewritten.get_mut(options.id_at) {
         *word = Cow::Borrowed(&text);

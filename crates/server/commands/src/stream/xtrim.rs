@@ -57,6 +57,7 @@ fn xtrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if trimmed.removed_count > 0 {
         let db = cx.keys.db;
         cx.effects.changed(db, key, Event::StreamTrim);
+        trimmed.declare(cx, key);
         if trimming.trim.approximate || options.condition_at.is_some() {
             cx.effects.log_nothing();
             if !spares {

@@ -8,6 +8,7 @@ use crate::effects::Effects;
 use crate::keys::KeyLocation;
 use crate::node::Node;
 use crate::pipeline::Worker;
+use crate::services::RegionService;
 use base::Millis;
 use keyspace::{ExpiredItem, SHARD_COUNT, Shard};
 use std::ops::Range;
@@ -90,7 +91,7 @@ impl Expirer {
     pub fn step(&mut self, worker: &mut Worker<'_>) -> bool {
         let node = worker.node();
         let is_active = node.debug().active_expire.load(Ordering::Relaxed);
-        if !node.expires() || !is_active {
+        if !node.removes_keys() || !is_active {
             self.quiet = None;
             // On a primary, these keys expire like all others.
             if is_active && node.role().replication.is_replica() {
@@ -104,7 +105,8 @@ impl Expirer {
             return false;
         }
         let began = base::clock::monotonic_us();
-        let now = base::clock::unix();
+        let horizon = node.services().region().map(RegionService::expiry_horizon);
+        let now = base::clock::unix().min(horizon.unwrap_or(Millis(u64::MAX)));
         let changes = node.data().changes();
         if self.quiet.as_ref().is_some_and(|(seen, span)| *seen == changes && span.contains(&now)) {
             return false;
@@ -202,6 +204,7 @@ impl Expirer {
                 self.db += 1;
             }
         }
+        worker.effects.record_removals(node, &mut shard);
         // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
         worker.effects.perform(node);
         result

@@ -147,7 +147,7 @@ impl Slots {
 
     /// Returns whether a slot is stable and served by this node or its primary.
     #[inline]
-    fn is_settled(&self, slot: u16) -> bool {
+    pub fn is_settled(&self, slot: u16) -> bool {
         let (word, bit) = (usize::from(slot) / WORD_BITS, usize::from(slot) % WORD_BITS);
         self.settled.get(word).is_some_and(|word| word.load(Ordering::Relaxed) >> bit & 1 == 1)
     }

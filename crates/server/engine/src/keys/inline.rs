@@ -18,7 +18,14 @@ pub struct InlineType {
     pub bytes: fn(&ExtensionRef) -> Option<&[u8]>,
     /// Builds a value from its inline form.
     pub boxed: fn(&[u8]) -> ExtensionRef,
+    /// Returns the names and values of an object as JSON text, or `None` if the text would not reproduce the value.
+    pub members: fn(&ExtensionRef) -> Option<Members>,
+    /// Builds a value from JSON text.
+    pub parse: fn(&str) -> Option<ExtensionRef>,
 }
+
+/// The names and values of the members of an object.
+type Members = Vec<(Vec<u8>, Vec<u8>)>;
 
 static INLINE_TYPE: OnceLock<InlineType> = OnceLock::new();
 

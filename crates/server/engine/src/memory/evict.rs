@@ -126,7 +126,7 @@ impl Evictor {
         for step in 0..SHARD_COUNT {
             let index = (u16::try_from(first).unwrap_or(0) + step) % SHARD_COUNT;
             let Some(shard) = node.data().keyspace.try_lock(index) else { continue };
-            for (number, db) in shard.dbs().filter(|(db, _)| !node.is_stage(*db)) {
+            for (number, db) in shard.dbs().filter(|(db, _)| !node.is_hidden(*db)) {
                 let eligible = if volatile { db.volatile() } else { db.len() };
                 if eligible == 0 {
                     continue;
@@ -154,7 +154,7 @@ impl Evictor {
         let volatile = is_volatile(self.policy);
         let Some(shard) = node.data().keyspace.try_lock(index) else { return 0 };
         let (at, from_db, from) = self.search;
-        for (number, db) in shard.dbs().filter(|(db, _)| !node.is_stage(*db)) {
+        for (number, db) in shard.dbs().filter(|(db, _)| !node.is_hidden(*db)) {
             if (if volatile { db.volatile() } else { db.len() }) == 0 {
                 continue;
             }
@@ -243,6 +243,7 @@ fn evict_candidate(
     // Values that a snapshot scan still needs stay allocated. Lists and streams also await lazy freeing.
     let retained = node.persistence().snapshot_queues.bytes().saturating_sub(recorded) as u64;
     effects.evicted(node, *db, key);
+    effects.record_removals(node, &mut shard);
     // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
     effects.perform(node);
     Some(freed + later.max(retained))
@@ -280,7 +281,7 @@ impl Worker<'_> {
             return EvictionResult::Offloading;
         }
         let is_in_import_mode = node.is_in_import_mode();
-        if !node.expires() && !is_in_import_mode {
+        if !node.removes_keys() && !is_in_import_mode {
             return EvictionResult::Enough;
         }
         let over = excess(node, limit);

@@ -319,7 +319,7 @@ impl Worker<'_> {
         let db =
             values::string::parse_i64(request.argument(1)).and_then(|db| u32::try_from(db).ok());
         let databases = self.node.databases();
-        match db.filter(|&db| db < databases || self.node.is_stage(db)) {
+        match db.filter(|&db| db < databases || self.node.is_hidden(db)) {
             Some(db) => Ok(Some(Native::Select(db))),
             None => Err(ApplyError::Database(databases)),
         }

@@ -81,6 +81,9 @@ impl Call<'_, '_> {
             keys.ending_in_a_pause();
             if node.role().replication.is_replica() && !session.info.primary {
                 node.data().own_keys.note(session.db, command.keys(request).map(|(_, key)| key));
+            } else if node.is_active_active() && !session.is_replaying {
+                let call = (session.db, command, request);
+                self.worker.effects.begin_region_write(node, keys.recording_changes(), call);
             }
         }
         if session.is_replaying {
@@ -197,6 +200,7 @@ impl Call<'_, '_> {
         for ExpiredMembers { db, key, kind, members, emptied } in &noted.ended {
             effects.fields_expired(node, (*db, key, *kind), members, *emptied);
         }
+        effects.end_region_write(node, self.locks, &noted.changed);
         for key in noted.changed {
             effects.changed_cached(node, key, self.session.info.id);
         }

@@ -81,7 +81,8 @@ impl Worker<'_> {
         {
             return None;
         }
-        let is_selected = |db: &u32| node.is_stage(*db) == (selection == KeySelection::Staged);
+        let is_staged = selection == KeySelection::Staged;
+        let is_selected = |db: &u32| node.is_stage(*db) == is_staged && !node.holds_marks(*db);
         let has_keys = |db: &u32| shard.count_in_slot(*db, slot) > 0;
         let db = shard.dbs().map(|(db, _)| db).filter(is_selected).find(has_keys);
         let Some(db) = db else { return Some(0) };

@@ -3,7 +3,7 @@
 //! - The node is a replica ([`Replication::is_replica`]). It reports this to clients and rejects their writes.
 //! - Commands emit effects ([`Node::originates`]). They do not on a replica or a staging node ([`Node::staging_node`]),
 //!   because the source of the commands has already emitted them.
-//! - The node expires and evicts keys on its own ([`Node::expires`]). This also requires that the log may grow.
+//! - The node expires and evicts keys on its own ([`Node::removes_keys`]). This also requires that the log may grow.
 //!
 //! [`Replication::is_replica`]: crate::role::replication::Replication::is_replica
 
@@ -20,6 +20,14 @@ use keyspace::Exclusive;
 use oplog::Mode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// The states in which the replication log must not grow.
+const LOG_FROZEN: u32 = gates::MUTE
+    | gates::PAUSED
+    | gates::PAUSED_WRITES
+    | gates::LOADING
+    | gates::FAILED
+    | gates::FENCED;
 
 /// The circumstances of a role change. The default is a change that the node or its cluster has decided on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,16 +46,17 @@ impl Node {
         self.active_gates() & gates::MUTE == 0
     }
 
+    /// Returns whether a lookup removes an expired key. With active-active replication it does not, because another
+    /// region may have extended the expiry. Costs one load.
+    #[inline]
+    pub fn expires(&self) -> bool {
+        self.active_gates() & (LOG_FROZEN | gates::IMPORT_MODE | gates::REGIONS) == 0
+    }
+
     /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
     /// paused or rejected, data is loading, or the primary is fenced. Nor does it in import mode. Costs one load.
     #[inline]
-    pub fn expires(&self) -> bool {
-        const LOG_FROZEN: u32 = gates::MUTE
-            | gates::PAUSED
-            | gates::PAUSED_WRITES
-            | gates::LOADING
-            | gates::FAILED
-            | gates::FENCED;
+    pub fn removes_keys(&self) -> bool {
         self.active_gates() & (LOG_FROZEN | gates::IMPORT_MODE) == 0
     }
 
@@ -116,6 +125,9 @@ impl Node {
         self.role().pause.settle_until(Millis(0));
         self.role().replication.state().is_user_request = change.is_user_request;
         self.refresh();
+        if was_replica && self.originates() {
+            self.enter_region();
+        }
         if self.role().replication.is_replica() && !was_replica {
             self.end_waits();
         }

@@ -56,6 +56,9 @@ pub struct DirectoryInUse {
 /// The reason why a new value of a setting cannot take effect. Except for `InUse`, the texts are those of Redis.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingRefused {
+    /// The settings of active-active replication do not fit together.
+    #[error("{0}")]
+    Regions(&'static str),
     /// The directory cannot be entered.
     #[error("{}", base::reason(.0))]
     Directory(std::io::Error),

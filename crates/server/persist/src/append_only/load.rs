@@ -397,7 +397,8 @@ impl<'n> AofLoader<'n> {
     }
 
     fn finish(mut self) -> Dataset {
-        self.dataset.databases = self.dataset.databases.max(self.dataset.stream_db + 1);
+        self.dataset.databases =
+            self.dataset.databases.max(engine::region::owner_of(self.dataset.stream_db) + 1);
         self.dataset.take_from(self.scratch);
         self.dataset
     }

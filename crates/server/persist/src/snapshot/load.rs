@@ -9,6 +9,7 @@ use build::{Batch, LoadContext, WorkerPool};
 use conf::Number;
 use engine::data::access::AccessClock;
 use engine::data::image::Limits;
+use engine::region::owner_of;
 use engine::{AuxData, Node};
 use keyspace::{Exclusive, SHARD_COUNT, Shard};
 use psync::history::History;
@@ -165,6 +166,7 @@ impl Dataset {
         let take = |index| node.data().keyspace.lock(index).take_data();
         self.shards = (0..SHARD_COUNT).map(take).collect();
         let databases = self.shards.iter().flat_map(Shard::dbs);
+        let databases = databases.filter(|(number, _)| owner_of(*number) == *number);
         self.keys = databases.map(|(_, db)| db.len() as u64).sum();
     }
 
@@ -359,9 +361,9 @@ impl Metadata {
 
     fn note(&mut self, item: Item, databases: u32) -> io::Result<()> {
         match item {
-            Item::SelectDb(number) if number < databases => {
+            Item::SelectDb(number) if owner_of(number) < databases => {
                 self.db = number;
-                self.databases = self.databases.max(number + 1);
+                self.databases = self.databases.max(owner_of(number) + 1);
             }
             Item::SelectDb(number) => {
                 return Err(io::Error::other(format!(
@@ -371,7 +373,7 @@ impl Metadata {
             Item::Aux { key, value } if key == b"repl-id" => self.replid = RunId::parse(&value),
             Item::Aux { key, value } if key == b"repl-stream-db" => {
                 let db = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
-                self.stream_db = db.filter(|&db| db < databases).unwrap_or(0);
+                self.stream_db = db.filter(|&db| owner_of(db) < databases).unwrap_or(0);
             }
             Item::Aux { key, value } if key == b"repl-offset" => {
                 let offset = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());

@@ -158,7 +158,8 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
 fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
     let (count, mut beyond) = (node.databases(), None);
     node.data().keyspace.each_shard(|_, shard| {
-        let is_beyond = |db: &u32| *db >= count && (is_new || !node.is_stage(*db));
+        let is_beyond =
+            |db: &u32| node.owning_database(*db) >= count && (is_new || !node.is_stage(*db));
         beyond = beyond.or(shard.dbs().map(|(db, _)| db).find(is_beyond));
     });
     beyond.map_or(Ok(()), |db| {

@@ -98,6 +98,11 @@ fn migrate_slots(shared: &Shared, task: MigrationTask) -> Result<(), String> {
         );
     }
     let protocol = shared.machine.lock().migration_protocol(task.name);
+    if protocol != MigrationProtocol::Redoubt && shared.node.is_active_active() {
+        return Err(
+            "With active-active replication, slots can only migrate to Redoubt nodes".to_owned()
+        );
+    }
     match protocol {
         MigrationProtocol::Redoubt => to_redoubt(shared, task),
         MigrationProtocol::Valkey => foreign::to_valkey(shared, task),
@@ -112,6 +117,7 @@ fn to_redoubt(shared: &Shared, task: MigrationTask) -> Result<(), String> {
     mover.copy()?;
     mover.follow()?;
     mover.hold()?;
+    mover.send_marks()?;
     mover.grant()
 }
 
@@ -199,6 +205,14 @@ struct Mover<'s, S> {
 }
 
 impl Mover<'_, Pipeline> {
+    /// Sends the slots' progress of active-active replication, which belongs to their data.
+    fn send_marks(&mut self) -> Result<(), String> {
+        let Some(region) = self.shared.node.services().region() else { return Ok(()) };
+        let marks = region.export_marks(&|slot| self.task.slots.contains(slot));
+        self.target.sink.write(&[b"REGION", b"MARKS", &marks])?;
+        self.target.sink.deliver(REPLICAS_LATE_HELD)
+    }
+
     /// Grants the slots to the target. From this point, the target decides the outcome.
     fn grant(mut self) -> Result<(), String> {
         let above = self.save_grant()?;
@@ -352,6 +366,7 @@ impl<S: Sink> Relay<'_, '_, S> {
         let Some(command) = node.table().resolve(request) else { return Ok(()) };
         let all = command.keys(request).map(|(_, key)| key);
         let keys: Vec<&[u8]> = all
+            .filter(|_| !node.holds_marks(db))
             .filter(|key| !node.is_stage(db) && self.task.slots.contains(Slot::of(key).0))
             .collect();
         if keys.is_empty() {

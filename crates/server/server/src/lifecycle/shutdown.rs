@@ -269,14 +269,19 @@ pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
     }
 }
 
-/// Pauses writes until the replicas have caught up or the deadline passes. Returns false if the shutdown was aborted.
+/// Pauses writes until the replicas and the reachable regions have caught up or the deadline passes. Returns false if
+/// the shutdown was aborted.
 fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> bool) -> bool {
     let lagging = || {
         let end = node.role().log.end();
+        let has_unsent_writes = node.services().region().is_some_and(|region| {
+            let (peers, written) = (region.status().peers, region.written());
+            peers.iter().any(|peer| peer.link == "up" && peer.acknowledged < written)
+        });
         let state = node.role().replication.state();
         let standbys = state.standbys.iter().filter(|standby| standby.state == "online");
         let mut acked = state.acked.iter().chain(standbys.map(|standby| &standby.offset));
-        acked.any(|&acked| acked < end)
+        has_unsent_writes || acked.any(|&acked| acked < end)
     };
     if node.role().replication.is_replica() || !lagging() {
         return true;

@@ -71,6 +71,7 @@ pub(crate) fn run(ready: &PreparedConfig) -> i32 {
 
 fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let settings = &ready.settings;
+    configure_regions(ready)?;
     let tls = encrypt(settings)?;
     // The ports are reserved now, but clients cannot connect until this node's role is determined.
     let listeners = bind(settings)?;
@@ -136,6 +137,21 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
+}
+
+/// With `active-replica`, turns the `replicaof` lines into regions. Then checks the settings of regions.
+fn configure_regions(ready: &PreparedConfig) -> Result<(), String> {
+    let settings = &ready.settings;
+    base::clock::pass(base::Millis(settings.debug_clock_offset.count()));
+    let failed =
+        |cause: &dyn std::fmt::Display| format!("Cannot start active-active replication: {cause}");
+    if settings.replicaof_names_a_region() {
+        for address in &ready.loaded.primaries {
+            settings.set_active_replica_peer(Some(address)).map_err(|error| failed(&error))?;
+        }
+        settings.replicaof.set(None);
+    }
+    settings.check_regions().map_err(|cause| failed(&cause))
 }
 
 /// Binds the client sockets, without listening on them yet.
@@ -234,9 +250,15 @@ fn load_and_activate(
     let handle = replication::start(Arc::clone(node), identity);
     let handle = handle.map_err(|error| format!("Cannot start replication: {error}"))?;
     running.replication = Some(handle);
+    if node.settings().is_active_active() {
+        let started = peering::start(node);
+        started.map_err(|error| format!("Cannot start active-active replication: {error}"))?;
+    }
     if replicates {
         let exclusive = node.data().keyspace.global_lock.exclusive();
         node.change_role(&exclusive, primary);
+    } else if !follows {
+        node.enter_region();
     }
     if let Some(cluster) = cluster {
         let handle = cluster::start(Arc::clone(node), cluster);

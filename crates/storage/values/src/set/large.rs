@@ -92,6 +92,11 @@ impl LargeSet {
         self.members.contains(KeyHash::of(member), member)
     }
 
+    /// Returns the expiry of `member`, if it has one.
+    pub fn expire_at(&self, member: &[u8]) -> Option<Millis> {
+        self.members.get(KeyHash::of(member), member)?.expire_at
+    }
+
     /// Inserts a member if it is absent, and returns whether it was inserted.
     pub fn insert(&mut self, member: &[u8], expire_at: Option<Millis>) -> bool {
         let hash = KeyHash::of(member);

@@ -278,6 +278,14 @@ impl<'a> SetRef<'a> {
         }
     }
 
+    /// Returns the expiry of `member`, if it has one.
+    pub fn expire_at(self, member: &[u8]) -> Option<Millis> {
+        match self {
+            SetRef::Large(large) => large.expire_at(member),
+            _ => None,
+        }
+    }
+
     /// Iterates over the members that have an expiry, with their expiries. O(members) if there are any.
     pub fn expiring(self) -> impl Iterator<Item = (&'a [u8], Millis)> {
         let large = match self {

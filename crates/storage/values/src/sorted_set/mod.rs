@@ -320,6 +320,14 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
+    /// Returns the expiry of `member`, if it has one.
+    pub fn expire_at(self, member: &[u8]) -> Option<Millis> {
+        match self {
+            SortedSetRef::Large(large) => large.sorted().entry(member)?.expire_at(),
+            SortedSetRef::Packed(_) => None,
+        }
+    }
+
     /// Iterates in order over the members that have an expiry, with their expiries. O(members) if there are any.
     pub fn expiring(self) -> impl Iterator<Item = (&'a [u8], Millis)> {
         let sorted = match self {

@@ -7,6 +7,7 @@
 pub mod block;
 mod group;
 mod id;
+mod insert;
 mod journal;
 mod producers;
 mod trim;

@@ -116,6 +116,7 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
                 });
             }
         }
+        Action::RegionPeers => settings.check_regions().map_err(SettingRefused::Regions)?,
         Action::Gates => {
             node.refresh();
             node.wake_loops();

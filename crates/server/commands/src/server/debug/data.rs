@@ -27,7 +27,7 @@ pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResul
     let of_key = |entry: &Entry| digest_of(ValueDigest::of_key(entry.key(), kind_of(entry)), entry);
     for index in 0..SHARD_COUNT {
         let shard = cx.node.data().keyspace.lock(index);
-        for (number, db) in shard.dbs().filter(|(_, db)| !db.is_empty()) {
+        for (number, db) in shard.dbs().filter(|(number, _)| !cx.node.is_internal(*number)) {
             let (keys, mut cold) = (dbs.entry(number).or_default(), Vec::new());
             for entry in db.iter() {
                 match ColdValue::of(entry) {

@@ -21,6 +21,9 @@ pub fn markdown() -> String {
         let others = match (section.by_default, section.by_name_only) {
             (true, _) => ", `INFO` and `INFO all`",
             (false, false) => " and `INFO all`",
+            (false, true) if name == "region" => {
+                ", and with active-active replication also by `INFO` and `INFO all`"
+            }
             (false, true) => " only",
         };
         // Writing to a string cannot fail.

@@ -27,7 +27,7 @@ const NAMES: &[(Kind, &str)] = &[
 pub(super) fn distributions(info: &InfoContext<'_>, text: &mut String) {
     let mut counts: BTreeMap<(u32, usize), BTreeMap<u64, u64>> = BTreeMap::new();
     info.node.data().keyspace.each_shard(|_, shard| {
-        for (number, db) in shard.dbs().filter(|(db, _)| !info.node.is_stage(*db)) {
+        for (number, db) in shard.dbs().filter(|(db, _)| !info.node.is_hidden(*db)) {
             for entry in db.iter() {
                 let kind = kind_of(entry);
                 let at = NAMES.iter().position(|(known, _)| *known == kind);

@@ -13,6 +13,7 @@ mod keysizes;
 mod keyspace;
 pub(super) mod memory;
 mod persistence;
+mod region;
 mod replication;
 mod server;
 mod stats;
@@ -90,6 +91,12 @@ const SECTIONS: &[Section] = &[
     Section { fields: persistence::FIELDS, ..Section::new(&["persistence"], "Persistence") },
     Section { fields: stats::FIELDS, ..Section::new(&["stats"], "Stats") },
     Section { fields: replication::FIELDS, ..Section::new(&["replication"], "Replication") },
+    Section {
+        by_default: false,
+        by_name_only: true,
+        fields: region::FIELDS,
+        ..Section::new(&["region"], "Region")
+    },
     Section { fields: cpu::FIELDS, ..Section::new(&["cpu"], "CPU") },
     Section {
         fields: &[Field::Lines(&["module:name=,ver=,..."], extensions::list)],
@@ -152,15 +159,17 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             *requested |= which(section);
         }
     };
+    let has_regions = cx.node.services().region().is_some();
+    let is_enabled = |section: &Section| has_regions && section.heading == "Region";
     if args.left() == 0 {
-        want(&|section| section.by_default);
+        want(&|section| section.by_default || is_enabled(section));
     }
     let mut names = Vec::new();
     while let Some(word) = args.next() {
         names.push(word);
         match word.to_ascii_lowercase().as_slice() {
-            b"default" => want(&|section| section.by_default),
-            b"all" | b"everything" => want(&|section| !section.by_name_only),
+            b"default" => want(&|section| section.by_default || is_enabled(section)),
+            b"all" | b"everything" => want(&|section| !section.by_name_only || is_enabled(section)),
             name => want(&|section| section.names.iter().any(|known| known.as_bytes() == name)),
         }
     }

@@ -15,7 +15,7 @@ struct Tables {
 fn tables(info: &InfoContext<'_>) -> BTreeMap<u32, Tables> {
     let mut tables = BTreeMap::new();
     info.node.data().keyspace.each_shard(|_, shard| {
-        let is_shown = |number: u32, db: &Db| !db.is_empty() && !info.node.is_stage(number);
+        let is_shown = |number: u32, db: &Db| !db.is_empty() && !info.node.is_hidden(number);
         for (number, db) in shard.dbs().filter(|(number, db)| is_shown(*number, db)) {
             let table = tables.entry(number).or_insert(Tables { keys: 0, bytes: 0 });
             table.keys += db.len() as u64;

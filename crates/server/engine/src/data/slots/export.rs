@@ -71,7 +71,7 @@ impl Node {
         names.retain(|(hash, ..)| *hash <= end);
         names.sort_unstable_by_key(|(hash, ..)| *hash);
         let (mut is_last, mut through) = (end == u64::MAX, None);
-        let mut serializer = Serializer::new(encoder);
+        let mut serializer = Serializer::new(self, encoder);
         for (hash, db, name) in names {
             // Keys that share a hash stay together.
             if serializer.bytes > BYTES_MAX && through != Some(hash) {
@@ -104,7 +104,7 @@ impl Node {
             return Ok(None);
         }
         let (mut pending, mut serializer) =
-            (Vec::from_iter(keys.clone()), Serializer::new(encoder));
+            (Vec::from_iter(keys.clone()), Serializer::new(self, encoder));
         while let Some(key) = pending.pop() {
             for db in self.visible_databases(&shard) {
                 serializer.add(&shard, db, &key);
@@ -120,9 +120,9 @@ impl Node {
         Ok(Some((serializer.finish()?, at)))
     }
 
-    /// Returns the shard's databases that are visible to clients.
+    /// Returns the shard's databases whose keys move with their slots.
     fn visible_databases(&self, shard: &Shard) -> impl Iterator<Item = u32> {
-        shard.dbs().map(|(db, _)| db).filter(|db| !self.is_stage(*db))
+        shard.dbs().map(|(db, _)| db).filter(|db| !self.is_stage(*db) && !self.holds_marks(*db))
     }
 }
 
@@ -135,16 +135,19 @@ struct Serializer<'a> {
     cold_values: Vec<ColdValue>,
     /// The approximate size of the payloads.
     bytes: usize,
+    /// Another region may still extend the expiry of an expired key.
+    includes_expired: bool,
 }
 
 impl<'a> Serializer<'a> {
-    fn new(encoder: &'a mut Encoder) -> Serializer<'a> {
+    fn new(node: &Node, encoder: &'a mut Encoder) -> Serializer<'a> {
         Serializer {
             encoder,
             keys: Vec::new(),
             cold_positions: Vec::new(),
             cold_values: Vec::new(),
             bytes: 0,
+            includes_expired: node.is_active_active(),
         }
     }
 
@@ -152,7 +155,9 @@ impl<'a> Serializer<'a> {
     fn add(&mut self, shard: &Shard, db: u32, key: &[u8]) {
         let entry = shard.find(db, KeyLocation::of(key).hash, key);
         let is_live = |entry: &&Entry| entry.expire_at().is_none_or(|at| at > base::clock::unix());
-        let Some(entry) = entry.filter(is_live) else { return };
+        let Some(entry) = entry.filter(|entry| self.includes_expired || is_live(entry)) else {
+            return;
+        };
         let payload = if let Some(cold) = ColdValue::of(entry) {
             self.bytes += cold.stub().address.len as usize;
             self.cold_positions.push(self.keys.len());

@@ -56,12 +56,18 @@ impl Node {
     /// Returns whether `db` is a staging database.
     #[inline]
     pub fn is_stage(&self, db: u32) -> bool {
-        self.data().slots.is_on() && db.wrapping_sub(self.first_stage()) < self.databases()
+        self.data().slots.is_on()
+            && self.owning_database(db).wrapping_sub(self.first_stage()) < self.databases()
     }
 
-    /// Returns the staging database of `db`, if `db` is a client database.
+    /// Returns the database that `db` belongs to if it is internal, and otherwise `db`.
+    pub fn owning_database(&self, db: u32) -> u32 {
+        if self.is_internal(db) { crate::region::owner_of(db) } else { db }
+    }
+
+    /// Returns the staging database of `db`, if `db` is a client database or one of its internal databases.
     pub fn stage_of(&self, db: u32) -> Option<u32> {
-        (db < self.databases()).then(|| self.first_stage() + db)
+        (self.owning_database(db) < self.databases()).then(|| self.first_stage() + db)
     }
 
     /// Returns the client database that `stage` belongs to.
@@ -72,7 +78,7 @@ impl Node {
     /// Counts the keys of `slot`, under the lock of its shard.
     pub fn keys_of_slot(&self, slot: Slot) -> KeysOfSlot {
         let (shard, mut keys) = (self.data().keyspace.lock(slot.shard()), KeysOfSlot::default());
-        for (db, _) in shard.dbs() {
+        for (db, _) in shard.dbs().filter(|(db, _)| !self.holds_marks(*db)) {
             let count = if self.is_stage(db) { &mut keys.staged } else { &mut keys.found };
             *count += shard.count_in_slot(db, slot);
         }

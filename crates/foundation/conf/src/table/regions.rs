@@ -1,0 +1,26 @@
+//! Settings for active-active replication.
+
+macro_rules! regions_settings {
+    ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Active-active replication" {
+        /// Name of the region that this server belongs to. A name enables active-active replication. All servers of a
+        /// region need the same one.
+        region_name: Text =
+            Row::text("region-name", "").canon(crate::regions::name).immutable().hidden();
+        /// The other regions, at most 4, each as `name=host:port[,host:port...]`. The addresses are the client ports of
+        /// any servers of that region.
+        region_peers: List = Row::list("region-peers", &[], crate::regions::peers)
+            .hidden().acts(&[RegionPeers]);
+        /// Logs the key of every write that is discarded because of a concurrent write in another region.
+        region_log_conflicts: Flag = Row::flag("region-log-conflicts", false).hidden();
+        /// Makes this server a region of its own, as in `KeyDB`. `replicaof` then names another region instead of a
+        /// primary, and both accept writes.
+        active_replica: Flag = Row::flag("active-replica", false).immutable().hidden();
+        /// With `active-replica`, makes each `replicaof` add a region instead of replacing the previous one.
+        multi_master: Flag = Row::flag("multi-master", false).hidden();
+        /// Accepted for compatibility; has no effect. A server forwards each write at most once to each region.
+        multi_master_no_forward: Flag = Row::flag("multi-master-no-forward", false).hidden();
+        /// For tests: milliseconds that are added to this server's clock.
+        debug_clock_offset: Number =
+            Row::number("debug-clock-offset", 0, 0, INT).unit(Unit::Millis).immutable().hidden();
+    } } };
+}

@@ -1,0 +1,78 @@
+//! The messages of a session, in which one primary sends its changes to a primary of another region.
+//!
+//! ```text
+//! sender:    Offer        Frame  Frame  Frame ...        (pipelined)
+//! receiver:        Plan          OK     OK     OK ...    (an error ends the session)
+//! ```
+
+use crate::codec_of_fields;
+use crate::journal::KeyId;
+use crate::key::Delta;
+use crate::marks::Marks;
+use crate::slot_map::SlotMap;
+use std::collections::VecDeque;
+
+/// The marks of the slots that a message is about.
+pub type SlotMarks = SlotMap<Option<Marks>>;
+
+/// The request to start a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// A random number that identifies the session.
+    pub session: u64,
+    /// The sender's current writer.
+    pub writer: u32,
+    /// The sender's slots.
+    pub marks: SlotMarks,
+}
+
+codec_of_fields!(Offer { session, writer, marks });
+
+/// The reply to an [`Offer`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The receiver's current writer.
+    pub writer: u32,
+    /// The slots to send.
+    pub slots: SlotMap<bool>,
+    /// The receiver needs all keys of these slots. The session ends after the last one.
+    pub is_full_sync: bool,
+}
+
+codec_of_fields!(Plan { writer, slots, is_full_sync });
+
+/// The statement that the session has delivered everything that the sender had at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The sender's clock at that moment.
+    pub sent: u64,
+    /// The sender's Unix time at that moment, in microseconds.
+    pub wall_us: u64,
+    /// A hash of the names of all regions, as configured on the sender.
+    pub members: u64,
+    /// The sender's marks at that moment.
+    pub marks: SlotMarks,
+}
+
+codec_of_fields!(Report { sent, wall_us, members, marks });
+
+/// A batch of changes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Frame {
+    /// The session.
+    pub session: u64,
+    /// The number of earlier frames in the session.
+    pub sequence: u64,
+    /// The sender's clock, which is not before any timestamp in the frame.
+    pub clock: u64,
+    /// The sender's current marks.
+    pub marks: SlotMarks,
+    /// The changes.
+    pub deltas: VecDeque<(KeyId, Delta)>,
+    /// In a full sync, the number of partitions of the keyspace that have been sent completely.
+    pub partitions: u16,
+    /// The report, which follows the changes.
+    pub report: Option<Report>,
+}
+
+codec_of_fields!(Frame { session, sequence, clock, marks, deltas, partitions, report });

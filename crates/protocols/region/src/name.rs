@@ -1,0 +1,159 @@
+//! The names of a key's elements: a tag byte, followed by the field, member, position or ID.
+//!
+//! Names are stored in files and sent to other regions, so the numbers of the tags must not change.
+
+use crate::codec::{Codec, Malformed, put_bytes, take_bytes};
+use smallvec::SmallVec;
+
+/// The type of a key. If two regions concurrently create a key with different types, the greater type wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A string, bitmap, counter or `HyperLogLog`.
+    String,
+    /// A type without merge rules.
+    Whole,
+    /// A JSON object whose members are merged.
+    Json,
+    /// A hash.
+    Hash,
+    /// A set.
+    Set,
+    /// A sorted set.
+    SortedSet,
+    /// A list.
+    List,
+    /// A stream.
+    Stream,
+}
+
+/// The kind of an element. Merges write elements in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Tag {
+    /// The record of the key's deletions. It has no value.
+    Deletions = 0,
+    /// The value of a string.
+    String = 1,
+    /// The `DUMP` payload of a type without merge rules.
+    Whole = 2,
+    /// A hash field and its value.
+    Field = 3,
+    /// A set member. Its value is empty.
+    Member = 4,
+    /// A sorted set member and its score, as text.
+    Score = 5,
+    /// The [position](crate::position) of a list element, and the element.
+    Item = 6,
+    /// The big-endian ID of a stream entry, and its fields.
+    Entry = 7,
+    /// The existence of a stream, and its last ID.
+    LastId = 8,
+    /// The existence of a JSON object whose members are elements. Its value is empty.
+    JsonRoot = 9,
+    /// A top-level member of a JSON object: its name, and its position and text.
+    JsonMember = 10,
+    /// A field or member, and its big-endian expiry time.
+    MemberExpiry = 11,
+    /// A consumer group, and the ID up to which it has acknowledged all entries.
+    Group = 12,
+    /// The big-endian expiry time of the key.
+    Expiry = 13,
+}
+
+const TAGS: [Tag; 14] = [
+    Tag::Deletions,
+    Tag::String,
+    Tag::Whole,
+    Tag::Field,
+    Tag::Member,
+    Tag::Score,
+    Tag::Item,
+    Tag::Entry,
+    Tag::LastId,
+    Tag::JsonRoot,
+    Tag::JsonMember,
+    Tag::MemberExpiry,
+    Tag::Group,
+    Tag::Expiry,
+];
+
+impl Tag {
+    /// Returns the type of key that the element creates, or `None` if the element only exists as part of another.
+    pub fn kind(self) -> Option<Kind> {
+        Some(match self {
+            Tag::String => Kind::String,
+            Tag::Whole => Kind::Whole,
+            Tag::Field => Kind::Hash,
+            Tag::Member => Kind::Set,
+            Tag::Score => Kind::SortedSet,
+            Tag::Item => Kind::List,
+            Tag::Entry | Tag::LastId => Kind::Stream,
+            Tag::JsonRoot => Kind::Json,
+            Tag::Deletions | Tag::JsonMember | Tag::MemberExpiry | Tag::Group | Tag::Expiry => {
+                return None;
+            }
+        })
+    }
+
+    /// Returns whether the element is a field or member, which can have its own expiry.
+    pub fn is_member(self) -> bool {
+        matches!(self, Tag::Field | Tag::Member | Tag::Score)
+    }
+
+    /// Returns the name with this tag and `suffix`.
+    pub fn with(self, suffix: &[u8]) -> Name {
+        let mut bytes = SmallVec::with_capacity(1 + suffix.len());
+        bytes.push(self as u8);
+        bytes.extend_from_slice(suffix);
+        Name(bytes)
+    }
+
+    /// Returns the name of the only element with this tag.
+    pub fn name(self) -> Name {
+        self.with(b"")
+    }
+}
+
+/// The name of an element.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name(SmallVec<[u8; 16]>);
+
+impl Name {
+    /// Parses the result of [`Name::as_bytes`].
+    pub fn parse(bytes: &[u8]) -> Option<Name> {
+        let (tag, suffix) = bytes.split_first()?;
+        let tag = *TAGS.get(usize::from(*tag))?;
+        let is_valid = match tag {
+            Tag::Deletions | Tag::String | Tag::Whole => suffix.is_empty(),
+            Tag::LastId | Tag::JsonRoot | Tag::Expiry => suffix.is_empty(),
+            Tag::Entry => suffix.len() == 16,
+            _ => true,
+        };
+        is_valid.then(|| tag.with(suffix))
+    }
+
+    /// Returns the tag.
+    pub fn tag(&self) -> Tag {
+        TAGS[usize::from(self.0[0])]
+    }
+
+    /// Returns the field, member, position or ID.
+    pub fn suffix(&self) -> &[u8] {
+        &self.0[1..]
+    }
+
+    /// Returns the tag and the suffix.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Codec for Name {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_bytes(out, &self.0);
+    }
+
+    fn take(input: &mut &[u8]) -> Result<Name, Malformed> {
+        Name::parse(take_bytes(input)?).ok_or(Malformed)
+    }
+}

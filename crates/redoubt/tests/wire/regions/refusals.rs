@@ -1,0 +1,79 @@
+//! Misconfigurations of active-active replication: each is reported with its cause, and loses no data.
+
+use super::{connect, expect, regions, run, settle, start, wait_for};
+use crate::server::Server;
+
+#[test]
+fn a_misconfigured_peer_is_refused_with_the_cause() {
+    let server = start("a", &[]);
+    run(&server, "set own 1");
+    let listed = format!("a=127.0.0.1:{}", server.port);
+    let lists = ["--region-peers", &listed];
+    let with = |name: &str, more: &[&str]| start(name, &[&lists, more].concat());
+    for (peer, cause) in [
+        (start("a", &[]), "duplicate region name"),
+        (with("c", &[]), "belongs to region 'c'"),
+        (start("b", &[]), "does not list 'a'"),
+        (with("b", &["--debug-clock-offset", "3600000"]), "s behind the peer's"),
+        (with("b", &["--databases", "4"]), "the peer has 4 databases"),
+        (
+            Server::start(&["--active-replica", "yes"]),
+            "only one of the two servers has a region-name",
+        ),
+        (Server::start(&[]), "active-active replication is disabled"),
+        (Server::start(&["--rename-command", "region", ""]), "KeyDB and Redis cannot be peers"),
+    ] {
+        run(&peer, "set other 1");
+        server.connect().set("region-peers", &format!("b=127.0.0.1:{}", peer.port));
+        wait_for(&server, "region status", cause);
+        expect(&server, "keys *", "own");
+        expect(&peer, "keys *", "other");
+    }
+    let peer = with("b", &["--requirepass", "secret"]);
+    server.connect().set("region-peers", &format!("b=127.0.0.1:{}", peer.port));
+    wait_for(&server, "info region", "rejected the login");
+}
+
+#[test]
+fn two_deployments_do_not_overwrite_each_other() {
+    let (mut first, mut second) = (regions(2), regions(2));
+    for (servers, key) in [(&first, "first"), (&second, "second")] {
+        run(&servers[0], &format!("set {key} 1"));
+        settle(servers);
+    }
+    let crossed = [first.remove(0), second.remove(1)];
+    connect(&crossed);
+    for (server, key) in crossed.iter().zip(["first", "second"]) {
+        wait_for(server, "info region", "another active-active deployment");
+        expect(server, "keys *", key);
+    }
+}
+
+#[test]
+fn contradictory_settings_are_refused() {
+    for (options, cause) in [
+        (&["--region-peers", "b=h:1"][..], "requires region-name"),
+        (&["--region-name", "a", "--region-peers", "a=h:1"], "own region-name"),
+        (&["--region-name", "a", "--region-peers", "h:1"], "all regions have a name"),
+        (&["--active-replica", "yes", "--cluster-enabled", "yes"], "single servers"),
+    ] {
+        let (_, text) = Server::start_in(tempfile::tempdir().unwrap(), options).err().unwrap();
+        assert!(text.contains(cause), "{text}");
+    }
+    assert!(
+        run(&Server::start(&[]), "config set region-peers b=h:1").contains("requires region-name")
+    );
+}
+
+#[test]
+fn what_cannot_be_replicated_is_refused() {
+    let server = start("a", &[]);
+    assert!(run(&server, "swapdb 0 1").contains("not allowed with active-active"));
+    expect(&server, "select 536870912", "ERR DB index is out of range");
+    expect(&server, "region frame 1 garbage", "ERR malformed request");
+    expect(&server, "region sync 1 garbage", "ERR malformed request");
+    expect(&server, "region wait 1 1", "0");
+    let mut replica = server.connect();
+    replica.call(&["replconf", "listening-port", "6380"]);
+    assert!(super::shown(&replica.call(&["psync", "?", "-1"])).contains("Only Redoubt servers"));
+}

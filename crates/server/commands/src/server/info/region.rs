@@ -1,0 +1,37 @@
+//! INFO region: the state of active-active replication.
+
+use super::Field::{self, Always, Lines, When};
+use super::context::{self, InfoContext};
+use engine::services::{PeerStatus, RegionStatus};
+use std::fmt::Write;
+
+pub(super) const FIELDS: &[Field] = &[
+    Always("region_enabled", |info| context::flag(info.node.services().region().is_some())),
+    When("region_name", |info| status(info).map(|_| info.node.settings().region_name.string())),
+    When("region_peers", |info| {
+        status(info).map(|_| info.node.settings().region_peers.get().len().to_string())
+    }),
+    When("region_records", |info| Some(status(info)?.records.to_string())),
+    When("region_conflicts", |info| Some(status(info)?.conflicts.to_string())),
+    When("region_full_syncs", |info| Some(status(info)?.full_syncs.to_string())),
+    When("region_sent_bytes", |info| Some(status(info)?.sent_bytes.to_string())),
+    When("region_received_bytes", |info| Some(status(info)?.received_bytes.to_string())),
+    Lines(&["region_peer<n>:name=,addr=,link=,lag_ms=,pending=,last_io_seconds=,error="], peers),
+];
+
+fn status(info: &InfoContext<'_>) -> Option<RegionStatus> {
+    Some(info.node.services().region()?.status())
+}
+
+fn peers(info: &InfoContext<'_>, text: &mut String) {
+    for (index, peer) in status(info).unwrap_or_default().peers.iter().enumerate() {
+        let PeerStatus { name, address, link, lag_ms, pending, error, .. } = peer;
+        let last_io = peer.last_io_s.map_or(-1, i128::from);
+        // Writing to a string cannot fail.
+        let _ = write!(
+            text,
+            "region_peer{index}:name={name},addr={address},link={link},lag_ms={lag_ms},pending={pending},\
+             last_io_seconds={last_io},error={error}\r\n"
+        );
+    }
+}

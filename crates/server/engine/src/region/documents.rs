@@ -1,0 +1,94 @@
+//! The elements of JSON documents.
+//!
+//! A small object is *split*: each top-level member is an element, whose value is its position followed by its text.
+//! The positions give all regions the same order of members. Any other document is one value without merge rules.
+
+use super::collections::to_vec;
+use super::key::StoredKey;
+use crate::event::Event;
+use crate::keys::{extension_value, inline_type, inline_value, module_entry};
+use keyspace::Entry;
+use region::codec::{put_bytes, take_bytes};
+use region::{Name, Tag};
+use values::{ListRef, Object};
+
+/// An empty object takes less memory than this, in any encoding.
+const EMPTY_BYTES_MAX: usize = 4 << 10;
+const EVENT: Event = Event::Extension(&"json.set");
+
+/// Returns the names and the texts of the members of `entry`, both as JSON, if it is an object that can be split and
+/// occupies at most `bytes_max` bytes.
+pub fn document_members(entry: &Entry, bytes_max: usize) -> Option<Vec<(Vec<u8>, Vec<u8>)>> {
+    let inline = inline_type()?;
+    match inline_value(entry) {
+        Some((_, bytes)) => (inline.members)(&(inline.boxed)(bytes)),
+        None => (inline.members)(
+            extension_value(entry).filter(|value| value.heap_bytes() <= bytes_max)?,
+        ),
+    }
+}
+
+impl StoredKey<'_> {
+    pub(super) fn is_split_document(&self) -> bool {
+        let is_empty_object = |entry: &Entry| {
+            document_members(entry, EMPTY_BYTES_MAX).is_some_and(|members| members.is_empty())
+        };
+        self.entry().is_some_and(|entry| {
+            crate::keys::kind_of(entry) == values::Kind::Module
+                && (self.positions().is_some() || is_empty_object(entry))
+        })
+    }
+
+    fn document_members(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let entry = self.entry().filter(|_| self.positions().is_some());
+        entry.and_then(|entry| document_members(entry, usize::MAX)).unwrap_or_default()
+    }
+
+    /// Returns the members of a split document, in order.
+    pub fn document(&self) -> Vec<(Name, Vec<u8>)> {
+        let members = self.document_members().into_iter().zip(to_vec(self.positions()));
+        let element = |((name, text), position): ((Vec<u8>, Vec<u8>), Vec<u8>)| {
+            let mut value = Vec::new();
+            put_bytes(&mut value, &position);
+            value.extend(text);
+            (Tag::JsonMember.with(&name), value)
+        };
+        members.map(element).collect()
+    }
+
+    pub(super) fn create_document(&mut self) {
+        if self.entry().is_none() {
+            self.store_document(&[]);
+        }
+    }
+
+    pub(super) fn set_document_member(&mut self, name: &[u8], value: Option<&[u8]>) {
+        if !self.is_split_document() {
+            return;
+        }
+        let mut members: Vec<_> =
+            to_vec(self.positions()).into_iter().zip(self.document_members()).collect();
+        members.retain(|(_, (other, _))| other != name);
+        if let Some(mut text) = value
+            && let Ok(position) = take_bytes(&mut text)
+        {
+            members.push((position.to_vec(), (name.to_vec(), text.to_vec())));
+            members.sort();
+        }
+        let (positions, members): (Vec<_>, Vec<_>) = members.into_iter().unzip();
+        if self.store_document(&members) {
+            self.splice(0, self.positions().map_or(0, ListRef::len), &positions);
+        }
+    }
+
+    /// Stores an object with `members`, and returns whether they are valid JSON.
+    fn store_document(&mut self, members: &[(Vec<u8>, Vec<u8>)]) -> bool {
+        let members: Vec<Vec<u8>> =
+            members.iter().map(|(name, text)| [name, &b":"[..], text].concat()).collect();
+        let text = String::from_utf8([b"{", &members.join(&b',')[..], b"}"].concat()).ok();
+        let document = inline_type().zip(text).and_then(|(inline, text)| (inline.parse)(&text));
+        let entry =
+            document.map(|document| module_entry(self.key, Object::Extension(document), None));
+        entry.map(|entry| self.replace(EVENT, entry)).is_some()
+    }
+}

@@ -1,0 +1,219 @@
+//! The `REGION` requests that the driver replies to.
+
+use super::{Driver, now};
+use crate::greeting::{Greeting, Welcome};
+use crate::store::KeyspaceStore;
+use base::{HostPort, Millis, clock};
+use cluster::Owner;
+use engine::connections::blocking::Waiter;
+use engine::connections::mailbox::Answer;
+use engine::services::RegionRequest;
+use flate2::read::DeflateDecoder;
+use keyspace::Slot;
+use region::codec::Codec;
+use region::message::{Frame, Offer, Plan, SlotMarks};
+use region::site::Rejection;
+use region::slot_map::SLOT_COUNT;
+use region::{KeyId, Store};
+use resp::{Protocol, Writer};
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::sync::Arc;
+
+/// The maximum size of a frame after decompression.
+const FRAME_BYTES_MAX: u64 = 2 << 30;
+const OK: &[u8] = b"+OK\r\n";
+
+/// A request that could not be completed yet.
+#[derive(Debug)]
+pub(super) struct Deferred(Task, Arc<Waiter>);
+
+#[derive(Debug)]
+enum Task {
+    Frame(Frame),
+    Marks(SlotMarks),
+    Wait { regions: usize, written: u64, deadline: Option<Millis> },
+}
+
+/// The reason why a session is not started, and whether it is normal for this node.
+type Refusal = (String, bool);
+
+fn error(text: impl std::fmt::Display) -> Vec<u8> {
+    format!("-ERR {text}\r\n").into_bytes()
+}
+
+impl Driver<'_> {
+    pub(super) fn handle_request(&mut self, request: RegionRequest, waiter: Arc<Waiter>) {
+        let task = match request {
+            RegionRequest::Sync(bytes) => {
+                let reply = self.welcome(&bytes);
+                return self.reply(&waiter, reply);
+            }
+            RegionRequest::Frame { is_compressed, bytes } => {
+                self.counters.received_bytes += bytes.len() as u64;
+                self.decode(bytes, is_compressed).map(Task::Frame)
+            }
+            RegionRequest::Marks(bytes) => SlotMarks::decode(&bytes).ok().map(Task::Marks),
+            RegionRequest::Wait { regions, written, deadline } => {
+                Some(Task::Wait { regions, written, deadline })
+            }
+        };
+        match task {
+            Some(task) => self.attempt(Deferred(task, waiter)),
+            None => self.reply(&waiter, error("malformed request")),
+        }
+    }
+
+    /// Tries the deferred requests again. Returns whether one of them waits for the data to become available.
+    pub(super) fn retry_deferred(&mut self) -> bool {
+        for deferred in std::mem::take(&mut self.deferred) {
+            if deferred.1.is_waiting() {
+                self.attempt(deferred);
+            }
+        }
+        self.deferred.iter().any(|deferred| !matches!(deferred.0, Task::Wait { .. }))
+    }
+
+    fn attempt(&mut self, mut deferred: Deferred) {
+        let reply = match &mut deferred.0 {
+            Task::Frame(frame) => self.merge(frame),
+            Task::Marks(marks) => self.import(marks),
+            Task::Wait { regions, written, deadline } => {
+                let has_it = |peer: &usize| {
+                    self.site.as_ref().is_some_and(|site| site.acknowledged(*peer) >= *written)
+                };
+                let count = (0..self.scope.as_ref().map_or(0, |scope| scope.peers.len()))
+                    .filter(has_it)
+                    .count();
+                let is_over = deadline.is_some_and(|at| at <= clock::monotonic())
+                    || !self.node.is_active_active();
+                (count >= *regions || is_over).then(|| format!(":{count}\r\n").into_bytes())
+            }
+        };
+        if reply.is_some() && matches!(deferred.0, Task::Wait { .. }) {
+            // INFO must not show an older state than the reply implies.
+            self.publish();
+        }
+        match reply {
+            Some(reply) => self.reply(&deferred.1, reply),
+            None => self.deferred.push_back(deferred),
+        }
+    }
+
+    fn reply(&self, waiter: &Arc<Waiter>, reply: Vec<u8>) {
+        if waiter.claim() {
+            // Like that of a write, the reply waits until the changes have reached the replicas and the AOF.
+            self.node.answer(Arc::clone(waiter), Answer::Served(reply), self.node.role().log.end());
+        }
+    }
+
+    fn decode(&self, mut bytes: Vec<u8>, is_compressed: bool) -> Option<Frame> {
+        if is_compressed {
+            let compressed = std::mem::take(&mut bytes);
+            DeflateDecoder::new(compressed.as_slice())
+                .take(FRAME_BYTES_MAX)
+                .read_to_end(&mut bytes)
+                .ok()?;
+        }
+        let is_valid =
+            |id: &KeyId| id.db < self.identity.databases && id.slot == Slot::of(&id.key).0;
+        Frame::decode(&bytes).ok().filter(|frame| frame.deltas.iter().all(|(id, _)| is_valid(id)))
+    }
+
+    fn merge(&mut self, frame: &mut Frame) -> Option<Vec<u8>> {
+        let Some(site) = &mut self.site else { return Some(error(Rejection::NoSession)) };
+        let peer = site.sender_of(frame.session);
+        if let Some((peer, report)) = peer.zip(frame.report.as_ref()) {
+            self.peers.note_members(peer, report.members == site.members);
+            // The greeting had an acceptable time, so the clock has jumped since. A new greeting gives the details.
+            if report.wall_us > clock::unix_us() + crate::greeting::CLOCK_DIFFERENCE_MAX_US {
+                return Some(error(
+                    "this server's clock is ahead of the peer's; synchronize the clocks",
+                ));
+            }
+        }
+        match site.receive(&mut self.store, frame, now()) {
+            Ok(is_synced) => {
+                if let Some(peer) = peer.filter(|_| is_synced) {
+                    self.counters.full_syncs += 1;
+                    tracing::info!("Finished the full sync from region {}", self.peers.label(peer));
+                }
+                Some(OK.to_vec())
+            }
+            Err(Rejection::Unavailable(_)) => None,
+            Err(rejection) => Some(error(rejection)),
+        }
+    }
+
+    /// Stores the marks of slots that are migrating to this node.
+    fn import(&mut self, marks: &SlotMarks) -> Option<Vec<u8>> {
+        if !self.node.is_active_active() {
+            return Some(error("this node is not a primary"));
+        }
+        // Clients can write to the slots before the site has them.
+        marks.present().for_each(|marks| self.service.journal.observe(marks.heard));
+        self.service.journal.set_stable(0);
+        KeyspaceStore::set_marks(&mut self.store, marks).ok().map(|()| OK.to_vec())
+    }
+
+    fn welcome(&mut self, bytes: &[u8]) -> Vec<u8> {
+        let Ok(greeting) = Greeting::decode(bytes) else { return error("malformed request") };
+        let mut welcome = Welcome { name: self.identity.name.clone(), ..Welcome::default() };
+        let peers = self.node.settings().peer_regions();
+        if let Some(cause) = greeting.misconfiguration(&self.identity, &peers, clock::unix_us()) {
+            welcome.refusal = cause;
+        } else {
+            welcome.primaries =
+                self.primaries(&greeting.offer).iter().map(HostPort::to_string).collect();
+            match self.accept(&greeting) {
+                Ok(plan) => welcome.plan = Some(plan),
+                Err(refusal) => (welcome.refusal, welcome.is_expected) = refusal,
+            }
+        }
+        let mut reply = Vec::new();
+        Writer::new(&mut reply, Protocol::Resp2).bulk(welcome.encode());
+        reply
+    }
+
+    fn accept(&mut self, greeting: &Greeting) -> Result<Plan, Refusal> {
+        let expected = |text: &str| (text.to_owned(), true);
+        let site = self.site.as_mut().ok_or_else(|| expected("the peer is not a primary"))?;
+        if greeting.connected.contains(&self.service.journal.writer()) {
+            return Err(expected("the peer is already connected through another address"));
+        }
+        let unknown = || {
+            expected(
+                "the peer has not connected to this server; it needs replicaof with this address",
+            )
+        };
+        let peer = self.peers.find(&greeting.name).ok_or_else(unknown)?;
+        let plan = site.accept(&mut self.store, peer, &greeting.offer, now());
+        if plan.as_ref().is_ok_and(|plan| plan.is_full_sync) {
+            let label = self.peers.label(peer);
+            tracing::warn!(
+                "This server lacks writes that the other regions have confirmed; starting a full sync from region {label}"
+            );
+        }
+        plan.map_err(|rejection| (rejection.to_string(), rejection != Rejection::Unrelated))
+    }
+
+    /// Returns the other nodes of this region that serve slots of `offer`.
+    fn primaries(&self, offer: &Offer) -> Vec<HostPort> {
+        if !self.node.data().slots.is_on() {
+            return self.node.role().replication.state().primary.clone().into_iter().collect();
+        }
+        let (routes, is_encrypted) = (&self.slots.0, self.node.settings().tls_replication.get());
+        let offered = (0..SLOT_COUNT).filter(|slot| offer.marks.get(*slot).is_some());
+        let owners = offered.filter_map(|slot| match routes.owner(slot) {
+            Owner::Other(index) => Some(usize::from(index)),
+            _ => None,
+        });
+        let nodes =
+            owners.collect::<BTreeSet<_>>().into_iter().filter_map(|index| routes.nodes.get(index));
+        nodes
+            .map(|node| {
+                HostPort::new(&node.host, if is_encrypted { node.tls_port } else { node.port })
+            })
+            .collect()
+    }
+}

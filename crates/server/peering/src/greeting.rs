@@ -1,0 +1,92 @@
+//! The request and the reply of `REGION SYNC`, and the checks that detect a misconfiguration.
+
+use conf::RegionPeer;
+use region::codec_of_fields;
+use region::message::{Offer, Plan};
+use std::collections::VecDeque;
+
+/// The maximum difference between the clocks of two regions.
+pub(crate) const CLOCK_DIFFERENCE_MAX_US: u64 = 60_000_000;
+
+/// The request.
+#[derive(Clone, Debug)]
+pub(crate) struct Greeting {
+    /// The sender's region. Without `region-name`, this is its run ID.
+    pub(crate) name: String,
+    /// The region that the sender expects at this address, or `None` if its regions have no names.
+    pub(crate) target: Option<String>,
+    pub(crate) databases: u32,
+    pub(crate) wall_us: u64,
+    /// The writers of the nodes with which the sender already has a session.
+    pub(crate) connected: VecDeque<u32>,
+    pub(crate) offer: Offer,
+}
+
+codec_of_fields!(Greeting { name, target, databases, wall_us, connected, offer });
+
+/// The reply.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Welcome {
+    /// The receiver's region.
+    pub(crate) name: String,
+    /// What to send, or `None` if the session is refused.
+    pub(crate) plan: Option<Plan>,
+    /// The cause of a refusal.
+    pub(crate) refusal: String,
+    /// The refusal is normal for this address, for example because it belongs to a replica.
+    pub(crate) is_expected: bool,
+    /// The addresses of the region's primaries that serve the sender's slots.
+    pub(crate) primaries: VecDeque<String>,
+}
+
+codec_of_fields!(Welcome { name, plan, refusal, is_expected, primaries });
+
+/// This node, as other regions see it.
+#[derive(Clone, Debug)]
+pub(crate) struct Identity {
+    pub(crate) name: String,
+    pub(crate) is_named: bool,
+    pub(crate) databases: u32,
+}
+
+impl Greeting {
+    /// Returns the misconfiguration that prevents a session with this sender, if there is one. The text is shown on the
+    /// sender.
+    pub(crate) fn misconfiguration(
+        &self,
+        own: &Identity,
+        peers: &[RegionPeer],
+        now_us: u64,
+    ) -> Option<String> {
+        let (name, difference_us) = (&own.name, self.wall_us.abs_diff(now_us));
+        Some(if self.target.is_some() != own.is_named {
+            "only one of the two servers has a region-name; set it on both or on neither".to_owned()
+        } else if self.name == *name && own.is_named {
+            format!(
+                "duplicate region name: the peer is also named '{name}'; give each region its own region-name"
+            )
+        } else if self.name == *name {
+            "the address belongs to this server itself; remove it from replicaof".to_owned()
+        } else if self.target.as_ref().is_some_and(|target| target != name) {
+            format!("the address belongs to region '{name}'; correct region-peers")
+        } else if own.is_named && !peers.iter().any(|peer| peer.name.as_ref() == Some(&self.name)) {
+            format!(
+                "region '{name}' does not list '{}' in its region-peers; add it there",
+                self.name
+            )
+        } else if self.databases != own.databases {
+            let (theirs, ours) = (own.databases, self.databases);
+            format!(
+                "the peer has {theirs} databases and this server has {ours}; configure the same number"
+            )
+        } else if difference_us > CLOCK_DIFFERENCE_MAX_US {
+            let direction = if self.wall_us > now_us { "ahead of" } else { "behind" };
+            let seconds = difference_us / 1_000_000;
+            format!(
+                "this server's clock is {seconds} s {direction} the peer's; synchronize the clocks"
+            )
+        } else {
+            return None;
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Regions of real servers, with a proxy on every path between two of them.
+
+use base::clock;
+use harness::failure::{Outcome, ensure};
+use harness::node::Node;
+use harness::program::Program;
+use harness::proxy::Proxy;
+use harness::{wait, workspace};
+
+/// The latency in each direction.
+const LATENCY_MS: u64 = 40;
+/// The time after which regions that have not converged count as diverged.
+pub(super) const LIMIT_MS: u64 = 120_000;
+
+pub(super) struct Region {
+    pub(super) nodes: Vec<Node>,
+    pub(super) primary: usize,
+}
+
+pub(super) struct Deployment {
+    pub(super) regions: Vec<Region>,
+    /// The proxies, each with the region that connects to it and the region behind it.
+    proxies: Vec<(usize, usize, Proxy)>,
+}
+
+impl Deployment {
+    /// Starts two servers with the configuration of the production guide.
+    pub(super) fn pair(program: &Program, name: &str) -> Outcome<Deployment> {
+        Deployment::start(program, name, (2, 1), |_, peers| {
+            let port =
+                peers.iter().flat_map(|(_, ports)| ports).map(u16::to_string).collect::<String>();
+            vec!["active-replica yes".to_owned(), format!("replicaof 127.0.0.1 {port}")]
+        })
+    }
+
+    /// Starts three regions of a primary and a replica each, with clocks that differ by up to 5 s.
+    pub(super) fn groups(program: &Program, name: &str) -> Outcome<Deployment> {
+        let deployment = Deployment::start(program, name, (3, 2), |region, peers| {
+            let peers = peers.iter().map(|(other, ports)| {
+                let addresses: Vec<_> =
+                    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+                format!("r{other}={}", addresses.join(","))
+            });
+            vec![
+                format!("region-name r{region}"),
+                format!("region-peers {}", peers.collect::<Vec<_>>().join(" ")),
+                format!("debug-clock-offset {}", region * 2_500),
+                "repl-diskless-sync-delay 0".to_owned(),
+            ]
+        })?;
+        for region in &deployment.regions {
+            region.nodes[1].follow(region.nodes[0].port)?;
+        }
+        Ok(deployment)
+    }
+
+    fn start(
+        program: &Program,
+        name: &str,
+        (count, size): (usize, u16),
+        settings: impl Fn(usize, &[(usize, Vec<u16>)]) -> Vec<String>,
+    ) -> Outcome<Deployment> {
+        let directory = workspace::scratch(name)?;
+        let firsts = (0..count).map(|_| ports::free(size)).collect::<Result<Vec<u16>, _>>()?;
+        let mut deployment = Deployment { regions: Vec::new(), proxies: Vec::new() };
+        for (region, first) in firsts.iter().enumerate() {
+            let mut peers = Vec::new();
+            for other in (0..count).filter(|other| *other != region) {
+                let mut ports = Vec::new();
+                for port in firsts[other]..firsts[other] + size {
+                    let proxy = Proxy::with_latency(port, LATENCY_MS)?;
+                    ports.push(proxy.port);
+                    deployment.proxies.push((region, other, proxy));
+                }
+                peers.push((other, ports));
+            }
+            let mut lines = settings(region, &peers);
+            lines.push("enable-debug-command yes".to_owned());
+            let start =
+                |port: u16| Node::server(program, &directory.join(port.to_string()), port, &lines);
+            let nodes = (*first..first + size).map(start).collect::<Outcome<_>>()?;
+            deployment.regions.push(Region { nodes, primary: 0 });
+        }
+        Ok(deployment)
+    }
+
+    pub(super) fn primary(&self, region: usize) -> &Node {
+        &self.regions[region].nodes[self.regions[region].primary]
+    }
+
+    /// Interrupts the paths for which `is_affected` returns true: by closing their connections, or by holding back
+    /// their bytes.
+    pub(super) fn partition(&self, closes: bool, is_affected: impl Fn(usize, usize) -> bool) {
+        for (_, _, proxy) in self.proxies.iter().filter(|(from, to, _)| is_affected(*from, *to)) {
+            if closes { proxy.cut(true) } else { proxy.freeze(true) }
+        }
+    }
+
+    /// Waits until all other regions have the writes of `region`.
+    pub(super) fn confirm(&self, region: usize) -> Outcome {
+        let others = (self.regions.len() - 1).to_string();
+        wait::until("the other regions to confirm the writes", LIMIT_MS, || {
+            let reply = self.primary(region).query(&["REGION", "WAIT", &others, "1000"]).ok()?;
+            (reply == others).then_some(())
+        })
+    }
+
+    /// Ends all partitions, and returns the milliseconds until all regions had all writes and equal digests.
+    pub(super) fn heal(&self) -> Outcome<u64> {
+        let start = clock::monotonic();
+        for (_, _, proxy) in &self.proxies {
+            proxy.cut(false);
+            proxy.freeze(false);
+        }
+        (0..self.regions.len()).try_for_each(|region| self.confirm(region))?;
+        let healed = wait::until("equal digests", LIMIT_MS, || {
+            let (now, nodes) =
+                (clock::monotonic(), self.regions.iter().flat_map(|region| &region.nodes));
+            let digests: Vec<_> =
+                nodes.map(|node| node.query(&["DEBUG", "DIGEST"]).ok()).collect::<Option<_>>()?;
+            digests.windows(2).all(|pair| pair[0] == pair[1]).then_some(now)
+        })?;
+        Ok(healed.since(start).0)
+    }
+
+    /// Waits until no region has records of unconfirmed writes.
+    pub(super) fn settle(&self) -> Outcome {
+        self.heal()?;
+        wait::until("the records to be deleted", LIMIT_MS, || {
+            let is_settled = |region| self.primary(region).info("region", "region_records") == "0";
+            (0..self.regions.len()).all(is_settled).then_some(())
+        })
+    }
+}
+
+/// Sends `commands`, whose arguments are separated by spaces, in pipelines.
+pub(super) fn send(node: &Node, commands: impl Iterator<Item = String>) -> Outcome {
+    let commands: Vec<Vec<Vec<u8>>> =
+        commands.map(|line| line.split(' ').map(Vec::from).collect()).collect();
+    let mut wire = node.wire()?;
+    for batch in commands.chunks(200) {
+        let replies = wire.replies(batch.iter())?;
+        let error = replies.iter().find_map(resp::Value::as_error);
+        ensure(error.is_none(), || {
+            format!("a write failed: {}", error.clone().unwrap_or_default())
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,402 @@
+//! The primaries, their connections, the faults and the final checks of a simulation of regions.
+
+use super::ledger::{Ledger, tokens_of};
+use super::store::{Data, Elements, MemoryStore};
+use super::workload::{self, KEYS, TOKEN_KEYS};
+use super::{Mutation, Outcome};
+use base::random::Random;
+use region::codec::Codec;
+use region::message::Frame;
+use region::site::{Now, Rejection};
+use region::{Journal, KeyId, Marks, Site, SlotMap};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// The duration of a step, and the number of steps with faults and for healing.
+const STEP_US: u64 = 100_000;
+const FAULT_STEPS: u64 = 250;
+const HEALING_STEPS: u64 = 200;
+const START_US: u64 = 1_700_000_000_000_000;
+const SKEW_US_MAX: u64 = 5_000_000;
+
+struct Primary {
+    region: usize,
+    slots: SlotMap<bool>,
+    store: MemoryStore,
+    journal: Arc<Journal>,
+    site: Site,
+    skew_us: u64,
+    /// Earlier states of the data, oldest first.
+    snapshots: Vec<Data>,
+    /// The primary has been replaced, and runs until this step.
+    runs_until: Option<u64>,
+}
+
+/// A session, and the frames and acknowledgments in transit.
+#[derive(Default)]
+struct Connection {
+    session: u64,
+    frames: VecDeque<Frame>,
+    acknowledgments: u64,
+}
+
+pub(super) struct World {
+    random: Random,
+    mutation: Option<Mutation>,
+    regions: usize,
+    step: u64,
+    primaries: BTreeMap<u64, Primary>,
+    connections: BTreeMap<(u64, u64), Connection>,
+    partitions: BTreeSet<(usize, usize)>,
+    /// The last number that was used for a primary or a session, and for a writer.
+    last_id: u64,
+    last_writer: u32,
+    /// The faults of this run include the loss of data, and replaced primaries that continue to run.
+    loses_data: bool,
+    has_split_brain: bool,
+    ledger: Ledger,
+    outcome: Outcome,
+}
+
+fn key_id(slot: u16) -> KeyId {
+    KeyId { slot, db: 0, key: Arc::from(&b"key"[..]) }
+}
+
+/// Returns the index of region `other` among the peers of region `own`.
+fn peer_index(own: usize, other: usize) -> usize {
+    other - usize::from(other > own)
+}
+
+impl Primary {
+    fn now(&self, step: u64) -> Now {
+        Now { wall_us: START_US + step * STEP_US + self.skew_us, monotonic_us: step * STEP_US }
+    }
+
+    fn restart_site(&mut self, regions: usize) {
+        let failures = self.store.failures.take();
+        let site =
+            Site::start(&mut self.store, Arc::clone(&self.journal), &self.slots, regions - 1);
+        self.site = site.expect("the store does not fail");
+        self.store.failures = failures;
+    }
+}
+
+impl World {
+    pub(super) fn new(seed: u64, mutation: Option<Mutation>) -> World {
+        let mut random = Random::from_seed(seed);
+        let regions = [2, 2, 2, 3, 3, 3, 4, 5][usize::from(random.below(8).to_le_bytes()[0])];
+        let loses_data = !random.one_in(3);
+        let has_split_brain = loses_data && random.one_in(3);
+        let mut world = World {
+            random,
+            mutation,
+            regions,
+            step: 0,
+            primaries: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            partitions: BTreeSet::new(),
+            last_id: 0,
+            last_writer: 0,
+            loses_data,
+            has_split_brain,
+            ledger: Ledger::default(),
+            outcome: Outcome::default(),
+        };
+        for region in 0..regions {
+            let split = if world.random.one_in(3) { world.random_slot() } else { 0 };
+            for slots in
+                [SlotMap::from_fn(|slot| slot < split), SlotMap::from_fn(|slot| slot >= split)]
+            {
+                if slots.any() {
+                    let data = world.empty_data();
+                    world.start(region, slots, data, None);
+                }
+            }
+        }
+        world
+    }
+
+    pub(super) fn run(mut self) -> Outcome {
+        while self.step < FAULT_STEPS {
+            self.inject_fault();
+            for _ in 0..self.random.below(4) {
+                self.run_command();
+            }
+            self.advance();
+        }
+        self.partitions.clear();
+        self.primaries.retain(|_, primary| primary.runs_until.is_none());
+        self.primaries.values_mut().for_each(|primary| primary.store.failures = None);
+        let is_settled =
+            |world: &World| world.primaries.values().all(|one| one.site.unstable_len() == 0);
+        while self.step < FAULT_STEPS + HEALING_STEPS
+            && !(is_settled(&self) && self.check().is_ok())
+        {
+            self.advance();
+        }
+        let unsettled = (!is_settled(&self)).then(|| "records remain after healing".to_owned());
+        self.outcome.violation = self.check().err().or(unsettled);
+        self.outcome.conflicts +=
+            self.primaries.values().map(|one| one.store.conflicts).sum::<u64>();
+        self.outcome
+    }
+
+    fn check(&self) -> Result<(), String> {
+        for slot in 0..KEYS {
+            let owners = self.primaries.values().filter(|primary| *primary.slots.get(slot));
+            let keys: Vec<_> = owners
+                .map(|one| one.store.data.keys.get(&key_id(slot)).cloned().unwrap_or_default())
+                .collect();
+            let values: Vec<&Elements> = keys.iter().map(|key| &key.elements).collect();
+            if values.iter().any(|value| *value != values[0]) {
+                return Err(format!("the regions differ in key {slot}: {values:?}"));
+            }
+            // Two primaries for the same slots can lose each other's writes, but the regions must still converge.
+            if slot < TOKEN_KEYS && !self.has_split_brain {
+                self.ledger.check(slot, tokens_of(&keys[0]))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn random_slot(&mut self) -> u16 {
+        u16::try_from(self.random.below(KEYS.into())).expect("a slot")
+    }
+
+    fn random_index(&mut self, len: usize) -> usize {
+        usize::try_from(self.random.below(len as u64)).expect("an index")
+    }
+
+    fn random_primary(&mut self) -> u64 {
+        let index = self.random_index(self.primaries.len());
+        *self.primaries.keys().nth(index).expect("an index")
+    }
+
+    fn empty_data(&mut self) -> Data {
+        Data { marks: SlotMap::all(Marks::new(self.random.next_u64())), ..Data::default() }
+    }
+
+    fn start(
+        &mut self,
+        region: usize,
+        slots: SlotMap<bool>,
+        data: Data,
+        writer: Option<u32>,
+    ) -> u64 {
+        (self.last_id, self.last_writer) = (self.last_id + 1, self.last_writer + 1);
+        let (journal, skew_us) = (Arc::new(Journal::default()), self.random.below(SKEW_US_MAX));
+        journal
+            .restart(writer.unwrap_or(self.last_writer), START_US + self.step * STEP_US + skew_us);
+        let mut store = MemoryStore { data, conflicts: 0, failures: None };
+        let site = Site::start(&mut store, Arc::clone(&journal), &slots, self.regions - 1);
+        store.failures = Some(Random::from_seed(self.random.next_u64()));
+        let (site, snapshots) = (site.expect("the store does not fail"), Vec::new());
+        let primary =
+            Primary { region, slots, store, journal, site, skew_us, snapshots, runs_until: None };
+        self.primaries.insert(self.last_id, primary);
+        self.last_id
+    }
+
+    fn inject_fault(&mut self) {
+        match self.random.below(100) {
+            0..=2 => {
+                let pair = (self.random_index(self.regions), self.random_index(self.regions));
+                self.partitions.insert(pair);
+                if !self.random.one_in(4) {
+                    self.partitions.insert((pair.1, pair.0));
+                }
+            }
+            3..=5 => self.partitions.clear(),
+            6..=9 => {
+                let pair = (self.random_primary(), self.random_primary());
+                self.disconnect(pair);
+            }
+            10..=12 => self.replace_primary(),
+            13..=14 => self.migrate(),
+            _ => {}
+        }
+    }
+
+    fn replace_primary(&mut self) {
+        let id = self.random_primary();
+        let Some(mut old) = self.primaries.remove(&id) else { return };
+        let is_lossy = self.loses_data && old.region > 0;
+        let age = match self.random.below(4) {
+            _ if !is_lossy || old.snapshots.is_empty() => None,
+            0 => Some(self.random_index(old.snapshots.len())),
+            _ => Some(self.random_index(old.snapshots.len().min(3))),
+        };
+        let (mut snapshots, writer) = (old.snapshots.clone(), old.journal.writer());
+        snapshots.truncate(snapshots.len() - age.unwrap_or(0));
+        let restored = age.and_then(|_| snapshots.last()).unwrap_or(&old.store.data).clone();
+        let is_emptied = is_lossy && self.random.one_in(4);
+        let mut data = if is_emptied { self.empty_data() } else { restored };
+        match self.mutation {
+            Some(Mutation::RetainMarks) => data.marks = old.store.data.marks.clone(),
+            Some(Mutation::LoseRecords) => {
+                data.keys.values_mut().for_each(|key| key.records.clear())
+            }
+            _ => {}
+        }
+        if old.runs_until.is_some() {
+            return;
+        }
+        let reused = (self.mutation == Some(Mutation::ReuseWriter)).then_some(writer);
+        let new = self.start(old.region, old.slots.clone(), data, reused);
+        self.primaries.entry(new).and_modify(|new| new.snapshots = snapshots);
+        if age.is_some() || is_emptied {
+            self.ledger.lose(old.region);
+        }
+        self.outcome.crashes += 1;
+        self.outcome.conflicts += std::mem::take(&mut old.store.conflicts);
+        if is_lossy && self.has_split_brain {
+            old.runs_until = Some(self.step + self.random.below(60));
+            self.primaries.insert(id, old);
+        }
+    }
+
+    /// Moves a slot to the other primary of its region, if there is one.
+    fn migrate(&mut self) {
+        let (source, slot) = (self.random_primary(), self.random_slot());
+        let Primary { region, runs_until, ref slots, .. } = self.primaries[&source];
+        let is_other = |id: u64, one: &Primary| {
+            id != source && one.region == region && one.runs_until.is_none()
+        };
+        let target = self.primaries.iter().find(|(id, one)| is_other(**id, one)).map(|(id, _)| *id);
+        let Some(target) = target.filter(|_| runs_until.is_none() && *slots.get(slot)) else {
+            return;
+        };
+        let moved = SlotMap::from_fn(|other| other == slot);
+        let (mut key, mut marks) = (None, Marks::default());
+        for (id, is_target) in [(source, false), (target, true)] {
+            let primary = self.primaries.get_mut(&id).expect("both were found");
+            let data = &mut primary.store.data;
+            if is_target {
+                data.keys.extend(key.take().map(|key| (key_id(slot), key)));
+                data.marks =
+                    data.marks.zip(&moved, |own, is_moved| if *is_moved { marks } else { *own });
+            } else {
+                (key, marks) = (data.keys.remove(&key_id(slot)), *data.marks.get(slot));
+                if self.mutation == Some(Mutation::MigrateWithoutRecords) {
+                    key.iter_mut().for_each(|key| key.records.clear());
+                }
+            }
+            primary.slots =
+                primary.slots.zip(&moved, |own, is_moved| if *is_moved { is_target } else { *own });
+            primary.snapshots.clear();
+            primary.restart_site(self.regions);
+        }
+    }
+
+    fn run_command(&mut self) {
+        let (id, slot) = (self.random_primary(), self.random_slot());
+        let primary = self.primaries.get_mut(&id).filter(|primary| *primary.slots.get(slot));
+        let Some(primary) = primary else { return };
+        let (now, writer) = (primary.now(self.step), primary.journal.writer());
+        self.ledger.note_writer(primary.region, writer);
+        let key = primary.store.data.keys.entry(key_id(slot)).or_default();
+        let writes = workload::run(&mut self.random, &mut self.ledger, (slot, key), writer);
+        if !writes.is_empty() {
+            let names = writes.iter().map(|(name, _)| name);
+            let (stamp, _) = primary.journal.write(now.wall_us, &key_id(slot), names);
+            region::key::record(key, stamp, primary.journal.stable(), &writes);
+        }
+    }
+
+    fn advance(&mut self) {
+        self.step += 1;
+        let step = self.step;
+        self.primaries.retain(|_, primary| primary.runs_until.is_none_or(|until| step < until));
+        for primary in self.primaries.values_mut() {
+            let now = primary.now(step);
+            // Both are repeated in the next step.
+            let _ = primary.site.tick(&mut primary.store, now);
+            let _ = primary.site.collect(&mut primary.store, now);
+            let data = &primary.store.data;
+            // Data from before the first contact would count as an import, which brings deleted keys back by design.
+            if (0..KEYS).all(|slot| !primary.slots.get(slot) || data.marks.get(slot).stable > 0) {
+                primary.snapshots.push(data.clone());
+            }
+            for (id, key) in
+                data.keys.iter().filter(|(id, _)| primary.region == 0 && id.slot < TOKEN_KEYS)
+            {
+                self.ledger.mark_durable(id.slot, tokens_of(key));
+            }
+        }
+        let ids: Vec<u64> = self.primaries.keys().copied().collect();
+        let mut pairs: BTreeSet<(u64, u64)> = self.connections.keys().copied().collect();
+        pairs.extend(ids.iter().flat_map(|from| ids.iter().map(|to| (*from, *to))));
+        for pair in pairs {
+            self.transfer(pair);
+        }
+    }
+
+    fn disconnect(&mut self, pair: (u64, u64)) {
+        if let Some((connection, sender)) =
+            self.connections.remove(&pair).zip(self.primaries.get_mut(&pair.0))
+        {
+            sender.site.close(connection.session);
+        }
+    }
+
+    /// Moves the messages of one connection. The frames of a sender that has crashed can still arrive.
+    fn transfer(&mut self, pair: (u64, u64)) {
+        let region_of = |id: u64| self.primaries.get(&id).map(|primary| primary.region);
+        let (from, Some(to)) = (region_of(pair.0), region_of(pair.1)) else {
+            return self.disconnect(pair);
+        };
+        let is_slow = self.step < FAULT_STEPS && self.random.one_in(3);
+        if from.is_some_and(|from| from == to || self.partitions.contains(&(from, to))) || is_slow {
+            return;
+        }
+        let Some(mut connection) = self.connections.remove(&pair) else {
+            return self.connect(pair);
+        };
+        let mut is_open = from.is_some() || !connection.frames.is_empty();
+        let receiver = self.primaries.get_mut(&pair.1).expect("it has a region");
+        for _ in 0..=self.random.below(4) {
+            let Some(frame) = connection.frames.front_mut() else { break };
+            let now = receiver.now(self.step);
+            match receiver.site.receive(&mut receiver.store, frame, now) {
+                Ok(is_synced) => self.outcome.full_syncs += u64::from(is_synced),
+                Err(Rejection::Unavailable(_)) => break,
+                Err(_) => is_open = false,
+            }
+            connection.frames.pop_front();
+            connection.acknowledgments += 1;
+        }
+        if let Some(sender) = self.primaries.get_mut(&pair.0).filter(|_| is_open) {
+            for _ in 0..std::mem::take(&mut connection.acknowledgments) {
+                sender.site.acknowledge::<MemoryStore>(connection.session);
+            }
+            let now = sender.now(self.step);
+            if let Some(frame) = sender.site.next_frame(&mut sender.store, connection.session, now)
+            {
+                let mut frame = Frame::decode(&frame.encode()).expect("a valid frame");
+                self.mutation.iter().for_each(|mutation| mutation.alter(&mut frame));
+                connection.frames.push_back(frame);
+            }
+            is_open = sender.site.session(connection.session).is_some();
+        }
+        self.connections.insert(pair, connection);
+        if !is_open {
+            self.disconnect(pair);
+        }
+    }
+
+    fn connect(&mut self, (from, to): (u64, u64)) {
+        self.last_id += 1;
+        let (session, sender) = (self.last_id, &self.primaries[&from]);
+        let (offer, own) = (sender.site.offer(session), sender.region);
+        let receiver = self.primaries.get_mut(&to).expect("the caller has checked it");
+        let (now, other) = (receiver.now(self.step), receiver.region);
+        if let Ok(plan) =
+            receiver.site.accept(&mut receiver.store, peer_index(other, own), &offer, now)
+        {
+            self.primaries
+                .entry(from)
+                .and_modify(|one| one.site.open(session, peer_index(own, other), plan));
+            self.connections.insert((from, to), Connection { session, ..Connection::default() });
+        }
+    }
+}
