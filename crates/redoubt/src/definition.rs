@@ -67,13 +67,13 @@ pub(crate) const COMPATIBLE: [Compatible; 6] = [
         name: "check-rdb",
         summary: "Verify an RDB file",
         usage: |name| usage::CHECK_RDB.replace("{}", name),
-        options: "-v --version -h --help",
+        options: "-v --version -h --help --key-file --decrypt-to",
     },
     Compatible {
         name: "check-aof",
         summary: "Verify or repair an append-only file",
         usage: |name| usage::CHECK_AOF.replace("{}", name),
-        options: "-v --version -h --help --fix --truncate-to-timestamp",
+        options: "-v --version -h --help --fix --truncate-to-timestamp --key-file --decrypt-to",
     },
 ];
 

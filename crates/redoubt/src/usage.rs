@@ -47,6 +47,9 @@ Usage: {} <rdb-file-name>
        {} -h or --help
 
 Verifies an RDB file and reports the location of any corruption. Exits with 0 if the file is valid.
+
+  --key-file <file>    The key file, if the RDB file is encrypted
+  --decrypt-to <file>  Write a decrypted copy of a valid RDB file
 ";
 
 pub(crate) const CHECK_AOF: &str = "\
@@ -59,6 +62,8 @@ Exits with 0 if the files are valid.
 
   --fix                               Truncate the corrupted tail, after confirmation
   --truncate-to-timestamp $timestamp  Remove the writes made after this Unix time, in seconds
+  --key-file <file>                   The key file, if the files are encrypted
+  --decrypt-to <path>                 Write a decrypted copy of valid files; for a manifest, to a new directory
 ";
 
 /// Returns the help text of `role`, invoked as `name`, if `word` is a help option. The other commands handle `--help`
@@ -78,8 +83,10 @@ pub(crate) fn help_text(role: &Role, name: &str, word: Option<&str>) -> Option<S
 /// like an option.
 pub(crate) fn unknown_option(role: &Role, name: &str, word: Option<&str>) -> Option<String> {
     let known: &[&str] = match role {
-        Role::CheckRdb => &["-v", "--version"],
-        Role::CheckAof => &["-v", "--version", "--fix", "--truncate-to-timestamp"],
+        Role::CheckRdb => &["-v", "--version", "--key-file", "--decrypt-to"],
+        Role::CheckAof => {
+            &["-v", "--version", "--fix", "--truncate-to-timestamp", "--key-file", "--decrypt-to"]
+        }
         _ => return None,
     };
     let word = word.filter(|word| word.starts_with('-') && !known.contains(word))?;

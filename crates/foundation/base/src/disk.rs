@@ -71,6 +71,14 @@ pub trait Disk: Debug + Send + Sync {
     /// Returns any I/O error.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
 
+    /// Like [`Disk::create`], for a file without user data, which an encrypting disk leaves readable.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    fn create_unencrypted(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        self.create(path)
+    }
+
     /// Opens an existing file for appending.
     ///
     /// # Errors
@@ -82,6 +90,14 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// Returns any I/O error.
     fn read(&self, path: &Path) -> io::Result<Box<dyn Read + Send>>;
+
+    /// Like [`Disk::read`], but an encrypting disk returns the stored bytes and requires no key.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    fn read_stored(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
+        self.read(path)
+    }
 
     /// Creates an unnamed, seekable temporary file on the file system of `directory`.
     ///

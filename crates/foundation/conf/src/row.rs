@@ -143,7 +143,6 @@ pub enum Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the Display implementation describes each variant")]
 pub enum Part {
-    AvailabilityZone,
     Cluster,
     CpuAffinity,
     CrashReport,
@@ -165,7 +164,6 @@ pub enum Part {
 impl Part {
     const fn text(self) -> &'static str {
         match self {
-            Part::AvailabilityZone => "availability zones",
             Part::Cluster => "this cluster feature",
             Part::CpuAffinity => "CPU affinity",
             Part::CrashReport => "the memory test in crash reports",

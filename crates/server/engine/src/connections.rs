@@ -18,10 +18,12 @@ pub mod mailbox;
 pub mod maintenance;
 pub mod monitor;
 pub mod pubsub;
+pub mod replicated_users;
 pub mod session;
 pub(crate) mod session_cleanup;
 pub mod tracking;
 pub mod transaction;
+pub mod user_exchange;
 pub mod users;
 
 use accounts::Accounts;

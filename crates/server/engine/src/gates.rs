@@ -283,6 +283,39 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     Verdict::Pass
 }
 
+/// Evaluates the checks of a write for a running command that is one only with certain settings.
+pub fn check_as_write(case: &Admission<'_>) -> Verdict {
+    let (node, active) = (case.node, case.node.active_gates());
+    let is_fenced =
+        active & FENCED != 0 && node.role().fence.extent(base::clock::monotonic()).is_some();
+    let read_only = if node.role().replication.is_replica() { READ_ONLY } else { 0 };
+    if let Err(error) = evaluate(&ORDER, case, active & (WRITES | LOADING) | read_only) {
+        Verdict::Refuse(error)
+    } else if is_fenced || active & PAUSED_WRITES != 0 && case.session.executing {
+        Verdict::Refuse(CommandError::text("TRYAGAIN Writes are paused on this node"))
+    } else if active & PAUSED_WRITES != 0 {
+        Verdict::Wait
+    } else {
+        Verdict::Pass
+    }
+}
+
+/// Checks that the client may run a command other than the running one.
+///
+/// # Errors
+/// Returns the `NOPERM` error.
+pub fn check_permissions_of(case: &Admission<'_>) -> Result<(), CommandError> {
+    let Admission { node, session, command, request } = case;
+    if session.info.login.is_free() {
+        return Ok(());
+    }
+    let permitted = session
+        .info
+        .login
+        .query(|user| user.check(command.acl_request(*request, node, session.db)));
+    permitted.map_err(|denial| accounts::refusal(denial, &command.full_name))
+}
+
 /// Every command that accesses keys has one of these flags.
 const KEY_ACCESS_FLAGS: [Flag; 3] = [Flag::Write, Flag::ReadOnly, Flag::RunsScript];
 

@@ -6,12 +6,14 @@ pub mod histogram;
 pub mod hotkeys;
 pub mod latency;
 pub mod rate;
+pub mod slow_lines;
 pub mod stats;
 
 use access_flags::AccessFlags;
 use commandlog::CommandLogs;
 use hotkeys::HotKeys;
 use latency::Latency;
+use slow_lines::SlowLines;
 use stats::Stats;
 
 /// The measurements.
@@ -23,6 +25,8 @@ pub struct Telemetry {
     pub latency: Latency,
     /// Commands that were slow or large.
     pub commandlogs: CommandLogs,
+    /// Slow commands that are waiting to be written to the server log.
+    pub slow_lines: SlowLines,
     /// Hot key tracking.
     pub hotkeys: HotKeys,
     /// The flags that select which key accesses are recorded.

@@ -3,6 +3,7 @@
 
 mod aof;
 mod bar;
+mod keys;
 mod rdb;
 
 pub use aof::main as check_aof;

@@ -47,7 +47,7 @@ struct Fingerprint {
 impl Fingerprint {
     /// Returns the fingerprint of the file at `path`, or `None` if it does not exist.
     fn of(disk: &dyn Disk, path: &Path) -> io::Result<Option<Fingerprint>> {
-        let file = match disk.read(path) {
+        let file = match disk.read_stored(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file?,
         };
@@ -76,7 +76,7 @@ impl Inventory {
     /// Reads the inventory at `path`. Returns `None` if it is missing or incomplete.
     fn read(disk: &dyn Disk, path: &Path) -> Option<Inventory> {
         let mut text = String::new();
-        disk.read(path).ok()?.take(INVENTORY_BYTES_MAX).read_to_string(&mut text).ok()?;
+        disk.read_stored(path).ok()?.take(INVENTORY_BYTES_MAX).read_to_string(&mut text).ok()?;
         Inventory::parse(&text)
     }
 
@@ -147,7 +147,7 @@ pub fn note(settings: &Settings, disk: &Arc<dyn Disk>, next: Option<&Path>) -> i
     let manifest = append_only::directory(settings, disk).manifest_metadata().map(state);
     // The old file may belong to another user and be unwritable. It does not exist on the first run.
     let _ = disk.remove(&path);
-    let mut file = disk.create(&path)?;
+    let mut file = disk.create_unencrypted(&path)?;
     let id = disk.metadata(&path)?.id;
     let note = Inventory { id, manifest, snapshots: present.into_iter().chain(other).collect() };
     file.write_all(note.text().as_bytes())?;

@@ -5,6 +5,7 @@
 //! listen, start the event loops (which reply with LOADING), load the data, start replication and serve clients.
 //! Shutdown reverses these steps, and saves the data in between.
 
+mod at_rest;
 mod banner;
 mod data;
 mod guard;
@@ -226,5 +227,7 @@ pub(crate) fn addresses(settings: &Settings) -> Vec<String> {
 /// reported.
 pub(crate) fn report_fatal(text: &str) {
     tracing::error!("{text}");
-    let _ = writeln!(std::io::stderr(), "{text}");
+    if !logging::is_structured_output() {
+        let _ = writeln!(std::io::stderr(), "{text}");
+    }
 }

@@ -7,16 +7,13 @@
 //! ROLE is M (primary), S (replica) or X (sentinel). LEVEL is `.` (debug), `-` (verbose), `*` (notice) or `#`
 //! (warning). The file is reopened for each line, so that it can be rotated while the server runs.
 //!
-//! `log-format` selects one of two structured formats instead, with the fields of Valkey 9.1:
-//!
-//! ```text
-//! pid=7 role=primary timestamp="26 Dec 2026 23:14:50.354" level=notice message="Server initialized"
-//! {"pid":7,"role":"primary","timestamp":"26 Dec 2026 23:14:50.354","level":"notice","message":"..."}
-//! ```
+//! `log-format` selects one of the structured formats of [`logline`] instead.
 
 use crate::syslog;
 use conf::{LogFormat, LogLevel, LogTimestampFormat, Settings};
-use std::fmt::{self, Write as _};
+use logline::{Format, Line};
+use serde_json::Value;
+use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::panic;
@@ -51,9 +48,21 @@ pub(crate) fn start(settings: &Arc<Settings>) -> io::Result<()> {
     let to_terminal = panic::take_hook();
     panic::set_hook(Box::new(move |bug| {
         tracing::error!("{}", bug.to_string().replace('\n', " "));
-        to_terminal(bug);
+        if !is_structured_output() {
+            to_terminal(bug);
+        }
     }));
     Ok(())
+}
+
+/// Returns whether errors are logged to standard output in a structured format. A log collector usually merges standard
+/// error into that stream, so plain text must not be written there.
+pub(crate) fn is_structured_output() -> bool {
+    SETTINGS.get().is_some_and(|settings| {
+        settings.log_format.get() != LogFormat::Legacy
+            && settings.logfile.get().is_empty()
+            && settings.loglevel.get() != LogLevel::Nothing
+    })
 }
 
 /// Returns the current `loglevel`.
@@ -91,9 +100,9 @@ impl Subscriber for Lines {
 
     fn event(&self, event: &Event<'_>) {
         let Some(settings) = SETTINGS.get() else { return };
-        let mut message = Message(String::new());
+        let mut message = Message::default();
         event.record(&mut message);
-        write_line(settings, *event.metadata().level(), &message.0);
+        write_line(settings, *event.metadata().level(), &message);
     }
 
     fn new_span(&self, _attributes: &span::Attributes<'_>) -> span::Id {
@@ -120,16 +129,34 @@ fn wanted(level: Level, setting: LogLevel) -> bool {
     level <= most
 }
 
-struct Message(String);
+/// The text and the other fields of an event.
+#[derive(Default)]
+struct Message {
+    text: String,
+    fields: Vec<(&'static str, Value)>,
+}
+
+impl Message {
+    /// Returns the text, followed by the fields as `key=value` pairs.
+    fn plain(&self) -> String {
+        format!("{}{}", self.text, logline::pairs(&self.fields))
+    }
+}
 
 impl Visit for Message {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.fields.push((field.name(), value.into()));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.record_debug(field, &format_args!("{value}"));
+    }
+
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let separator = if self.0.is_empty() { "" } else { " " };
-        // Writing to a string cannot fail.
-        let _ = match field.name() {
-            "message" => write!(self.0, "{separator}{value:?}"),
-            name => write!(self.0, "{separator}{name}={value:?}"),
-        };
+        match field.name() {
+            "message" => self.text = format!("{value:?}"),
+            name => self.fields.push((name, format!("{value:?}").into())),
+        }
     }
 }
 
@@ -147,7 +174,7 @@ fn format_line(
     (pid, role): (u32, u8),
     timestamp: &str,
     level: Level,
-    message: &str,
+    message: &Message,
 ) -> String {
     let (mark, level) = match level {
         Level::ERROR | Level::WARN => ('#', "warning"),
@@ -160,26 +187,24 @@ fn format_line(
         b'X' => "sentinel",
         _ => "primary",
     };
+    let line = Line {
+        pid,
+        role: role_name,
+        timestamp,
+        level,
+        message: &message.text,
+        fields: &message.fields,
+    };
     match format {
-        LogFormat::Legacy => format!("{pid}:{} {timestamp} {mark} {message}\n", char::from(role)),
-        LogFormat::Logfmt => {
-            let message = message.replace('"', "'").replace(['\r', '\n'], " ");
-            format!(
-                "pid={pid} role={role_name} timestamp=\"{timestamp}\" level={level} \
-                 message=\"{message}\"\n"
-            )
+        LogFormat::Legacy => {
+            format!("{pid}:{} {timestamp} {mark} {}\n", char::from(role), message.plain())
         }
-        LogFormat::Json => {
-            let message = serde_json::Value::from(message);
-            format!(
-                "{{\"pid\":{pid},\"role\":\"{role_name}\",\"timestamp\":\"{timestamp}\",\
-                 \"level\":\"{level}\",\"message\":{message}}}\n"
-            )
-        }
+        LogFormat::Logfmt => line.render(Format::Logfmt),
+        LogFormat::Json => line.render(Format::Json),
     }
 }
 
-fn write_line(settings: &Settings, level: Level, message: &str) {
+fn write_line(settings: &Settings, level: Level, message: &Message) {
     let process = (std::process::id(), ROLE.load(Ordering::Relaxed));
     let timestamp = timestamp(settings.log_timestamp_format.get());
     let line = format_line(settings.log_format.get(), process, &timestamp, level, message);
@@ -192,24 +217,6 @@ fn write_line(settings: &Settings, level: Level, message: &str) {
     // A log that cannot be written must not stop the server.
     let _ = result;
     if settings.syslog_enabled.get() {
-        syslog::write(settings, level, message);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The expected lines are those of Valkey 9.1 for the same message.
-    #[test]
-    fn structured_lines_match_valkey() {
-        let message = "a \"q\" \\ \n\t\u{1}é z";
-        let line =
-            |format, role| format_line(format, (7, role), "1798326890298", Level::WARN, message);
-        let json = r#"{"pid":7,"role":"replica","timestamp":"1798326890298","level":"warning","message":"a \"q\" \\ \n\t\u0001é z"}"#;
-        assert_eq!(line(LogFormat::Json, b'S'), format!("{json}\n"));
-        let logfmt = "pid=7 role=primary timestamp=\"1798326890298\" level=warning \
-                      message=\"a 'q' \\  \t\u{1}é z\"\n";
-        assert_eq!(line(LogFormat::Logfmt, b'M'), logfmt);
+        syslog::write(settings, level, &message.plain());
     }
 }

@@ -205,7 +205,7 @@ impl Directory {
     pub fn write_manifest(&self, manifest: &Manifest) -> Result<(), DirectoryError> {
         let target = self.file(&format!("{}{SUFFIX}", self.name));
         let temporary = self.file(&format!("temp-{}{SUFFIX}", self.name));
-        let written = self.disk.create(&temporary).and_then(|mut file| {
+        let written = self.disk.create_unencrypted(&temporary).and_then(|mut file| {
             file.write_all(manifest.to_string().as_bytes())?;
             file.sync()
         });

@@ -84,7 +84,12 @@ pub enum Reason {
 impl Corruption {
     /// Returns whether the file is only truncated, so that the preceding records can be used.
     pub fn is_truncation(&self) -> bool {
-        matches!(self.reason, Reason::CutShort | Reason::OpenTransaction)
+        match &self.reason {
+            Reason::CutShort | Reason::OpenTransaction => true,
+            // An encrypted file ends in a write that was interrupted.
+            Reason::Io(error) => error.kind() == io::ErrorKind::UnexpectedEof,
+            _ => false,
+        }
     }
 
     /// Returns whether the file contains zeros in place of data. A power failure leaves such a gap when a later write

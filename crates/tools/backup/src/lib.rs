@@ -92,7 +92,10 @@ fn perform(location: Location<'_>, task: &Task) -> Result<String, String> {
         maps::read(&store).map(|maps| (store, maps)).map_err(|error| error.to_string())
     };
     match task {
-        Task::Run(options) => run::run(location, options).map(|()| String::new()),
+        Task::Run(options) => {
+            logline::start("backup")?;
+            run::run(location, options).map(|()| String::new())
+        }
         Task::Sync { from, login, timeout } => {
             sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
         }

@@ -85,6 +85,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
 }
 
 fn run(options: Options) -> Result<ExitCode, String> {
+    logline::start("agent")?;
     let stop = supervise::Stop::watch()?;
     let paths = Paths::new(&options.root).of_pod(&options.pod);
     let kubernetes = Kubernetes::find(&paths, &options)?;
@@ -116,6 +117,9 @@ fn run(options: Options) -> Result<ExitCode, String> {
 
 /// Writes a line to the pod's log, which the agent shares with the server.
 fn log(text: &str) {
+    if logline::write("notice", text) {
+        return;
+    }
     // A failure to write to standard error cannot be reported.
     let _ = writeln!(io::stderr(), "redoubt-operator: {text}");
 }

@@ -18,6 +18,12 @@ macro_rules! security_settings {
         ).immutable();
         /// Path to the ACL file that defines users.
         aclfile: Text = Row::text("aclfile", "").immutable();
+        /// Replicates changes of ACL users to the replicas and to all nodes of a cluster, and saves them with the data.
+        /// Enable it on every node.
+        acl_replication: Flag = Row::flag("acl-replication", false).immutable().hidden();
+        /// Path to the file with the keys that encrypt snapshots, append-only files and temporary files. If empty, they
+        /// are not encrypted.
+        encryption_key_file: Text = Row::text("encryption-key-file", "").immutable().hidden();
         /// Maximum number of entries in the ACL log.
         acllog_max_len: Number = Row::number("acllog-max-len", 128, 0, LONG);
         /// Initial Pub/Sub permissions of a new user: all channels (`allchannels`) or none (`resetchannels`).

@@ -95,8 +95,9 @@ fn write_reply(cx: &mut Context<'_>) {
     let is_replica = cx.node.role().replication.has_local_primary();
     let id = i64::try_from(cx.session.info.id).unwrap_or(i64::MAX);
     let is_cluster = cx.node.data().slots.is_on();
+    let zone = cx.node.settings().availability_zone.get();
     let reply = &mut cx.reply;
-    reply.map(7);
+    reply.map(7 + usize::from(!zone.is_empty()));
     reply.bulk("server");
     reply.bulk("redis");
     reply.bulk("version");
@@ -111,6 +112,10 @@ fn write_reply(cx: &mut Context<'_>) {
     reply.bulk(if is_replica { "replica" } else { "master" });
     reply.bulk("modules");
     crate::server::module::write_modules(reply, cx.node);
+    if !zone.is_empty() {
+        reply.bulk("availability_zone");
+        reply.bulk(&zone[..]);
+    }
 }
 
 #[cfg(test)]

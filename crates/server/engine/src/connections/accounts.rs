@@ -5,6 +5,8 @@
 
 use crate::connections::client::ClientInfo;
 use crate::connections::client_line::describe;
+use crate::connections::replicated_users::ReplicatedUsers;
+use crate::connections::user_exchange::UserExchange;
 use crate::error::CommandError;
 use acl::{Commands, Context, Denial, DenialReason, Entry, Log, RuleContext, User, Users};
 use base::disk::Disk;
@@ -29,6 +31,9 @@ pub struct Accounts {
     refused: [AtomicU64; 6],
     /// The `user` lines of the configuration. The ACL file is applied on top of them.
     lines: Mutex<Arc<[UserLine]>>,
+    /// The users that are part of the dataset.
+    pub replicated: ReplicatedUsers,
+    pub(super) exchange: UserExchange,
 }
 
 impl Accounts {
@@ -43,6 +48,8 @@ impl Accounts {
             log: Mutex::new(Rank::Leaf, Log::default()),
             refused: [const { AtomicU64::new(0) }; 6],
             lines: Mutex::new(Rank::Leaf, Arc::default()),
+            replicated: ReplicatedUsers::default(),
+            exchange: UserExchange::default(),
         }
     }
 
@@ -67,7 +74,10 @@ impl Accounts {
     /// # Errors
     /// Returns the error of the operating system.
     pub fn save(&self, path: &Path) -> std::io::Result<()> {
-        conf::rewrite::file::replace(path, &self.users().text())
+        let users = self.users();
+        conf::rewrite::file::replace(path, &users.text())?;
+        self.replicated.set_configured(&users);
+        Ok(())
     }
 
     /// Replaces all users.

@@ -3,8 +3,8 @@
 //! Users change only under the exclusive keyspace lock, so no command runs partly with old permissions.
 
 use crate::connections::accounts::refusal;
-use crate::connections::client::ClientInfo;
-use crate::connections::mailbox::Answer;
+use crate::connections::client::{Class, ClientInfo};
+use crate::connections::mailbox::{Answer, Message};
 use crate::node::Node;
 use acl::{Context, User, Users};
 use base::Offset;
@@ -41,7 +41,10 @@ pub fn change<T>(
 }
 
 /// Applies the current definitions to the connections of the users whose names satisfy `has_changed`.
-fn update_connections(node: &Node, has_changed: impl Fn(&[u8]) -> bool) -> Vec<Arc<ClientInfo>> {
+pub(super) fn update_connections(
+    node: &Node,
+    has_changed: impl Fn(&[u8]) -> bool,
+) -> Vec<Arc<ClientInfo>> {
     let accounts = &node.connections().accounts;
     let opens = accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open());
     let (mut to_close, mut limited) = (Vec::new(), BTreeMap::new());
@@ -92,5 +95,17 @@ fn end_waits(node: &Node, clients: &BTreeSet<u64>) {
         let text = refusal(denial, &command.full_name).wire();
         node.connections().waiters.remove(&waiting);
         node.answer(Arc::clone(&waiting), Answer::Refused(text), Offset(0));
+    }
+}
+
+impl Node {
+    /// Closes a connection other than the caller's.
+    pub fn close_client(&self, client: &ClientInfo) {
+        if !matches!(client.class(), Class::Replica | Class::Primary) {
+            self.connections().clients.unregister(client);
+            self.connections().loops.send(client, Message::Close(client.id, false));
+        } else if let Some(replication) = self.services().replication() {
+            replication.kill_link(client.id);
+        }
     }
 }

@@ -1,6 +1,7 @@
-//! The part of a dataset that is not keys: function libraries, and the auxiliary data of extensions and of unknown
-//! modules. Saves, loads and full syncs handle all of it through [`AuxData`].
+//! The part of a dataset that is not keys: function libraries, replicated users, and the auxiliary data of extensions and
+//! of unknown modules. Saves, loads and full syncs handle all of it through [`AuxData`].
 
+use crate::connections::replicated_users::{self, Records};
 use crate::extension_state::{ExtensionAux, PrivateAux};
 use crate::node::Node;
 use crate::scripts::functions::Libraries;
@@ -17,6 +18,7 @@ pub const PRIVATE_FIELD_PREFIX: &[u8] = b"redoubt-extension:";
 #[derive(Clone, Debug, Default)]
 pub struct AuxData {
     libraries: Arc<Libraries>,
+    users: Arc<Records>,
     extensions: Vec<ExtensionRef>,
     /// Private data, with the name of its RDB field.
     private: Vec<(Vec<u8>, Arc<dyn PrivateAux>)>,
@@ -35,6 +37,9 @@ impl AuxData {
             Item::Aux { key, value } if key.starts_with(PRIVATE_FIELD_PREFIX) => {
                 self.private.push((key, Arc::new(value)));
             }
+            Item::Aux { key, value } if key == replicated_users::FIELD => {
+                Arc::make_mut(&mut self.users).add_field(&value);
+            }
             Item::ModuleData(data) => Arc::make_mut(&mut self.unknown).push(data),
             _ => {}
         }
@@ -43,7 +48,10 @@ impl AuxData {
 
     /// Returns whether some of the data can be stored only in a snapshot, not as commands.
     pub fn needs_snapshot(&self) -> bool {
-        !self.extensions.is_empty() || !self.private.is_empty() || !self.unknown.is_empty()
+        !self.extensions.is_empty()
+            || !self.private.is_empty()
+            || !self.unknown.is_empty()
+            || !self.users.is_empty()
     }
 
     /// Writes the records that precede the keys.
@@ -53,6 +61,9 @@ impl AuxData {
     pub fn write_before_keys<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
         let mut records = self.extensions.iter().filter(|data| !data.follows_keys());
         records.try_for_each(|data| writer.extension_aux(data))?;
+        for record in self.users.triples() {
+            writer.aux(replicated_users::FIELD, StringRef::Bytes(&record.join(&b' ')))?;
+        }
         for (field, data) in &self.private {
             let mut result = Ok(());
             data.chunks(&mut |chunk| {
@@ -92,6 +103,7 @@ impl Node {
     pub fn aux_data(&self) -> AuxData {
         let mut data = AuxData {
             libraries: self.scripts().functions.libraries(),
+            users: self.connections().accounts.replicated.records(),
             unknown: self.retained_module_data(),
             ..AuxData::default()
         };
@@ -107,6 +119,7 @@ impl Node {
     /// Replaces the data other than keys. The caller has exclusive access and holds no shard lock.
     pub fn set_aux_data(&self, data: AuxData) {
         self.scripts().functions.replace(Arc::unwrap_or_clone(data.libraries));
+        replicated_users::replace(self, &data.users);
         *self.data().unknown_modules.lock() = data.unknown;
         for (extension, state) in self.data().extensions.iter() {
             let is_own = |record: &&ExtensionRef| {

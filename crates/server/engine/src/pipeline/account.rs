@@ -9,12 +9,14 @@ use crate::connections::session::Session;
 use crate::data::slots::{Usage, named};
 use crate::node::Node;
 use crate::telemetry::access_flags;
-use crate::telemetry::commandlog::{self, Reason};
+use crate::telemetry::commandlog::{self, LoggedCommand, Reason};
+use crate::telemetry::slow_lines::SlowLine;
 use crate::telemetry::stats::add;
 use base::Millis;
 use keyspace::Slot;
 use spec::Flag;
 use std::mem;
+use std::sync::atomic::Ordering;
 
 /// The maximum number of commands that share one clock reading.
 const SHARERS_MAX: u64 = 32;
@@ -223,18 +225,38 @@ impl Node {
             Reason::LargeRequest => settings.commandlog_large_request_max_len.size(),
             Reason::LargeReply => settings.commandlog_large_reply_max_len.size(),
         };
-        if len_max == 0 {
+        let is_written = reason == Reason::Slow && settings.log_slow_commands.get();
+        if len_max == 0 && !is_written {
             return;
         }
-        let name = client.names.lock().name.clone();
-        let redacted = commandlog::redacted(command.command.spec.secrets, request);
-        let request = redacted.as_ref().map_or(request, OwnedRequest::request);
-        let log = self.telemetry().commandlogs.of(reason);
         let limits = commandlog::LogLimits {
-            entries: len_max,
             arguments: settings.slowlog_entry_max_argc.size(),
             argument_bytes: settings.slowlog_entry_max_string_len.size(),
         };
-        log.add(limits, amount, request, &client.address, name);
+        let redacted = commandlog::redacted(command.command.spec.secrets, request);
+        let entry = LoggedCommand {
+            id: 0,
+            time_s: base::clock::unix_us() / 1_000_000,
+            amount,
+            request: commandlog::shortened(
+                redacted.as_ref().map_or(request, OwnedRequest::request),
+                limits,
+            ),
+            address: client.address.clone(),
+            name: client.names.lock().name.clone(),
+        };
+        let copy = is_written.then(|| entry.clone());
+        let id = self.telemetry().commandlogs.of(reason).add(len_max, entry);
+        let Some(entry) = copy else { return };
+        let shows_data = !settings.hide_user_data_from_log.get();
+        let keys = OwnedRequest::from_arguments(command.keys(request).map(|(_, key)| key));
+        self.telemetry().slow_lines.add(SlowLine {
+            entry: LoggedCommand { id, ..entry },
+            command: command.full_name.clone(),
+            user: client.login.name(),
+            db: client.db.load(Ordering::Relaxed),
+            keys: shows_data.then(|| commandlog::shortened(keys.request(), limits)),
+            shows_arguments: shows_data && settings.log_slow_command_arguments.get(),
+        });
     }
 }

@@ -5,11 +5,9 @@ use base::lock::{Mutex, Rank};
 use spec::Secrets;
 use std::collections::VecDeque;
 
-/// Limits of a log and of its entries.
+/// Limits of an entry.
 #[derive(Clone, Copy, Debug)]
 pub struct LogLimits {
-    /// Entries in the log.
-    pub entries: usize,
     /// Arguments of one command; the last one is replaced by the number of omitted arguments.
     pub arguments: usize,
     /// Bytes of one argument; the rest is replaced by its length.
@@ -72,27 +70,14 @@ impl Default for CommandLog {
 }
 
 impl CommandLog {
-    /// Adds a command, truncated to `limits`.
-    pub fn add(
-        &self,
-        limits: LogLimits,
-        amount: u64,
-        request: Request<'_>,
-        address: &str,
-        name: Vec<u8>,
-    ) {
+    /// Adds `entry` with the next ID, which it returns, and retains at most `len_max` entries.
+    pub fn add(&self, len_max: usize, entry: LoggedCommand) -> u64 {
         let mut log = self.0.lock();
-        let entry = LoggedCommand {
-            id: log.next_id,
-            time_s: base::clock::unix_us() / 1_000_000,
-            amount,
-            request: shortened(request, limits),
-            address: address.to_owned(),
-            name,
-        };
+        let id = log.next_id;
         log.next_id += 1;
-        log.entries.push_front(entry);
-        log.entries.truncate(limits.entries);
+        log.entries.push_front(LoggedCommand { id, ..entry });
+        log.entries.truncate(len_max);
+        id
     }
 
     /// Returns the newest `count` entries.
@@ -137,7 +122,8 @@ pub(crate) fn redacted(secrets: &Secrets, request: Request<'_>) -> Option<OwnedR
     })
 }
 
-fn shortened(request: Request<'_>, limits: LogLimits) -> OwnedRequest {
+/// Returns `request`, truncated to `limits`.
+pub(crate) fn shortened(request: Request<'_>, limits: LogLimits) -> OwnedRequest {
     let len = request.len();
     let kept = if len > limits.arguments { limits.arguments - 1 } else { len };
     let word = |at| shortened_word(request.argument(at), limits.argument_bytes);
@@ -187,7 +173,7 @@ mod tests {
     fn long_commands_are_shortened() {
         let words: Vec<Vec<u8>> = (0..40).map(|_| vec![b'x'; 130]).collect();
         let owned = OwnedRequest::from_arguments(words.iter().map(Vec::as_slice));
-        let limits = LogLimits { entries: 1, arguments: 32, argument_bytes: 128 };
+        let limits = LogLimits { arguments: 32, argument_bytes: 128 };
         let short = shortened(owned.request(), limits);
         let request = short.request();
         assert_eq!(request.len(), 32);

@@ -6,7 +6,6 @@
 
 use super::writer::AofTail;
 use crate::snapshot::{Dataset, Delay, LoadOptions, Rest, read_dataset};
-use aof::records::Reason;
 use aof::{
     Corruption, Directory, DirectoryError, FileKind, Manifest, ManifestEntry, Record, Records,
     ScanResult,
@@ -225,8 +224,13 @@ fn open(
 }
 
 fn starts_with_snapshot(input: &mut impl BufRead, piece: &ManifestEntry) -> Result<bool, AofError> {
-    let head = input.fill_buf().map_err(|error| unreadable(piece, 0, &error))?;
-    Ok(rdb::format::is_snapshot(head))
+    let is_incremental = piece.part == FileKind::Incremental;
+    match input.fill_buf() {
+        Ok(head) => Ok(rdb::format::is_snapshot(head)),
+        // The first write to an encrypted file was interrupted, which the scan reports.
+        Err(error) if is_incremental && error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+        Err(error) => Err(unreadable(piece, 0, &error)),
+    }
 }
 
 fn unreadable(piece: &ManifestEntry, offset: u64, error: &io::Error) -> AofError {
@@ -417,12 +421,10 @@ fn check_corruption(
         tracing::warn!("AOF {file} loaded anyway because aof-load-truncated is enabled: {damage}");
         return Ok(());
     }
-    match &damage.reason {
-        Reason::CutShort | Reason::OpenTransaction => {
-            Err(AofError::Truncated { file, offset: damage.offset })
-        }
-        reason => {
-            Err(AofError::Corrupt { file, offset: damage.offset, reason: reason.to_string() })
-        }
-    }
+    let offset = damage.offset;
+    Err(if damage.is_truncation() {
+        AofError::Truncated { file, offset }
+    } else {
+        AofError::Corrupt { file, offset, reason: damage.reason.to_string() }
+    })
 }

@@ -2,9 +2,10 @@
 //! parts if the file is a manifest. Optionally truncates a damaged tail, or the commands after a timestamp.
 
 use super::bar::{Bar, ClearingWriter};
+use super::keys::{self, Decryption};
 use super::rdb::READ_BYTES;
 use aof::{Corruption, FileKind, Manifest, ScanResult, survey};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
 
@@ -64,7 +65,7 @@ fn run(
     out: &mut dyn Write,
     bar: &Bar,
 ) -> Result<(), CheckError> {
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let (decryption, args) = Decryption::parse(args).map_err(CheckError)?;
     let (options, name) = match args[..] {
         ["-v" | "--version"] => {
             writeln!(out, "{program} {}", env!("CARGO_PKG_VERSION"))?;
@@ -90,17 +91,19 @@ fn run(
         Err(error) => return fail(format!("Cannot open file {name}: {error}")),
     };
     let mut lines = head.split(|&byte| byte == b'\n').filter(|line| line.first() != Some(&b'#'));
-    let mut checker = Checker { options, stdin, out, bar };
-    if lines.next().is_some_and(|line| line.starts_with(b"file")) {
-        checker.manifest(path)
-    } else {
-        checker.single(path, name)
-    }
+    let mut checker = Checker { options, decryption: &decryption, stdin, out, bar };
+    let is_manifest = lines.next().is_some_and(|line| line.starts_with(b"file"));
+    if is_manifest { checker.manifest(path) } else { checker.single(path, name) }?;
+    let Some(target) = &decryption.target else { return Ok(()) };
+    let copy = if is_manifest { Decryption::copy_listed } else { Decryption::copy };
+    let line = keys::report(copy(&decryption, path, target), target).map_err(CheckError)?;
+    Ok(writeln!(out, "{line}")?)
 }
 
 /// The state of one run of the check.
 struct Checker<'a> {
     options: CheckOptions,
+    decryption: &'a Decryption,
     stdin: &'a mut dyn BufRead,
     out: &'a mut dyn Write,
     bar: &'a Bar,
@@ -118,7 +121,7 @@ impl Checker<'_> {
         for (at, piece) in manifest.pieces().enumerate() {
             let path = dir.join(&piece.name);
             let title = if piece.part == FileKind::Base {
-                let format = if is_snapshot(&path)? { "RDB" } else { "RESP" };
+                let format = if self.is_snapshot(&path)? { "RDB" } else { "RESP" };
                 writeln!(self.out, "Start to check BASE AOF ({format} format).")?;
                 "BASE"
             } else {
@@ -160,12 +163,16 @@ impl Checker<'_> {
 
     /// Checks one file and truncates it if requested. Only the last file can be truncated.
     fn file(&mut self, path: &Path, name: &str, is_last: bool) -> Result<FileStatus, CheckError> {
-        let snapshot = is_snapshot(path)?;
-        let size = fs::metadata(path)?.len();
+        let snapshot = self.is_snapshot(path)?;
+        let file = self.decryption.read(path)?;
+        if let Some(id) = file.key_id() {
+            writeln!(self.out, "AOF {name} is encrypted with key {id}")?;
+        }
+        let size = file.plaintext_bytes(fs::metadata(path)?.len());
         if size == 0 {
             return Ok(FileStatus::Empty);
         }
-        let watched = self.bar.watch(name, File::open(path)?);
+        let watched = self.decryption.open(self.bar.watch(name, File::open(path)?))?;
         let file = BufReader::with_capacity(READ_BYTES, watched);
         let found = if snapshot {
             let Some((rest, offset)) = super::rdb::check(name, file, true.into(), self.out)? else {
@@ -241,7 +248,7 @@ impl Checker<'_> {
                  manually. Then re-run redis-check-aof."
             ));
         }
-        truncate(path, name, at)?;
+        self.truncate(path, name, at)?;
         Ok(FileStatus::TruncatedToTime(time))
     }
 
@@ -264,25 +271,24 @@ impl Checker<'_> {
         if !answer.to_ascii_lowercase().starts_with('y') {
             return fail("Aborting...");
         }
-        truncate(path, name, at)?;
+        self.truncate(path, name, at)?;
         Ok(FileStatus::Truncated)
     }
-}
 
-fn truncate(path: &Path, name: &str, at: u64) -> Result<(), CheckError> {
-    let result = OpenOptions::new().write(true).open(path).and_then(|file| {
-        file.set_len(at)?;
-        file.sync_all()
-    });
-    result.map_err(|error| CheckError(format!("Failed to truncate AOF {name}: {error}")))
-}
+    fn truncate(&self, path: &Path, name: &str, at: u64) -> Result<(), CheckError> {
+        let result = self.decryption.truncate(path, at);
+        result.map_err(|error| CheckError(format!("Failed to truncate AOF {name}: {error}")))
+    }
 
-fn is_snapshot(path: &Path) -> Result<bool, CheckError> {
-    let cannot =
-        |error| CheckError(format!("Cannot open file {}: {error}, aborting...", path.display()));
-    let mut head = Vec::new();
-    File::open(path).and_then(|file| file.take(8).read_to_end(&mut head)).map_err(cannot)?;
-    Ok(rdb::format::is_snapshot(&head))
+    fn is_snapshot(&self, path: &Path) -> Result<bool, CheckError> {
+        let cannot = |error| {
+            CheckError(format!("Cannot open file {}: {error}, aborting...", path.display()))
+        };
+        let mut head = Vec::new();
+        // The check of the contents reports a read error.
+        let _ = self.decryption.read(path).map_err(cannot)?.take(8).read_to_end(&mut head);
+        Ok(rdb::format::is_snapshot(&head))
+    }
 }
 
 #[cfg(test)]

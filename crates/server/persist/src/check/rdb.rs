@@ -1,12 +1,14 @@
 //! `redoubt check-rdb FILE`: verifies an RDB file, which may be compressed.
 
 use super::bar::{Bar, ClearingWriter};
+use super::keys::{self, Decryption};
 use base::Millis;
 use engine::data::image::{self, BadValue, Limits, LoadedEntry};
 use rdb::{Item, LoadError, LoadedValue, Loader, ModulePolicy};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
+use std::path::Path;
 
 /// The size of the read buffer.
 pub(super) const READ_BYTES: usize = 256 << 10;
@@ -76,24 +78,36 @@ fn run(
     out: &mut dyn Write,
     bar: &Bar,
 ) -> io::Result<i32> {
-    let [name] = args else {
+    let (decryption, args) = match Decryption::parse(args) {
+        Ok(parsed) => parsed,
+        Err(text) => return writeln!(out, "{text}").map(|()| 1),
+    };
+    let [name] = args[..] else {
         writeln!(out, "Usage: {program} <rdb-file-name>")?;
         return Ok(1);
     };
-    if matches!(name.as_str(), "-v" | "--version") {
+    if matches!(name, "-v" | "--version") {
         writeln!(out, "{program} {}", env!("CARGO_PKG_VERSION"))?;
         return Ok(0);
     }
-    match File::open(name) {
-        Ok(file) => {
-            let input = BufReader::with_capacity(READ_BYTES, bar.watch(name, file));
-            match rdb::decompressed(input) {
-                Ok(input) => Ok(i32::from(check(name, input, modules, out)?.is_none())),
-                Err(error) => cannot("read", name, &error, out),
-            }
-        }
-        Err(error) => cannot("open", name, &error, out),
+    let file = match File::open(name).map(|file| decryption.open(bar.watch(name, file))) {
+        Ok(Ok(file)) => file,
+        Ok(Err(error)) => return cannot("read", name, &error, out),
+        Err(error) => return cannot("open", name, &error, out),
+    };
+    if let Some(id) = file.key_id() {
+        writeln!(out, "[info] {name} is encrypted with key {id}")?;
     }
+    let is_valid = match rdb::decompressed(BufReader::with_capacity(READ_BYTES, file)) {
+        Ok(input) => check(name, input, modules, out)?.is_some(),
+        Err(error) => return cannot("read", name, &error, out),
+    };
+    let Some(target) = decryption.target.as_deref().filter(|_| is_valid) else {
+        return Ok(i32::from(!is_valid));
+    };
+    let result = keys::report(decryption.copy(Path::new(name), target), target);
+    let (Ok(line) | Err(line)) = &result;
+    writeln!(out, "{line}").map(|()| i32::from(result.is_err()))
 }
 
 fn cannot(what: &str, name: &str, error: &io::Error, out: &mut dyn Write) -> io::Result<i32> {

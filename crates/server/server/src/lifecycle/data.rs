@@ -85,11 +85,11 @@ impl StartupData {
     /// Returns a message if the server cannot start.
     pub(crate) fn inspect(
         settings: &Settings,
+        disk: &Arc<dyn Disk>,
         start: &StartOptions,
     ) -> Result<StartupData, String> {
-        let snapshot = Snapshot::inspect(settings)?;
-        let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
-        let directory = append_only::directory(settings, &disk);
+        let snapshot = Snapshot::inspect(settings, &**disk)?;
+        let directory = append_only::directory(settings, disk);
         let until = start.restore_to;
         let unclear =
             |error: io::Error| format!("Cannot determine the origin of the snapshot: {error}");
@@ -351,7 +351,7 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), Strin
     let loaded = loaded.map_err(|error| {
         // The checker's report contains key names.
         if !options.hides_keys {
-            log_corruption(&name, &error);
+            log_corruption(node.settings(), &error);
         }
         tracing::error!("Terminating server after rdb file reading failure.");
         format!("Fatal error loading the DB, check server logs. {name}: {error}")
@@ -364,13 +364,18 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), Strin
 }
 
 /// Logs the `check-rdb` report for a snapshot that could not be loaded.
-fn log_corruption(name: &str, error: &LoadError) {
+fn log_corruption(settings: &Settings, error: &LoadError) {
     if matches!(error, LoadError::Io { .. }) {
         return;
     }
     let mut output = Vec::new();
     let bar = persist::check::Bar::default();
-    persist::check::check_rdb("", &[name.to_owned()], true.into(), &mut output, &bar);
+    let (mut arguments, key_file) =
+        (vec![settings.dbfilename.string()], settings.encryption_key_file.string());
+    if !key_file.is_empty() {
+        arguments.extend(["--key-file".to_owned(), key_file]);
+    }
+    persist::check::check_rdb("", &arguments, true.into(), &mut output, &bar);
     for line in String::from_utf8_lossy(&output).lines() {
         tracing::warn!("{line}");
     }
@@ -393,9 +398,9 @@ impl Snapshot {
     ///
     /// # Errors
     /// Returns a message if the snapshot exists but cannot be read.
-    fn inspect(settings: &Settings) -> Result<Option<Snapshot>, String> {
+    fn inspect(settings: &Settings, disk: &dyn Disk) -> Result<Option<Snapshot>, String> {
         let name = settings.dbfilename.string();
-        let mut input = match File::open(Path::new(&settings.dir.string()).join(&name)) {
+        let mut input = match disk.read(&inventory::snapshot(settings)) {
             Ok(file) => BufReader::new(file),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => {
@@ -404,7 +409,11 @@ impl Snapshot {
                 ));
             }
         };
-        let begun = input.fill_buf();
+        // An encrypted snapshot that is damaged also gives no error yet.
+        let begun = input.fill_buf().map(drop).or_else(|error| match error.kind() {
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof => Ok(()),
+            _ => Err(error),
+        });
         begun.map_err(|error| format!("Fatal error: can't read the RDB file {name}: {error}"))?;
         let (fields, has_keys) = Fields::of_head(input);
         Ok(Some(Snapshot { fields, has_keys }))

@@ -6,7 +6,8 @@ use super::oom::OomScore;
 use super::services::{ControlMessage, ServerServices};
 use super::shutdown::{self, ShutdownRequests};
 use super::{
-    PreparedConfig, leftovers, metrics, report_fatal, sentinel_mode, signals, write_pid_file,
+    PreparedConfig, at_rest, leftovers, metrics, report_fatal, sentinel_mode, signals,
+    write_pid_file,
 };
 use crate::cluster;
 use crate::daemon::PidFile;
@@ -18,6 +19,7 @@ use crate::sentinel;
 use crate::supervisor::Supervisor;
 use crate::tls::Tls;
 use ::sentinel::start::Verdict;
+use base::disk::Disk;
 use base::{CpuList, HostPort};
 use conf::Settings;
 use engine::connections::accounts::Accounts;
@@ -73,6 +75,8 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let settings = &ready.settings;
     configure_regions(ready)?;
     let tls = encrypt(settings)?;
+    let encrypted = at_rest::disk(settings)?;
+    let disk: Arc<dyn Disk> = Arc::new(encrypted.clone());
     // The ports are reserved now, but clients cannot connect until this node's role is determined.
     let listeners = bind(settings)?;
     let (file_locks, identity) = lock_directory(settings)?;
@@ -82,12 +86,20 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let accounts = super::users::load(settings, ready.loaded.users.clone(), ready.registry)?;
     let sentinel = sentinel_mode::start_embedded(ready, &tls, &fence, &accounts)?;
     tracing::info!("Server initialized");
-    let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
+    let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls, &disk)?;
     lower_maxclients(settings, descriptors::of_server(settings).clients);
     check_syscall_filter(settings);
     purge_in_background(settings);
     let count = loop_count(settings, ready.loaded.has_io_threads);
-    let node = make_node(ready, count, &identity, &tls, fence, accounts);
+    let node = make_node(
+        ready,
+        count,
+        &identity,
+        &tls,
+        fence,
+        accounts,
+        at_rest::for_node(settings, &disk),
+    );
     super::tier::start(&node)?;
     if cluster.is_some() {
         node.enter_cluster();
@@ -132,8 +144,10 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     running.threads = run_loops(&node, early, &sender)?;
     metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
     let primary = primary_to_follow(settings, &verdict);
-    let found = inspected.map_or_else(|| StartupData::inspect(settings, &ready.start), Ok)?;
+    let found =
+        inspected.map_or_else(|| StartupData::inspect(settings, &disk, &ready.start), Ok)?;
     load_and_activate(&mut running, found, identity, primary, (cluster, ready.registry))?;
+    at_rest::convert_files(&node, &encrypted);
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
@@ -172,6 +186,7 @@ fn make_node(
     tls: &Tls,
     fence: Arc<Fence>,
     accounts: Arc<Accounts>,
+    disk: Arc<dyn Disk>,
 ) -> Arc<Node> {
     let table =
         CommandTable::new(&commands::with_extensions(ready.registry), &ready.loaded.renamed);
@@ -183,8 +198,8 @@ fn make_node(
         tls: Arc::clone(tls.keeper()),
         fence,
         accounts: Some(accounts),
+        disk,
         modules: ready.registry.modules(),
-        ..NodeConfig::default()
     };
     let node = Arc::new(Node::with_config(table, config));
     node.attach_fence();
@@ -199,10 +214,11 @@ fn ask_sentinels(
     sentinel: Option<&sentinel::Handle>,
     identity: &Identity,
     tls: &Tls,
+    disk: &Arc<dyn Disk>,
 ) -> Result<(Option<StartupData>, Verdict), String> {
     let Some(sentinel) = sentinel else { return Ok((None, Verdict::AsConfigured)) };
     let embedded = sentinel_mode::embedded(&ready.settings, sentinel, tls);
-    let found = StartupData::inspect(&ready.settings, &ready.start)?;
+    let found = StartupData::inspect(&ready.settings, disk, &ready.start)?;
     let verdict =
         guard::ask(&ready.settings, &embedded, found.head(), (identity.group, identity.epoch));
     Ok((Some(found), verdict))
@@ -264,6 +280,8 @@ fn load_and_activate(
         let handle = cluster::start(Arc::clone(node), cluster);
         let handle = handle.map_err(|error| format!("Cannot join the cluster: {error}"))?;
         let _only_here = running.cluster.set(handle);
+        engine::connections::user_exchange::start(node)
+            .map_err(|error| format!("Cannot start the thread that distributes users: {error}"))?;
     }
     if !follows && running.sentinel.is_some() && !node.settings().cluster_enabled.get() {
         node.role().fence.request_recheck(base::clock::monotonic());

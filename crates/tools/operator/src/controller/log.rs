@@ -22,6 +22,10 @@ impl Subscriber for Lines {
     fn event(&self, event: &Event<'_>) {
         let mut text = Text(String::new());
         event.record(&mut text);
+        let level = if *event.metadata().level() == Level::INFO { "notice" } else { "warning" };
+        if logline::write(level, &text.0) {
+            return;
+        }
         let time = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ");
         let line = format!("{time} {} {}\n", event.metadata().level(), text.0);
         // A failure to write to standard error cannot be reported.

@@ -75,8 +75,10 @@ pub fn main(args: &[OsString]) -> ExitCode {
     match ran.map_err(Into::into).and_then(|runtime| runtime.block_on(run(options))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // A failure to write to standard error cannot be reported.
-            let _ = writeln!(io::stderr(), "redoubt-operator: {error}");
+            if !logline::write("warning", &error.to_string()) {
+                // A failure to write to standard error cannot be reported.
+                let _ = writeln!(io::stderr(), "redoubt-operator: {error}");
+            }
             ExitCode::FAILURE
         }
     }
@@ -84,6 +86,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
 
 /// Runs until the process receives SIGTERM or SIGINT.
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
+    logline::start("operator")?;
     let mut config = Config::infer().await?;
     // An eviction blocked by a disruption budget also returns 429, which must not delay the round with retries.
     config.default_retry = false;

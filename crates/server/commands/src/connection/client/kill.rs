@@ -7,7 +7,6 @@
 use super::OTHERS_EXCLUSIVE;
 use super::filter::{Filter, KILL_ARGS};
 use engine::connections::client::{Class, ClientInfo};
-use engine::connections::mailbox::Message;
 use engine::context::Outcome;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
@@ -69,14 +68,12 @@ fn kill(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 pub(crate) fn close(cx: &mut Context<'_>, client: &ClientInfo) {
     if client.id == cx.session.info.id {
         *cx.outcome = Outcome::Close;
-    } else if matches!(client.class(), Class::Replica | Class::Primary) {
-        if let Some(replication) = cx.node.services().replication() {
-            replication.kill_link(client.id);
-        }
-    } else if cx.session.executing && cx.node.allows_last_request(client) {
+    } else if cx.session.executing
+        && !matches!(client.class(), Class::Replica | Class::Primary)
+        && cx.node.allows_last_request(client)
+    {
         client.leaves.store(true, Ordering::Relaxed);
     } else {
-        cx.node.connections().clients.unregister(client);
-        cx.node.connections().loops.send(client, Message::Close(client.id, false));
+        cx.node.close_client(client);
     }
 }

@@ -1,6 +1,6 @@
 //! ACL LOAD and SAVE: read and write the ACL file.
 
-use super::{ADMIN, EXCLUSIVE, users};
+use super::{ADMIN, EXCLUSIVE, replicated, users};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{CommandSpec, ReplyShape};
 use std::path::PathBuf;
@@ -42,10 +42,13 @@ fn path(cx: &Context<'_>) -> Result<PathBuf, CommandError> {
     Ok(path.into())
 }
 
-fn load(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
+fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     path(cx)?;
     let loaded = cx.node.connections().accounts.configured(&*cx.node.persistence().disk);
     let loaded = loaded.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+    if replicated::is_enabled(cx) {
+        return replicated::load(cx, args, loaded);
+    }
     users::replace(cx, loaded);
     cx.reply.ok();
     Ok(())

@@ -5,6 +5,7 @@
 mod dry_run;
 mod file;
 mod log;
+mod replicated;
 mod users;
 
 use crate::help;
@@ -31,6 +32,8 @@ pub const ACL: Command = Command {
         &users::LIST,
         &file::LOAD,
         &log::LOG,
+        &replicated::MERGE,
+        &replicated::RECORDS,
         &file::SAVE,
         &users::SETUSER,
         &users::USERS,

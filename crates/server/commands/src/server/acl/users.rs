@@ -1,9 +1,10 @@
 //! ACL SETUSER, DELUSER, GETUSER, LIST and USERS.
 
-use super::{ADMIN, EXCLUSIVE};
+use super::{ADMIN, EXCLUSIVE, replicated};
 use crate::connection::client;
 use acl::{Users, replies};
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use resp::Value;
 use spec::{Arg, CommandSpec, ReplyShape, Secrets};
 
 const USERNAME: Arg = Arg::bytes("username");
@@ -84,10 +85,15 @@ fn set_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
     let rules: Vec<&[u8]> = args.arguments().collect();
     let context = cx.node.connections().accounts.rule_context();
-    change(cx, &[name], |users| users.set(name, &rules, &context))?
-        .map_err(|error| CommandError::Text(format!("ERR {error}")))?;
-    cx.reply.ok();
-    Ok(())
+    change(cx, args, &[name], |users| {
+        let result = users.set(name, &rules, &context);
+        result.map(|()| ok()).map_err(|error| CommandError::Text(format!("ERR {error}")))
+    })
+}
+
+/// Returns the reply `OK`.
+pub(super) fn ok() -> Value {
+    Value::Simple("OK".into())
 }
 
 fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -95,25 +101,30 @@ fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if names.contains(&acl::DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
     }
-    let deleted =
-        change(cx, &names, |users| names.iter().filter(|name| users.remove(name)).count())?;
-    cx.reply.integer(i64::try_from(deleted).unwrap_or(i64::MAX));
-    Ok(())
+    change(cx, args, &names, |users| {
+        let deleted = names.iter().filter(|name| users.remove(name)).count();
+        Ok(Value::Integer(i64::try_from(deleted).unwrap_or(i64::MAX)))
+    })
 }
 
-/// Changes the users in `names` and closes the connections that are no longer authorized.
-fn change<T>(
+/// Changes the users in `names`, closes the connections that are no longer authorized, and sends the reply of `edit`.
+fn change(
     cx: &mut Context<'_>,
+    args: &Args<'_>,
     names: &[&[u8]],
-    edit: impl FnOnce(&mut Users) -> T,
-) -> Result<T, CommandError> {
+    edit: impl FnOnce(&mut Users) -> Result<Value, CommandError>,
+) -> CommandResult {
     // The flags of these commands guarantee exclusive access.
     let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
-    let (result, to_close) = engine::connections::users::change(cx.node, names, exclusive, edit);
+    if replicated::is_enabled(cx) {
+        return replicated::change(cx, args, names, edit);
+    }
+    let (reply, to_close) = engine::connections::users::change(cx.node, names, exclusive, edit);
     for client in to_close {
         client::close(cx, &client);
     }
-    Ok(result)
+    cx.reply.value(&reply?);
+    Ok(())
 }
 
 /// Replaces all users with `users` and closes the connections that are no longer authorized.

@@ -49,6 +49,11 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cx.node.is_loading() && pairs.iter().any(waits) {
         return Err(CommandError::Loading);
     }
+    let sets_password = pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"requirepass"));
+    if sets_password && cx.node.connections().accounts.replicated.records().contains(acl::DEFAULT) {
+        let reason = "the default user is replicated; change its password with ACL SETUSER default";
+        return Err(refusal(&SetError::Apply("requirepass".to_owned(), reason.to_owned())));
+    }
     cx.keys.release();
     let settings = cx.node.settings();
     let change = settings.change(&pairs, caller(cx)).map_err(|error| refusal(&error))?;

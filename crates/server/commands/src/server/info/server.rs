@@ -44,6 +44,10 @@ pub(super) const FIELDS: &[Field] = &[
             .map_or_else(String::new, |path| path.display().to_string())
     }),
     Always("io_threads_active", |info| super::context::flag(info.node.mailboxes().len() > 1)),
+    When("availability_zone", |info| {
+        let zone = info.node.settings().availability_zone.string();
+        (!zone.is_empty()).then(|| zone.replace(char::is_control, " "))
+    }),
     When("shutdown_in_milliseconds", |info| {
         Some(info.node.role().pause.stop_deadline()?.since(info.now).0.to_string())
     }),

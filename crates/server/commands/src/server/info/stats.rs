@@ -110,6 +110,10 @@ pub(super) const FIELDS: &[Field] = &[
     Later("client_output_buffer_limit_disconnections", |info| {
         count(&info.node.telemetry().stats.output_buffer_limit_disconnections)
     }),
+    Field::When("slowlog_lines_dropped", |info| {
+        let dropped = info.node.telemetry().slow_lines.dropped();
+        info.node.settings().log_slow_commands.get().then(|| dropped.to_string())
+    }),
     Later("acl_access_denied_auth", |info| refused(info, DenialReason::Auth)),
     Later("acl_access_denied_cmd", |info| refused(info, DenialReason::Command)),
     Later("acl_access_denied_key", |info| refused(info, DenialReason::Key)),

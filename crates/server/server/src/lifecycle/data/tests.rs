@@ -132,7 +132,8 @@ fn expected(appends: bool, file: AofState, origin: Origin) -> Expected {
 }
 
 fn look(dir: &Path, appends: bool) -> Expected {
-    match StartupData::inspect(&settings(dir, appends), &StartOptions::default()).unwrap() {
+    let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
+    match StartupData::inspect(&settings(dir, appends), &disk, &StartOptions::default()).unwrap() {
         StartupData::Nothing => Expected::Nothing,
         StartupData::Snapshot { replaces_file: false, .. } => Expected::Snapshot,
         StartupData::Snapshot { replaces_file: true, .. } => Expected::Restored,

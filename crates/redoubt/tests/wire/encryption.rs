@@ -1,0 +1,193 @@
+//! Encryption at rest: `encryption-key-file`, and the checks of encrypted files.
+
+use crate::server::{Server, ask, wait_until};
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tempfile::{NamedTempFile, TempDir};
+
+const SECRET: &str = "a-known-value";
+
+/// Writes a key file with one key for each of `digits`.
+fn write_keys(file: &NamedTempFile, digits: &str) {
+    let lines: Vec<String> = digits.chars().map(|digit| digit.to_string().repeat(64)).collect();
+    fs::write(file, lines.join("\n")).unwrap();
+}
+
+fn keys(digits: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    write_keys(&file, digits);
+    file
+}
+
+fn start(
+    directory: TempDir,
+    keys: Option<&NamedTempFile>,
+    more: &[&str],
+) -> Result<Server, (TempDir, String)> {
+    let path = keys.map_or("", |file| file.path().to_str().unwrap());
+    let options = ["--appendonly", "yes", "--appendfsync", "always", "--encryption-key-file", path];
+    let server = Server::start_in(directory, &[&options, more].concat())?;
+    wait_for_files(&server);
+    Ok(server)
+}
+
+fn wait_for_files(server: &Server) {
+    let names = ["aof_rewrite_scheduled", "aof_rewrite_in_progress", "rdb_bgsave_in_progress"];
+    wait_until(|| server.infos(names) == [0; 3], || "the files are still being written".into());
+}
+
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+fn has_secret(directory: &Path) -> bool {
+    files(directory)
+        .iter()
+        .any(|path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(SECRET))
+}
+
+fn increment(directory: &TempDir) -> PathBuf {
+    files(directory.path())
+        .into_iter()
+        .find(|path| path.to_string_lossy().ends_with(".incr.aof"))
+        .unwrap()
+}
+
+/// Returns the directory of a killed server with a snapshot, a base file and an incremental file.
+fn populated(keys: Option<&NamedTempFile>) -> TempDir {
+    let server = start(tempfile::tempdir().unwrap(), keys, &[]).unwrap();
+    let mut client = server.connect();
+    for line in [&format!("set first {SECRET}"), "save", "bgrewriteaof"] {
+        ask(&mut client, line);
+    }
+    wait_for_files(&server);
+    for key in ["second", "third", "last"] {
+        ask(&mut client, &format!("set {key} {SECRET}"));
+    }
+    server.kill()
+}
+
+fn count(server: &Server) -> String {
+    ask(&mut server.connect(), "dbsize")
+}
+
+/// Runs a check in `directory`, confirms its question, and returns whether it succeeded and its output.
+fn check(directory: &TempDir, line: &str) -> (bool, String) {
+    let mut command = Command::new(Server::program());
+    command
+        .args(line.split(' '))
+        .current_dir(directory)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    // The check may have exited without reading.
+    let _ = child.stdin.take().unwrap().write_all(b"y\n");
+    let output = child.wait_with_output().unwrap();
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[test]
+fn a_wrong_or_missing_key_stops_the_start_and_changes_no_file() {
+    let (right, wrong) = (keys("a"), keys("b"));
+    let mut directory = populated(Some(&right));
+    assert!(!has_secret(directory.path()));
+    let before = fs::read(increment(&directory)).unwrap();
+    // The snapshot is inspected first.
+    for _ in ["snapshot", "append-only file"] {
+        for (keys, cause) in
+            [(Some(&wrong), "not in the key file"), (None, "Set encryption-key-file")]
+        {
+            let (same, output) = start(directory, keys, &[]).err().unwrap();
+            assert!(output.contains(cause), "{output}");
+            directory = same;
+        }
+        let _ = fs::remove_file(directory.path().join("dump.rdb"));
+    }
+    assert!(fs::read(increment(&directory)).unwrap() == before);
+    assert_eq!(count(&start(directory, Some(&right), &[]).unwrap()), "Integer(4)");
+}
+
+#[test]
+fn existing_files_are_encrypted_at_startup_and_keys_rotate_online() {
+    let (directory, file) = (populated(None), keys("a"));
+    assert!(has_secret(directory.path()));
+    let server = start(directory, Some(&file), &[]).unwrap();
+    wait_until(|| !has_secret(server.dir.path()), || "plaintext remains".into());
+    wait_for_files(&server);
+    write_keys(&file, "ba");
+    ask(&mut server.connect(), "save");
+    ask(&mut server.connect(), "bgrewriteaof");
+    wait_for_files(&server);
+    write_keys(&file, "b");
+    let server = start(server.kill(), Some(&file), &[]).unwrap();
+    assert_eq!(count(&server), "Integer(4)");
+    let server = start(server.kill(), Some(&file), &["--appendonly", "no"]).unwrap();
+    assert_eq!(ask(&mut server.connect(), "get last"), SECRET);
+}
+
+#[test]
+fn a_torn_tail_is_truncated_and_corruption_requires_a_repair() {
+    let file = keys("a");
+    let directory = populated(Some(&file));
+    let (path, stored) = (increment(&directory), fs::read(increment(&directory)).unwrap());
+    fs::write(&path, &stored[..stored.len() - 30]).unwrap();
+    let (directory, output) =
+        start(directory, Some(&file), &["--aof-load-truncated", "no"]).err().unwrap();
+    assert!(output.contains("Unexpected end of file"), "{output}");
+    let server = start(directory, Some(&file), &[]).unwrap();
+    assert_eq!(ask(&mut server.connect(), "exists first second third"), "Integer(3)");
+    ask(&mut server.connect(), "set appended v");
+    let server = start(server.kill(), Some(&file), &[]).unwrap();
+    assert_eq!(ask(&mut server.connect(), "get appended"), "v");
+    let directory = server.kill();
+    let mut stored = fs::read(&path).unwrap();
+    stored[100] ^= 1;
+    fs::write(&path, &stored).unwrap();
+    let (directory, output) = start(directory, Some(&file), &[]).err().unwrap();
+    assert!(output.contains("corrupt or has been modified"), "{output}");
+    let line = format!(
+        "check-aof --key-file {} appendonlydir/appendonly.aof.manifest",
+        file.path().display()
+    );
+    assert!(!check(&directory, &line).0);
+    assert!(check(&directory, &line.replace("--key-file", "--fix --key-file")).0);
+    assert_eq!(count(&start(directory, Some(&file), &[]).unwrap()), "Integer(1)");
+    // The first write to a file is interrupted.
+    let directory = populated(Some(&file));
+    fs::File::options().write(true).open(increment(&directory)).unwrap().set_len(70).unwrap();
+    assert_eq!(count(&start(directory, Some(&file), &[]).unwrap()), "Integer(1)");
+}
+
+#[test]
+fn the_checks_write_decrypted_copies() {
+    let (file, target) = (keys("a"), tempfile::tempdir().unwrap());
+    let directory = populated(Some(&file));
+    for (tool, from, to) in [
+        ("check-rdb", "dump.rdb", "dump.rdb"),
+        ("check-aof", "appendonlydir/appendonly.aof.manifest", "appendonlydir"),
+    ] {
+        let (is_valid, output) = check(&directory, &format!("{tool} {from}"));
+        assert!(!is_valid && output.contains("--key-file"), "{output}");
+        let (keys, to) = (file.path().display(), target.path().join(to));
+        let line = format!("{tool} --key-file {keys} --decrypt-to {} {from}", to.display());
+        assert!(check(&directory, &line).0);
+        assert!(!check(&directory, &line).0, "an existing copy is not replaced");
+    }
+    let server = start(target, None, &["--appendonly", "no"]).unwrap();
+    assert_eq!(count(&server), "Integer(1)");
+    fs::remove_file(server.dir.path().join("dump.rdb")).unwrap();
+    assert_eq!(count(&start(server.kill(), None, &[]).unwrap()), "Integer(4)");
+}
+
+#[test]
+fn a_full_sync_through_a_temporary_file_reaches_a_replica_without_the_key() {
+    let file = keys("a");
+    let primary =
+        start(populated(Some(&file)), Some(&file), &["--repl-diskless-sync", "no"]).unwrap();
+    primary.connect().fill(2000);
+    let replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    wait_until(|| count(&replica) == "Integer(2004)", || count(&replica));
+}

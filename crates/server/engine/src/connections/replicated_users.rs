@@ -1,0 +1,219 @@
+//! Users that are part of the dataset (`acl-replication`).
+//!
+//! Each user that was changed at run time has a record with its complete definition and a version. Records are written
+//! to the replication stream as `ACL MERGE` and to snapshots as auxiliary fields. Of two records for one user, the higher
+//! version wins, so merging is idempotent and the order does not matter; [`super::user_exchange`] relies on that.
+//!
+//! A record overrides the node's own definition of that user, from the configuration or the ACL file. That definition
+//! applies again if a full sync removes the record. All changes require exclusive access to the keyspace.
+
+use super::client::ClientInfo;
+use super::users;
+use crate::node::Node;
+use acl::{RuleContext, Users};
+use base::lock::{Mutex, Rank};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The name of the RDB field that holds one record.
+pub(crate) const FIELD: &[u8] = b"redoubt-user";
+/// The highest version that is accepted. Leaves room for increments.
+const VERSION_MAX: u64 = 1 << 62;
+
+/// The definition of a user. The order of the fields decides which record wins.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Record {
+    /// The Unix time of the change in milliseconds, or more if the previous version requires it.
+    version: u64,
+    /// The rules as in ACL LIST, or nothing if the user was deleted.
+    rules: Vec<u8>,
+}
+
+/// Records by user name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Records(BTreeMap<Vec<u8>, Record>);
+
+impl Records {
+    /// Parses the name, version and rules of each record. Returns `None` if they are malformed.
+    pub fn parse(arguments: &[&[u8]]) -> Option<Records> {
+        let (triples, []) = arguments.as_chunks() else { return None };
+        let record = |[name, version, rules]: &[&[u8]; 3]| {
+            let version = str::from_utf8(version)
+                .ok()?
+                .parse()
+                .ok()
+                .filter(|&version| version <= VERSION_MAX)?;
+            Some((name.to_vec(), Record { version, rules: rules.to_vec() }))
+        };
+        triples.iter().map(record).collect::<Option<_>>().map(Records)
+    }
+
+    /// Returns the name, version and rules of each record.
+    pub fn triples(&self) -> impl Iterator<Item = [Vec<u8>; 3]> {
+        self.0.iter().map(|(name, one)| {
+            [name.clone(), one.version.to_string().into_bytes(), one.rules.clone()]
+        })
+    }
+
+    /// Returns the `ACL MERGE` command that applies the records.
+    pub fn command(&self) -> Vec<Vec<u8>> {
+        [b"ACL".to_vec(), b"MERGE".to_vec()].into_iter().chain(self.triples().flatten()).collect()
+    }
+
+    /// Adds the record in the value of an RDB field. Ignores a malformed one, as a load does with other fields.
+    pub(crate) fn add_field(&mut self, value: &[u8]) {
+        let parts: Vec<&[u8]> = value.splitn(3, |&byte| byte == b' ').collect();
+        self.0.extend(Records::parse(&parts).unwrap_or_default().0);
+    }
+
+    /// Returns whether there are no records.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether the user `name` has a record.
+    pub fn contains(&self, name: &[u8]) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// Returns the records that win over those in `other`.
+    pub fn newer_than(&self, other: &Records) -> Records {
+        let newer = self.0.iter().filter(|(name, record)| Some(*record) > other.0.get(*name));
+        Records(newer.map(|(name, record)| (name.clone(), record.clone())).collect())
+    }
+
+    /// Returns a hash of the records. It may differ between releases, which only causes redundant exchanges.
+    pub fn digest(&self) -> Vec<u8> {
+        use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(self).to_string().into_bytes()
+    }
+
+    /// Returns records that give the users in `names` their definitions in `users`, and win over these records.
+    pub fn successors(&self, names: &[&[u8]], users: &Users) -> Records {
+        let record = |name: &&[u8]| {
+            let next = self.0.get(*name).map_or(0, |record| record.version + 1);
+            let version = base::clock::unix().0.max(next).min(VERSION_MAX);
+            (name.to_vec(), Record { version, rules: rules_of(users, name) })
+        };
+        Records(names.iter().map(record).collect())
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    records: Arc<Records>,
+    /// The node's own rules for each user that has a record.
+    overridden: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+/// The records of a node.
+#[derive(Debug)]
+pub struct ReplicatedUsers(Mutex<State>);
+
+impl Default for ReplicatedUsers {
+    fn default() -> ReplicatedUsers {
+        ReplicatedUsers(Mutex::new(Rank::Leaf, State::default()))
+    }
+}
+
+impl ReplicatedUsers {
+    /// Returns the current records.
+    pub fn records(&self) -> Arc<Records> {
+        Arc::clone(&self.0.lock().records)
+    }
+
+    /// Returns the users with a record that `configured` defines differently than the previous configuration did.
+    pub fn reconfigured(&self, configured: &Users) -> Vec<Vec<u8>> {
+        let overridden = self.0.lock().overridden.clone().into_iter();
+        overridden
+            .filter(|(name, rules)| *rules != rules_of(configured, name))
+            .map(|(name, _)| name)
+            .collect()
+    }
+
+    /// Makes `configured` the node's own definitions, after the ACL file was loaded or saved.
+    pub fn set_configured(&self, configured: &Users) {
+        let records = self.records();
+        let overridden =
+            records.0.keys().map(|name| (name.clone(), rules_of(configured, name))).collect();
+        self.0.lock().overridden = overridden;
+    }
+
+    /// Applies the records to `users`.
+    pub fn overlay(&self, users: &mut Users, context: &RuleContext<'_>) {
+        self.records()
+            .0
+            .iter()
+            .for_each(|(name, record)| define(users, name, &record.rules, context));
+    }
+}
+
+fn rules_of(users: &Users, name: &[u8]) -> Vec<u8> {
+    users.get(name).map(|user| user.rules()).unwrap_or_default()
+}
+
+/// Gives a user exactly `rules`, or deletes it if there are none.
+fn define(users: &mut Users, name: &[u8], rules: &[u8], context: &RuleContext<'_>) {
+    if rules.is_empty() {
+        users.remove(name);
+        return;
+    }
+    let arguments: Vec<&[u8]> =
+        [&b"reset"[..]].into_iter().chain(rules.split(|&byte| byte == b' ')).collect();
+    if let Err(error) = users.set(name, &arguments, context) {
+        tracing::warn!(
+            "Cannot apply the replicated ACL user '{}', which is disabled on this node: {error}. Run the same version on \
+             all nodes",
+            name.escape_ascii()
+        );
+        // This fails only for an invalid name, which no user has.
+        let _ = users.set(name, &["reset"], context);
+    }
+}
+
+/// Stores and applies `changes`. Returns the connections that must be closed. The caller has exclusive access.
+pub fn apply(node: &Node, changes: &Records) -> Vec<Arc<ClientInfo>> {
+    let (accounts, state) =
+        (&node.connections().accounts, &node.connections().accounts.replicated.0);
+    let context = accounts.rule_context();
+    for (name, record) in &changes.0 {
+        let own = accounts.user(name).map(|user| user.rules()).unwrap_or_default();
+        accounts.change_users(|users| define(users, name, &record.rules, &context));
+        let mut state = state.lock();
+        state.overridden.entry(name.clone()).or_insert(own);
+        Arc::make_mut(&mut state.records).0.insert(name.clone(), record.clone());
+    }
+    users::update_connections(node, |name| changes.contains(name))
+}
+
+/// Replaces all records with those of a loaded dataset, and closes the connections that are no longer authorized. The
+/// caller has exclusive access.
+pub(crate) fn replace(node: &Node, records: &Records) {
+    let accounts = &node.connections().accounts;
+    if !node.settings().acl_replication.get() || *accounts.replicated.records() == *records {
+        return;
+    }
+    let (context, before) =
+        (accounts.rule_context(), std::mem::take(&mut *accounts.replicated.0.lock()));
+    // One step, so that no client authenticates against a definition in between.
+    let overridden = accounts.change_users(|users| {
+        before.overridden.iter().for_each(|(name, rules)| define(users, name, rules, &context));
+        let overridden: BTreeMap<_, _> =
+            records.0.keys().map(|name| (name.clone(), rules_of(users, name))).collect();
+        records.0.iter().for_each(|(name, record)| define(users, name, &record.rules, &context));
+        overridden
+    });
+    for ((name, own), record) in overridden.iter().zip(records.0.values()) {
+        if !own.is_empty() && *own != record.rules {
+            tracing::info!(
+                "The replicated ACL user '{}' overrides this node's configuration",
+                name.escape_ascii()
+            );
+        }
+    }
+    *accounts.replicated.0.lock() = State { records: Arc::new(records.clone()), overridden };
+    let has_changed = |name: &[u8]| records.contains(name) || before.records.contains(name);
+    for client in users::update_connections(node, has_changed) {
+        node.close_client(&client);
+    }
+}
