@@ -89,6 +89,10 @@ pub const LONG: &[Suite] = &[
         "kubernetes-changes",
         "kubernetes --program SERVER --only new-image,bad-image,setting,volume,scaled,shards,fixed-volume,memory-limit",
     ),
+    suite(
+        "kubernetes-policies",
+        "kubernetes --program SERVER --only maintenance,shared-settings,autoscaling,encryption,zones",
+    ),
     suite("kubernetes-clients", "kubernetes --program SERVER --only clients"),
     suite(
         "kubernetes-secrets",

@@ -8,6 +8,8 @@ image:
 imagePullSecrets: []
 # The cluster's DNS domain. By default it is detected.
 clusterDomain: ""
+# The format of the operator's log: legacy, logfmt or json.
+logFormat: legacy
 
 # One replica is the leader, and another takes over within seconds if it fails. Groups stay available without the operator.
 replicas: 2

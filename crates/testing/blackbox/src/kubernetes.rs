@@ -18,6 +18,7 @@ mod operator;
 mod operator_crashes;
 mod password_switch;
 mod plain;
+mod policies;
 mod protection;
 mod secrets;
 mod sites;
@@ -50,7 +51,7 @@ const UPGRADE: &str = "upgrade";
 type Scenario = (&'static str, fn(&Namespace) -> Outcome);
 
 /// Scenarios that stay within their namespace.
-const CONCURRENT: [Scenario; 36] = [
+const CONCURRENT: [Scenario; 40] = [
     ("quick-start", examples::quick_start),
     ("guide-failover", examples::failover),
     ("guide-cluster", examples::cluster),
@@ -68,6 +69,10 @@ const CONCURRENT: [Scenario; 36] = [
     ("scaled", drills::scaled),
     ("shards", changes::shards),
     ("fixed-volume", changes::fixed_volume),
+    ("maintenance", policies::maintenance),
+    ("shared-settings", policies::shared_settings),
+    ("autoscaling", policies::autoscaling),
+    ("encryption", policies::encrypted_with_json_logs),
     ("password", secrets::password),
     ("another-password", secrets::another_password),
     ("password-switched", password_switch::own),
@@ -90,7 +95,7 @@ const CONCURRENT: [Scenario; 36] = [
 ];
 
 /// Scenarios that disturb nodes, the API server or the operator, or that need all CPUs.
-const EXCLUSIVE: [Scenario; 15] = [
+const EXCLUSIVE: [Scenario; 16] = [
     ("backup-s3", backups::in_object_store),
     ("memory-limit", changes::memory_limit),
     ("clients", clients::through_service),
@@ -103,6 +108,7 @@ const EXCLUSIVE: [Scenario; 15] = [
     ("backup-cluster", backups::resharded),
     ("operator-killed", operator_crashes::survived),
     ("silent-node", drills::node_silent),
+    ("zones", policies::zones),
     ("node-lost", drills::node_lost),
     (UPGRADE, clients::upgrade),
     // Last, because the Deployment controller stays busy for minutes afterwards.

@@ -88,14 +88,14 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
 
 /// Performs `task`, and returns the text to print.
 fn perform(location: Location<'_>, task: &Task) -> Result<String, String> {
+    if matches!(task, Task::Run(_) | Task::Restore(..)) {
+        logline::start("backup")?;
+    }
     let with_maps = |store: Store| {
         maps::read(&store).map(|maps| (store, maps)).map_err(|error| error.to_string())
     };
     match task {
-        Task::Run(options) => {
-            logline::start("backup")?;
-            run::run(location, options).map(|()| String::new())
-        }
+        Task::Run(options) => run::run(location, options).map(|()| String::new()),
         Task::Sync { from, login, timeout } => {
             sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
         }

@@ -1,4 +1,4 @@
-//! Messages for the user. A continuous backup writes them as structured lines if `REDOUBT_LOG_FORMAT` is set.
+//! Messages for the user. A backup or a restore writes them as structured lines if `REDOUBT_LOG_FORMAT` is set.
 
 use std::io::{self, Write};
 

@@ -25,6 +25,7 @@ pub mod shard;
 pub mod slots;
 mod tls_options;
 pub mod uri;
+pub mod zones;
 
 pub use amount::bytes;
 pub use connection_config::{ConnectionConfig, Login, shell_word};

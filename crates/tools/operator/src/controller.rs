@@ -60,6 +60,8 @@ use writer::KubeWriter;
 
 /// The resync interval of a group that needs no changes. The operator polls because agents do not notify it.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// The resync interval of a group with `settingsFrom`. Polling needs no cache of all config maps, which a watch would.
+const SHARED_SETTINGS_INTERVAL: Duration = Duration::from_secs(4);
 /// The polling interval of a group that is waiting for a condition.
 const WAIT: Duration = Duration::from_secs(1);
 /// The initial backoff after a failure. It doubles with each further failure.
@@ -155,6 +157,11 @@ impl Operator {
             Ok(step) => {
                 self.failures.lock().await.remove(&uid);
                 return match step {
+                    Step::Idle
+                        if !crate::kinds::shared_settings::config_maps(object).is_empty() =>
+                    {
+                        SHARED_SETTINGS_INTERVAL
+                    }
                     Step::Idle => RESYNC_INTERVAL,
                     Step::Wait(_) => WAIT,
                     _ => Duration::ZERO,

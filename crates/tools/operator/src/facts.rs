@@ -31,6 +31,10 @@ pub const MEMORY_LIMIT_VARIABLE: &str = "REDOUBT_MEMORY_LIMIT";
 pub const MEMORY_LIMIT_COMMENT: &str = "# memory limit: ";
 /// The mount path of the certificates: `tls.crt`, `tls.key` and `ca.crt`.
 pub const TLS_DIR: &str = "/etc/redoubt/tls";
+/// The mount path of the encryption secret, which contains [`KEY_FILE`].
+pub const ENCRYPTION_DIR: &str = "/etc/redoubt/encryption";
+/// The keys that encrypt the data files.
+pub const KEY_FILE: &str = "keys";
 /// The data directory.
 pub const DATA_DIR: &str = "/data";
 /// The directory of tiered storage. It is within [`DATA_DIR`], so a pod that does not have its volume yet can restart.
@@ -120,6 +124,9 @@ pub struct Facts {
     pub has_internal_user: bool,
     /// The path of an ACL file on a writable volume. It replaces the file in [`USERS_DIR`].
     pub acl_file: Option<String>,
+    /// The availability zone of each pod whose node has one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub zones: BTreeMap<String, String>,
 }
 
 /// The TLS configuration of a group.

@@ -3,13 +3,16 @@
 //! Every kind is parsed into a [`Group`]. Pods, Services and the next step are derived only from that value.
 
 mod names;
+pub mod operations;
 pub(crate) mod sizes;
+pub mod window;
 
 use crate::facts::{RegionLink, Upstream};
 use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, PodSpec, ResourceRequirements};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 pub use names::{Labels, ROLE_LABEL};
+use operations::Operations;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -180,6 +183,8 @@ pub struct Backups {
     pub store: Store,
     /// The interval between full snapshots, such as `24h`.
     pub every: Option<String>,
+    /// The time of day at which full snapshots start, such as `03:00`.
+    pub time: Option<String>,
     /// The retention period.
     pub keep: Option<String>,
 }
@@ -254,6 +259,10 @@ pub struct Group {
     pub backups: Option<Backups>,
     /// The network policy, if the manifest enables one.
     pub policy: Option<Policy>,
+    /// The zones, the maintenance window and other policies.
+    pub operations: Operations,
+    /// The availability zone of each pod whose node has one.
+    pub pod_zones: BTreeMap<String, String>,
     /// The name of the Service for Sentinel clients.
     pub sentinel_service: String,
     /// The type of the Service for external clients, such as `LoadBalancer` or `NodePort`.
@@ -324,6 +333,8 @@ impl Default for Group {
             restore: None,
             backups: None,
             policy: None,
+            operations: Operations::default(),
+            pod_zones: BTreeMap::new(),
             sentinel_service: String::new(),
             service_type: None,
             service_annotations: BTreeMap::new(),

@@ -12,12 +12,14 @@ mod enterprise;
 mod exporter;
 mod failover;
 mod fields;
+mod operations;
 mod opstree;
 mod protection;
 mod regions;
 mod scheduling;
 mod schema;
 mod settings;
+pub mod shared_settings;
 
 use crate::group::{Group, Naming, Owner};
 use fields::Fields;
@@ -97,6 +99,8 @@ pub struct RelatedObjects {
     pub objects: Vec<DynamicObject>,
     /// The data of the config maps that [`config_maps`] returns.
     pub config_maps: BTreeMap<String, BTreeMap<String, String>>,
+    /// The shared settings that a running group accepted last. It retains them while its config maps are invalid.
+    pub accepted_settings: Option<Vec<(String, String)>>,
 }
 
 /// Returns the related objects that apply only to this group.
@@ -119,7 +123,11 @@ pub fn monitored(object: &DynamicObject) -> Option<&str> {
 pub fn config_maps(object: &DynamicObject, others: &[DynamicObject]) -> Vec<String> {
     let name = object.metadata.name.as_deref();
     let sentinels = others.iter().filter(|other| monitored(other) == name);
-    sentinels.chain([object]).flat_map(opstree::config_maps).collect()
+    sentinels
+        .chain([object])
+        .flat_map(opstree::config_maps)
+        .chain(shared_settings::config_maps(object))
+        .collect()
 }
 
 /// Parses `object` into a group.
@@ -127,10 +135,31 @@ pub fn config_maps(object: &DynamicObject, others: &[DynamicObject]) -> Vec<Stri
 /// # Errors
 /// Returns an error, addressed to the manifest's author, if the manifest is invalid or cannot be supported.
 pub fn read(object: &DynamicObject, related: &RelatedObjects) -> Result<Group, ManifestError> {
+    read_with(object, related, None).or_else(|error| {
+        let accepted = related
+            .accepted_settings
+            .as_ref()
+            .filter(|_| !shared_settings::config_maps(object).is_empty());
+        // If the manifest is invalid with the accepted settings as well, the config maps are not the cause.
+        let Some(Ok(mut group)) =
+            accepted.map(|accepted| read_with(object, related, Some(accepted)))
+        else {
+            return Err(error);
+        };
+        group.operations.shared_refusal = Some(error.to_string());
+        Ok(group)
+    })
+}
+
+fn read_with(
+    object: &DynamicObject,
+    related: &RelatedObjects,
+    shared: Option<&settings::Settings>,
+) -> Result<Group, ManifestError> {
     let owner = owner(object)?;
     let mut fields = Fields::of(object, "spec");
     let mut group = match owner.kind.as_str() {
-        "RedoubtCluster" => cluster::read(&mut fields, owner),
+        "RedoubtCluster" => cluster::read(&mut fields, owner, related, shared),
         "RedisFailover" => failover::read(&mut fields, owner),
         "Redis" | "RedisReplication" | "RedisCluster" => {
             opstree::read(&mut fields, owner, object.annotations(), related)
@@ -161,7 +190,11 @@ pub fn read(object: &DynamicObject, related: &RelatedObjects) -> Result<Group, M
 /// The maximum name length. Host names are derived from the name by adding up to 15 characters.
 const NAME_MAX: usize = 48;
 
-fn owner(object: &DynamicObject) -> Result<Owner, ManifestError> {
+/// Returns the identity of `object`.
+///
+/// # Errors
+/// Returns an error if its name cannot be used in host names.
+pub fn owner(object: &DynamicObject) -> Result<Owner, ManifestError> {
     let refused =
         |path: &str, reason: &str| ManifestError { path: path.into(), reason: reason.into() };
     let types = object.types.clone().ok_or_else(|| refused("kind", "is missing"))?;
@@ -192,5 +225,7 @@ fn image(fields: &mut Fields, path: &str) -> Result<Option<String>, ManifestErro
     Ok(None)
 }
 
+#[cfg(test)]
+mod operations_tests;
 #[cfg(test)]
 mod tests;

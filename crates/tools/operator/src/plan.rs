@@ -7,26 +7,30 @@
 //! switchover first. The planner designates a primary only for a new group; elections are left to the sentinels and the
 //! cluster.
 
+mod autoscale;
 mod cluster;
 mod context;
 mod display;
 mod disruption;
 mod inputs;
+mod maintenance;
 mod pods;
 mod restore;
 mod rollout;
 mod state;
 mod takeover;
+mod zones;
 
 #[cfg(test)]
 mod tests;
 
 use crate::group::Member;
+pub use autoscale::pressure;
 pub use cluster::ClusterOperation;
 use context::PlanContext;
 pub use inputs::{
-    Claim, DesiredState, ObservedState, PlannerState, Pod, PreviousServers, RestorePhase,
-    RestorePod, Stage, Templates, Timeouts, View,
+    Claim, DesiredState, ObservedState, PlannerState, Pod, Policies, PreviousServers, RestorePhase,
+    RestorePod, Stage, Templates, Timeouts, View, WindowState,
 };
 use lineage::{Position, compare};
 pub use restore::awaits_backup;
@@ -107,10 +111,11 @@ pub enum Step {
 
 type Rule = fn(&PlanContext<'_>) -> Option<Step>;
 
-const RULES: [Rule; 24] = [
+const RULES: [Rule; 27] = [
     pods::pause,
     takeover::free_claims,
     takeover::wait,
+    pods::record_shared_settings,
     pods::record_first_primary,
     pods::mark_claims,
     restore::end,
@@ -131,6 +136,8 @@ const RULES: [Rule; 24] = [
     disruption::promote,
     rollout::roll,
     rollout::approve,
+    zones::balance,
+    autoscale::scale,
     restore::wait,
 ];
 

@@ -166,7 +166,7 @@ fn related(object: &DynamicObject, documents: &[DynamicObject]) -> RelatedObject
     };
     let objects: Vec<DynamicObject> = near.clone().cloned().collect();
     let config_maps = kinds::config_maps(object, &objects).iter().filter_map(map).collect();
-    RelatedObjects { objects, config_maps }
+    RelatedObjects { objects, config_maps, accepted_settings: None }
 }
 
 #[cfg(test)]

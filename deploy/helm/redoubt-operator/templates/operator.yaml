@@ -52,6 +52,8 @@ spec:
             # The pods of groups use the same image by default.
             - name: REDOUBT_IMAGE
               value: {{ include "image" . }}
+            - name: REDOUBT_LOG_FORMAT
+              value: {{ .Values.logFormat | default "legacy" }}
           ports:
             - name: metrics
               containerPort: 8080

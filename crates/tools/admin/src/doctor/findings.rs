@@ -16,6 +16,7 @@ mod syncs;
 mod tier;
 mod tls;
 mod unreachable;
+mod zones;
 
 use crate::doctor::topology::{Server, Topology};
 use base::HostPort;
@@ -83,6 +84,7 @@ const RULES: &[Rule] = &[
     sentinels::disagreement,
     sentinels::too_few,
     sentinels::no_promotable_replica,
+    zones::not_redundant,
     migration::apply_errors,
     migration::repeated_full_syncs,
     migration::full_syncs_of_absent_replica,

@@ -2,8 +2,9 @@
 
 use crate::group::{Group, Member, Shape, sizes};
 use crate::objects;
-use crate::plan::{DesiredState, Templates};
+use crate::plan::{DesiredState, Policies, Templates, WindowState};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use sha2::{Digest, Sha256};
@@ -30,6 +31,28 @@ pub fn wanted(group: &Group, former: Option<&Group>, crew: &[Member]) -> Desired
         settings: settings(group),
         claim_bytes: group.claim.as_ref().and_then(bytes),
         restore: objects::restorer(group).as_ref().map(template),
+        policies: policies(group, former),
+    }
+}
+
+fn policies(group: &Group, former: Option<&Group>) -> Policies {
+    let operations = &group.operations;
+    let window =
+        match operations.window.map(|window| window.closed_until(Timestamp::now().as_second())) {
+            None => WindowState::Unrestricted,
+            Some(None) => WindowState::Open,
+            Some(Some(second)) => WindowState::ClosedUntil(
+                Timestamp::from_second(second).unwrap_or_default().to_string(),
+            ),
+        };
+    let access = |group: &Group| (group.password.clone(), group.users.clone(), group.tls.clone());
+    Policies {
+        has_zones: operations.zones.is_some(),
+        window,
+        is_urgent: former.is_some_and(|former| access(former) != access(group)),
+        autoscaling: operations.autoscaling,
+        shared_settings: operations.shared_settings.clone(),
+        shared_refusal: operations.shared_refusal.clone(),
     }
 }
 

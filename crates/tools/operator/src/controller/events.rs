@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 const NOTE_BYTES_MAX: usize = 1000;
 /// Conditions whose messages are also published as events: the condition type, its reason, the event's reason, and
 /// whether the event is a warning.
-const EVENT_CONDITIONS: [(&str, &str, &str, bool); 6] = [
+const EVENT_CONDITIONS: [(&str, &str, &str, bool); 7] = [
+    ("ScalingLimited", "MaxShards", "ScalingLimited", true),
     ("ReconcileFailed", "RequestRejected", "RequestRejected", true),
     ("ReconcileFailed", "NameConflict", "NameConflict", true),
     ("VolumeExpansionFailed", "Rejected", "VolumeExpansionFailed", true),
@@ -53,6 +54,16 @@ impl Operator {
             let note =
                 format!("backup {name} is complete; later changes are backed up continuously");
             self.publish(kind, object, Notice::new("BackedUp", note)).await;
+        }
+        if let (Some(old), Some(new)) = (former["shards"].as_u64(), status["shards"].as_u64())
+            && old != new
+        {
+            self.publish(
+                kind,
+                object,
+                Notice::new("Scaling", format!("scaling from {old} to {new} shards")),
+            )
+            .await;
         }
         let primary = |status: &Value| status["primary"].as_str().unwrap_or_default().to_owned();
         let (old, new) = (primary(former), primary(&status));

@@ -3,6 +3,7 @@
 use super::servers::{PodAddress, Servers};
 use super::{Failure, Operator, agents, annotations, claims, desired, list, pods};
 use crate::facts::BackupReport;
+use crate::group::operations::ZONE_LABEL;
 use crate::group::{Group, Labels, Member, ROLE_LABEL};
 use crate::objects;
 use crate::plan::{Claim, PlannerState, Pod as ObservedPod, RestorePhase, RestorePod, Stage, View};
@@ -158,11 +159,13 @@ async fn pod(operator: &Operator, pod: &Pod, is_fenced: bool) -> ObservedPod {
     };
     let since = operator.timers.since(&uid, kind).await;
     let annotation = |name: &str| pod.annotations().get(name).cloned().unwrap_or_default();
-    let (node_silent, is_leaving_node) =
+    let (node_silent, is_leaving_node, zone) =
         match pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) {
             Some(node) => self::node(operator, node).await,
-            None => (None, false),
+            None => (None, false, None),
         };
+    // If the operator may not read nodes, the zone that the pod requires is known anyway.
+    let required = || pod.spec.as_ref()?.node_selector.as_ref()?.get(ZONE_LABEL).cloned();
     ObservedPod {
         template: desired::template(pod),
         settings: annotation(SETTINGS),
@@ -172,24 +175,30 @@ async fn pod(operator: &Operator, pod: &Pod, is_fenced: bool) -> ObservedPod {
         since,
         node_silent,
         is_leaving_node,
+        zone: zone.or_else(required),
+        unschedulable: pods::unschedulable(pod),
         ..ObservedPod::default()
     }
 }
 
-/// Returns how long a node has been unresponsive, and whether it is being drained. If the operator may not read nodes,
-/// it assumes that they are healthy.
-async fn node(operator: &Operator, name: &str) -> (Option<Duration>, bool) {
+/// Returns how long a node has been unresponsive, whether it is being drained, and its zone. If the operator may not read
+/// nodes, it assumes that they are healthy.
+async fn node(operator: &Operator, name: &str) -> (Option<Duration>, bool, Option<String>) {
     let api: Api<Node> = Api::all(operator.writer.client.clone());
-    let (is_node_ready, is_draining) = match api.get_opt(name).await {
-        Ok(Some(node)) => (pods::is_node_ready(&node), pods::is_draining(&node)),
-        Ok(None) => (false, true),
-        Err(_) => (true, false),
+    let (is_node_ready, is_draining, zone) = match api.get_opt(name).await {
+        Ok(Some(node)) => (
+            pods::is_node_ready(&node),
+            pods::is_draining(&node),
+            node.labels().get(ZONE_LABEL).cloned(),
+        ),
+        Ok(None) => (false, true, None),
+        Err(_) => (true, false, None),
     };
     let since = operator
         .timers
         .since(&format!("node {name}"), if is_node_ready { "heard" } else { "silent" })
         .await;
-    ((!is_node_ready).then_some(since), is_draining)
+    ((!is_node_ready).then_some(since), is_draining, zone)
 }
 
 /// Returns the PVCs of a group, including those left by a deleted group with the same name.

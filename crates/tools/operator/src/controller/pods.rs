@@ -59,6 +59,15 @@ pub fn restorer(pod: &Pod) -> RestorePod {
     }
 }
 
+/// Returns the scheduler's reason why no node can run a pod.
+pub fn unschedulable(pod: &Pod) -> Option<String> {
+    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    conditions
+        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?
+        .message
+        .clone()
+}
+
 fn has_condition(pod: &Pod, kind: &str) -> bool {
     let conditions = pod.status.iter().filter_map(|status| status.conditions.as_ref()).flatten();
     conditions.into_iter().any(|condition| condition.type_ == kind && condition.status == "True")

@@ -11,7 +11,8 @@ use crate::group::{Environment, Group};
 use crate::kinds::{self, Kind, RelatedObjects};
 use crate::objects;
 use crate::plan::{
-    DesiredState, ObservedState, PlannerState, Step, awaits_backup, first_primary, next, stopped,
+    DesiredState, ObservedState, PlannerState, Step, awaits_backup, first_primary, next, pressure,
+    stopped,
 };
 use kube::api::DynamicObject;
 
@@ -27,18 +28,19 @@ impl Operator {
                 "the operator {other_operator} also manages this kind; uninstall it or scale it to zero"
             )));
         }
-        let related = self.related(kind, object).await?;
-        let (mut group, mut good, stored) = self.load(object, &related).await?;
+        let mut related = self.related(kind, object).await?;
+        let (mut group, mut good, stored) = self.load(object, &mut related).await?;
         let servers = secrets::servers(&self.writer, &group, good.as_ref()).await?;
         let pods = observe::pods(self, &group, &servers, object).await?;
         for group in good.iter_mut().chain([&mut group]) {
             group.has_pods_without_internal_user = pods.is_any_legacy;
         }
-        let seen = self.seen(object, &group, &related, &servers, &pods, &stored.memory).await?;
+        let mut seen = self.seen(object, &group, &related, &servers, &pods, &stored.memory).await?;
         let wanted = desired::wanted(&group, good.as_ref(), &stored.memory.crew);
-        group.fenced = stopped(&wanted, &seen);
-        group.crew.clone_from(&stored.memory.crew);
-        group.awaits_backup = awaits_backup(&wanted, &seen);
+        let state = format!("{:?} {:?}", wanted.shards, pressure(&wanted, &seen));
+        seen.pressure_since =
+            self.timers.since(&format!("{} memory", group.owner.uid), &state).await;
+        add_observations(&mut group, &wanted, &seen);
         let first = first_primary(&wanted, &seen);
         let shared = objects::shared(&group, first.as_deref());
         let mounted = desired::mounted(&shared);
@@ -95,12 +97,19 @@ impl Operator {
     async fn load(
         &self,
         object: &DynamicObject,
-        related: &RelatedObjects,
+        related: &mut RelatedObjects,
     ) -> Result<(Group, Option<Group>, StoredState), Failure> {
-        let group =
-            kinds::read(object, related).map_err(|error| Failure::Manifest(error.to_string()))?;
+        let invalid = |error: kinds::ManifestError| Failure::Manifest(error.to_string());
+        let owner = kinds::owner(object).map_err(invalid)?;
         let stored =
-            StoredState::read(&self.writer, &group.owner, self.environment.domain.as_ref()).await?;
+            StoredState::read(&self.writer, &owner, self.environment.domain.as_ref()).await?;
+        // A new group must not start without its shared settings.
+        related.accepted_settings =
+            (!stored.memory.crew.is_empty()).then(|| stored.memory.shared_settings.clone());
+        let mut group = kinds::read(object, related).map_err(invalid)?;
+        // Enabling autoscaling does not remove shards that the cluster already has.
+        let PlannerState { autoscaled_shards, shards, .. } = stored.memory;
+        group.scale_to(if autoscaled_shards > 0 { autoscaled_shards } else { shards });
         if group.follows.is_some() && stored.memory.has_begun {
             let reason = "a group that has had a primary cannot replicate from another server; create a new group";
             return Err(Failure::Manifest(reason.to_owned()));
@@ -162,6 +171,19 @@ impl Operator {
                 takeover::detect(self, group, servers, related, memory.has_begun).await?
             },
             restorer: observe::restorer(self, group, memory).await?,
+            ..ObservedState::default()
         })
     }
+}
+
+/// Adds the parts of the observed state from which the group's shared objects are derived.
+fn add_observations(group: &mut Group, wanted: &DesiredState, seen: &ObservedState) {
+    group.fenced = stopped(wanted, seen);
+    group.crew.clone_from(&seen.memory.crew);
+    group.awaits_backup = awaits_backup(wanted, seen);
+    group.pod_zones = seen
+        .pods
+        .iter()
+        .filter_map(|(name, pod)| Some((name.clone(), pod.zone.clone()?)))
+        .collect();
 }

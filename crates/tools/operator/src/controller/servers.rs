@@ -70,7 +70,14 @@ impl Servers {
         });
         let keys = client.call(&["DBSIZE"]).ok()?.as_integer()?;
         let keys = u64::try_from(keys).unwrap_or(0);
-        Some(View { me: mine.into_iter().next()?, others, is_moving, keys })
+        let info = client.call(&["INFO", "memory"]).ok()?;
+        let info = info.as_text().unwrap_or_default();
+        let bytes = |name| client::info::number(&info, name).map_or(0, i64::unsigned_abs);
+        let memory = (
+            bytes("used_memory").saturating_sub(bytes("mem_not_counted_for_evict")),
+            bytes("maxmemory"),
+        );
+        Some(View { me: mine.into_iter().next()?, others, is_moving, keys, memory })
     }
 
     /// Returns the replica count and replication offset of a primary, or `None` if the server does not respond or is

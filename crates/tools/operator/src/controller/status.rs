@@ -74,6 +74,7 @@ pub(super) fn of(
         last_backup: last_backup.cloned().or_else(|| known("lastBackup")),
         version: versions.find(|version| !version.is_empty()).unwrap_or_default(),
         servers: servers.len() / usize::from(wanted.shards.unwrap_or(1).max(1)),
+        shards: wanted.shards.unwrap_or(1),
         selector: selector.join(","),
     });
     let is_ready = holding.iter().any(|condition| condition.kind == "Ready" && condition.holds);

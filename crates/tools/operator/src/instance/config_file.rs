@@ -60,6 +60,9 @@ impl Writer<'_> {
         let mut lines = Lines(format!("{HEAD}{}", valid.text));
         self.common(&mut lines, facts.port);
         lines.add(&["aclfile", &self.paths.acl_file().to_string_lossy()]);
+        if self.paths.key_file().exists() {
+            lines.add(&["encryption-key-file", &self.paths.key_file().to_string_lossy()]);
+        }
         if !self.passwords.required.is_empty() {
             lines.add(&["requirepass", &self.passwords.required]);
         }
@@ -182,7 +185,9 @@ impl Writer<'_> {
 /// Returns whether a line of the settings also configures a witness.
 pub(super) fn applies_to_witness(line: &str) -> bool {
     let line = line.trim().to_ascii_lowercase();
-    line.starts_with("tls-") || line.starts_with("sentinel-open-discovery")
+    ["tls-", "sentinel-open-discovery", "log-format", "log-timestamp-format"]
+        .iter()
+        .any(|start| line.starts_with(start))
 }
 
 #[cfg(test)]

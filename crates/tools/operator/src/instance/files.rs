@@ -36,7 +36,9 @@ impl MountedFiles {
         let facts = needed(&paths.facts())?;
         let facts: Facts = serde_json::from_str(&facts)
             .map_err(|error| format!("cannot read {}: {error}", paths.facts().display()))?;
-        let settings = optional(&paths.settings())?.unwrap_or_default();
+        // The user's settings follow, and can override the zone.
+        let zone = paths.zone(&facts).map(|zone| conf::line(&["availability-zone", zone]) + "\n");
+        let settings = zone.unwrap_or_default() + &optional(&paths.settings())?.unwrap_or_default();
         // A file with a single value often ends with a newline.
         let word = |path: &Path| {
             let text = optional(path)?;

@@ -1,8 +1,8 @@
 //! The paths that `facts.rs` defines, optionally under a root directory.
 
 use crate::facts::{
-    DATA_DIR, FACTS_FILE, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, PASSWORD_DIR, SETTINGS_FILE,
-    TLS_DIR, USERS_DIR,
+    DATA_DIR, ENCRYPTION_DIR, FACTS_FILE, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, KEY_FILE,
+    PASSWORD_DIR, SETTINGS_FILE, TLS_DIR, USERS_DIR,
 };
 use std::path::{Path, PathBuf};
 
@@ -33,6 +33,16 @@ impl Paths {
     /// Returns whether these are the paths of a witness.
     pub(super) fn is_witness(&self, facts: &crate::facts::Facts) -> bool {
         facts.witnesses.iter().any(|peer| peer.name == self.pod)
+    }
+
+    /// Returns the availability zone of this pod.
+    pub(super) fn zone<'f>(&self, facts: &'f crate::facts::Facts) -> Option<&'f String> {
+        facts.zones.get(&self.pod)
+    }
+
+    /// The keys that encrypt the data files. Only a pod with encryption has the file.
+    pub(super) fn key_file(&self) -> PathBuf {
+        self.at(ENCRYPTION_DIR).join(KEY_FILE)
     }
 
     /// Resolves an absolute path of the pod under the root directory.

@@ -57,6 +57,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
         }
         Err(error) => return arguments::report(&error).into(),
     };
+    logline::start("agent").unwrap_or_else(|text| super::log(&text));
     let data = Paths::new(Path::new("/")).data();
     let restore = |target: &Path| {
         let mut command = Command::new(server_program());

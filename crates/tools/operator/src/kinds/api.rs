@@ -35,6 +35,9 @@ pub struct Spec {
     /// three quarters of the memory limit.
     #[schemars(with = "Option<BTreeMap<String, Any>>")]
     pub settings: Option<Value>,
+    /// ConfigMaps with settings that several groups share. Each key is the name of a setting. Later ConfigMaps override
+    /// earlier ones, and the settings field overrides them all.
+    pub settings_from: Option<Vec<SettingsSource>>,
     /// Sentinel's settings for this group by name, such as "down-after-milliseconds: 1000".
     #[schemars(with = "Option<BTreeMap<String, Any>>")]
     pub sentinel_settings: Option<Value>,
@@ -47,6 +50,17 @@ pub struct Spec {
     pub users: Option<Users>,
     /// Encrypts all connections. The operator generates a CA and a certificate unless a secret is named.
     pub tls: Option<Tls>,
+    /// Encrypts the data files of the servers with the keys in a secret, one per line. The default key of the secret is
+    /// "keys".
+    pub encryption: Option<SecretKey>,
+    /// The availability zones over which the servers of each shard, and the primaries of a cluster, are spread.
+    pub zones: Option<Zones>,
+    /// Restricts rolling updates and automatic scale-downs to a recurring period.
+    pub maintenance: Option<Maintenance>,
+    /// Adds and removes shards according to memory use. The shards field is the minimum.
+    pub autoscaling: Option<Autoscaling>,
+    /// The log format of all containers, and the logging of slow commands.
+    pub logging: Option<Logging>,
     /// The Service that has the name of the group and routes to the primary.
     pub service: Option<Service>,
     /// Makes the group a read-only replica of another group. Remove the field to promote the group.
@@ -88,6 +102,67 @@ pub struct Spec {
     pub pod_template: Option<PodTemplateSpec>,
     /// Deletes all pods and keeps the volumes.
     pub stopped: Option<bool>,
+}
+
+/// A source of shared settings.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SettingsSource {
+    /// A ConfigMap in this namespace.
+    pub config_map_ref: ConfigMapRef,
+}
+
+/// A reference to a ConfigMap.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct ConfigMapRef {
+    /// The name of the ConfigMap.
+    pub name: String,
+}
+
+/// The placement of pods in availability zones.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct Zones {
+    /// At least 3 values of the node label topology.kubernetes.io/zone. Pods are assigned to them in turn.
+    #[schemars(length(min = 3, max = 100))]
+    pub names: Vec<String>,
+    /// Whether a pod must run in its zone, or may run in another one if it cannot. The default is Required.
+    #[schemars(extend("enum" = ["Required", "Preferred"]))]
+    pub spread: Option<String>,
+}
+
+/// The maintenance window.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct Maintenance {
+    /// The period in UTC: weekly, such as sun:05:00-sun:07:00, or daily, such as 03:00-05:00.
+    pub window: String,
+}
+
+/// Autoscaling of shards.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Autoscaling {
+    /// The maximum number of shards.
+    #[schemars(range(min = 3, max = 1000))]
+    pub max_shards: u16,
+    /// A shard is added while the primaries together use more than this share of their maxmemory. The default is 70.
+    #[schemars(range(min = 1, max = 99))]
+    pub memory_threshold_percent: Option<u8>,
+    /// How long memory use must exceed the threshold before a shard is added. The default is 300.
+    pub scale_up_after_seconds: Option<u32>,
+    /// How long the data must fit in one shard fewer, at 2/3 of the threshold, before a shard is removed. The default is
+    /// 3600.
+    pub scale_down_after_seconds: Option<u32>,
+}
+
+/// The logs of the group.
+#[derive(Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Logging {
+    /// The format of log lines. The default is legacy, the format of Redis.
+    #[schemars(extend("enum" = ["legacy", "logfmt", "json"]))]
+    pub format: Option<String>,
+    /// Writes each entry of the slow log as a log line. The default is false.
+    pub slow_log: Option<bool>,
 }
 
 /// The volume of each server.
@@ -261,6 +336,9 @@ pub struct Backup {
     /// A deprecated name of snapshotInterval.
     #[schemars(pattern("^[0-9]+[smhd]$"))]
     pub every: Option<String>,
+    /// The time of day in UTC at which full snapshots start, such as 03:00.
+    #[schemars(pattern("^([01][0-9]|2[0-3]):[0-5][0-9]$"))]
+    pub snapshot_time: Option<String>,
     /// The retention period: how far back a restore can go. The default is 30d.
     #[schemars(pattern("^[0-9]+[smhd]$"))]
     pub retention: Option<String>,
@@ -341,6 +419,8 @@ pub struct Status {
     pub version: String,
     /// The number of server pods in each shard, for kubectl scale.
     pub servers: usize,
+    /// The number of shards, which autoscaling changes.
+    pub shards: u16,
     /// The label selector of the pods, for kubectl scale.
     pub selector: String,
 }

@@ -3,6 +3,7 @@
 use super::cluster::{given, secret_key};
 use super::fields::Fields;
 use super::{ManifestError, api};
+use crate::group::window::minute_of_day;
 use crate::group::{Backups, Owner, Restore, Store};
 
 /// The URL schemes of object stores.
@@ -14,7 +15,8 @@ pub(super) fn backups(
     backup: api::Backup,
     owner: &Owner,
 ) -> Result<Backups, ManifestError> {
-    let api::Backup { snapshot_interval, every, retention, keep, store: location } = backup;
+    let api::Backup { snapshot_interval, snapshot_time, every, retention, keep, store: location } =
+        backup;
     let duration = |new: (&'static str, _), old: (&'static str, _)| {
         let (name, span): (_, Option<String>) = either(fields, "backup", new, old)?;
         if span.as_ref().is_some_and(|span| !is_span(span)) {
@@ -25,7 +27,15 @@ pub(super) fn backups(
     };
     let every = duration(("snapshotInterval", snapshot_interval), ("every", every))?;
     let keep = duration(("retention", retention), ("keep", keep))?;
-    Ok(Backups { store: store(fields, "backup", location, owner)?, every, keep })
+    let time = given(snapshot_time);
+    if time.as_deref().is_some_and(|time| minute_of_day(time).is_none()) {
+        return Err(fields.refused("backup.snapshotTime", "must be a time of day such as 03:00"));
+    }
+    if time.is_some() && every.as_deref().is_some_and(|every| !fits_days(every)) {
+        let reason = "must be a number of days or divide 24h evenly if snapshotTime is set";
+        return Err(fields.refused("backup.snapshotInterval", reason));
+    }
+    Ok(Backups { store: store(fields, "backup", location, owner)?, every, time, keep })
 }
 
 /// Validates `restore`.
@@ -105,4 +115,16 @@ fn either<T>(
 fn is_span(text: &str) -> bool {
     let digits = text.strip_suffix(['s', 'm', 'h', 'd']).unwrap_or_default();
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns whether snapshots at the interval `span` recur at the same time of day.
+fn fits_days(span: &str) -> bool {
+    const DAY_S: u64 = 86_400;
+    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY_S)];
+    let seconds = units.iter().find_map(|(unit, factor)| {
+        span.strip_suffix(*unit)?.parse::<u64>().ok()?.checked_mul(*factor)
+    });
+    seconds.is_some_and(|seconds| {
+        seconds > 0 && (seconds.is_multiple_of(DAY_S) || DAY_S.is_multiple_of(seconds))
+    })
 }

@@ -3,7 +3,9 @@
 use super::api::{self, Reclaim, Spec};
 use super::fields::Fields;
 use super::settings::{self, Settings};
-use super::{ManifestError, backups, claims, exporter};
+use super::{
+    ManifestError, RelatedObjects, backups, claims, exporter, operations, shared_settings,
+};
 use crate::facts::Upstream;
 use crate::group::{
     Group, Naming, Owner, Policy, SERVER_CONTAINER, SecretKey, Shape, Tls, Users, sizes,
@@ -12,10 +14,22 @@ use client::Login;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
 use serde_json::Value;
 
-pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestError> {
+/// Parses the manifest. `shared`, if given, replaces the settings in the config maps of `settingsFrom`.
+pub(super) fn read(
+    fields: &mut Fields,
+    owner: Owner,
+    related: &RelatedObjects,
+    shared: Option<&Settings>,
+) -> Result<Group, ManifestError> {
     let mut spec: Spec = fields.take_all()?;
+    let sources = spec.settings_from.take().unwrap_or_default();
+    let shared =
+        shared.cloned().map_or_else(|| shared_settings::read(fields, &sources, related), Ok)?;
     let mut settings = read_settings(fields, "settings", spec.settings.as_ref())?;
     let region = super::regions::read(fields, &mut spec, &mut settings)?;
+    let mut operations = operations::take(fields, &mut spec, &mut settings)?;
+    let settings = shared_settings::overridden(shared.clone(), settings);
+    operations.shared_settings = shared;
     let sentinel_settings =
         read_settings(fields, "sentinelSettings", spec.sentinel_settings.as_ref())?;
     let metadata = spec.pod_template.as_ref().and_then(|template| template.metadata.clone());
@@ -56,11 +70,14 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestE
         service_type: service.kind,
         service_annotations: service.annotations.unwrap_or_default(),
         is_stopped: spec.stopped.unwrap_or(false),
+        operations,
         owner,
         ..Group::default()
     };
+    shared_settings::reserve_memory(fields, &mut group)?;
     add_defaults(&mut group);
     spec.flash.map(|flash| add_flash(fields, flash, &mut group)).transpose()?;
+    operations::check_autoscaling(fields, &group)?;
     Ok(group)
 }
 

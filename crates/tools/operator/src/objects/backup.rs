@@ -4,8 +4,8 @@
 //! The backup and restore pods are not members of the group, so Services and disruption budgets do not select them.
 
 use super::pod::{
-    TEMPLATE, confined, hash, image, internal_volume, probe, pull_secrets, secret_variable,
-    small_resources, tls_volume, user,
+    TEMPLATE, confined, hash, image, internal_volume, log_variable, probe, pull_secrets,
+    secret_variable, small_resources, tls_volume, user,
 };
 use super::{metadata, object};
 use crate::facts::{AGENT_PORT, DATA_DIR, INTERNAL_DIR, INTERNAL_USER, SENTINEL_PORT, TLS_DIR};
@@ -47,7 +47,9 @@ pub(super) fn backup_deployment(group: &Group) -> Option<DynamicObject> {
     let (mut container, mut volumes) = store_container(group, &backups.store, &mut args);
     args.push(servers(group));
     args.extend(["--listen".to_owned(), AGENT_PORT.to_string()]);
-    for (option, value) in [("--every", &backups.every), ("--keep", &backups.keep)] {
+    for (option, value) in
+        [("--every", &backups.every), ("--snapshot-time", &backups.time), ("--keep", &backups.keep)]
+    {
         args.extend(value.iter().flat_map(|value| [option.to_owned(), value.clone()]));
     }
     log_in(group, &mut container, &mut volumes, &mut args);
@@ -220,6 +222,7 @@ fn store_container(
     let mut container = Container {
         image: Some(image(group)),
         image_pull_policy: group.image_pull_policy.clone(),
+        env: log_variable(group).map(|variable| vec![variable]),
         env_from: access.map(|access| vec![access]),
         security_context: Some(confined()),
         resources: store.resources.clone(),

@@ -74,6 +74,7 @@ fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
         region: group.region.clone(),
         tls: group.tls.as_ref().map(|_| TlsFacts::default()),
         has_internal_user: !group.has_pods_without_internal_user,
+        zones: group.pod_zones.clone(),
         acl_file: match &group.users {
             Some(Users::File(path)) => Some(path.clone()),
             Some(Users::Claim { file, .. }) => Some(format!("{USERS_DIR}/{file}")),

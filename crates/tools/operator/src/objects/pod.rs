@@ -4,11 +4,15 @@ mod containers;
 mod volumes;
 
 use super::metadata;
+use crate::group::operations::{ZONE_LABEL, Zones};
 use crate::group::{Group, Member};
-pub(super) use containers::{confined, image, probe, secret_variable, small_resources};
+pub(super) use containers::{
+    confined, image, log_variable, probe, secret_variable, small_resources,
+};
 use k8s_openapi::api::core::v1::{
-    Affinity, LocalObjectReference, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext,
-    PodSpec, SeccompProfile, WeightedPodAffinityTerm,
+    Affinity, LocalObjectReference, NodeSelectorRequirement, NodeSelectorTerm, Pod,
+    PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec, PreferredSchedulingTerm,
+    SeccompProfile, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use sha2::{Digest, Sha256};
@@ -17,6 +21,8 @@ pub(super) use volumes::{internal_volume, tls_volume};
 
 /// The annotation with the hash of a pod's template. A pod with a different hash must be replaced.
 pub const TEMPLATE: &str = "redoubt.io/template";
+/// The annotation with all zones of the group, which makes them part of every template.
+const ZONES: &str = "redoubt.io/zones";
 /// The time that a primary has to perform a switchover and save its data.
 const GRACE_SECONDS: i64 = 60;
 /// The user ID of the pod. It matches that of the other operators whose volumes may be reused.
@@ -31,6 +37,10 @@ pub fn pod(group: &Group, member: &Member) -> Pod {
     let mut metadata = metadata(group, &member.name);
     metadata.labels = Some(group.labels(member));
     metadata.annotations = Some(group.pod_annotations.clone());
+    if let Some(zones) = &group.operations.zones {
+        assign_zone(zones, member, &mut spec);
+        metadata.annotations.get_or_insert_default().insert(ZONES.into(), zones.names.join(","));
+    }
     let mut pod = Pod { metadata, spec: Some(spec), status: None };
     let template = hash(&pod);
     pod.metadata.annotations.get_or_insert_default().insert(TEMPLATE.into(), template);
@@ -51,6 +61,23 @@ fn place(group: &Group, member: &Member, spec: &mut PodSpec) {
     // The agent labels the pod, also if the service account mounts no token by default.
     spec.automount_service_account_token.get_or_insert(true);
     spec.image_pull_secrets = pull_secrets(group, spec);
+}
+
+/// Makes the pod require or prefer the zone of its member.
+fn assign_zone(zones: &Zones, member: &Member, spec: &mut PodSpec) {
+    let (key, zone) = (ZONE_LABEL.to_owned(), zones.of(member).to_owned());
+    if zones.is_required {
+        spec.node_selector.get_or_insert_default().insert(key, zone);
+        return;
+    }
+    let requirement =
+        NodeSelectorRequirement { key, operator: "In".into(), values: Some(vec![zone]) };
+    let preference =
+        NodeSelectorTerm { match_expressions: Some(vec![requirement]), match_fields: None };
+    let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
+    let terms =
+        affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+    terms.push(PreferredSchedulingTerm { weight: 100, preference });
 }
 
 /// Returns the pull secrets of `spec`, and those of the operator if the pods run its image.
@@ -98,7 +125,7 @@ fn anti_affinity(group: &Group, member: &Member) -> Affinity {
             ..PodAffinityTerm::default()
         },
     };
-    let terms = vec![term(100, "kubernetes.io/hostname"), term(50, "topology.kubernetes.io/zone")];
+    let terms = vec![term(100, "kubernetes.io/hostname"), term(50, ZONE_LABEL)];
     Affinity {
         pod_anti_affinity: Some(PodAntiAffinity {
             preferred_during_scheduling_ignored_during_execution: Some(terms),

@@ -2,6 +2,7 @@
 
 use crate::facts::Report;
 use crate::group::Member;
+use crate::group::operations::Autoscaling;
 use client::member;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,37 @@ pub struct DesiredState {
     pub claim_bytes: Option<u64>,
     /// The template hash of the pod that restores a backup into a new cluster, if the manifest specifies a restore.
     pub restore: Option<String>,
+    /// The policies of the group.
+    pub policies: Policies,
+}
+
+/// The policies that the planner applies.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Policies {
+    /// The manifest specifies zones, over which the primaries are balanced.
+    pub has_zones: bool,
+    /// The state of the maintenance window.
+    pub window: WindowState,
+    /// The current templates change passwords, users or TLS, which never waits for the window.
+    pub is_urgent: bool,
+    /// The autoscaling of shards.
+    pub autoscaling: Option<Autoscaling>,
+    /// The settings from `settingsFrom` that are in effect.
+    pub shared_settings: Vec<(String, String)>,
+    /// The reason why the current content of `settingsFrom` is not in effect.
+    pub shared_refusal: Option<String>,
+}
+
+/// The state of a maintenance window at the time of planning.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum WindowState {
+    /// The group has no window.
+    #[default]
+    Unrestricted,
+    /// The window is open.
+    Open,
+    /// The window opens next at this time.
+    ClosedUntil(String),
 }
 
 /// The template hashes of a group's pods.
@@ -60,6 +92,8 @@ pub struct ObservedState {
     pub former: Option<PreviousServers>,
     /// The pod that restores a backup.
     pub restorer: Option<RestorePod>,
+    /// How long the result of [`super::pressure`] has been the same, on the operator's clock.
+    pub pressure_since: Duration,
 }
 
 /// Servers of another owner, in pods that have the names of this group's pods.
@@ -109,6 +143,12 @@ pub struct PlannerState {
     /// The members whose data matters, desired or not: all that have had a pod and have not been removed. They are
     /// recreated after all pods were deleted, even if the group was scaled down in the meantime.
     pub crew: Vec<Member>,
+    /// A version, and the members whose pods use it even outside the maintenance window.
+    pub updated: (String, BTreeSet<String>),
+    /// The number of shards that autoscaling has chosen, or 0.
+    pub autoscaled_shards: u16,
+    /// The last valid settings from `settingsFrom`.
+    pub shared_settings: Vec<(String, String)>,
 }
 
 /// The progress of restoring a backup into a new cluster.
@@ -180,6 +220,10 @@ pub struct Pod {
     pub node_silent: Option<Duration>,
     /// The pod's node is being drained.
     pub is_leaving_node: bool,
+    /// The availability zone of the pod's node.
+    pub zone: Option<String>,
+    /// The scheduler's reason why no node can run the pod.
+    pub unschedulable: Option<String>,
     /// The agent's report, or `None` if the agent does not respond.
     pub report: Option<Report>,
     /// The server's view of the Redis Cluster.
@@ -197,6 +241,8 @@ pub struct View {
     pub is_moving: bool,
     /// The number of keys on the node.
     pub keys: u64,
+    /// The memory that counts towards `maxmemory`, and `maxmemory`, in bytes.
+    pub memory: (u64, u64),
 }
 
 impl View {

@@ -1,6 +1,6 @@
 //! Rules that create PVCs and pods, and that delete pods when no coordination is needed.
 
-use super::{PlanContext, PlannerState, Pod, Stage, Step};
+use super::{PlanContext, PlannerState, Pod, Stage, Step, maintenance};
 use crate::group::Member;
 
 pub(super) fn pause(cx: &PlanContext<'_>) -> Option<Step> {
@@ -95,8 +95,22 @@ pub(super) fn make_pods(cx: &PlanContext<'_>) -> Option<Step> {
             is_changed && is_new(&member.name, pod) && !PlanContext::is_healthy(pod)
         })
     };
-    let is_former = former.is_some() && (cx.is_refused() || is_unproved());
-    Some(Step::CreatePod { member: member.clone(), is_former })
+    let is_former = former.is_some()
+        && (cx.is_refused() || is_unproved() || maintenance::retains_template(cx, &member.name));
+    let step = Step::CreatePod { member: member.clone(), is_former };
+    Some(if is_former {
+        step
+    } else {
+        maintenance::record_update(cx, &member.name).unwrap_or(step)
+    })
+}
+
+/// Records the shared settings, which stay in effect if their config maps become invalid.
+pub(super) fn record_shared_settings(cx: &PlanContext<'_>) -> Option<Step> {
+    let (settings, memory) = (&cx.wanted.policies.shared_settings, &cx.seen.memory);
+    (*settings != memory.shared_settings).then(|| {
+        Step::SaveState(PlannerState { shared_settings: settings.clone(), ..memory.clone() })
+    })
 }
 
 /// Records the primary on its PVC. PVCs outlive the group, and a recreated group uses the mark to find the last

@@ -2,7 +2,7 @@
 //! rolled back if the first new pod does not start.
 
 use super::pods::remove;
-use super::{PlanContext, PlannerState, Pod, Stage, Step};
+use super::{PlanContext, PlannerState, Pod, Stage, Step, maintenance};
 use crate::group::Member;
 use std::cmp::Reverse;
 
@@ -27,14 +27,15 @@ pub(super) fn replace_stuck(cx: &PlanContext<'_>) -> Option<Step> {
     let mut pods = cx.member_pods();
     let (member, pod) =
         pods.find(|(member, pod)| cx.is_stuck(pod) && is_outdated(cx, member, pod))?;
-    Some(remove(&member.name, pod, "it does not start, and its template has changed", false))
+    let step = remove(&member.name, pod, "it does not start, and its template has changed", false);
+    Some(maintenance::record_update(cx, &member.name).unwrap_or(step))
 }
 
 /// Replaces outdated pods in this order: unhealthy pods, witnesses, replicas from the highest ordinal down, and
 /// primaries.
 pub(super) fn roll(cx: &PlanContext<'_>) -> Option<Step> {
     let outdated = cx.member_pods().filter_map(|(member, pod)| {
-        let why = reason(cx, member, pod)?;
+        let why = due(cx, member, pod)?;
         let serves = PlanContext::is_healthy(pod);
         let number = Reverse((member.place, member.shard));
         Some(((cx.is_primary(&member.name), serves, !member.is_witness, number), member, why))
@@ -45,12 +46,30 @@ pub(super) fn roll(cx: &PlanContext<'_>) -> Option<Step> {
     let is_spare = pod.stage != Stage::Ready && !cx.is_primary(name) && cx.is_replaced(name);
     let is_under_way = |other: &Member| {
         cx.pod(&other.name)
-            .is_none_or(|pod| !PlanContext::is_healthy(pod) && reason(cx, other, pod).is_none())
+            .is_none_or(|pod| !PlanContext::is_healthy(pod) && due(cx, other, pod).is_none())
     };
-    if is_spare && cx.unhealthy_reason(Some(name)).is_some() && !cx.serving().any(is_under_way) {
-        return Some(remove(name, pod, &why, false));
-    }
-    cx.remove_safely(name, &why)
+    let step =
+        if is_spare && cx.unhealthy_reason(Some(name)).is_some() && !cx.serving().any(is_under_way)
+        {
+            remove(name, pod, &why, false)
+        } else {
+            cx.remove_safely(name, &why)?
+        };
+    let removes = matches!(step, Step::Evict { .. } | Step::Remove { .. });
+    Some(maintenance::record_update(cx, name).filter(|_| removes).unwrap_or(step))
+}
+
+/// Returns the reason to replace a pod now. Outside the maintenance window, only a requested restart is one.
+fn due(cx: &PlanContext<'_>, member: &Member, pod: &Pod) -> Option<String> {
+    reason(cx, member, pod).filter(|_| pod.is_old || maintenance::deferred_until(cx).is_none())
+}
+
+/// Returns the pods that wait for the maintenance window, each with the reason to replace it.
+pub(super) fn deferred<'a>(cx: &PlanContext<'a>) -> Vec<(&'a str, String)> {
+    let waiting = cx.member_pods().filter(|(member, pod)| due(cx, member, pod).is_none());
+    waiting
+        .filter_map(|(member, pod)| Some((member.name.as_str(), reason(cx, member, pod)?)))
+        .collect()
 }
 
 /// Returns whether a server without replicas is outdated only because the operator has changed. Replacing it would
@@ -68,7 +87,11 @@ pub(super) fn approve(cx: &PlanContext<'_>) -> Option<Step> {
     let version = &cx.wanted.templates.version;
     let memory = &cx.seen.memory;
     let is_known = memory.good.as_ref() == Some(version) || cx.is_refused();
-    if is_known || cx.unhealthy_reason(None).is_some() || cx.members().next().is_none() {
+    if is_known
+        || !deferred(cx).is_empty()
+        || cx.unhealthy_reason(None).is_some()
+        || cx.members().next().is_none()
+    {
         return None;
     }
     Some(Step::SaveState(PlannerState {

@@ -1,8 +1,8 @@
 //! Computes the Kubernetes conditions of a group.
 
 use super::{
-    Claim, DesiredState, ObservedState, PlanContext, RestorePhase, Step, Timeouts, awaits_backup,
-    restore, rollout,
+    Claim, DesiredState, ObservedState, PlanContext, RestorePhase, Step, Timeouts, autoscale,
+    awaits_backup, maintenance, restore, rollout, zones,
 };
 use client::slots::SLOTS;
 
@@ -41,6 +41,10 @@ pub fn conditions(wanted: &DesiredState, seen: &ObservedState, step: &Step) -> V
         let refused = &pod.report.as_ref()?.refused;
         (!refused.is_empty()).then(|| format!("{name}: {}", refused.join("; ")))
     });
+    let shared = wanted.policies.shared_refusal.iter();
+    let refused = shared
+        .map(|error| format!("{error}; the previous shared settings stay in effect"))
+        .chain(refused);
     let mut all = vec![
         Condition { kind: "Ready", holds: is_ready, reason, message },
         progress(step),
@@ -64,6 +68,8 @@ pub fn conditions(wanted: &DesiredState, seen: &ObservedState, step: &Step) -> V
     ];
     all.extend(wanted.restore.is_some().then(|| restored(&cx)));
     all.extend(cx.is_passive().then(|| replicating(&cx)));
+    all.push(maintenance::condition(&cx));
+    all.extend(zones::condition(&cx).into_iter().chain(autoscale::condition(&cx)));
     all
 }
 
@@ -94,7 +100,11 @@ impl Condition {
 }
 
 /// Returns a condition that is true if there is a message.
-fn condition_if(kind: &'static str, reason: &'static str, message: Option<String>) -> Condition {
+pub(super) fn condition_if(
+    kind: &'static str,
+    reason: &'static str,
+    message: Option<String>,
+) -> Condition {
     let (holds, reason) =
         (message.is_some(), if message.is_some() { reason } else { "AsItShouldBe" });
     Condition { kind, holds, reason, message: message.unwrap_or_default() }

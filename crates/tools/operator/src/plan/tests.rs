@@ -2,6 +2,7 @@
 
 mod backups;
 mod chaos;
+mod policies;
 mod regressions;
 mod slots;
 mod takeover;

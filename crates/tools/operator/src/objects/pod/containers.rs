@@ -59,6 +59,7 @@ fn server(group: &Group, member: &Member, overrides: Container) -> Container {
             Vec::from_iter(limit.map(|bytes| text(MEMORY_LIMIT_VARIABLE, bytes.to_string()))),
         );
     }
+    add_env(&mut server, Vec::from_iter(log_variable(group)));
     // For `kubectl exec POD -- redis-cli`.
     let password = group.password.as_ref().map(|at| secret_variable("REDISCLI_AUTH", at, true));
     add_env(&mut server, Vec::from_iter(password));
@@ -70,6 +71,11 @@ fn server(group: &Group, member: &Member, overrides: Container) -> Container {
     ];
     add_env(&mut server, fields.map(|(name, path)| of_pod(name, path)).to_vec());
     server
+}
+
+/// Returns the variable that selects the log format of the agent and the backup process, if that is not the default.
+pub(in crate::objects) fn log_variable(group: &Group) -> Option<EnvVar> {
+    group.operations.log_format.clone().map(|format| text(logline::VARIABLE, format))
 }
 
 pub(in crate::objects) fn image(group: &Group) -> String {
@@ -149,6 +155,10 @@ fn exporter(group: &Group, overrides: Container) -> Container {
                 add_env(&mut exporter, vec![text("REDIS_USER", INTERNAL_USER.into()), password]);
             }
         }
+    }
+    // The default format of an exporter is logfmt.
+    if group.operations.log_format.as_deref() == Some("json") {
+        add_env(&mut exporter, vec![text("REDIS_EXPORTER_LOG_FORMAT", "json".into())]);
     }
     exporter.security_context.get_or_insert_with(confined);
     exporter.resources = exporter.resources.or_else(|| small_resources(group));

@@ -3,7 +3,8 @@
 use super::super::config;
 use super::containers::{add_env, secret_variable};
 use crate::facts::{
-    DATA_DIR, FLASH_DIR, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, PASSWORD_DIR, TLS_DIR, USERS_DIR,
+    DATA_DIR, ENCRYPTION_DIR, FLASH_DIR, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, KEY_FILE,
+    PASSWORD_DIR, TLS_DIR, USERS_DIR,
 };
 use crate::group::{Group, Member, Naming, SERVER_CONTAINER as SERVER, SecretKey, Tls, Users};
 use k8s_openapi::api::core::v1::{
@@ -41,6 +42,9 @@ pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
     }
     if let Some(tls) = &group.tls {
         owned.push((tls_volume(tls), TLS_DIR));
+    }
+    if let Some(keys) = group.operations.encryption.as_ref().filter(|_| !member.is_witness) {
+        owned.push((one_key("redoubt-encryption", keys, KEY_FILE), ENCRYPTION_DIR));
     }
     let volumes = spec.volumes.get_or_insert_default();
     for (volume, directory) in owned {

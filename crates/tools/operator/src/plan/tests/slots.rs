@@ -43,7 +43,13 @@ impl World {
         let id = self.disk(pod).id.as_ref()?;
         let others = self.nodes.get(id)?.knows.iter().filter(|other| *other != id);
         let others = others.filter_map(|other| known.get(other).cloned()).collect();
-        Some(View { me: known.get(id)?.clone(), others, is_moving: false, keys: self.keys })
+        Some(View {
+            me: known.get(id)?.clone(),
+            others,
+            is_moving: false,
+            keys: self.keys,
+            memory: (self.usage.0 << 20, 100 << 20),
+        })
     }
 
     pub(super) fn promote(&mut self, from: &str, to: &str) {

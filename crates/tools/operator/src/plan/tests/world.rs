@@ -7,8 +7,8 @@ use super::slots::Node;
 use crate::facts::{Report, Role};
 use crate::group::Shape;
 use crate::plan::{
-    Claim, DesiredState, ObservedState, PlannerState, Pod, PreviousServers, Stage, Step, Templates,
-    Timeouts, awaits_backup, first_primary, next, stopped,
+    Claim, DesiredState, ObservedState, PlannerState, Pod, Policies, PreviousServers, Stage, Step,
+    Templates, Timeouts, awaits_backup, first_primary, next, stopped,
 };
 use client::member::Member as Known;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +64,13 @@ pub struct World {
     pub former: Option<PreviousServers>,
     /// The number of keys on each cluster node.
     pub keys: u64,
+    pub policies: Policies,
+    /// The zone of each pod.
+    pub zones: BTreeMap<String, String>,
+    /// The memory use of each cluster node, in percent of its limit, and how long it has been the same.
+    pub usage: (u64, Duration),
+    /// The pods up to this UID were created before a restart was requested.
+    pub restarted: u64,
     /// The backup that a new cluster starts from.
     pub backup: Option<Backup>,
     pub steps: Vec<Step>,
@@ -92,6 +99,10 @@ impl World {
             nodes: BTreeMap::new(),
             former: None,
             keys: 0,
+            policies: Policies::default(),
+            zones: BTreeMap::new(),
+            usage: (0, Duration::ZERO),
+            restarted: 0,
             backup: None,
             steps: Vec::new(),
             turn: 0,
@@ -130,6 +141,7 @@ impl World {
             settings: self.settings.to_string(),
             claim_bytes: self.has_claims.then_some(self.bytes),
             restore: self.backup.as_ref().and_then(Backup::wanted),
+            policies: self.policies.clone(),
             members,
         }
     }
@@ -176,6 +188,7 @@ impl World {
             promoted: self.promoted.clone(),
             former: self.former.clone(),
             restorer: self.backup.as_ref().and_then(Backup::seen),
+            pressure_since: self.usage.1,
         }
     }
 
@@ -207,13 +220,15 @@ impl World {
             uid: pod.uid.to_string(),
             template: pod.template.clone(),
             settings: pod.settings.clone(),
-            is_old: false,
+            is_old: pod.uid <= self.restarted,
             is_missing_primary_label: false,
             is_witness: pod.is_witness,
             stage,
             since: Duration::from_secs(60 * pod.turns),
             node_silent: pod.silent.map(|since| Duration::from_secs(60 * (self.turn - since))),
             is_leaving_node: pod.is_leaving_node,
+            zone: self.zones.get(name).cloned(),
+            unschedulable: None,
             report: runs.then_some(report),
             view: runs.then(|| self.view(known, name)).flatten(),
         }
