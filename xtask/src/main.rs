@@ -51,7 +51,9 @@ cargo xtask workers [--switchovers 20] [--program PATH]
 cargo xtask regions [--rounds 20] [--only PREFIX] [--program PATH]
                                  replication between regions with 40 ms of latency: lag, switchovers,
                                  failovers and promotions
-cargo xtask crash [--cycles 30] [--seed 1] [--program PATH] [--kind redoubt|stock]
+cargo xtask console [--program PATH]
+                                 browser tests of the console in headless Chromium; writes screenshots
+cargo xtask crash [--cycles 30] [--seed 1] [--encrypted] [--program PATH] [--kind redoubt|stock]
                                  kill -9 under 50 clients with appendfsync always: no write may
                                  be lost
 cargo xtask backups [--cycles 4] [--seed 1] [--store directory|s3|azure] [--program PATH]
@@ -94,6 +96,8 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
     --loops                      two event loops compared with one
     --attached                   with an append-only file and a replica
     --encrypted                  over TLS
+    --at-rest                    SET and SAVE with encryption at rest
+    --console                    p99 latency while the console is open on 10 million keys
     --handshakes                 p99 latency while other clients connect over TLS
     --latency                    p99 latency at 50% of the maximum throughput
     --idle [--connections 10000] with many idle connections
@@ -167,6 +171,7 @@ fn perform(task: &str, mut arguments: Arguments, argv: &[String]) -> Outcome {
         "linearizability" => linearizability::task(arguments),
         "manual" => manual::task(arguments),
         "regions" => blackbox::regions::task(arguments),
+        "console" => blackbox::console::task(arguments),
         "workers" => workers::task(arguments),
         "interop" => interop::task(arguments),
         "kubernetes" => kubernetes::task(arguments),

@@ -111,8 +111,10 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let code = match role {
-        Role::Server => server::main(&called_as, &texts, false, bundle::EXTENSIONS),
-        Role::Sentinel => server::main(&called_as, &texts, true, bundle::EXTENSIONS),
+        Role::Server => {
+            server::main(&called_as, &texts, false, bundle::EXTENSIONS, Some(doctor::diagnose))
+        }
+        Role::Sentinel => server::main(&called_as, &texts, true, bundle::EXTENSIONS, None),
         Role::Cli => cli::run(&name, &rest),
         Role::Benchmark => benchmark::run(&name, &rest),
         Role::CheckRdb => {

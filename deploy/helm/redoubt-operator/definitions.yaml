@@ -146,6 +146,37 @@
                     "type": "object",
                     "x-kubernetes-preserve-unknown-fields": true
                   },
+                  "autoscaling": {
+                    "description": "Adds and removes shards according to memory use. The shards field is the minimum.",
+                    "properties": {
+                      "maxShards": {
+                        "description": "The maximum number of shards.",
+                        "maximum": 1000,
+                        "minimum": 3,
+                        "type": "integer"
+                      },
+                      "memoryThresholdPercent": {
+                        "description": "A shard is added while the primaries together use more than this share of their maxmemory. The default is 70.",
+                        "maximum": 99,
+                        "minimum": 1,
+                        "type": "integer"
+                      },
+                      "scaleDownAfterSeconds": {
+                        "description": "How long the data must fit in one shard fewer, at 2/3 of the threshold, before a shard is removed. The default is 3600.",
+                        "minimum": 0,
+                        "type": "integer"
+                      },
+                      "scaleUpAfterSeconds": {
+                        "description": "How long memory use must exceed the threshold before a shard is added. The default is 300.",
+                        "minimum": 0,
+                        "type": "integer"
+                      }
+                    },
+                    "required": [
+                      "maxShards"
+                    ],
+                    "type": "object"
+                  },
                   "backup": {
                     "description": "Continuous backup, with point-in-time recovery.",
                     "properties": {
@@ -260,12 +291,34 @@
                         "pattern": "^[0-9]+[smhd]$",
                         "type": "string"
                       },
+                      "snapshotTime": {
+                        "description": "The time of day in UTC at which full snapshots start, such as 03:00.",
+                        "pattern": "^([01][0-9]|2[0-3]):[0-5][0-9]$",
+                        "type": "string"
+                      },
                       "store": {
                         "description": "An object store location that no other group uses: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX.",
                         "pattern": "^(s3|az|gs)://.+",
                         "type": "string"
                       }
                     },
+                    "type": "object"
+                  },
+                  "encryption": {
+                    "description": "Encrypts the data files of the servers with the keys in a secret, one per line. The default key of the secret is \"keys\".",
+                    "properties": {
+                      "key": {
+                        "description": "The key in the secret.",
+                        "type": "string"
+                      },
+                      "secret": {
+                        "description": "The name of a secret in this namespace.",
+                        "type": "string"
+                      }
+                    },
+                    "required": [
+                      "secret"
+                    ],
                     "type": "object"
                   },
                   "exporter": {
@@ -349,6 +402,38 @@
                       "x-kubernetes-preserve-unknown-fields": true
                     },
                     "type": "array"
+                  },
+                  "logging": {
+                    "description": "The log format of all containers, and the logging of slow commands.",
+                    "properties": {
+                      "format": {
+                        "description": "The format of log lines. The default is legacy, the format of Redis.",
+                        "enum": [
+                          "legacy",
+                          "logfmt",
+                          "json"
+                        ],
+                        "type": "string"
+                      },
+                      "slowLog": {
+                        "description": "Writes each entry of the slow log as a log line. The default is false.",
+                        "type": "boolean"
+                      }
+                    },
+                    "type": "object"
+                  },
+                  "maintenance": {
+                    "description": "Restricts rolling updates and automatic scale-downs to a recurring period.",
+                    "properties": {
+                      "window": {
+                        "description": "The period in UTC: weekly, such as sun:05:00-sun:07:00, or daily, such as 03:00-05:00.",
+                        "type": "string"
+                      }
+                    },
+                    "required": [
+                      "window"
+                    ],
+                    "type": "object"
                   },
                   "networkPolicy": {
                     "description": "A NetworkPolicy that allows the connections that the group needs, and no others.",
@@ -612,6 +697,32 @@
                     "description": "Settings of redis.conf by name, such as \"maxmemory-policy: allkeys-lru\". A list repeats a setting. maxmemory defaults to three quarters of the memory limit.",
                     "type": "object"
                   },
+                  "settingsFrom": {
+                    "description": "ConfigMaps with settings that several groups share. Each key is the name of a setting. Later ConfigMaps override earlier ones, and the settings field overrides them all.",
+                    "items": {
+                      "description": "A source of shared settings.",
+                      "properties": {
+                        "configMapRef": {
+                          "description": "A ConfigMap in this namespace.",
+                          "properties": {
+                            "name": {
+                              "description": "The name of the ConfigMap.",
+                              "type": "string"
+                            }
+                          },
+                          "required": [
+                            "name"
+                          ],
+                          "type": "object"
+                        }
+                      },
+                      "required": [
+                        "configMapRef"
+                      ],
+                      "type": "object"
+                    },
+                    "type": "array"
+                  },
                   "shards": {
                     "description": "The number of shards. 1, the default, is a replicated group with Sentinel. 3 or more is a Redis Cluster.",
                     "maximum": 1000,
@@ -693,6 +804,32 @@
                       "secret"
                     ],
                     "type": "object"
+                  },
+                  "zones": {
+                    "description": "The availability zones over which the servers of each shard, and the primaries of a cluster, are spread.",
+                    "properties": {
+                      "names": {
+                        "description": "At least 3 values of the node label topology.kubernetes.io/zone. Pods are assigned to them in turn.",
+                        "items": {
+                          "type": "string"
+                        },
+                        "maxItems": 100,
+                        "minItems": 3,
+                        "type": "array"
+                      },
+                      "spread": {
+                        "description": "Whether a pod must run in its zone, or may run in another one if it cannot. The default is Required.",
+                        "enum": [
+                          "Required",
+                          "Preferred"
+                        ],
+                        "type": "string"
+                      }
+                    },
+                    "required": [
+                      "names"
+                    ],
+                    "type": "object"
                   }
                 },
                 "type": "object"
@@ -740,6 +877,12 @@
                   },
                   "servers": {
                     "description": "The number of server pods in each shard, for kubectl scale.",
+                    "minimum": 0,
+                    "type": "integer"
+                  },
+                  "shards": {
+                    "description": "The number of shards, which autoscaling changes.",
+                    "maximum": 65535,
                     "minimum": 0,
                     "type": "integer"
                   },

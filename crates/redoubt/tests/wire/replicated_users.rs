@@ -37,7 +37,7 @@ fn users_reach_a_replica_in_a_full_sync_and_in_the_stream_and_survive_a_failover
     let mut stale = replica.connect();
     ask(&mut stale, "auth stale pw");
     let selector =
-        ["acl", "setuser", "early", "on", ">pw", "~app:*", "&news", "+@read", "(+set ~q\"x)"];
+        ["acl", "setuser", "early", "on", ">pw", "~app:*", "&news", "+@read", r#"(+set "~q\"x")"#];
     assert!(primary.connect().call(&selector).as_error().is_none());
     replicate(&replica, &primary);
     replicate(&unaffected, &primary);

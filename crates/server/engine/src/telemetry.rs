@@ -3,14 +3,17 @@
 pub mod access_flags;
 pub mod commandlog;
 pub mod histogram;
+pub mod history;
 pub mod hotkeys;
 pub mod latency;
 pub mod rate;
+pub mod sampling;
 pub mod slow_lines;
 pub mod stats;
 
 use access_flags::AccessFlags;
 use commandlog::CommandLogs;
+use history::History;
 use hotkeys::HotKeys;
 use latency::Latency;
 use slow_lines::SlowLines;
@@ -27,6 +30,8 @@ pub struct Telemetry {
     pub commandlogs: CommandLogs,
     /// Slow commands that are waiting to be written to the server log.
     pub slow_lines: SlowLines,
+    /// The samples of the last hours, if `metrics-port` is set.
+    pub history: History,
     /// Hot key tracking.
     pub hotkeys: HotKeys,
     /// The flags that select which key accesses are recorded.

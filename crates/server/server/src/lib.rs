@@ -22,4 +22,4 @@ pub mod title;
 mod tls;
 
 pub use engine::Extension;
-pub use lifecycle::{interfaces, main};
+pub use lifecycle::{Doctor, interfaces, main};

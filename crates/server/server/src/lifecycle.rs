@@ -7,6 +7,7 @@
 
 mod at_rest;
 mod banner;
+mod console;
 mod data;
 mod guard;
 mod leftovers;
@@ -33,14 +34,20 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// Diagnoses the deployment at the given addresses, and returns the JSON report of `redoubt doctor`. That tool is in a
+/// higher layer, so the program supplies it.
+pub type Doctor = fn(&client::ConnectionConfig, &[base::HostPort]) -> String;
+
 /// Runs the server, and returns its exit code.
 ///
-/// `name` is the name under which the binary was invoked, and `extensions` are those that it is built with.
+/// `name` is the name under which the binary was invoked, and `extensions` are those that it is built with. The
+/// console shows the findings of `doctor`.
 pub fn main(
     name: &str,
     arguments: &[String],
     sentinel: bool,
     extensions: &'static [&'static Extension],
+    doctor: Option<Doctor>,
 ) -> i32 {
     let registry = Registry::new(extensions);
     match arguments.first().map(String::as_str) {
@@ -55,7 +62,7 @@ pub fn main(
     });
     match prepared {
         Ok(Some(ready)) if ready.loaded.sentinel_mode => sentinel_mode::run(&ready),
-        Ok(Some(ready)) => start::run(&ready),
+        Ok(Some(ready)) => start::run(&PreparedConfig { doctor, ..ready }),
         Ok(None) => 0,
         Err(text) => print_error(&format!("{text}\n")),
     }
@@ -69,6 +76,7 @@ pub(crate) struct PreparedConfig {
     pub(crate) start: StartOptions,
     pub(crate) supervisor: Supervisor,
     pub(crate) registry: Registry,
+    pub(crate) doctor: Option<Doctor>,
 }
 
 /// The parts of a configuration other than its settings.
@@ -198,6 +206,7 @@ fn prepare(
         start,
         supervisor,
         registry,
+        doctor: None,
     }))
 }
 

@@ -25,6 +25,7 @@ mod latency;
 mod long_script;
 mod memory;
 mod moves;
+mod overheads;
 mod persistence;
 mod report;
 mod rounds;
@@ -101,7 +102,7 @@ struct Benchmark {
 }
 
 /// All benchmarks. The first is the default.
-const BENCHMARKS: [Benchmark; 25] = [
+const BENCHMARKS: [Benchmark; 27] = [
     Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
     Benchmark { name: "broad", keys: 100_000, run: broad::measure },
     Benchmark { name: "growth", keys: 5_000, run: growth::measure },
@@ -113,6 +114,8 @@ const BENCHMARKS: [Benchmark; 25] = [
     Benchmark { name: "loops", keys: 1_000_000, run: comparisons::loops },
     Benchmark { name: "attached", keys: 1_000_000, run: comparisons::attached },
     Benchmark { name: "encrypted", keys: 1_000_000, run: comparisons::encrypted },
+    Benchmark { name: "at-rest", keys: 1_000_000, run: overheads::at_rest },
+    Benchmark { name: "console", keys: 10_000_000, run: overheads::console },
     Benchmark { name: "handshakes", keys: 100_000, run: handshakes::measure },
     Benchmark { name: "latency", keys: 1_000_000, run: latency::measure },
     Benchmark { name: "idle", keys: 1_000_000, run: idle::measure },

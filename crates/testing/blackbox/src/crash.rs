@@ -51,8 +51,9 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
     let cycles = arguments.number("--cycles", SHORT)?;
     let seed = arguments.number("--seed", 1)?;
+    let is_encrypted = arguments.flag("--encrypted");
     arguments.finish()?;
-    cycles_of(&Program::chosen(path.as_deref(), &kind)?, cycles, seed)
+    cycles_of(&Program::chosen(path.as_deref(), &kind)?, cycles, seed, is_encrypted)
 }
 
 /// Runs the short version for `cargo xtask test`.
@@ -60,14 +61,19 @@ pub fn task(mut arguments: Arguments) -> Outcome {
 /// # Errors
 /// See [`task`].
 pub fn short(context: &CaseContext) -> Outcome {
-    cycles_of(&context.redoubt, SHORT, 1)
+    cycles_of(&context.redoubt, SHORT, 1, false)
 }
 
 /// Runs `cycles` cycles on the same files.
-fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
+fn cycles_of(program: &Program, cycles: u32, seed: u64, is_encrypted: bool) -> Outcome {
     let directory = workspace::scratch("crash")?;
     let port = ports::free(2)?;
-    let settings = SETTINGS.map(str::to_owned);
+    let mut settings = SETTINGS.map(str::to_owned).to_vec();
+    if is_encrypted {
+        let key_file = directory.join("keys");
+        std::fs::write(&key_file, "a".repeat(64))?;
+        settings.push(format!("encryption-key-file \"{}\"", key_file.display()));
+    }
     let mut primary = Node::server(program, &directory.join("primary"), port, &settings)?;
     let mut replica = Node::server(program, &directory.join("replica"), port + 1, &settings)?;
     let mut random = Random::from_seed(seed);
@@ -90,6 +96,15 @@ fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
         }
         totals.acknowledged += acknowledged.iter().sum::<u64>();
     }
+    // DEBUG POPULATE has stored this value.
+    let has_plaintext = std::process::Command::new("grep")
+        .args(["-rq", "value:1234"])
+        .arg(&directory)
+        .status()?
+        .success();
+    ensure(!(is_encrypted && has_plaintext), || {
+        format!("{} contains a plain value", directory.display())
+    })?;
     ensure(totals.acknowledged > 0 && (totals.rewriting > 0 || cycles < SHORT), || {
         "no kill occurred during a write or a rewrite, so nothing was tested".to_owned()
     })?;

@@ -6,6 +6,7 @@
 //!
 //! If something cannot be fetched (without root, apt-get, micromamba or a network), the tests that need it are skipped.
 
+pub mod browser;
 pub mod clients;
 mod conda;
 pub mod kubernetes;
@@ -43,6 +44,7 @@ pub fn everything(verdicts: &mut Verdicts) {
     verdicts.outcome("setup: age", stores::age().map(drop));
     verdicts.outcome("setup: celery and rq", workers::python().map(drop));
     verdicts.outcome("setup: bullmq", workers::bullmq());
+    verdicts.outcome("setup: chromium", browser::chromium().map(drop));
     for client in clients::ALL {
         verdicts.outcome(&format!("setup: {}", client.library()), client.prepare());
     }

@@ -9,6 +9,6 @@ static EXTENSIONS: &[&server::Extension] = &[&toy::EXTENSION];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let code = server::main("toy-server", &arguments, false, EXTENSIONS);
+    let code = server::main("toy-server", &arguments, false, EXTENSIONS, None);
     ExitCode::from(u8::from(code != 0))
 }

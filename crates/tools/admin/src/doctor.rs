@@ -43,6 +43,12 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
     })
 }
 
+/// Diagnoses the deployment at `addresses` for the console, and returns the JSON report.
+pub fn diagnose(connector: &ConnectionConfig, addresses: &[base::HostPort]) -> String {
+    let topology = survey::inspect(connector, addresses);
+    report::json(&topology, &findings::all(&topology), connector)
+}
+
 /// Runs the diagnosis and returns the report and the exit code.
 fn inspect(options: &Options) -> Result<(String, i32), String> {
     let connector = ConnectionConfig::new(&options.login)?;

@@ -96,6 +96,25 @@ impl ConnectionConfig {
         })
     }
 
+    /// Creates the connection settings from a user name and password, and a TLS configuration.
+    pub fn with_credentials(
+        login: Option<(String, String)>,
+        connector: Option<Connector>,
+    ) -> ConnectionConfig {
+        let (user, password) = login.unzip();
+        let user = user.filter(|user| !user.is_empty());
+        let named =
+            user.as_ref().map(|user| format!(" --user {}", shell_word(user))).unwrap_or_default();
+        let options = named + if connector.is_some() { " --tls" } else { "" };
+        ConnectionConfig {
+            user,
+            password,
+            password_file: None,
+            tls: connector.map(|connector| (connector, None)),
+            options,
+        }
+    }
+
     /// Returns the TLS configuration, or `None` for plaintext connections.
     pub fn connector(&self) -> Option<&Connector> {
         self.tls.as_ref().map(|(connector, _)| connector)

@@ -1,10 +1,13 @@
 //! The data that a server with `metrics-port` serves: its own metrics, and the state of all nodes of its group for the
-//! live page.
+//! console. [`activity`] and [`browser`] provide the console's views of one node.
 //!
 //! Other nodes are discovered as a client would discover them, through the sentinel, the primary, the replicas and
 //! CLUSTER NODES. They are queried concurrently, so an unreachable node costs only one timeout.
 
+pub mod activity;
+pub mod browser;
 mod node;
+mod slots;
 pub mod timeline;
 pub mod writes;
 
@@ -21,11 +24,25 @@ use std::collections::BTreeSet;
 use std::thread;
 use timeline::Timeline;
 
-/// The live page. It loads no external resources.
-pub const PAGE: &str = include_str!("live/page.html");
-/// The Content Security Policy of the page.
-pub const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src \
-                          'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+/// The files of the console: path, content type and content. It loads no external resources.
+pub const FILES: [(&str, &str, &str); 3] = [
+    ("/", "text/html; charset=utf-8", include_str!("live/console/page.html")),
+    ("/console.css", "text/css; charset=utf-8", include_str!("live/console/console.css")),
+    (
+        "/console.js",
+        "text/javascript; charset=utf-8",
+        concat!(
+            include_str!("live/console/elements.js"),
+            include_str!("live/console/charts.js"),
+            include_str!("live/console/overview.js"),
+            include_str!("live/console/details.js"),
+            include_str!("live/console/main.js"),
+        ),
+    ),
+];
+/// The Content Security Policy of the console.
+pub const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; \
+                          base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 /// The client name of scrape connections. Their commands are not shown as slow commands.
 const CLIENT_NAME: &str = "metrics";
 /// The maximum number of nodes to query.
@@ -33,6 +50,21 @@ const NODES_MAX: usize = 64;
 
 /// Connects to another node.
 pub type ConnectFn<'a> = dyn Fn(&HostPort) -> Result<Connection, String> + Sync + 'a;
+
+/// The optional parts of the state.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StateOptions {
+    /// The number of recent samples of each node's history.
+    pub samples: u32,
+    /// Slow commands are shown without arguments, because the user may not read all keys.
+    pub hides_arguments: bool,
+}
+
+/// Names a connection, so that the console does not show it as an application. A user that may not do so continues
+/// without a name.
+pub fn name_connection(connection: &mut Connection) {
+    let _named = connection.query(&["CLIENT", "SETNAME", CLIENT_NAME]);
+}
 
 /// Returns the metrics of the node on `own`, of its embedded sentinel, and of this process, which runs both.
 ///
@@ -74,7 +106,7 @@ pub fn metrics(
     Ok(format!("{page}{}", process::page()))
 }
 
-/// Returns the state of the group as JSON, for the live page.
+/// Returns the state of the group as JSON for the console, and the addresses of its nodes.
 ///
 /// # Errors
 /// Returns an error if the server is unreachable or rejects the query.
@@ -83,8 +115,9 @@ pub fn state(
     mut sentinel: Option<Connection>,
     connect: &ConnectFn<'_>,
     timeline: &Timeline,
-) -> Result<String, String> {
-    let mut own = Node::query(None, own)?;
+    options: StateOptions,
+) -> Result<(serde_json::Value, BTreeSet<HostPort>), String> {
+    let mut own = Node::query(None, own, options)?;
     let groups = sentinel.as_mut().map(groups).unwrap_or_default();
     let mut known: BTreeSet<HostPort> =
         groups.iter().flat_map(|(_, nodes)| nodes.clone()).collect();
@@ -96,7 +129,7 @@ pub fn state(
         if next.is_empty() {
             break;
         }
-        for node in query_all(&next, connect) {
+        for node in query_all(&next, connect, options) {
             known.extend(node.others.iter().cloned());
             if node.run_id == own.run_id && !own.run_id.is_empty() {
                 own.address = node.address;
@@ -106,6 +139,7 @@ pub fn state(
         }
         queried.extend(next);
     }
+    let members = slots::members(&own.members);
     nodes.insert(0, own);
     let names: Vec<&String> = groups.iter().map(|(name, _)| name).collect();
     let totals = node::totals(&nodes);
@@ -115,15 +149,16 @@ pub fn state(
         "groups": names,
         "nodes": nodes,
         "totals": totals,
+        "members": members,
         "events": timeline.json(),
     });
-    Ok(state.to_string())
+    Ok((state, queried))
 }
 
-fn query_all(nodes: &[HostPort], connect: &ConnectFn<'_>) -> Vec<Node> {
+fn query_all(nodes: &[HostPort], connect: &ConnectFn<'_>, options: StateOptions) -> Vec<Node> {
     let query = |node: &HostPort| {
-        let reply =
-            connect(node).and_then(|mut connection| Node::query(Some(node), &mut connection));
+        let reply = connect(node)
+            .and_then(|mut connection| Node::query(Some(node), &mut connection, options));
         reply.unwrap_or_else(|error| Node::unreachable(node, &error))
     };
     thread::scope(|scope| {

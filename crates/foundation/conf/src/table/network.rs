@@ -27,7 +27,7 @@ macro_rules! network_settings {
         /// Accepts only loopback and Unix socket connections while the default user has no password, regardless of
         /// `bind`.
         protected_mode: Flag = Row::flag("protected-mode", true);
-        /// HTTP port for metrics and the live status page of the replication group. Access requires the same
+        /// HTTP port for metrics and the console of the group or cluster. Access requires the same
         /// credentials as the server. 0 disables the port.
         metrics_port: Number = Row::number("metrics-port", 0, 0, 65535).immutable().hidden();
         /// Mark (`SO_MARK`) set on listening sockets. 0 sets no mark.

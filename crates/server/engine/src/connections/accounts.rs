@@ -6,7 +6,6 @@
 use crate::connections::client::ClientInfo;
 use crate::connections::client_line::describe;
 use crate::connections::replicated_users::ReplicatedUsers;
-use crate::connections::user_exchange::UserExchange;
 use crate::error::CommandError;
 use acl::{Commands, Context, Denial, DenialReason, Entry, Log, RuleContext, User, Users};
 use base::disk::Disk;
@@ -33,7 +32,6 @@ pub struct Accounts {
     lines: Mutex<Arc<[UserLine]>>,
     /// The users that are part of the dataset.
     pub replicated: ReplicatedUsers,
-    pub(super) exchange: UserExchange,
 }
 
 impl Accounts {
@@ -49,7 +47,6 @@ impl Accounts {
             refused: [const { AtomicU64::new(0) }; 6],
             lines: Mutex::new(Rank::Leaf, Arc::default()),
             replicated: ReplicatedUsers::default(),
-            exchange: UserExchange::default(),
         }
     }
 

@@ -7,13 +7,12 @@
 //! A record overrides the node's own definition of that user, from the configuration or the ACL file. That definition
 //! applies again if a full sync removes the record. All changes require exclusive access to the keyspace.
 
-use super::client::ClientInfo;
-use super::users;
-use crate::node::Node;
+use super::blocking::Waiter;
 use acl::{RuleContext, Users};
 use base::lock::{Mutex, Rank};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, OnceLock};
 
 /// The name of the RDB field that holds one record.
 pub(crate) const FIELD: &[u8] = b"redoubt-user";
@@ -106,25 +105,35 @@ struct State {
     overridden: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
+/// The client of a change, and the encoded reply that it receives once all shards have the change.
+pub type PendingReply = (Arc<Waiter>, Vec<u8>);
+
 /// The records of a node.
 #[derive(Debug)]
-pub struct ReplicatedUsers(Mutex<State>);
+pub struct ReplicatedUsers {
+    state: Mutex<State>,
+    /// The queue of the thread that sends changes to the other shards of a cluster.
+    pub(super) exchange: OnceLock<SyncSender<Option<PendingReply>>>,
+}
 
 impl Default for ReplicatedUsers {
     fn default() -> ReplicatedUsers {
-        ReplicatedUsers(Mutex::new(Rank::Leaf, State::default()))
+        ReplicatedUsers {
+            state: Mutex::new(Rank::Leaf, State::default()),
+            exchange: OnceLock::new(),
+        }
     }
 }
 
 impl ReplicatedUsers {
     /// Returns the current records.
     pub fn records(&self) -> Arc<Records> {
-        Arc::clone(&self.0.lock().records)
+        Arc::clone(&self.state.lock().records)
     }
 
     /// Returns the users with a record that `configured` defines differently than the previous configuration did.
     pub fn reconfigured(&self, configured: &Users) -> Vec<Vec<u8>> {
-        let overridden = self.0.lock().overridden.clone().into_iter();
+        let overridden = self.state.lock().overridden.clone().into_iter();
         overridden
             .filter(|(name, rules)| *rules != rules_of(configured, name))
             .map(|(name, _)| name)
@@ -136,7 +145,37 @@ impl ReplicatedUsers {
         let records = self.records();
         let overridden =
             records.0.keys().map(|name| (name.clone(), rules_of(configured, name))).collect();
-        self.0.lock().overridden = overridden;
+        self.state.lock().overridden = overridden;
+    }
+
+    /// Stores `changes`, and applies them to `users`.
+    pub(super) fn apply(&self, changes: &Records, users: &mut Users, context: &RuleContext<'_>) {
+        for (name, record) in &changes.0 {
+            let own = rules_of(users, name);
+            define(users, name, &record.rules, context);
+            let mut state = self.state.lock();
+            state.overridden.entry(name.clone()).or_insert(own);
+            Arc::make_mut(&mut state.records).0.insert(name.clone(), record.clone());
+        }
+    }
+
+    /// Removes all records, and restores the node's own definitions in `users`. Returns the records.
+    pub(super) fn clear(&self, users: &mut Users, context: &RuleContext<'_>) -> Arc<Records> {
+        let State { records, overridden } = std::mem::take(&mut *self.state.lock());
+        for (name, rules) in &overridden {
+            define(users, name, rules, context);
+        }
+        records
+    }
+
+    /// Returns the users that the node's configuration defines differently than their records.
+    pub(super) fn conflicts(&self) -> Vec<Vec<u8>> {
+        let state = self.state.lock();
+        let pairs = state.overridden.iter().zip(state.records.0.values());
+        pairs
+            .filter(|((_, own), record)| !own.is_empty() && **own != record.rules)
+            .map(|((name, _), _)| name.clone())
+            .collect()
     }
 
     /// Applies the records to `users`.
@@ -168,52 +207,5 @@ fn define(users: &mut Users, name: &[u8], rules: &[u8], context: &RuleContext<'_
         );
         // This fails only for an invalid name, which no user has.
         let _ = users.set(name, &["reset"], context);
-    }
-}
-
-/// Stores and applies `changes`. Returns the connections that must be closed. The caller has exclusive access.
-pub fn apply(node: &Node, changes: &Records) -> Vec<Arc<ClientInfo>> {
-    let (accounts, state) =
-        (&node.connections().accounts, &node.connections().accounts.replicated.0);
-    let context = accounts.rule_context();
-    for (name, record) in &changes.0 {
-        let own = accounts.user(name).map(|user| user.rules()).unwrap_or_default();
-        accounts.change_users(|users| define(users, name, &record.rules, &context));
-        let mut state = state.lock();
-        state.overridden.entry(name.clone()).or_insert(own);
-        Arc::make_mut(&mut state.records).0.insert(name.clone(), record.clone());
-    }
-    users::update_connections(node, |name| changes.contains(name))
-}
-
-/// Replaces all records with those of a loaded dataset, and closes the connections that are no longer authorized. The
-/// caller has exclusive access.
-pub(crate) fn replace(node: &Node, records: &Records) {
-    let accounts = &node.connections().accounts;
-    if !node.settings().acl_replication.get() || *accounts.replicated.records() == *records {
-        return;
-    }
-    let (context, before) =
-        (accounts.rule_context(), std::mem::take(&mut *accounts.replicated.0.lock()));
-    // One step, so that no client authenticates against a definition in between.
-    let overridden = accounts.change_users(|users| {
-        before.overridden.iter().for_each(|(name, rules)| define(users, name, rules, &context));
-        let overridden: BTreeMap<_, _> =
-            records.0.keys().map(|name| (name.clone(), rules_of(users, name))).collect();
-        records.0.iter().for_each(|(name, record)| define(users, name, &record.rules, &context));
-        overridden
-    });
-    for ((name, own), record) in overridden.iter().zip(records.0.values()) {
-        if !own.is_empty() && *own != record.rules {
-            tracing::info!(
-                "The replicated ACL user '{}' overrides this node's configuration",
-                name.escape_ascii()
-            );
-        }
-    }
-    *accounts.replicated.0.lock() = State { records: Arc::new(records.clone()), overridden };
-    let has_changed = |name: &[u8]| records.contains(name) || before.records.contains(name);
-    for client in users::update_connections(node, has_changed) {
-        node.close_client(&client);
     }
 }

@@ -3,28 +3,20 @@
 //! After a change, the `acl-cluster` thread exchanges records with every other shard, and then replies to the client. It
 //! also does so with one shard per second, which updates primaries that are new, have no slots or were unreachable.
 
-use super::blocking::Waiter;
 use super::mailbox::Answer;
-use super::replicated_users::Records;
+use super::replicated_users::{PendingReply, Records};
 use crate::node::Node;
 use crate::pipeline::InternalClient;
 use resp::Value;
 use resp::reply::Writer;
 use std::io;
-use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of changes that wait for the thread.
 const QUEUED_MAX: usize = 1 << 16;
-
-/// The client of a change, and the encoded reply that it receives once all shards have the change.
-pub type PendingReply = (Arc<Waiter>, Vec<u8>);
-
-/// The queue of the `acl-cluster` thread.
-#[derive(Debug, Default)]
-pub struct UserExchange(OnceLock<SyncSender<Option<PendingReply>>>);
 
 /// Starts the thread of a cluster node, if `acl-replication` is enabled.
 ///
@@ -35,7 +27,7 @@ pub fn start(node: &Arc<Node>) -> io::Result<()> {
         return Ok(());
     }
     let ((sender, changes), weak) = (mpsc::sync_channel(QUEUED_MAX), Arc::downgrade(node));
-    let _started_once = node.connections().accounts.exchange.0.set(sender);
+    let _started_once = node.connections().accounts.replicated.exchange.set(sender);
     let run = move || {
         let client = InternalClient::default();
         for turn in 0.. {
@@ -61,12 +53,13 @@ pub fn start(node: &Arc<Node>) -> io::Result<()> {
 
 /// Returns whether changes of users must be sent to other shards.
 pub fn has_peers(node: &Node) -> bool {
-    node.connections().accounts.exchange.0.get().is_some() && !other_shards(node).is_empty()
+    node.connections().accounts.replicated.exchange.get().is_some()
+        && !other_shards(node).is_empty()
 }
 
 /// Sends a change to the other shards, and then replies to its client, if that is waiting. Never blocks.
 pub fn distribute(node: &Node, pending: Option<PendingReply>) {
-    let queue = node.connections().accounts.exchange.0.get();
+    let queue = node.connections().accounts.replicated.exchange.get();
     if queue.is_none_or(|queue| queue.try_send(pending.clone()).is_err()) {
         reply(node, pending, Some(&"too many changes are waiting".to_owned()));
     }

@@ -5,6 +5,7 @@
 use crate::connections::accounts::refusal;
 use crate::connections::client::{Class, ClientInfo};
 use crate::connections::mailbox::{Answer, Message};
+use crate::connections::replicated_users::Records;
 use crate::node::Node;
 use acl::{Context, User, Users};
 use base::Offset;
@@ -40,11 +41,42 @@ pub fn change<T>(
     (result, update_connections(node, |name| previous.contains_key(name)))
 }
 
+/// Stores and applies changes of replicated users. Returns the connections that must be closed, as for [`replace`]. The
+/// caller has exclusive access.
+pub fn apply_records(node: &Node, changes: &Records) -> Vec<Arc<ClientInfo>> {
+    let accounts = &node.connections().accounts;
+    let context = accounts.rule_context();
+    accounts.change_users(|users| accounts.replicated.apply(changes, users, &context));
+    update_connections(node, |name| changes.contains(name))
+}
+
+/// Replaces the replicated users with those of a loaded dataset, and closes the connections that are no longer
+/// authorized. The caller has exclusive access.
+pub(crate) fn replace_records(node: &Node, records: &Records) {
+    let accounts = &node.connections().accounts;
+    if !node.settings().acl_replication.get() || *accounts.replicated.records() == *records {
+        return;
+    }
+    let context = accounts.rule_context();
+    // One step, so that no client authenticates against a definition in between.
+    let before = accounts.change_users(|users| {
+        let before = accounts.replicated.clear(users, &context);
+        accounts.replicated.apply(records, users, &context);
+        before
+    });
+    for name in accounts.replicated.conflicts() {
+        tracing::info!(
+            "The replicated ACL user '{}' overrides this node's configuration",
+            name.escape_ascii()
+        );
+    }
+    for client in update_connections(node, |name| records.contains(name) || before.contains(name)) {
+        node.close_client(&client);
+    }
+}
+
 /// Applies the current definitions to the connections of the users whose names satisfy `has_changed`.
-pub(super) fn update_connections(
-    node: &Node,
-    has_changed: impl Fn(&[u8]) -> bool,
-) -> Vec<Arc<ClientInfo>> {
+fn update_connections(node: &Node, has_changed: impl Fn(&[u8]) -> bool) -> Vec<Arc<ClientInfo>> {
     let accounts = &node.connections().accounts;
     let opens = accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open());
     let (mut to_close, mut limited) = (Vec::new(), BTreeMap::new());

@@ -119,7 +119,7 @@ impl Node {
     /// Replaces the data other than keys. The caller has exclusive access and holds no shard lock.
     pub fn set_aux_data(&self, data: AuxData) {
         self.scripts().functions.replace(Arc::unwrap_or_clone(data.libraries));
-        replicated_users::replace(self, &data.users);
+        crate::connections::users::replace_records(self, &data.users);
         *self.data().unknown_modules.lock() = data.unknown;
         for (extension, state) in self.data().extensions.iter() {
             let is_own = |record: &&ExtensionRef| {

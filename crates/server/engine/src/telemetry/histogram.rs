@@ -109,6 +109,25 @@ impl Distribution {
         }
     }
 
+    /// Adds the durations of `other`.
+    pub fn merge(&mut self, other: &Distribution) {
+        self.counts.resize(self.counts.len().max(other.counts.len()), 0);
+        self.counts.iter_mut().zip(&other.counts).for_each(|(sum, count)| *sum += count);
+        self.total += other.total;
+    }
+
+    /// Returns the durations that were recorded after `earlier`.
+    pub fn since(&self, earlier: &Distribution) -> Distribution {
+        let earlier = earlier.counts.iter().chain(std::iter::repeat(&0));
+        let counts: Vec<u64> = self
+            .counts
+            .iter()
+            .zip(earlier)
+            .map(|(now, before)| now.saturating_sub(*before))
+            .collect();
+        Distribution { total: counts.iter().sum(), counts }
+    }
+
     /// Returns the number of recorded durations.
     pub fn total(&self) -> u64 {
         self.total

@@ -97,7 +97,7 @@ fn answer(settings: &Settings, embedded: &EmbeddedSentinel, question: &Query) ->
 }
 
 /// Returns the address for connecting to a listener that is bound to `address`.
-fn reachable(address: SocketAddr) -> HostPort {
+pub(super) fn reachable(address: SocketAddr) -> HostPort {
     let host = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),

@@ -1,4 +1,4 @@
-//! The HTTP pages on `metrics-port`: the server's metrics and the live status page of its group.
+//! The HTTP pages on `metrics-port`: the server's metrics and the console of its group.
 //!
 //! Each request runs as a client of the server, with the credentials that the browser or Prometheus sends, so a page
 //! shows only what that user may query. The pages are served by their own threads. To the event loops, a request is an
@@ -6,22 +6,26 @@
 //!
 //! If the port cannot be opened, the server still starts, because serving data matters more than the pages.
 
-use super::guard::EmbeddedSentinel;
-use super::{addresses, sentinel_mode};
+use super::console::{self, Console, VIEWS};
+use super::guard::{EmbeddedSentinel, reachable};
+use super::{Doctor, addresses, sentinel_mode};
 use crate::sentinel;
 use crate::tls::Tls;
 use base::HostPort;
-use client::{Address, Client};
+use base::lock::{Mutex, Rank};
+use client::{Address, Client, ConnectionConfig};
 use engine::Node;
 use exporter::live::timeline::Timeline;
-use exporter::live::{self, PAGE, POLICY};
+use exporter::live::{self, FILES, POLICY};
 use exporter::{CONTENT_TYPE, Connection};
 use net::{Listener, LoopHandle};
-use std::net::{IpAddr, TcpListener};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+use transport::tls::Connector;
 use web::{Encrypt, Request, Response};
 
 const REALM: &str = "redoubt";
@@ -39,6 +43,10 @@ struct Pages {
     tls: Arc<Tls>,
     sentinel: Option<EmbeddedSentinel>,
     timeline: Arc<Timeline>,
+    console: Console,
+    doctor: Option<Doctor>,
+    /// The nodes that the last state has found. The credentials of a request are sent to no other address that it names.
+    peers: Mutex<BTreeSet<HostPort>>,
     /// Dropping a listener shuts its socket down, including the duplicate that the HTTP server uses.
     listeners: Vec<Listener>,
 }
@@ -49,6 +57,7 @@ pub(super) fn start(
     entrance: Option<&Arc<LoopHandle>>,
     sentinel: Option<&sentinel::Handle>,
     tls: &Arc<Tls>,
+    doctor: Option<Doctor>,
 ) {
     let settings = node.settings();
     let port = u16::try_from(settings.metrics_port.get()).unwrap_or(0);
@@ -66,9 +75,14 @@ pub(super) fn start(
         tls: Arc::clone(tls),
         sentinel: sentinel.map(|sentinel| sentinel_mode::embedded(settings, sentinel, tls)),
         timeline: Arc::default(),
+        console: Console::new(node),
+        doctor,
+        peers: Mutex::new(Rank::Leaf, BTreeSet::new()),
         listeners,
     };
     pages.follow_sentinel();
+    let sampled = Arc::clone(node);
+    spawn("metrics-history", move || console::record_history(&sampled));
     // A TLS-only server also uses TLS on this port.
     let encrypt = (settings.port.get() == 0 && settings.tls_port.get() > 0).then(|| {
         let keeper = Arc::clone(tls.keeper());
@@ -109,26 +123,77 @@ impl Pages {
         if let Some(response) = self.protects(request) {
             return response;
         }
-        let page = match request.path.as_str() {
-            "/" | "/metrics" | "/state" => self.enter(request).map_err(|text| refusal(&text)),
-            _ => return Response::text(404, "404 page not found"),
-        };
-        let mut own = match page {
-            Ok(own) => own,
-            Err(response) => return response,
-        };
-        let made = match request.path.as_str() {
-            "/metrics" => live::metrics(&mut own, self.ask_sentinel(), &self.timeline)
-                .map(|page| Response::page(CONTENT_TYPE, page)),
-            "/state" => {
-                let reach = |node: &HostPort| self.reach(node, request);
-                live::state(&mut own, self.ask_sentinel(), &reach, &self.timeline)
-                    .map(|state| Response::page("application/json", state))
+        let path = request.path.as_str();
+        let file = FILES.iter().find(|(known, ..)| *known == path);
+        if file.is_none()
+            && !["/metrics", "/state", "/findings"].contains(&path)
+            && !VIEWS.contains(&path)
+        {
+            return Response::text(404, "404 page not found");
+        }
+        let json = |text: String| Response::page("application/json", text);
+        let made = self.enter(request).and_then(|mut own| match (file, path) {
+            (Some((_, kind, content)), _) => {
+                Ok(Response::page(kind, *content).with_header("Content-Security-Policy", POLICY))
             }
-            _ => Ok(Response::page("text/html; charset=utf-8", PAGE)
-                .with_header("Content-Security-Policy", POLICY)),
-        };
+            (_, "/metrics") => live::metrics(&mut own, self.ask_sentinel(), &self.timeline)
+                .map(|page| Response::page(CONTENT_TYPE, page)),
+            (_, "/state") => self.state(request, &mut own).map(json),
+            (_, "/findings") => self.findings(request, &mut own).map(json),
+            _ => self.view(request, own).map(json),
+        });
         made.unwrap_or_else(|text| refusal(&text))
+    }
+
+    fn state(&self, request: &Request, own: &mut Connection) -> Result<String, String> {
+        let (reach, options) =
+            (|node: &HostPort| self.reach(node, request), self.console.state_options(request));
+        let (mut state, peers) =
+            live::state(own, self.ask_sentinel(), &reach, &self.timeline, options)?;
+        *self.peers.lock() = peers;
+        state["token"] = self.console.token.as_str().into();
+        Ok(state.to_string())
+    }
+
+    /// Returns a view of the node that the request names, or of this node.
+    fn view(&self, request: &Request, own: Connection) -> Result<String, String> {
+        let mut connection = own;
+        if let Some(name) = request.parameter(&["node"]) {
+            let peer = self.peers.lock().iter().find(|peer| peer.to_string() == name).cloned();
+            connection =
+                self.reach(&peer.ok_or("ERR the node is not a member of this group")?, request)?;
+        }
+        self.console.view(request, &mut connection).map(|view| view.to_string())
+    }
+
+    /// Returns the report of `redoubt doctor`, which connects with the credentials of the request.
+    fn findings(&self, request: &Request, own: &mut Connection) -> Result<String, String> {
+        let doctor = self.doctor.ok_or("ERR this program has no doctor")?;
+        // Without this permission, every node would be reported as failed.
+        own.query(&["INFO", "server"])?;
+        let settings = self.node.settings();
+        let encrypts = settings.tls_port.get() > 0
+            && (settings.tls_replication.get() || settings.port.get() == 0);
+        let port =
+            u16::try_from(if encrypts { settings.tls_port.get() } else { settings.port.get() })
+                .unwrap_or(0);
+        let server = self.listeners.first().and_then(Listener::address).filter(|_| port > 0);
+        let server = server
+            .map(|address| SocketAddr::new(address.ip(), port))
+            .ok_or("ERR this node has no TCP port")?;
+        // The address under which other nodes list this one is preferred, because the report names nodes by address.
+        let mut addresses: Vec<HostPort> = self.peers.lock().iter().cloned().collect();
+        addresses.extend(addresses.is_empty().then(|| reachable(server)));
+        let connector =
+            ConnectionConfig::with_credentials(request.login.clone(), self.connector(encrypts)?);
+        Ok(doctor(&connector, &addresses))
+    }
+
+    fn connector(&self, encrypts: bool) -> Result<Option<Connector>, String> {
+        encrypts
+            .then(|| self.tls.keeper().connector())
+            .transpose()
+            .map_err(|error| error.to_string())
     }
 
     /// Applies protected mode. Rejects requests from other hosts, and requests from a local browser under a foreign
@@ -163,9 +228,7 @@ impl Pages {
 
     /// Connects to another node with the credentials of the request.
     fn reach(&self, node: &HostPort, request: &Request) -> Result<Connection, String> {
-        let encrypts = self.node.settings().tls_replication.get();
-        let connector = encrypts.then(|| self.tls.keeper().connector()).transpose();
-        let connector = connector.map_err(|error| error.to_string())?;
+        let connector = self.connector(self.node.settings().tls_replication.get())?;
         let tls = connector.as_ref().map(|connector| (connector, None));
         let address = Address::Tcp(node.clone());
         let client = Client::connect_over(&address, PEER_TIMEOUT, tls);
@@ -200,6 +263,7 @@ fn refusal(text: &str) -> Response {
     match text.split(' ').next() {
         Some("NOAUTH" | "WRONGPASS") => Response::unauthorized(REALM, text),
         Some("NOPERM") => Response::text(403, text),
+        Some("ERR") => Response::text(400, text),
         _ => Response::text(503, text),
     }
 }

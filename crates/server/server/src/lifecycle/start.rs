@@ -87,19 +87,9 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let sentinel = sentinel_mode::start_embedded(ready, &tls, &fence, &accounts)?;
     tracing::info!("Server initialized");
     let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls, &disk)?;
-    lower_maxclients(settings, descriptors::of_server(settings).clients);
-    check_syscall_filter(settings);
-    purge_in_background(settings);
+    apply_process_settings(settings);
     let count = loop_count(settings, ready.loaded.has_io_threads);
-    let node = make_node(
-        ready,
-        count,
-        &identity,
-        &tls,
-        fence,
-        accounts,
-        at_rest::for_node(settings, &disk),
-    );
+    let node = make_node(ready, count, &identity, &tls, fence, accounts, &disk);
     super::tier::start(&node)?;
     if cluster.is_some() {
         node.enter_cluster();
@@ -124,25 +114,11 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
         _pid_file: pid_file,
     };
     node.set_mailboxes(mailboxes);
-    node.services().set_process(Box::new(ServerServices {
-        node: Arc::downgrade(&node),
-        migrator: Migrator::new(&node),
-        debug_sessions: DebugSessions::new(&node),
-        forwarder: Forwarder::new(&node, &running.cluster),
-        oom: oom_score(settings),
-        title: Arc::clone(&ready.title),
-        supervisor: ready.supervisor.clone(),
-        file_locks,
-        tls: Arc::clone(&tls),
-        orders: sender.clone(),
-        stops: Arc::clone(&running.stops),
-        settings: Arc::clone(settings),
-        first_loop: running.loops.first().cloned(),
-    }));
+    set_services(&running, ready, file_locks, &tls, &sender);
     // With little or nothing to load, clients wait in the accept queue instead of getting LOADING.
     let (early, late) = if is_small(settings) { (Vec::new(), loops) } else { (loops, Vec::new()) };
     running.threads = run_loops(&node, early, &sender)?;
-    metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
+    metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls, ready.doctor);
     let primary = primary_to_follow(settings, &verdict);
     let found =
         inspected.map_or_else(|| StartupData::inspect(settings, &disk, &ready.start), Ok)?;
@@ -168,6 +144,39 @@ fn configure_regions(ready: &PreparedConfig) -> Result<(), String> {
     settings.check_regions().map_err(|cause| failed(&cause))
 }
 
+/// Gives the node access to the process.
+fn set_services(
+    running: &RunningServer,
+    ready: &PreparedConfig,
+    file_locks: FileLocks,
+    tls: &Arc<Tls>,
+    orders: &Sender<ControlMessage>,
+) {
+    let (node, settings) = (&running.node, &ready.settings);
+    node.services().set_process(Box::new(ServerServices {
+        node: Arc::downgrade(node),
+        migrator: Migrator::new(node),
+        debug_sessions: DebugSessions::new(node),
+        forwarder: Forwarder::new(node, &running.cluster),
+        oom: oom_score(settings),
+        title: Arc::clone(&ready.title),
+        supervisor: ready.supervisor.clone(),
+        file_locks,
+        tls: Arc::clone(tls),
+        orders: orders.clone(),
+        stops: Arc::clone(&running.stops),
+        settings: Arc::clone(settings),
+        first_loop: running.loops.first().cloned(),
+    }));
+}
+
+/// Applies the settings that depend on the limits and features of the process.
+fn apply_process_settings(settings: &Settings) {
+    lower_maxclients(settings, descriptors::of_server(settings).clients);
+    check_syscall_filter(settings);
+    purge_in_background(settings);
+}
+
 /// Binds the client sockets, without listening on them yet.
 fn bind(settings: &Settings) -> Result<net::Listeners, String> {
     let listeners =
@@ -186,7 +195,7 @@ fn make_node(
     tls: &Tls,
     fence: Arc<Fence>,
     accounts: Arc<Accounts>,
-    disk: Arc<dyn Disk>,
+    disk: &Arc<dyn Disk>,
 ) -> Arc<Node> {
     let table =
         CommandTable::new(&commands::with_extensions(ready.registry), &ready.loaded.renamed);
@@ -198,7 +207,7 @@ fn make_node(
         tls: Arc::clone(tls.keeper()),
         fence,
         accounts: Some(accounts),
-        disk,
+        disk: at_rest::for_node(&ready.settings, disk),
         modules: ready.registry.modules(),
     };
     let node = Arc::new(Node::with_config(table, config));

@@ -1,9 +1,10 @@
-//! One node as the live page shows it.
+//! One node as the console shows it.
 
-use super::{CLIENT_NAME, others, writes};
+use super::{CLIENT_NAME, StateOptions, name_connection, others, slots, writes};
 use crate::connection::{Connection, number};
 use crate::info::{Info, part, regions};
 use base::HostPort;
+use client::member::{self, Member};
 use resp::Value;
 use serde_json::json;
 
@@ -41,6 +42,8 @@ pub(super) struct Node {
     pub(super) run_id: String,
     /// The other nodes that this node reports.
     pub(super) others: Vec<HostPort>,
+    /// The nodes of its cluster, including itself.
+    pub(super) members: Vec<Member>,
     properties: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -49,14 +52,16 @@ impl Node {
     pub(super) fn query(
         address: Option<&HostPort>,
         connection: &mut Connection,
+        options: StateOptions,
     ) -> Result<Node, String> {
-        // A user that may not set a client name continues without one.
-        let _named = connection.query(&["CLIENT", "SETNAME", CLIENT_NAME]);
+        name_connection(connection);
         let text = connection.text(&["INFO"])?;
         let info = Info::read(&text);
         let is_node = info.get("cluster_enabled") == "1";
         let cluster = is_node.then(|| connection.text(&["CLUSTER", "NODES"]).ok()).flatten();
         let cluster = cluster.unwrap_or_default();
+        let members = member::read(&cluster).unwrap_or_default();
+        let own = members.iter().find(|member| member.is_myself());
         let mut properties = serde_json::Map::new();
         for (name, field) in NUMBERS {
             properties.insert(name.to_owned(), json!(info.number(field)));
@@ -73,21 +78,28 @@ impl Node {
             ("linked", json!(info.get("master_link_status") == "up")),
             ("version", json!(version)),
             ("keys", json!(keys.sum::<u64>())),
-            ("slots", json!(slots(&cluster))),
+            ("slots", json!(own.map_or(0, |own| own.slots.len()))),
+            ("cluster_id", json!(own.map(|own| &own.id))),
+            ("migrations", own.map(|own| slots::migrations(own, connection)).into()),
+            ("zone", json!(info.get("availability_zone"))),
+            ("persistence", persistence(&info)),
+            ("stream_readers", stream_readers(&info)),
             (
                 "rejects_writes",
                 json!(writes::rejection(&text, |arguments| connection.query(arguments).ok())),
             ),
             ("regions", json!(regions::summary(&info))),
             ("rejected", writes::counters(&info)),
-            ("slow", slow(connection)),
+            ("slow", slow(connection, options.hides_arguments)),
         ] {
             properties.insert(name.to_owned(), value);
         }
+        properties.extend((options.samples > 0).then(|| samples(connection, options.samples)));
         Ok(Node {
             address: address.cloned(),
             run_id: info.get("run_id").to_owned(),
             others: others(&info, &cluster),
+            members,
             properties,
         })
     }
@@ -123,20 +135,57 @@ pub(super) fn totals(nodes: &[Node]) -> serde_json::Value {
     fields.into_iter().map(|field| (field, json!(sum(field)))).collect()
 }
 
-/// Returns the number of slots of the node that produced this CLUSTER NODES reply.
-fn slots(text: &str) -> u32 {
-    let own = text.lines().find(|line| line.contains("myself")).unwrap_or_default();
-    let ranges = own.split(' ').skip(8).filter(|word| !word.starts_with('['));
-    let count = |range: &str| {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last) = (first.parse::<u32>().ok()?, last.parse::<u32>().ok()?);
-        Some(last.checked_sub(first)?.saturating_add(1))
+/// Returns the state of the snapshot and the append-only file.
+fn persistence(info: &Info<'_>) -> serde_json::Value {
+    let failures = [
+        ("aof_last_write_status", "the AOF cannot be written"),
+        ("rdb_last_bgsave_status", "the last snapshot failed"),
+        ("aof_last_bgrewrite_status", "the last AOF rewrite failed"),
+    ];
+    let errors: Vec<&str> = failures
+        .iter()
+        .filter(|(field, _)| info.get(field) == "err")
+        .map(|(_, text)| *text)
+        .collect();
+    json!({
+        "errors": errors,
+        "has_aof": info.get("aof_enabled") == "1",
+        "is_rewriting": info.get("aof_rewrite_in_progress") == "1",
+        "is_saving": info.get("rdb_bgsave_in_progress") == "1",
+        "saves": info.number("rdb_saves"),
+        "saved_at": info.number("rdb_last_save_time"),
+        "unsaved": info.number("rdb_changes_since_last_save"),
+    })
+}
+
+/// Returns the replicas without a port, which is how `redoubt backup` connects.
+fn stream_readers(info: &Info<'_>) -> serde_json::Value {
+    let rows = info
+        .section("Replication")
+        .filter(|(field, row)| field.starts_with("slave") && part(row, "port") == Some("0"));
+    let offset = |row| part(row, "offset").and_then(|offset| offset.parse::<u64>().ok());
+    rows.map(|(_, row)| json!({ "state": part(row, "state"), "offset": offset(row) })).collect()
+}
+
+/// Returns the property with the newest samples of the node's history, or with the reason why there are none.
+fn samples(connection: &mut Connection, count: u32) -> (String, serde_json::Value) {
+    let row = |row: &Value| {
+        row.as_array()
+            .unwrap_or_default()
+            .iter()
+            .map(Value::as_integer)
+            .collect::<serde_json::Value>()
     };
-    ranges.filter_map(count).fold(0, u32::saturating_add)
+    match connection.query(&["LATENCY", "SAMPLES", &count.to_string()]) {
+        Ok(rows) => {
+            ("samples".to_owned(), rows.as_array().unwrap_or_default().iter().map(row).collect())
+        }
+        Err(error) => ("samples_error".to_owned(), error.into()),
+    }
 }
 
 /// Returns the most recent slow commands.
-fn slow(connection: &mut Connection) -> serde_json::Value {
+fn slow(connection: &mut Connection, hides_arguments: bool) -> serde_json::Value {
     let entries = connection.query(&["SLOWLOG", "GET", SLOW_FETCHED]);
     let entries = entries.iter().filter_map(Value::as_array).flatten();
     let row = |entry: &Value| {
@@ -145,7 +194,10 @@ fn slow(connection: &mut Connection) -> serde_json::Value {
             return None;
         }
         let arguments = arguments.as_array()?.iter().filter_map(Value::as_text);
-        let text = arguments.collect::<Vec<_>>().join(" ");
+        let text = arguments
+            .take(if hides_arguments { 1 } else { usize::MAX })
+            .collect::<Vec<_>>()
+            .join(" ");
         let text: String = text.chars().take(COMMAND_LEN_MAX).collect();
         Some(json!({ "id": number(id), "at": number(at), "usec": number(usec), "text": text }))
     };
@@ -153,7 +205,7 @@ fn slow(connection: &mut Connection) -> serde_json::Value {
 }
 
 /// Returns whether a client name belongs to a scrape or to a sentinel (`sentinel-62ebe3f6-cmd`).
-fn is_internal_client(name: &str) -> bool {
+pub(super) fn is_internal_client(name: &str) -> bool {
     let of_sentinel = name.strip_prefix("sentinel-").and_then(|rest| rest.strip_suffix("-cmd"));
     name == CLIENT_NAME || of_sentinel.is_some()
 }
@@ -172,13 +224,5 @@ mod tests {
         ] {
             assert_eq!(is_internal_client(name), expected, "{name}");
         }
-    }
-
-    #[test]
-    fn only_the_own_slots_are_counted() {
-        let text = "a 127.0.0.1:1@2 master - 0 0 1 connected 0-100\n\
-                    b 127.0.0.1:3@4 myself,master - 0 0 2 connected 5461-10922 16383 [93-<-a]\n";
-        assert_eq!(slots(text), 5463);
-        assert_eq!(slots(""), 0);
     }
 }

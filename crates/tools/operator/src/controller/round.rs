@@ -37,9 +37,7 @@ impl Operator {
         }
         let mut seen = self.seen(object, &group, &related, &servers, &pods, &stored.memory).await?;
         let wanted = desired::wanted(&group, good.as_ref(), &stored.memory.crew);
-        let state = format!("{:?} {:?}", wanted.shards, pressure(&wanted, &seen));
-        seen.pressure_since =
-            self.timers.since(&format!("{} memory", group.owner.uid), &state).await;
+        seen.pressure_since = self.pressure_since(&group, &wanted, &seen).await;
         add_observations(&mut group, &wanted, &seen);
         let first = first_primary(&wanted, &seen);
         let shared = objects::shared(&group, first.as_deref());
@@ -91,6 +89,17 @@ impl Operator {
             dropped.unwrap_or_else(|error| tracing::warn!("{}: {error}", group.owner.name));
         }
         Ok(step)
+    }
+
+    /// Returns how long the group has had its current number of shards and memory pressure.
+    async fn pressure_since(
+        &self,
+        group: &Group,
+        wanted: &DesiredState,
+        seen: &ObservedState,
+    ) -> std::time::Duration {
+        let state = format!("{:?} {:?}", wanted.shards, pressure(wanted, seen));
+        self.timers.since(&format!("{} memory", group.owner.uid), &state).await
     }
 
     /// Returns the group of the current manifest, that of the last manifest that worked, and the stored state.

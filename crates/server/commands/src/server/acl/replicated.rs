@@ -3,7 +3,7 @@
 use super::{ADMIN, users};
 use crate::connection::client;
 use acl::Users;
-use engine::connections::replicated_users::{self, Records};
+use engine::connections::replicated_users::Records;
 use engine::connections::user_exchange;
 use engine::context::Outcome;
 use engine::gates::{self, Admission, Verdict};
@@ -85,7 +85,7 @@ fn commit(cx: &mut Context<'_>, changes: &Records) {
     if changes.is_empty() {
         return;
     }
-    for client in replicated_users::apply(cx.node, changes) {
+    for client in engine::connections::users::apply_records(cx.node, changes) {
         client::close(cx, &client);
     }
     cx.effects.changed_silently();

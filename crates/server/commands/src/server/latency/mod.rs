@@ -32,8 +32,34 @@ pub const LATENCY: Command = Command {
         ..CommandSpec::EMPTY
     },
     run: help::no_subcommand,
-    subcommands: &[&DOCTOR, &GRAPH, &HELP, &HISTOGRAM, &HISTORY, &LATEST, &RESET],
+    subcommands: &[&DOCTOR, &GRAPH, &HELP, &HISTOGRAM, &HISTORY, &LATEST, &RESET, &SAMPLES],
 };
+
+const SAMPLES: Command = Command {
+    spec: CommandSpec {
+        name: "samples",
+        summary: "Returns the newest samples of the load history that a server with metrics-port records for the console.",
+        complexity: "O(N) in the samples.",
+        internal: true,
+        args: &[Arg::integer("count")],
+        reply: &[ReplyShape::Array("An array of integers for each sample, oldest first.")],
+        ..ROW
+    },
+    run: samples,
+    subcommands: &[],
+};
+
+fn samples(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let samples = cx.node.telemetry().history.newest(usize::try_from(args.integer()?).unwrap_or(0));
+    cx.reply.array(samples.len());
+    for sample in samples {
+        cx.reply.array(sample.len());
+        for value in sample {
+            cx.reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
+        }
+    }
+    Ok(())
+}
 
 const DOCTOR: Command = Command {
     spec: CommandSpec {

@@ -1,0 +1,127 @@
+//! The console's views of one node, what its user may see in them, and the sampling of the node's history.
+
+use acl::User;
+use base::{RunId, clock, random::Random};
+use engine::Node;
+use engine::args::OwnedRequest;
+use engine::telemetry::history::PERIOD_S;
+use engine::telemetry::sampling::{Reading, sample};
+use exporter::Connection;
+use exporter::live::{self, activity, browser};
+use rustix::time::{ClockId, clock_gettime};
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use web::Request;
+
+/// The paths of the views.
+pub(super) const VIEWS: [&str; 7] =
+    ["/clients", "/commands", "/hot-keys", "/indexes", "/keys", "/prefixes", "/value"];
+
+/// The state of the console.
+pub(super) struct Console {
+    node: Arc<Node>,
+    /// A secret that a POST request must repeat. Other sites cannot read it, so they cannot use the browser's credentials.
+    pub(super) token: String,
+}
+
+impl Console {
+    pub(super) fn new(node: &Arc<Node>) -> Console {
+        Console {
+            node: Arc::clone(node),
+            token: RunId::generate(&mut Random::from_system()).to_string(),
+        }
+    }
+
+    /// Calls `check` with the user of a request that has been authenticated, and the command `arguments`. This adds nothing
+    /// to the ACL log, as sending the command would.
+    fn permits(
+        &self,
+        request: &Request,
+        (arguments, db): (&[&[u8]], u32),
+        check: impl Fn(&User, engine::connections::acl_request::AclRequest<'_>) -> bool,
+    ) -> bool {
+        let name =
+            request.login.as_ref().map(|(name, _)| name.as_bytes()).filter(|name| !name.is_empty());
+        let (user, command) = (
+            self.node.connections().accounts.user(name.unwrap_or(acl::DEFAULT)),
+            OwnedRequest::from_arguments(arguments.iter().copied()),
+        );
+        let entry = self.node.table().resolve(command.request());
+        user.zip(entry).is_some_and(|(user, entry)| {
+            check(&user, entry.acl_request(command.request(), &self.node, db))
+        })
+    }
+
+    /// Returns the options of the state that a request selects and its user may see.
+    pub(super) fn state_options(&self, request: &Request) -> live::StateOptions {
+        let reads = acl::Access { reads: true, writes: false };
+        let reads_all = self.permits(request, (&[b"slowlog", b"get"], 0), |user, command| {
+            user.may_access_all_keys(command, reads)
+        });
+        let samples = request.parameter(&["samples"]).and_then(|count| count.parse().ok());
+        live::StateOptions { samples: samples.unwrap_or(0), hides_arguments: !reads_all }
+    }
+
+    /// Returns one of [`VIEWS`] for the node on `connection`.
+    ///
+    /// # Errors
+    /// Returns the node's error reply, or a description of an invalid request or a failed connection.
+    pub(super) fn view(
+        &self,
+        request: &Request,
+        connection: &mut Connection,
+    ) -> Result<Value, String> {
+        let parameter = |name| request.parameter(&[name]);
+        let invalid = |name| format!("ERR invalid parameter '{name}'");
+        let bytes =
+            |name| browser::unhex(parameter(name).unwrap_or_default()).ok_or_else(|| invalid(name));
+        let db = parameter("db").map_or(Ok(0), str::parse).map_err(|_| invalid("db"))?;
+        let is_visible = |key: &[u8]| {
+            self.permits(request, (&[b"type", key], db), |user, command| {
+                user.check(command).is_ok()
+            })
+        };
+        live::name_connection(connection);
+        match request.path.as_str() {
+            "/clients" => return activity::clients(connection),
+            "/commands" => return activity::commands(connection),
+            "/indexes" => return activity::indexes(connection),
+            "/hot-keys" if request.method != "POST" => {
+                return activity::hot_keys(connection, &is_visible);
+            }
+            "/hot-keys" if parameter("token") == Some(&self.token) => {
+                return activity::start_hot_keys(connection);
+            }
+            "/hot-keys" => return Err(invalid("token")),
+            _ => browser::enter(connection, db)?,
+        }
+        match request.path.as_str() {
+            "/prefixes" => browser::prefixes(connection, &is_visible),
+            "/value" => browser::value(connection, &bytes("key")?, &bytes("cursor")?),
+            _ => browser::keys(
+                connection,
+                parameter("cursor").unwrap_or("0"),
+                parameter("match").unwrap_or("*"),
+                &is_visible,
+            ),
+        }
+    }
+}
+
+/// Records the history of `node` until the process exits. All nodes sample at the same multiples of the period, so that
+/// the console can add their samples.
+pub(super) fn record_history(node: &Node) {
+    const PERIOD_MS: u64 = PERIOD_S * 1000;
+    let read = || {
+        let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+        Reading::of(node, u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX))
+    };
+    let mut before = read();
+    loop {
+        std::thread::sleep(Duration::from_millis(PERIOD_MS - clock::unix().0 % PERIOD_MS));
+        let (now, time_s) = (read(), (clock::unix().0 + PERIOD_MS / 2) / PERIOD_MS * PERIOD_S);
+        node.telemetry().history.add(sample(node, time_s, &before, &now));
+        before = now;
+    }
+}

@@ -1,0 +1,327 @@
+//! The console's key browser: pages of keys and of values, and an estimate of the memory of each key prefix.
+//!
+//! Invariants: only read commands are sent, and each covers a bounded number of keys or elements. A key is listed only
+//! if the filter accepts it and the node permits `TYPE` on it.
+
+use crate::connection::Connection;
+use resp::Value;
+use serde_json::{Value as Json, json};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+/// Returns whether the user may see a key.
+pub type KeyFilter<'a> = dyn Fn(&[u8]) -> bool + 'a;
+
+/// The number of keys or elements that one command requests.
+const PAGE: u64 = 100;
+/// The maximum number of `SCAN` commands for one page of keys, and for one estimate.
+const SCANS_MAX: usize = 50;
+/// The number of bytes of a string on one page, and the maximum shown of a name or an element.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+/// The memory of the largest JSON document that is shown.
+const DOCUMENT_BYTES_MAX: i64 = 1 << 20;
+/// The maximum number of prefixes that are shown.
+const PREFIXES_MAX: usize = 50;
+
+/// How the command of a page refers to the next page.
+#[derive(Clone, Copy)]
+enum Paging {
+    /// The reply has a cursor and the elements.
+    Cursor,
+    /// `{from}` and `{to}` are indexes, with this many on a page.
+    Index(u64),
+    /// `{from}` is the first column of the last row, preceded by `(`.
+    After,
+    /// `{from}` is the number after that in the first column of the last row.
+    Successor,
+    /// There is only one page.
+    Single,
+}
+
+/// For each type: the command for its length, the command for a page, the start of the first page, and the columns.
+const TYPES: [(&str, &str, &str, Paging, &str, &[&str]); 15] = [
+    (
+        "string",
+        "STRLEN",
+        "GETRANGE {key} {from} {to}",
+        Paging::Index(TEXT_BYTES_MAX as u64),
+        "0",
+        &["Value"],
+    ),
+    ("list", "LLEN", "LRANGE {key} {from} {to}", Paging::Index(PAGE), "0", &["Element"]),
+    ("set", "SCARD", "SSCAN {key} {from} COUNT {count}", Paging::Cursor, "0", &["Member"]),
+    (
+        "zset",
+        "ZCARD",
+        "ZRANGE {key} {from} {to} WITHSCORES",
+        Paging::Index(PAGE),
+        "0",
+        &["Member", "Score"],
+    ),
+    ("hash", "HLEN", "HSCAN {key} {from} COUNT {count}", Paging::Cursor, "0", &["Field", "Value"]),
+    (
+        "stream",
+        "XLEN",
+        "XRANGE {key} {from} + COUNT {count}",
+        Paging::After,
+        "-",
+        &["ID", "Fields"],
+    ),
+    (
+        "array",
+        "ARCOUNT",
+        "ARSCAN {key} {from} 18446744073709551614 LIMIT {count}",
+        Paging::Successor,
+        "0",
+        &["Index", "Element"],
+    ),
+    ("vectorset", "VCARD", "VRANGE {key} {from} + {count}", Paging::After, "-", &["Element"]),
+    (
+        "TSDB-TYPE",
+        "",
+        "TS.RANGE {key} {from} + COUNT {count}",
+        Paging::Successor,
+        "0",
+        &["Timestamp", "Value"],
+    ),
+    ("ReJSON-RL", "", "JSON.GET {key} INDENT \t NEWLINE \n", Paging::Single, "", &["Document"]),
+    ("TopK-TYPE", "", "TOPK.LIST {key} WITHCOUNT", Paging::Single, "", &["Item", "Count"]),
+    ("MBbloom--", "", "BF.INFO {key}", Paging::Single, "", &["Property", "Value"]),
+    ("MBbloomCF", "", "CF.INFO {key}", Paging::Single, "", &["Property", "Value"]),
+    ("CMSk-TYPE", "", "CMS.INFO {key}", Paging::Single, "", &["Property", "Value"]),
+    ("TDIS-TYPE", "", "TDIGEST.INFO {key}", Paging::Single, "", &["Property", "Value"]),
+];
+
+/// Returns the start of `bytes` as text. Control characters other than tabs and newlines, and bytes that are not UTF-8,
+/// are escaped.
+pub(super) fn text(bytes: &[u8]) -> String {
+    let (head, rest) = bytes.split_at(bytes.len().min(TEXT_BYTES_MAX));
+    let mut text = String::new();
+    for chunk in head.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if character.is_control() && !matches!(character, '\t' | '\n') {
+                text.extend(
+                    character.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii().map(char::from),
+                );
+            } else {
+                text.push(character);
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    if rest.is_empty() { text } else { format!("{text}... ({} more bytes)", rest.len()) }
+}
+
+/// Returns an element of a reply as text.
+fn cell(value: &Value) -> String {
+    match (value.as_array(), value.as_bytes()) {
+        (Some(items), _) => text(items.iter().map(cell).collect::<Vec<_>>().join(" ").as_bytes()),
+        (_, Some(bytes)) => text(bytes),
+        _ => value.as_integer().map(|number| number.to_string()).unwrap_or_default(),
+    }
+}
+
+/// Encodes bytes for a URL.
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+/// Decodes the ID of a key, or a cursor of a value.
+pub fn unhex(text: &str) -> Option<Vec<u8>> {
+    let byte = |digits: &[u8]| {
+        u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok().filter(|_| digits.len() == 2)
+    };
+    text.as_bytes().chunks(2).map(byte).collect()
+}
+
+/// Selects database `db`, and makes reads leave the access times of keys unchanged, if the user may do that.
+///
+/// # Errors
+/// Returns an error if the node rejects the database.
+pub fn enter(connection: &mut Connection, db: u32) -> Result<(), String> {
+    let _untouched = connection.query(&["CLIENT", "NO-TOUCH", "ON"]);
+    if db == 0 { Ok(()) } else { connection.query(&["SELECT", &db.to_string()]).map(drop) }
+}
+
+/// Returns the next cursor and the keys of one `SCAN`.
+fn scan(
+    connection: &mut Connection,
+    cursor: &str,
+    pattern: &str,
+) -> Result<(String, Vec<Vec<u8>>), String> {
+    let reply =
+        connection.query(&["SCAN", cursor, "MATCH", pattern, "COUNT", &PAGE.to_string()])?;
+    let Some([cursor, keys]) = reply.as_array() else {
+        return Err("the reply to SCAN is malformed".to_owned());
+    };
+    Ok((
+        cell(cursor),
+        keys.as_array()
+            .unwrap_or_default()
+            .iter()
+            .filter_map(Value::as_bytes)
+            .map(<[u8]>::to_vec)
+            .collect(),
+    ))
+}
+
+/// Sends `command` for each key, and returns the replies that are not errors.
+fn each(connection: &mut Connection, command: &str, keys: &[Vec<u8>]) -> Vec<Option<Value>> {
+    let request = |key| command.split(' ').map(str::as_bytes).chain([key]).collect::<Vec<&[u8]>>();
+    let requests: Vec<_> = keys.iter().map(Vec::as_slice).map(request).collect();
+    connection.query_all(&requests).into_iter().map(Result::ok).collect()
+}
+
+/// Returns a page of the keys that match `pattern`, and the cursor of the next page, if there is one.
+///
+/// # Errors
+/// Returns an error if the node is unreachable or rejects `SCAN`.
+pub fn keys(
+    connection: &mut Connection,
+    cursor: &str,
+    pattern: &str,
+    is_visible: &KeyFilter<'_>,
+) -> Result<Json, String> {
+    let (mut cursor, mut keys) = (cursor.to_owned(), Vec::new());
+    for _ in 0..SCANS_MAX {
+        let (next, found) = scan(connection, &cursor, pattern)?;
+        keys.extend(found.into_iter().filter(|key| is_visible(key)));
+        cursor = next;
+        if cursor == "0" || keys.len() as u64 >= PAGE / 2 {
+            break;
+        }
+    }
+    keys.sort();
+    let [types, lifetimes, sizes] =
+        ["TYPE", "PTTL", "MEMORY USAGE"].map(|command| each(connection, command, &keys));
+    let rows = keys.iter().zip(types).zip(lifetimes.into_iter().zip(sizes)).filter_map(|((key, kind), (ttl, bytes))| {
+        let [ttl, bytes] = [ttl, bytes].map(|reply| reply.as_ref().and_then(Value::as_integer));
+        Some(json!({ "id": hex(key), "name": text(key), "type": cell(&kind?), "ttl": ttl, "bytes": bytes }))
+    });
+    Ok(json!({ "keys": rows.collect::<Vec<_>>(), "cursor": (cursor != "0").then_some(cursor) }))
+}
+
+/// Returns a page of the value of `key` as a table. An empty `cursor` requests the first page.
+///
+/// # Errors
+/// Returns an error if the node is unreachable or rejects a command, or the value cannot be shown.
+pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<Json, String> {
+    let kind = connection.text(&[b"TYPE", key])?;
+    let Some(&(_, length, command, paging, start, heads)) = TYPES.iter().find(|row| row.0 == kind)
+    else {
+        return Err(if kind == "none" {
+            "The key does not exist.".to_owned()
+        } else {
+            format!("Cannot show a value of type {kind}.")
+        });
+    };
+    if kind == "ReJSON-RL"
+        && connection.query(&[&b"MEMORY"[..], b"USAGE", key])?.as_integer()
+            > Some(DOCUMENT_BYTES_MAX)
+    {
+        return Err(
+            "Cannot show a document that is larger than 1 MB. Use JSON.GET with a path.".to_owned()
+        );
+    }
+    let length =
+        if length.is_empty() { None } else { connection.query(&[length.as_bytes(), key]).ok() };
+    let length = length.as_ref().and_then(Value::as_integer).map(i64::unsigned_abs);
+    let from = if cursor.is_empty() { start.as_bytes() } else { cursor };
+    let integer = |bytes: &[u8]| str::from_utf8(bytes).ok()?.parse::<u64>().ok();
+    let end = integer(from).unwrap_or(0).saturating_add(if let Paging::Index(count) = paging {
+        count
+    } else {
+        1
+    });
+    let (last, count) = ((end - 1).to_string(), PAGE.to_string());
+    let argument = |word: &'static str| match word {
+        "{key}" => key,
+        "{from}" => from,
+        "{to}" => last.as_bytes(),
+        "{count}" => count.as_bytes(),
+        _ => word.as_bytes(),
+    };
+    let reply = connection.query(&command.split(' ').map(argument).collect::<Vec<_>>())?;
+    let (scanned, items) = match (paging, reply.as_array()) {
+        (Paging::Cursor, Some([cursor, items])) => {
+            (cursor.as_bytes(), items.as_array().unwrap_or_default())
+        }
+        (_, items) => (None, items.unwrap_or(std::slice::from_ref(&reply))),
+    };
+    // A row is either an array, or as many consecutive items as there are columns.
+    let rows: Vec<&[Value]> = items
+        .iter()
+        .map(Value::as_array)
+        .collect::<Option<_>>()
+        .unwrap_or_else(|| items.chunks(heads.len()).collect());
+    let newest = rows.last().and_then(|row| row.first()).filter(|_| rows.len() as u64 >= PAGE);
+    let next = match paging {
+        Paging::Cursor => scanned.filter(|cursor| *cursor != b"0").map(<[u8]>::to_vec),
+        Paging::Index(_) => {
+            length.is_some_and(|length| end < length).then(|| end.to_string().into_bytes())
+        }
+        Paging::After => newest.and_then(Value::as_bytes).map(|name| [b"(", name].concat()),
+        Paging::Successor => newest
+            .and_then(|one| integer(cell(one).as_bytes())?.checked_add(1))
+            .map(|next| next.to_string().into_bytes()),
+        Paging::Single => None,
+    };
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+    Ok(
+        json!({ "type": kind, "length": length, "heads": heads, "rows": rows, "cursor": next.as_deref().map(hex) }),
+    )
+}
+
+/// Samples the first keys of a scan, whose order is that of a hash. Returns the keys and bytes of each prefix, which ends
+/// at the first colon, with the sizes of the sample and of the database.
+///
+/// # Errors
+/// Returns an error if the node is unreachable or rejects a command.
+pub fn prefixes(connection: &mut Connection, is_visible: &KeyFilter<'_>) -> Result<Json, String> {
+    let total = connection.query(&["DBSIZE"])?.as_integer();
+    let (mut cursor, mut sampled, mut sums) =
+        ("0".to_owned(), 0, BTreeMap::<Vec<u8>, (u64, i64)>::new());
+    for _ in 0..SCANS_MAX {
+        let (next, mut keys) = scan(connection, &cursor, "*")?;
+        sampled += keys.len();
+        keys.retain(|key| is_visible(key));
+        for (key, bytes) in keys.iter().zip(each(connection, "MEMORY USAGE", &keys)) {
+            let Some(bytes) = bytes.as_ref().and_then(Value::as_integer) else { continue };
+            let prefix = key
+                .split_inclusive(|&byte| byte == b':')
+                .next()
+                .filter(|prefix| prefix.ends_with(b":"));
+            let sum = sums.entry(prefix.unwrap_or_default().to_vec()).or_default();
+            *sum = (sum.0 + 1, sum.1 + bytes);
+        }
+        cursor = next;
+        if cursor == "0" {
+            break;
+        }
+    }
+    let mut sums: Vec<_> = sums.into_iter().collect();
+    sums.sort_by_key(|(_, (_, bytes))| Reverse(*bytes));
+    let rows = sums
+        .iter()
+        .take(PREFIXES_MAX)
+        .map(|(name, (keys, bytes))| json!({ "name": text(name), "keys": keys, "bytes": bytes }));
+    Ok(json!({ "prefixes": rows.collect::<Vec<_>>(), "sampled": sampled, "total": total }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_bytes_become_text_and_survive_a_url() {
+        let bytes = b"\xc3\xa9\xff\0<b>\n";
+        assert_eq!(text(bytes), "é\\xff\\x00<b>\n");
+        assert_eq!(unhex(&hex(bytes)).as_deref(), Some(&bytes[..]));
+        assert_eq!([unhex("0"), unhex("zz"), unhex("é")], [None, None, None]);
+    }
+}

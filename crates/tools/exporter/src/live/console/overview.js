@@ -1,0 +1,175 @@
+// The overview: the headline, findings, totals, slots, nodes and the timeline.
+const EVENTS = 40, EVENTS_RETAINED = 400, REJECTION_SHOWN_MS = 5000, SLOTS = 16384, MIGRATION_SHOWN_S = 60;
+const roleChanges = [];           // those that this page has detected
+const sentinelEvents = new Map(); // retained because a restarted sentinel loses them
+const rejections = new Map();     // by node: its error counters, and the code and time of the last increase
+let known = new Map(), findings = [];
+
+const nameOf = node => node.address || location.hostname + ":" + node.port;
+const isPrimary = node => node.up && node.role === "master";
+const isReplica = node => node.up && node.role === "slave";
+const hasFailedSave = node => node.up && node.persistence.errors.length > 0;
+
+// Error counters also reveal rejections that the node's state does not, such as large values near maxmemory.
+function trackRejections(node, now) {
+  const before = rejections.get(nameOf(node));
+  const code = before && Object.keys(node.rejected).find(code => node.rejected[code] > before.counters[code]);
+  const last = code ? { code, at: now } : before?.last;
+  rejections.set(nameOf(node), { counters: node.rejected, last });
+  if (last && now - last.at < REJECTION_SHOWN_MS) node.recentRejection = last.code;
+}
+
+const fact = (name, value, attributes = {}, ...more) => make("div", attributes, make("dt", {}, name), make("dd", {}, value, ...more));
+
+function persistence({ persistence: { errors, is_saving, has_aof, is_rewriting, saved_at, saves, unsaved } }, now) {
+  if (errors.length) return make("span", { class: "bad" }, errors.join("; "));
+  const snapshot = is_saving ? "saving a snapshot" : saves ? "saved " + span(Math.max(0, now / 1000 - saved_at)) + " ago" : "no save since the start";
+  return has_aof ? (is_rewriting ? "AOF on, rewriting; " : "AOF on; ") + snapshot : `AOF off; ${snapshot}; ${short(unsaved)} unsaved changes`;
+}
+
+function card(node, nodes, now) {
+  const head = (role, health, kind) =>
+    make("div", { class: "role" }, make("strong", { class: node.up ? "" : "bad" }, role), make("span", { class: kind }, health));
+  if (!node.up)
+    return make("div", { class: "card node gone" }, head("down", "", ""), make("h3", {}, nameOf(node)), make("p", { class: "soft" }, node.error));
+  const replica = isReplica(node), primary = nodes.find(other => other.up && other.address === node.primary);
+  let [health, kind] = [[node.zone, node.version].filter(Boolean).join(" · "), "soft"];
+  if (replica && node.syncing) [health, kind] = ["syncing", "warn"];
+  else if (replica && !node.linked) [health, kind] = ["link down", "bad"];
+  if (node.rejects_writes) [health, kind] = ["rejects writes", "bad"];
+  else if (node.recentRejection) [health, kind] = ["recent " + node.recentRejection + " errors", "warn"];
+  if (node.loading) [health, kind] = ["loading", "warn"];
+  const refused = Object.entries(node.rejected).filter(([, times]) => times).map(([code, times]) => count(times) + " " + code);
+  const backups = node.stream_readers.map(reader =>
+    reader.state === "online" ? "streaming, " + bytes(Math.max(0, node.offset - reader.offset)) + " behind" : "receiving a snapshot");
+  return make("div", { class: "card node" + (replica ? "" : " primary") },
+    head(replica ? "replica" : "primary", health, kind), make("h3", {}, nameOf(node)),
+    node.rejects_writes ? make("div", { class: "bad" }, node.rejects_writes) : null,
+    ...(node.regions || []).map(([text, isBad]) => make("div", { class: isBad ? "bad" : "soft" }, text)),
+    make("dl", {},
+      fact("Commands/s", count(node.ops)), fact("Clients", count(node.clients)), fact("Keys", count(node.keys)),
+      fact("Memory", bytes(node.memory), {}, node.memory_max
+        ? make("meter", { value: node.memory / node.memory_max, high: 0.9, optimum: 0, title: "maxmemory: " + bytes(node.memory_max) }) : null),
+      fact("Uptime", span(node.uptime)),
+      replica ? fact("Lag", primary ? bytes(Math.max(0, primary.offset - node.offset)) : "–") : fact("Replicas", count(node.replicas - backups.length)),
+      fact("Persistence", persistence(node, now), { class: "wide" }),
+      backups.length ? fact("Backup", backups.join("; "), { class: "wide" }) : null,
+      refused.length ? fact("Refused writes since the start", refused.join(", "), { class: "wide" }) : null));
+}
+
+const slotCount = member => sum(member.ranges.map(([first, last]) => last - first + 1));
+
+function showCluster(members, nodes, now) {
+  const owners = members.filter(member => !member.primary || !members.some(other => other.id === member.primary));
+  owners.sort((a, b) => (a.ranges[0]?.[0] ?? SLOTS) - (b.ranges[0]?.[0] ?? SLOTS) || a.address.localeCompare(b.address));
+  const nodeOf = member => nodes.find(node => node.cluster_id === member.id) || nodes.find(node => node.address === member.address);
+  $("nodes").replaceChildren(...owners.map((owner, index) => {
+    const own = [owner, ...members.filter(member => member.primary === owner.id).sort((a, b) => a.address.localeCompare(b.address))];
+    const title = slotCount(owner) ? `Shard ${index + 1}: ${count(slotCount(owner))} slots` : "No slots";
+    return make("div", { class: "shard" }, make("p", {}, swatch(index), title), ...own.map(nodeOf).filter(Boolean).map(node => card(node, nodes, now)));
+  }));
+  const block = ([first, last], attributes, style) =>
+    make("i", { ...attributes, style: { left: 100 * first / SLOTS + "%", width: 100 * (last - first + 1) / SLOTS + "%", ...style } });
+  const migrations = nodes.filter(isPrimary).flatMap(node => (node.migrations || []).map(migration => ({ ...migration, node })))
+    .filter(migration => migration.is_running || now / 1000 - migration.updated < MIGRATION_SHOWN_S);
+  $("slot-map").setAttribute("aria-label", "Slots: " + owners.map(owner => owner.address + " has " + slotCount(owner)).join(", "));
+  $("slot-map").replaceChildren(
+    ...owners.flatMap((owner, index) => owner.ranges.map(range => block(range, { title: range.join("–") + ": " + owner.address }, { background: color(index) }))),
+    ...migrations.filter(migration => migration.is_running).flatMap(migration => migration.ranges.map(range => block(range, { class: "moving" }))));
+  $("migrations").replaceChildren(...migrations.slice(0, 8).map(migration => {
+    const target = members.find(member => member.id === migration.target)?.address || migration.target;
+    const slots = slotCount(migration), detail = migration.is_running && migration.created ? " for " + span(now / 1000 - migration.created) : "";
+    return make("li", { class: migration.state === "failed" ? "bad" : migration.is_running ? "" : "soft" },
+      `${count(slots)} ${slots === 1 ? "slot" : "slots"} from ${nameOf(migration.node)} to ${target}: ${migration.state}${detail} ${migration.message}`);
+  }));
+}
+
+function judge(nodes) {
+  const primaries = nodes.filter(isPrimary), gone = nodes.filter(node => !node.up);
+  const unlinked = nodes.filter(node => isReplica(node) && !node.linked);
+  if (!primaries.length) return ["bad", "no primary"];
+  const down = gone.length + " of " + nodes.length + " nodes down";
+  const rejecting = primaries.filter(node => node.rejects_writes);
+  if (rejecting.length) {
+    const codes = new Set(rejecting.map(node => node.rejects_writes.split(" ")[0]));
+    const subject = rejecting.length > 1 ? rejecting.length + " primaries reject" : nameOf(rejecting[0]) + " rejects";
+    return ["bad", subject + " writes: " + [...codes].join(", ") + (gone.length ? "; " + down : "")];
+  }
+  if (gone.length) return ["warn", down];
+  const region = nodes.flatMap(node => node.regions || []).find(([, isBad]) => isBad);
+  if (region) return ["warn", region[0]];
+  const recent = primaries.find(node => node.recentRejection), loading = nodes.find(node => node.loading), unsaved = nodes.find(hasFailedSave);
+  if (recent) return ["warn", nameOf(recent) + " recently rejected writes: " + recent.recentRejection];
+  if (loading) return ["warn", nameOf(loading) + " is loading its data"];
+  if (unsaved) return ["warn", nameOf(unsaved) + ": " + unsaved.persistence.errors[0]];
+  if (unlinked.length) return ["warn", unlinked.length + (unlinked.length > 1 ? " replicas" : " replica") + " without a primary"];
+  if (findings.length) return ["warn", findings.length + (findings.length > 1 ? " findings" : " finding")];
+  return ["good", nodes.length > 1 ? "all " + nodes.length + " nodes healthy" : "healthy"];
+}
+
+function showFindings(found) {
+  const open = new Set([...$("findings").querySelectorAll("details[open]")].map(details => details.dataset.name));
+  findings = found;
+  $("findings").replaceChildren(...found.map(({ name, cause, evidence, fix }) =>
+    make("li", { class: "card" }, make("details", { "data-name": name, ...open.has(name) && { open: "" } }, make("summary", {}, cause),
+      ...evidence.map(line => make("p", { class: "soft" }, line)),
+      ...fix.map(step => make("p", {}, step.what, ...step.command ? [": ", code(step.command)] : []))))));
+}
+
+// Describes common Sentinel events in plain text. Other events are shown unchanged.
+function describe({ name, text }) {
+  const [kind, , host, port] = text.split(" "), at = host + ":" + port, subject = kind === "slave" ? "The replica " : "The " + kind + " ";
+  const [, host1, port1, host2, port2] = text.split(" ");
+  return {
+    "+switch-master": host2 + ":" + port2 + " is the new primary, replacing " + host1 + ":" + port1,
+    "+sdown": subject + at + " is unreachable",
+    "-sdown": subject + at + " is reachable again",
+    "+odown": "A quorum of sentinels reports " + at + " as down",
+    "-odown": "The sentinels no longer report " + at + " as down",
+  }[name] || text;
+}
+
+// The Sentinel events that are relevant to an operator.
+const RELEVANT = /^[+-](switch-master|[so]down|tilt|reboot|failover-abort.*|convert-to-slave|monitor)$/;
+const LABELS = { "+switch-master": "good", "+sdown": "warn", "+odown": "bad", "-sdown": "good", "-odown": "good" };
+
+// Also detects role changes, because cluster nodes have no Sentinel events and a node that was down has missed them.
+function showTimeline(state, hasMissedEvents) {
+  const found = new Map(state.nodes.map(node => [nameOf(node), { role: !node.up ? "down" : isPrimary(node) ? "primary" : "replica", id: node.id }]));
+  for (const [name, { role }] of found) {
+    const before = known.get(name)?.role;
+    if (before && before !== role && (hasMissedEvents || !state.groups.length)) roleChanges.push({ at: state.now, name, text: before + " → " + role });
+  }
+  known = found;
+  roleChanges.splice(0, roleChanges.length - EVENTS);
+  for (const event of state.events) if (RELEVANT.test(event.name)) sentinelEvents.set(event.at + event.name + event.text, event);
+  for (const oldest of [...sentinelEvents.keys()].slice(0, -EVENTS_RETAINED)) sentinelEvents.delete(oldest);
+  const events = [...sentinelEvents.values(), ...roleChanges].sort((a, b) => b.at - a.at).slice(0, EVENTS);
+  $("events").replaceChildren(...(events.length ? events.map(event => make("li", {},
+    make("time", { datetime: new Date(event.at).toISOString() }, clock(event.at)),
+    make("strong", { class: LABELS[event.name] || "" }, event.name), make("span", {}, describe(event))))
+    : [make("li", { class: "soft" }, "No events since this node started.")]));
+}
+
+function showOverview(state, hasMissedEvents) {
+  const { nodes, members, now } = state, own = nodes[0];
+  // Without sentinels or a cluster, no node reports a failed replica, so this page remembers it.
+  const named = new Set(nodes.flatMap(node => [nameOf(node), node.id].filter(Boolean)));
+  for (const [name, { id }] of members.length ? [] : known)
+    if (!named.has(name) && !named.has(id)) nodes.push({ id, address: name, up: false, error: "No other node reports this node any more." });
+  nodes.sort((a, b) => isPrimary(b) - isPrimary(a) || nameOf(a).localeCompare(nameOf(b), "en", { numeric: true }));
+  for (const node of nodes.filter(isPrimary)) trackRejections(node, now);
+  const name = state.groups.join(", ") || (members.length ? "cluster" : nameOf(own)), [kind, text] = judge(nodes);
+  $("name").textContent = name;
+  document.title = (kind === "good" ? "" : "⚠ ") + name + " – Redoubt";
+  if ($("state").textContent !== text) $("state").textContent = text;
+  $("state").className = kind;
+  const { ops, keys, memory, clients, evicted } = state.totals;
+  $("sums").replaceChildren(...[
+    [count(ops), "commands per second"], [count(keys), "keys"], [bytes(memory), "memory"], [count(clients), "clients"], [count(evicted), "evicted keys"],
+  ].map(([value, name]) => make("li", { class: "card" }, make("b", {}, value), make("span", {}, name))));
+  $("slots").hidden = !members.length;
+  if (members.length) showCluster(members, nodes, now);
+  else $("nodes").replaceChildren(...nodes.map(node => card(node, nodes, now)));
+  showTimeline(state, hasMissedEvents);
+}

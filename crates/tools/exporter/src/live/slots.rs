@@ -1,0 +1,47 @@
+//! The shards of a cluster and its slot migrations, as the console shows them.
+
+use crate::connection::{Connection, find, texts};
+use base::HostPort;
+use client::member::Member;
+use resp::Value;
+use serde_json::json;
+
+/// The maximum number of migrations shown for each node.
+const MIGRATIONS_MAX: usize = 8;
+
+/// Returns each node with its primary and its slots.
+pub(super) fn members(members: &[Member]) -> serde_json::Value {
+    let row = |member: &Member| {
+        let address = HostPort::new(&member.host, member.port).to_string();
+        json!({ "id": member.id, "address": address, "primary": member.primary, "ranges": member.slots.ranges() })
+    };
+    members.iter().filter(|member| !member.has_flag("handshake")).map(row).collect()
+}
+
+/// Returns the migrations from the node `own`: those that move key by key, and the newest atomic ones.
+pub(super) fn migrations(own: &Member, connection: &mut Connection) -> serde_json::Value {
+    let by_key = own.migrating.iter().map(|(slot, target)| {
+        json!({ "ranges": [[slot, slot]], "target": target, "state": "key by key", "is_running": true, "message": "" })
+    });
+    let reply = connection.query(&["CLUSTER", "GETSLOTMIGRATIONS"]);
+    let rows = reply.iter().filter_map(Value::as_array).flatten().map(texts);
+    let atomic = rows.filter(|row| find(row, "operation") == Some("EXPORT")).map(|row| {
+        let text = |name| find(&row, name).unwrap_or_default();
+        let second = |name| text(name).parse::<u64>().ok();
+        json!({
+            "ranges": text("slot_ranges").split(' ').filter_map(range).collect::<Vec<_>>(),
+            "target": text("target_node"),
+            "state": text("state"),
+            "is_running": !["success", "failed", "cancelled"].contains(&text("state")),
+            "message": text("message"),
+            "created": second("create_time"),
+            "updated": second("last_update_time"),
+        })
+    });
+    by_key.chain(atomic).take(MIGRATIONS_MAX).collect()
+}
+
+fn range(text: &str) -> Option<(u16, u16)> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    first.parse().ok().zip(last.parse().ok())
+}

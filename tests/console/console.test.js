@@ -1,0 +1,194 @@
+// Browser tests of the console, run by `cargo xtask console`. PROGRAM is the server, CHROMIUM the browser, PORTS a
+// list of free ports, and SCRATCH a directory that also receives the screenshots.
+const assert = require("node:assert/strict");
+const { execFile, spawn } = require("node:child_process");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const path = require("node:path");
+const { after, before, test } = require("node:test");
+const { promisify } = require("node:util");
+const { chromium } = require("playwright-core");
+
+const { PROGRAM, CHROMIUM, SCRATCH } = process.env, TIMEOUT_MS = 90000;
+const ports = process.env.PORTS.split(",").map(Number);
+const HOSTILE = "<script>window.injected=1</script><img src=x onerror=window.injected=1>";
+let browser;
+
+before(async () => {
+  const args = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
+  browser = await chromium.launch({ executablePath: CHROMIUM, args });
+});
+after(() => browser.close());
+
+async function until(what, holds) {
+  for (const end = Date.now() + TIMEOUT_MS; !await holds().catch(() => false);) {
+    assert.ok(Date.now() < end, "timed out waiting for " + what);
+    await new Promise(resolve => setTimeout(resolve, 100));
+  }
+}
+
+// Starts a server that is killed at the end of the test. `options` receives a function that returns a free port.
+async function start(context, options = () => []) {
+  const [port, http] = ports.splice(0, 2), directory = fs.mkdtempSync(path.join(SCRATCH, "node-"));
+  const lines = [`port ${port}`, `metrics-port ${http}`, "bind 127.0.0.1", "save ''", "maxmemory 256mb", "io-threads 1", "logfile log",
+    "repl-diskless-sync-delay 0", "slowlog-log-slower-than -1", ...options(() => ports.shift(), port)];
+  fs.writeFileSync(path.join(directory, "redoubt.conf"), lines.join("\n"));
+  const child = spawn(PROGRAM, ["server", "redoubt.conf"], { cwd: directory, stdio: "ignore" }), exit = once(child, "exit");
+  const kill = () => { child.kill("SIGKILL"); return exit };
+  context.after(kill);
+  const call = async (...words) => (await promisify(execFile)(PROGRAM, ["cli", "-e", "-p", port, ...words].map(String))).stdout.trim();
+  await until("the server", async () => await call("ping") === "PONG");
+  return { port, call, kill, address: "127.0.0.1:" + port, url: `http://127.0.0.1:${http}/` };
+}
+
+// Opens the console. The test fails on a script error, a policy violation or a request to another origin.
+async function open(context, node, view = "", user = null) {
+  const extraHTTPHeaders = user ? { Authorization: "Basic " + btoa(user + ":pw") } : {};
+  const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, extraHTTPHeaders }), problems = [];
+  page.setDefaultTimeout(TIMEOUT_MS);
+  page.on("pageerror", error => problems.push(error.message));
+  page.on("console", message => message.text().includes("Content Security Policy") && problems.push(message.text()));
+  page.on("request", request => request.url().startsWith(node.url) || problems.push(request.url()));
+  context.after(async () => { await page.close(); assert.deepEqual(problems, []) });
+  await page.goto(node.url + "#" + view);
+  return page;
+}
+
+const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+
+async function screenshots(page, name) {
+  for (const width of [390, 1440]) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.waitForFunction(() => document.documentElement.scrollWidth <= innerWidth);
+    await page.screenshot({ path: path.join(SCRATCH, `${name}-${width}.png`), fullPage: true });
+  }
+}
+
+test("a group: the page follows a failover, has history, and turns red on NOREPLICAS", async context => {
+  const member = primary => (free, port) => [`sentinel-port ${free()}`, `sentinel monitor shop 127.0.0.1 ${primary?.port ?? port} 2`,
+    "sentinel down-after-milliseconds shop 2000", "sentinel failover-timeout shop 8000", primary ? `replicaof 127.0.0.1 ${primary.port}` : ""];
+  const first = await start(context, member()), others = [await start(context, member(first)), await start(context, member(first))];
+  await until("3 sentinels", async () => (await first.call("client", "list")).match(/name=sentinel-\w+-cmd/g).length === 3);
+  await first.call("-r", 500, "incr", "count");
+  // The history is on the servers, so it includes the time before the page was opened.
+  await until("a sample with latencies", async () => (JSON.parse(await first.call("--json", "latency", "samples", 99))).some(row => row[3] > 0));
+  const page = await open(context, others[0]);
+  await shows(page, "#state.good", "all 3 nodes healthy");
+  await shows(page, ".node.primary", first.address);
+  await page.waitForFunction(() => document.querySelectorAll("figure")[1]?.querySelector("path").getAttribute("d"));
+  await screenshots(page, "group");
+  await first.kill();
+  await shows(page, "#events", "is the new primary, replacing " + first.address);
+  await shows(page, ".node.gone", first.address);
+  await shows(page, "#findings", first.address);
+  const name = await page.locator(".node.primary h3").first().textContent(), primary = others.find(node => node.address === name);
+  await primary.call("config", "set", "min-replicas-to-write", 2);
+  await shows(page, "#state.bad", "rejects writes: NOREPLICAS");
+  await assert.rejects(primary.call("set", "key", "value"));
+  await shows(page, ".node.primary", /\d NOREPLICAS/);
+  await screenshots(page, "failure");
+});
+
+test("a cluster: the page follows a reshard and a failover", async context => {
+  const buses = [], nodes = [];
+  for (let count = 0; count < 4; count++)
+    nodes.push(await start(context, free => ["cluster-enabled yes", "cluster-node-timeout 4000", `cluster-port ${buses[count] = free()}`]));
+  for (const [at, range] of [[0, 5460], [5461, 10922], [10923, 16383]].entries()) {
+    await nodes[at].call("cluster", "addslotsrange", ...range);
+    await nodes[at].call("cluster", "set-config-epoch", at + 1);
+  }
+  for (const node of nodes.slice(1)) await node.call("cluster", "meet", "127.0.0.1", nodes[0].port, buses[0]);
+  const ids = await Promise.all(nodes.map(node => node.call("cluster", "myid")));
+  await until("a replica", () => nodes[3].call("cluster", "replicate", ids[0]));
+  for (const node of nodes) await until("the cluster", async () => /state:ok.*known_nodes:4/s.test(await node.call("cluster", "info")));
+  await nodes[2].call("set", "a", "on the third shard");
+  const page = await open(context, nodes[1]);
+  await shows(page, ".shard", new RegExp(`Shard 1: 5,461 slots.*${nodes[0].address}.*replica.*${nodes[3].address}`));
+  await nodes[0].call("cluster", "setslot", 7, "migrating", ids[2]);
+  await shows(page, "#migrations", "key by key");
+  await page.locator("#slot-map .moving").waitFor();
+  await nodes[0].call("cluster", "setslot", 7, "stable");
+  await until("a synced replica", async () => (await nodes[3].call("info", "replication")).includes("link_status:up"));
+  await nodes[0].call("cluster", "migrateslots", "slotsrange", 4461, 5460, "node", ids[1]);
+  await shows(page, "#migrations", `1,000 slots from ${nodes[0].address} to ${nodes[1].address}: success`);
+  await shows(page, ".shard", "Shard 2: 6,462 slots");
+  await page.locator(`#slot-map i[title="4461–10922: ${nodes[1].address}"]`).waitFor();
+  await screenshots(page, "cluster");
+  await nodes[3].call("cluster", "failover");
+  await shows(page, ".node.primary", nodes[3].address);
+  await page.getByRole("link", { name: "Keys" }).click();
+  await page.selectOption("#keys-node", nodes[2].address);
+  await page.getByRole("button", { name: "a", exact: true }).click();
+  await shows(page, "#value", "on the third shard");
+});
+
+test("the key browser shows every type as text, in pages", async context => {
+  const node = await start(context), many = Array.from({ length: 250 }, (_, at) => "item-" + at);
+  const script = command => ["eval", `for i = 0, 249 do redis.call(${command}) end`, 0];
+  const keys = [
+    [HOSTILE, ["set", HOSTILE, HOSTILE], HOSTILE],
+    ["t:text", ["set", "t:text", "x".repeat(20000) + "the end"], "the end"],
+    ["t:list", ["rpush", "t:list", ...many], "item-249", 250],
+    ["t:set", ["sadd", "t:set", ...many], "item-249", 250],
+    ["t:zset", script("'zadd', 't:zset', i + 0.5, 'm' .. i"), "m249249.5", 250],
+    ["t:hash", ["hset", "t:hash", ...many], "item-248item-249", 125],
+    ["t:stream", script("'xadd', 't:stream', '1-' .. i, 'field', i"), "1-249field 249", 250],
+    ["t:array", ["arset", "t:array", 1000, ...many], "1249item-249", 250],
+    ["t:series", script("'ts.add', 't:series', i, 7"), "2497", 250],
+    ["t:vectors", script("'vadd', 't:vectors', 'values', 2, i, 1, 'v' .. i"), "v99", 250],
+    ["t:json", ["json.set", "t:json", "$", '{"a":["b"]}'], '"b"'],
+    ["t:bloom", ["bf.reserve", "t:bloom", 0.01, 777], "Capacity777"],
+    ["t:cuckoo", ["cf.add", "t:cuckoo", "a"], "Number of items inserted1"],
+    ["t:sketch", ["cms.initbydim", "t:sketch", 77, 3], "width77"],
+    ["t:digest", ["tdigest.create", "t:digest", "compression", 77], "Compression77"],
+    ["t:top", ["eval", "redis.call('topk.reserve', 't:top', 3) redis.call('topk.add', 't:top', 'best')", 0], "best1"],
+  ];
+  for (const [, command] of keys) await node.call(...command);
+  await node.call("ft.create", HOSTILE, "prefix", 1, "t:", "schema", "item-0", "text", "sortable");
+  const page = await open(context, node, "keys");
+  for (const [name, , expected, rows] of keys) {
+    await page.getByRole("button", { name, exact: true }).click();
+    for (let loaded = 0; ; await page.click("#more-value")) {
+      await page.waitForFunction(loaded => document.querySelectorAll("#value tbody tr").length > loaded, loaded);
+      loaded = await page.locator("#value tbody tr").count();
+      if (await page.isHidden("#more-value")) { assert.equal(loaded, rows ?? loaded, name); break }
+    }
+    assert.ok((await page.textContent("#value")).includes(expected), name);
+  }
+  await page.click("#estimate");
+  await shows(page, "#prefixes tr", /^t:15/);
+  await page.getByRole("button", { name: "t:hash" }).click();
+  await shows(page, "#value", "item-1");
+  await screenshots(page, "keys");
+  await page.fill("#keys-match", "t:s*");
+  await page.keyboard.press("Enter");
+  await page.waitForFunction(() => document.querySelectorAll("#key-list tbody tr").length === 4);
+  await page.getByRole("link", { name: "Indexes" }).click();
+  await shows(page, "#index-list tr", HOSTILE + "HASH t:*item-0 TEXT1");
+  assert.equal(await page.evaluate(() => window.injected), undefined);
+});
+
+test("a restricted user sees activity and keys, but no forbidden key", async context => {
+  const node = await start(context, () => ["slowlog-log-slower-than 0", "slowlog-max-len 64", "user app on >pw ~app:* +@all"]);
+  const client = spawn(PROGRAM, ["cli", "-p", node.port, "-r", -1, "-i", 0.02, "mset", "app:a", "mine", "secret:a", "secret"], { stdio: "ignore" });
+  context.after(() => client.kill());
+  const page = await open(context, node, "activity", "app");
+  await page.click("#sample");
+  for (const [id, text] of [["#hot-keys", "app:a"], ["#commands", "mset"], ["#clients", "mset"], ["#slow", "mset"]]) await shows(page, id, text);
+  await screenshots(page, "activity");
+  await page.getByRole("link", { name: "Keys" }).click();
+  await page.getByRole("button", { name: "app:a" }).click();
+  await page.click("#estimate");
+  for (const [id, text] of [["#value", "mine"], ["#prefixes", "app:"]]) await shows(page, id, text);
+  assert.doesNotMatch(await page.content(), /secret/);
+  assert.equal(await node.call("acl", "log"), "");
+  const status = (target, method) => page.evaluate(([url, method]) => fetch(url, { method }).then(response => response.status), [target, method]);
+  assert.equal(await status("value?key=" + Buffer.from("secret:a").toString("hex"), "GET"), 403);
+  await node.call("hotkeys", "stop");
+  assert.equal(await status("hot-keys?token=guess", "POST"), 400);
+  // A server that is not a member of the group must receive no connection, and thus no credentials.
+  const outsider = await start(context), connections = async () => Number((await outsider.call("info", "stats")).match(/connections_received:(\d+)/)[1]);
+  const earlier = await connections();
+  assert.equal(await status("keys?node=" + outsider.address, "GET"), 400);
+  assert.equal(await connections(), earlier + 1);
+});
