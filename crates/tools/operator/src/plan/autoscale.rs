@@ -8,7 +8,9 @@ use std::cmp::Ordering;
 
 /// Returns the memory use and `maxmemory` of each primary, if the cluster is healthy and no resharding is in progress.
 fn usage<'a>(cx: &PlanContext<'a>) -> Option<Vec<(&'a str, u64, u64)>> {
-    let is_stable = cx.unhealthy_reason(None).is_none()
+    // The slots of a passive region follow those of the active one.
+    let is_stable = !cx.is_passive()
+        && cx.unhealthy_reason(None).is_none()
         && cx.wanted.shards == Some(cx.seen.memory.shards)
         && cx.seen.pods.len() == cx.wanted.members.len();
     let primaries = cx.seen.pods.iter().filter(|(name, _)| cx.is_primary(name));
