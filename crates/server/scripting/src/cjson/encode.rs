@@ -110,7 +110,8 @@ impl Encoder<'_> {
     fn array_len(&self, table: &Table) -> Outcome<Option<i64>> {
         let (mut len, mut items) = (0, 0);
         for pair in table.pairs::<Value, Value>() {
-            let Value::Integer(key @ 1..) = pair?.0 else { return Ok(None) };
+            // As in Redis, a table with a larger key, such as a timestamp, is an object.
+            let Value::Integer(key @ 1..=0x7fff_ffff) = pair?.0 else { return Ok(None) };
             len = len.max(key);
             items += 1;
         }
