@@ -10,6 +10,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The sent prefix of a chunk is freed once it reaches this size, because a chunk can be one very large reply.
 const SENT_BYTES_MAX: usize = 1 << 20;
 
+/// Later chunks count in full toward the memory of a connection, so that computing it takes constant time.
+const DIVIDED_CHUNKS_MAX: usize = 32;
+
 /// A part of a connection's output.
 #[derive(Debug)]
 pub(crate) enum Chunk {
@@ -60,9 +63,13 @@ impl OutputQueue {
         self.len
     }
 
-    /// Returns the memory in use, in bytes.
+    /// Returns the memory in use, in bytes. A shared value is divided among its references.
     pub(crate) fn memory(&self) -> usize {
-        self.len + self.sent
+        let of_others = self.chunks.iter().take(DIVIDED_CHUNKS_MAX).map(|chunk| match chunk {
+            Chunk::Owned(_) => 0,
+            Chunk::Shared(bytes, _) => chunk.len() - chunk.len() / bytes.references(),
+        });
+        self.len + self.sent - of_others.sum::<usize>()
     }
 
     /// Moves `output`, whose first `sent` bytes have been sent, into the queue if the remainder is large enough for a
@@ -138,6 +145,19 @@ mod tests {
         assert_eq!((queue.len(), queue.memory()), (2 * CHUNK_BYTES - 5, 2 * CHUNK_BYTES));
         assert_eq!(*queue.pop().unwrap(), vec![2; 2 * CHUNK_BYTES - 5]);
         assert_eq!((queue.len(), queue.memory(), queue.pop().is_none()), (0, 0, true));
+    }
+
+    #[test]
+    fn a_shared_value_is_counted_once() {
+        let value = SharedBytes::from(vec![0; 6_000]);
+        let mut queues = [(); 2].map(|()| OutputQueue::default());
+        for queue in &mut queues {
+            queue.push(Chunk::Shared(value.clone(), 0));
+        }
+        assert_eq!(queues.each_ref().map(OutputQueue::memory), [2_000; 2]);
+        drop(value);
+        assert_eq!(queues.each_ref().map(OutputQueue::memory), [3_000; 2]);
+        assert_eq!(queues[0].len(), 6_000);
     }
 
     #[test]

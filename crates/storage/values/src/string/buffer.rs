@@ -33,6 +33,11 @@ impl SharedBytes {
         Some(SharedBytes { buffer: Arc::clone(buffer), head, tail })
     }
 
+    /// Returns the number of references to the bytes, including this one.
+    pub fn references(&self) -> usize {
+        Arc::strong_count(&self.buffer)
+    }
+
     fn make_mut(&mut self) -> &mut Vec<u8> {
         let (head, tail) = (self.head as usize, self.tail as usize);
         (self.head, self.tail) = (0, 0);
