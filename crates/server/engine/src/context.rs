@@ -1,5 +1,7 @@
 //! The context passed to command handlers.
 
+mod strings;
+
 use crate::args::Request;
 use crate::command::CommandEntry;
 use crate::connections::blocking::{Wait, Waiter};

@@ -109,6 +109,17 @@ impl Call<'_, '_> {
         let result = (command.command.run)(&mut cx, &mut args);
         let left = cx.keys.finish();
         self.settle(left, db, request);
+        self.complete((command, request), (result, outcome), start)
+    }
+
+    /// Handles the result of a command whose reply begins at `start`, and accounts for the command.
+    #[inline]
+    fn complete(
+        &mut self,
+        (command, request): (&'static CommandEntry, Request<'_>),
+        (result, mut outcome): (Result<(), CommandError>, Outcome),
+        start: usize,
+    ) -> Outcome {
         if self.session.info.tracks(tracking::flag::ON) {
             self.track(command, request, &outcome);
         }
