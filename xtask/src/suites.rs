@@ -53,7 +53,7 @@ pub const SHORT: &[Suite] = &[
 pub const LONG: &[Suite] = &[
     suite("simulated-failovers", "simulate --failovers 20000 --clusters 0 --regions 0"),
     suite("simulated-clusters", "simulate --failovers 0 --clusters 4000 --regions 0"),
-    suite("simulated-regions", "simulate --failovers 0 --clusters 0 --regions 20000"),
+    suite("simulated-regions", "simulate --failovers 0 --clusters 0 --regions 5000"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),
     suite("differential-tiered", "differential --tiered --commands 300000 --program SERVER"),

@@ -50,6 +50,9 @@ impl Run {
     }
 
     fn run(mut self, rounds: u64) -> Outcome {
+        // A snapshot from before the first confirmed write would count as the existing keys of a new region.
+        self.write(0, true)?;
+        self.deployment.settle()?;
         for round in 0..rounds {
             self.round = round;
             let (creator, deleter, victim) =
