@@ -8,7 +8,7 @@
 mod block;
 pub mod memory;
 
-pub use block::{BLOCK_BYTES, BlockFile};
+pub use block::{BLOCK_BYTES, BlockFile, SeekingFile};
 
 use crate::Millis;
 use rustix::fs::{Advice, fadvise, statfs};
@@ -111,7 +111,7 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// Returns any I/O error.
     fn block_file(&self, directory: &Path) -> io::Result<Box<dyn BlockFile>> {
-        Ok(Box::new(block::SeekingFile::new(self.scratch(directory)?)))
+        Ok(Box::new(SeekingFile::new(self.scratch(directory)?)))
     }
 
     /// Returns the free space in `directory`, in bytes, or 0 if its file system is backed by memory.

@@ -4,7 +4,7 @@ use crate::keyring::{KeyFileError, KeyId, Keyring};
 use crate::reader::{Reader, stored_key_id};
 use crate::scratch::EncryptedScratch;
 use crate::writer::{Position, Writer};
-use base::disk::{Disk, DiskFile, FileMetadata, Scratch};
+use base::disk::{BlockFile, Disk, DiskFile, FileMetadata, Scratch, SeekingFile};
 use base::lock::{Mutex, Rank};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -193,6 +193,14 @@ impl Disk for EncryptedDisk {
             Ok(file)
         } else {
             Ok(Box::new(EncryptedScratch::new(file)?))
+        }
+    }
+
+    fn block_file(&self, directory: &Path) -> io::Result<Box<dyn BlockFile>> {
+        if self.keyring().is_empty() {
+            self.inner.block_file(directory)
+        } else {
+            Ok(Box::new(SeekingFile::new(self.scratch(directory)?)))
         }
     }
 

@@ -55,10 +55,11 @@ impl BlockFile for DirectFile {
 
 /// A [`BlockFile`] on top of a file that has a single position, and so serves one call at a time.
 #[derive(Debug)]
-pub(super) struct SeekingFile(Mutex<Box<dyn Scratch>>);
+pub struct SeekingFile(Mutex<Box<dyn Scratch>>);
 
 impl SeekingFile {
-    pub(super) fn new(file: Box<dyn Scratch>) -> SeekingFile {
+    /// Wraps `file`, which must be empty.
+    pub fn new(file: Box<dyn Scratch>) -> SeekingFile {
         SeekingFile(Mutex::new(Rank::BlockFile, file))
     }
 }
