@@ -7,6 +7,7 @@ use std::fs::{self, OpenOptions};
 use std::net::TcpStream;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 
 const DEBUG: &str = "--enable-debug-command yes --repl-diskless-sync-delay 0 --rdbcompression no";
 /// Every value is on disk between commands.
@@ -235,22 +236,41 @@ fn a_full_disk_falls_back_to_the_eviction_policy() {
     assert!(evicted > 0 && disk <= 16 << 20, "{evicted} keys, {disk} bytes");
 }
 
-/// Flips a bit in every record of the server's files that contains `text`.
-fn corrupt(server: &Server, text: &[u8]) {
+/// Returns paths through which the server's unnamed files can be opened.
+fn tier_files(server: &Server) -> Vec<PathBuf> {
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", server.info("process_id"))).unwrap();
+    let is_tier_file = |path: &PathBuf| {
+        fs::read_link(path).is_ok_and(|target| target.to_string_lossy().contains("/tier/"))
+    };
+    descriptors.map(|descriptor| descriptor.unwrap().path()).filter(is_tier_file).collect()
+}
+
+/// Flips a bit wherever the server's files contain `text`, and returns how often.
+fn corrupt(server: &Server, text: &[u8]) -> usize {
     let mut flipped = 0;
-    for descriptor in fs::read_dir(format!("/proc/{}/fd", server.info("process_id"))).unwrap() {
-        let path = descriptor.unwrap().path();
-        if fs::read_link(&path).is_ok_and(|target| target.to_string_lossy().contains("/tier/")) {
-            let (bytes, file) =
-                (fs::read(&path).unwrap(), OpenOptions::new().write(true).open(&path).unwrap());
-            for at in (0..bytes.len()).filter(|&at| bytes[at..].starts_with(text)) {
-                file.write_all_at(&[text[0] ^ 1], at as u64).unwrap();
-                flipped += 1;
-            }
-            file.sync_all().unwrap();
+    for path in tier_files(server) {
+        let bytes = fs::read(&path).unwrap();
+        let file = OpenOptions::new().write(true).open(&path).unwrap();
+        for at in (0..bytes.len()).filter(|&at| bytes[at..].starts_with(text)) {
+            file.write_all_at(&[text[0] ^ 1], at as u64).unwrap();
+            flipped += 1;
         }
+        file.sync_all().unwrap();
     }
-    assert!(flipped > 0);
+    flipped
+}
+
+#[test]
+fn the_files_are_encrypted_with_encryption_at_rest() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&key, "7".repeat(64)).unwrap();
+    let server = start(&format!("{ALL_COLD} --encryption-key-file {}", key.path().display()));
+    write(&server, 0..5, 0);
+    assert_eq!(server.info("tier_keys"), 5);
+    let sizes = tier_files(&server).into_iter().map(|path| fs::metadata(path).unwrap().len());
+    assert!(sizes.sum::<u64>() >= 5 * VALUE_BYTES as u64);
+    assert_eq!(corrupt(&server, b"000000003:000000000;"), 0, "plaintext");
+    verify(&server, 0..5, |_| 0);
 }
 
 #[test]
@@ -259,7 +279,7 @@ fn a_corrupt_value_is_an_error_and_stops_writes() {
     let mut client = server.connect();
     ask(&mut client, "mset bad precious good intact");
     ask(&mut client, "sadd names bad");
-    corrupt(&server, b"precious");
+    assert!(corrupt(&server, b"precious") > 0);
     for line in
         ["get bad", "mget good bad", "dump bad", "sort_ro names by nosort get *", "debug digest"]
     {
@@ -279,7 +299,7 @@ fn a_replica_takes_over_after_a_failed_read() {
     let mut client = primary.connect();
     ask(&mut client, "set key precious");
     assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
-    corrupt(&primary, b"precious");
+    assert!(corrupt(&primary, b"precious") > 0);
     assert!(ask(&mut client, "get key").starts_with("IOERR "));
     let role = || ask(&mut replica.connect(), "info replication");
     wait_until(|| role().contains("role:master"), role);
