@@ -59,6 +59,11 @@ impl Report {
         })
     }
 
+    /// Returns whether the node belongs to a cluster in which any shard has slots.
+    pub fn knows_slots(&self) -> bool {
+        self.shards.iter().any(|shard| !shard.slots.is_empty())
+    }
+
     /// Returns the addresses of the other nodes that this node lists.
     pub fn members(&self) -> impl Iterator<Item = &HostPort> {
         self.neighbors.iter().chain(self.shards.iter().flat_map(|shard| &shard.nodes))

@@ -19,8 +19,12 @@ impl Discovery {
         Discovery { seeds: seeds.to_vec(), replies: BTreeMap::new(), announced: BTreeSet::new() }
     }
 
+    /// Omits cluster nodes that know no slots: a node that was removed from its cluster retains its group ID.
     fn reports(&self) -> impl Iterator<Item = (&HostPort, &Report)> {
-        self.replies.iter().filter_map(|(address, reply)| Some((address, reply.as_ref().ok()?)))
+        self.replies
+            .iter()
+            .filter_map(|(address, reply)| Some((address, reply.as_ref().ok()?)))
+            .filter(|(_, report)| report.shards.is_empty() || report.knows_slots())
     }
 
     /// Returns all addresses to query, and forgets those that no server lists any more.
@@ -85,7 +89,17 @@ impl Discovery {
                 self.seeds.contains(address)
             };
             let is_current = local.link.source.as_ref() == Some(address);
-            (is_own_group(report), has_slots, generation, epoch, is_direct, is_current)
+            // A replica that was taken out of its group with `REPLICAOF NO ONE` has the highest epoch.
+            let has_replicas = !report.neighbors.is_empty();
+            (
+                is_own_group(report),
+                has_slots,
+                generation,
+                has_replicas,
+                epoch,
+                is_direct,
+                is_current,
+            )
         };
         let candidates = self.reports().filter(|(_, one)| one.is_primary && is_candidate(one));
         candidates.max_by_key(rank).ok_or_else(|| self.failure())

@@ -105,10 +105,20 @@ impl Region {
             next.dedup();
             next.retain(|address| !seen.contains(address));
         }
+        region.drop_removed_nodes();
         match region.unreachable.first().filter(|_| region.servers.is_empty()) {
             Some((address, cause)) => Err(format!("cannot query {address}: {cause}")),
             None => Ok(region),
         }
+    }
+
+    /// Drops nodes that have left the cluster. The other region may still store their addresses.
+    fn drop_removed_nodes(&mut self) {
+        let Some(member) = self.servers.iter().find(|server| server.report.knows_slots()) else {
+            return;
+        };
+        let shards: Vec<NodeId> = member.report.shards.iter().map(|shard| shard.id).collect();
+        self.servers.retain(|server| server.shard().is_some_and(|id| shards.contains(&id)));
     }
 
     /// Returns the primaries, in the order of their slots.
