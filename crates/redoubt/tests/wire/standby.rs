@@ -157,6 +157,9 @@ fn misconfigurations_are_refused_and_change_nothing() {
     assert_refused("region replicate", &[&one, &single.server], "only one of the regions");
     assert_refused("region replicate", &[&single.server, &three[0].server], "it has 3 shards");
     assert_refused("region promote", &[&one], "does not replicate");
+    let active_active = Server::start(&["--region-name", "tokyo"]);
+    assert_refused("region replicate", &[&other, &active_active], "active-active region");
+    assert_refused("region replicate", &[&active_active, &other], "active-active region");
     assert!(query(&one, "standby of nowhere").contains("expected HOST:PORT"));
     assert_eq!(query(&one, "incr k"), "Integer(2)");
     // The server applies the same rules without the tool.

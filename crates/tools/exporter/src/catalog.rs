@@ -23,7 +23,7 @@ const GAUGES: &str = "\
     last_key_groups_scrape_duration_milliseconds last_slow_execution_duration_seconds \
     latency_spike_duration_seconds latency_spike_last latest_fork_seconds master_last_io_seconds_ago \
     master_link_up master_sync_in_progress module_info number_of_distinct_key_groups rdb_current_size_bytes \
-    region_peer_lag_seconds region_peer_link_up region_peer_pending_keys \
+    region_peer_lag_seconds region_peer_link_up region_peer_pending_elements \
     replication_lag script_result script_values sentinel_config_key_value sentinel_config_value \
     sentinel_last_failover_duration_seconds sentinel_last_failover_timestamp_seconds \
     sentinel_master_ckquorum_status sentinel_master_config_epoch sentinel_master_last_ok_ping_reply_seconds \

@@ -54,7 +54,7 @@ const STATE: Command = Command {
         reply: &[ReplyShape::Bulk("Lines of the form `name:value`.")],
         ..ROW
     },
-    run: |cx, _| reply_state(cx),
+    run: report,
     subcommands: &[],
 };
 
@@ -125,6 +125,12 @@ const ADOPT: Command = Command {
     run: adopt,
     subcommands: &[],
 };
+
+/// An active-active server has no report, so no passive region selects it as its source.
+fn report(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
+    super::region::refuse(cx, "A passive region")?;
+    reply_state(cx)
+}
 
 fn demote(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     super::region::refuse(cx, "Becoming a passive region")?;

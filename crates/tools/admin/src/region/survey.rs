@@ -54,6 +54,9 @@ fn call(client: &mut Client, arguments: &[&str]) -> Result<Report, String> {
         Some(text) if text.starts_with("ERR unknown command") => {
             Err("it is not a Redoubt server that supports regions".to_owned())
         }
+        Some(text) if text.ends_with("with active-active replication") => {
+            Err("it is an active-active region; see REGION STATUS".to_owned())
+        }
         Some(text) => Err(text.into_owned()),
         None => Report::parse(&reply.as_text().unwrap_or_default()).map_err(|e| e.to_string()),
     }

@@ -259,7 +259,8 @@ fn connect(
         let address = HostPort::new(node.host()?, node.port());
         let endpoint =
             Endpoint { addresses: vec![address], config: ConnectionConfig::new(&login)? };
-        let servers = Region::survey(&endpoint)?.servers;
+        let servers =
+            if is_active_active { Vec::new() } else { Region::survey(&endpoint)?.servers };
         let primary = servers.into_iter().find(|server| server.report.is_primary);
         endpoints.push((endpoint, primary.map(|server| server.report.state).unwrap_or_default()));
     }

@@ -33,7 +33,7 @@ pub struct RegionLink<'a> {
     pub lag_ms: Option<f64>,
     /// The cause of a failure, or an empty string.
     pub error: &'a str,
-    pending_keys: Option<f64>,
+    pending_elements: Option<f64>,
 }
 
 impl<'a> RegionLink<'a> {
@@ -49,7 +49,7 @@ impl<'a> RegionLink<'a> {
             },
             lag_ms: info.get("standby_lag_ms").parse().ok(),
             error: info.get("standby_last_error"),
-            pending_keys: None,
+            pending_elements: None,
         });
         let peers = info.lines.iter().filter_map(|&(_, field, value)| {
             field.strip_prefix("region_peer")?.parse::<u32>().ok()?;
@@ -62,7 +62,7 @@ impl<'a> RegionLink<'a> {
                 state: part(value, "link")?,
                 lag_ms: number("lag_ms"),
                 error: part(value, "error").unwrap_or_default(),
-                pending_keys: number("pending"),
+                pending_elements: number("pending"),
             })
         });
         standby.into_iter().chain(peers).collect()
@@ -80,7 +80,7 @@ pub(super) fn collect(page: &mut Page, info: &Info<'_>) {
         let labels = [("peer", link.peer)];
         page.gauge("region_peer_link_up", f64::from(link.state != "down"), &labels);
         page.gauge("region_peer_lag_seconds", link.lag_ms.unwrap_or(0.0) / 1e3, &labels);
-        page.gauge("region_peer_pending_keys", link.pending_keys.unwrap_or(0.0), &labels);
+        page.gauge("region_peer_pending_elements", link.pending_elements.unwrap_or(0.0), &labels);
     }
 }
 

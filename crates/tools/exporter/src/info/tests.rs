@@ -120,7 +120,7 @@ fn links_to_other_regions_have_series() {
             "redis_region_conflicts_total 3",
             "redis_region_peer_link_up{peer=\"paris\"} 0",
             "redis_region_peer_lag_seconds{peer=\"paris\"} 0.25",
-            "redis_region_peer_pending_keys{peer=\"paris\"} 7",
+            "redis_region_peer_pending_elements{peer=\"paris\"} 7",
         ],
     );
 }
