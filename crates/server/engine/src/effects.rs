@@ -17,7 +17,7 @@ use crate::connections::blocking::DbKey;
 use crate::connections::tracking::Invalidation;
 pub use crate::event::Event;
 use crate::node::{Node, PanicGuard};
-use crate::region::RegionEffects;
+use crate::region::Removal;
 use crate::telemetry::access_flags;
 use base::Offset;
 use cluster::wire::Publication;
@@ -110,8 +110,8 @@ pub struct Effects {
     cached: Vec<Invalidation>,
     /// An invalidation of all keys is pending.
     all_cached: bool,
-    /// The writes to record for other regions.
-    pub(crate) region: Option<Box<RegionEffects>>,
+    /// The removals to record for other regions.
+    pub(crate) removals: Vec<Removal>,
 }
 
 impl Effects {

@@ -8,13 +8,17 @@
 //! is in the branch that write commands already take in that case.
 
 mod collections;
+mod databases;
 mod documents;
 mod key;
 mod patch;
+mod removal;
 mod streams;
 
+pub use databases::{DATABASES_MAX, MARKS, owner_of, records_of};
 pub use documents::document_members;
 pub use key::StoredKey;
+pub use removal::Removal;
 
 use crate::args::Request;
 use crate::command::CommandEntry;
@@ -26,36 +30,6 @@ use keyspace::Shard;
 use region::{Name, Tag};
 use std::fmt;
 use values::Kind;
-
-/// The bit of the database numbers that hold records, as hashes with one field per element.
-const RECORDS: u32 = 1 << 29;
-/// The bit of the database numbers that hold the positions of list elements and JSON members, as lists.
-const POSITIONS: u32 = 1 << 28;
-/// The maximum value of `databases` with which the internal databases exist.
-pub const DATABASES_MAX: u32 = POSITIONS;
-/// The database and key whose only record holds the [marks](region::Marks). It belongs to the node, not to a slot.
-pub const MARKS: (u32, &[u8]) = (RECORDS | POSITIONS, b"marks");
-
-/// Returns the database that the internal database `db` belongs to, or `db` itself.
-pub const fn owner_of(db: u32) -> u32 {
-    db & !(RECORDS | POSITIONS)
-}
-
-/// Returns the database that holds the records of `db`.
-pub const fn records_of(db: u32) -> u32 {
-    db | RECORDS
-}
-
-/// Elements that were removed without being named in a command: by expiry, eviction, a trim or a pop.
-#[derive(Debug)]
-pub struct Removal {
-    /// The database.
-    pub db: u32,
-    /// The key.
-    pub key: Box<[u8]>,
-    /// The elements. [`Tag::Deletions`] stands for all of them.
-    pub names: Vec<Name>,
-}
 
 /// What a write command has done.
 #[derive(Debug)]
@@ -72,13 +46,6 @@ pub struct WriteOutcome<'a> {
 pub trait PendingWrite: fmt::Debug + Send {
     /// Records the writes of the command, which has just run.
     fn finish(self: Box<Self>, keys: &mut LockedKeys<'_>, outcome: WriteOutcome<'_>);
-}
-
-/// The part of [`Effects`] that concerns regions.
-#[derive(Debug, Default)]
-pub(crate) struct RegionEffects {
-    pending: Option<Box<dyn PendingWrite>>,
-    removals: Vec<Removal>,
 }
 
 enum Shards<'a> {
@@ -148,7 +115,7 @@ impl Effects {
     /// Declares that a command has removed elements that its arguments do not name.
     pub fn removed_elements(&mut self, db: u32, key: &[u8], names: Vec<Name>) {
         let removal = Removal { db, key: key.into(), names };
-        self.region.get_or_insert_default().removals.push(removal);
+        self.removals.push(removal);
     }
 
     /// Like [`Effects::removed_elements`], for the fields or members of a collection of type `kind`.
@@ -171,38 +138,37 @@ impl Effects {
     /// Records the removals that the server has made on its own in `shard`, which is still locked.
     #[inline]
     pub(crate) fn record_removals(&mut self, node: &Node, shard: &mut Shard) {
-        if let Some((region, service)) = self.region.take().zip(node.services().region()) {
-            service.record_removals(&mut LockedKeys::of_shard(node, shard, self), region.removals);
+        if !self.removals.is_empty()
+            && let Some(service) = node.services().region()
+        {
+            let removals = std::mem::take(&mut self.removals);
+            service.record_removals(&mut LockedKeys::of_shard(node, shard, self), removals);
         }
     }
 
-    /// Notes the state of the keys of a write command that is about to run.
+    /// Returns the state of the keys of a write command that is about to run.
     #[cold]
     pub(crate) fn begin_region_write(
         &mut self,
         node: &Node,
         locks: &mut dyn LockedShards,
         (db, command, request): (u32, &CommandEntry, Request<'_>),
-    ) {
-        let Some(service) = node.services().region() else { return };
-        let pending =
-            service.begin_write(&mut LockedKeys::new(node, locks, self), db, command, request);
-        self.region.get_or_insert_default().pending = Some(pending);
+    ) -> Option<Box<dyn PendingWrite>> {
+        let service = node.services().region()?;
+        Some(service.begin_write(&mut LockedKeys::new(node, locks, self), db, command, request))
     }
 
-    /// Records the writes of the command that has just run, if [`Effects::begin_region_write`] was called for it.
+    /// Records the writes of the command that has just run.
     pub(crate) fn end_region_write(
         &mut self,
         node: &Node,
         locks: &mut dyn LockedShards,
+        pending: Box<dyn PendingWrite>,
         changed: &[Box<[u8]>],
     ) {
-        if let Some(RegionEffects { pending: Some(pending), removals }) =
-            self.region.take().map(|boxed| *boxed)
-        {
-            let outcome = WriteOutcome { is_dirty: self.dirty() > 0, changed, removals };
-            pending.finish(&mut LockedKeys::new(node, locks, self), outcome);
-        }
+        let removals = std::mem::take(&mut self.removals);
+        let outcome = WriteOutcome { is_dirty: self.dirty() > 0, changed, removals };
+        pending.finish(&mut LockedKeys::new(node, locks, self), outcome);
     }
 }
 

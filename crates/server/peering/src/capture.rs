@@ -7,7 +7,7 @@
 mod lists;
 mod table;
 
-use crate::driver::Event;
+use crate::event::Event;
 use crate::service::Service;
 use crate::store;
 use base::clock;

@@ -5,17 +5,16 @@
 mod peers;
 mod requests;
 
+use crate::event::{Event, LinkEvent};
 use crate::greeting::Identity;
-use crate::link::LinkEvent;
 use crate::service::Service;
 use crate::store::KeyspaceStore;
 use base::{Millis, clock};
 use cluster::{Owner, Routes};
 use conf::RegionPeer;
 use engine::Node;
-use engine::connections::blocking::Waiter;
 use engine::pipeline::Worker;
-use engine::services::{RegionRequest, RegionStatus};
+use engine::services::RegionStatus;
 use peers::{Peers, Sending};
 use region::site::Now;
 use region::{Marks, Site, SlotMap, Store, Unavailable};
@@ -34,15 +33,6 @@ const SEND_INTERVAL_US: u64 = 2_000;
 const EVENTS_MAX: usize = 64;
 /// The number of samples from which the lag is computed.
 const SAMPLES_MAX: usize = 1_024;
-
-/// A message to the thread.
-#[derive(Debug)]
-pub(crate) enum Event {
-    /// The journal has writes, or the term has changed.
-    Written,
-    Request(RegionRequest, Arc<Waiter>),
-    Link(u64, LinkEvent),
-}
 
 /// What a site was created for.
 #[derive(Clone, Debug, PartialEq)]

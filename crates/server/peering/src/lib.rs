@@ -7,6 +7,7 @@
 
 mod capture;
 mod driver;
+mod event;
 mod greeting;
 mod link;
 mod service;

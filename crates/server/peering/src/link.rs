@@ -3,7 +3,7 @@
 //! Requests are pipelined, so the delay between regions does not limit throughput. The link reconnects until it is
 //! dropped. It knows nothing about sessions.
 
-use crate::driver::Event;
+use crate::event::{Event, LinkEvent};
 use crate::service::Service;
 use base::{HostPort, Millis, clock};
 use engine::Node;
@@ -36,17 +36,6 @@ const READ_BYTES: usize = 16 << 10;
 pub(crate) enum Outgoing {
     Greeting(Vec<u8>),
     Frame(Vec<u8>),
-}
-
-/// What has happened to a link.
-#[derive(Debug)]
-pub(crate) enum LinkEvent {
-    /// The connection with this number has been established and authenticated.
-    Connected(u64),
-    /// The reply to the oldest request, and the number of bytes that the request had.
-    Reply(resp::Value, usize),
-    /// The connection, or the attempt, has failed.
-    Failed(String),
 }
 
 /// The driver's end of a link. Dropping it ends the thread.

@@ -1,7 +1,7 @@
 //! The state that event loops share with the `region` thread, and the interface that the engine calls.
 
 use crate::capture::{self, Recorder};
-use crate::driver::Event;
+use crate::event::Event;
 use crate::store;
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock, random};

@@ -83,7 +83,8 @@ impl Call<'_, '_> {
                 node.data().own_keys.note(session.db, command.keys(request).map(|(_, key)| key));
             } else if node.is_active_active() && !session.is_replaying {
                 let call = (session.db, command, request);
-                self.worker.effects.begin_region_write(node, keys.recording_changes(), call);
+                self.worker.region_write =
+                    self.worker.effects.begin_region_write(node, keys.recording_changes(), call);
             }
         }
         if session.is_replaying {
@@ -201,7 +202,7 @@ impl Call<'_, '_> {
 
     #[cold]
     fn settle_noted(&mut self, noted: KeyRecords) {
-        let Worker { node, effects, .. } = &mut *self.worker;
+        let Worker { node, effects, region_write, .. } = &mut *self.worker;
         if !noted.events.is_empty() {
             effects.noted(noted.events);
         }
@@ -211,7 +212,9 @@ impl Call<'_, '_> {
         for ExpiredMembers { db, key, kind, members, emptied } in &noted.ended {
             effects.fields_expired(node, (*db, key, *kind), members, *emptied);
         }
-        effects.end_region_write(node, self.locks, &noted.changed);
+        if let Some(pending) = region_write.take() {
+            effects.end_region_write(node, self.locks, pending, &noted.changed);
+        }
         for key in noted.changed {
             effects.changed_cached(node, key, self.session.info.id);
         }

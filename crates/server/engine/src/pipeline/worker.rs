@@ -11,6 +11,7 @@ use crate::effects::Effects;
 use crate::large_values::LargeValues;
 use crate::memory::evict::Evictor;
 use crate::node::Node;
+use crate::region::PendingWrite;
 use crate::scripts::interpreter::Interpreter;
 use crate::telemetry::stats::LoopStats;
 use crate::tiering::TierKey;
@@ -26,6 +27,8 @@ pub struct Worker<'n> {
     pub(super) node: &'n Node,
     pub(super) reader_slot: ReaderSlot<'n>,
     pub(crate) effects: Effects,
+    /// With active-active replication, the state of the keys before the running write command.
+    pub(super) region_write: Option<Box<dyn PendingWrite>>,
     /// The large values of the running command.
     pub large_values: LargeValues,
     /// Waiters that could not be served under the locks of the command that made their key ready.
@@ -74,6 +77,7 @@ impl<'n> Worker<'n> {
             node,
             reader_slot: node.data().keyspace.global_lock.reader_slot()?,
             effects,
+            region_write: None,
             large_values: LargeValues::default(),
             deferred: VecDeque::new(),
             stats: stats(),
@@ -190,6 +194,7 @@ impl<'n> Worker<'n> {
         }
         self.node.data().failure.panics.fetch_add(1, Ordering::Relaxed);
         self.effects = Effects::default();
+        self.region_write = None;
         self.effects.begin(self.node);
     }
 

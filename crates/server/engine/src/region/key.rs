@@ -1,7 +1,7 @@
 //! A key of the keyspace, seen as the named elements that regions merge.
 
+use super::databases::{POSITIONS, records_of};
 use super::patch::Step;
-use super::{POSITIONS, records_of};
 use crate::data::image::{self, Limits};
 use crate::data::links::relink;
 use crate::event::Event;

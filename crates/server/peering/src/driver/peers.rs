@@ -3,8 +3,9 @@
 //! Every configured address has a link. While the sessions with a region do not cover all local slots, each idle link
 //! offers one. Replicas and cluster nodes reply with the addresses of the right primaries, which get temporary links.
 
+use crate::event::LinkEvent;
 use crate::greeting::{Greeting, Identity, Welcome};
-use crate::link::{Link, LinkEvent, Outgoing};
+use crate::link::{Link, Outgoing};
 use crate::service::Service;
 use crate::store::KeyspaceStore;
 use base::{HostPort, Millis, clock, random};

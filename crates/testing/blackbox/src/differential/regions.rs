@@ -25,7 +25,8 @@ pub(crate) fn regions(program: &Program, rounds: u64) -> Outcome {
     nodes[2].follow(nodes[1].port)?;
     let plain = start(3, &[])?;
     let mut shapes = chosen("")?;
-    shapes.retain(|shape| !shape.contains("SWAPDB"));
+    // On a plain server, PFCOUNT caches its result in the value.
+    shapes.retain(|shape| !shape.contains("SWAPDB") && !shape.contains("PFCOUNT"));
     for round in 0..rounds {
         let node = &nodes[usize::from(round % 2 == 1)];
         let mut pair = Pair { redoubt: node.wire()?, redis: plain.wire()?, resp3: false };
