@@ -439,3 +439,20 @@ fn the_cli_verifies_the_sni_name_only_on_request() {
         assert!(text.contains(expected), "{options}: {text}");
     }
 }
+
+#[test]
+fn regions_exchange_writes_over_tls() {
+    let certificates = Certificates::new();
+    let start = |name| certificates.server(&["--tls-replication", "yes", "--region-name", name]);
+    let ((paris, paris_port), (tokyo, tokyo_port)) = (start("paris"), start("tokyo"));
+    paris.connect().set("region-peers", &format!("tokyo=127.0.0.1:{tokyo_port}"));
+    tokyo.connect().set("region-peers", &format!("paris=127.0.0.1:{paris_port}"));
+    let value = "v".repeat(1 << 20);
+    for (source, target, key) in [(&paris, &tokyo, "east"), (&tokyo, &paris, "west")] {
+        let mut client = source.connect();
+        client.call(&["set", key, &value]);
+        assert_eq!(client.call(&["region", "wait", "1", "0"]), Value::Integer(1));
+        assert!(target.connect().call(&["get", key]) == Value::Bulk(value.clone().into()));
+        assert!(target.info("region_received_bytes") < 100_000, "frames are compressed");
+    }
+}
