@@ -67,6 +67,8 @@ pub const LONG: &[Suite] = &[
     suite("switchovers", "drill --handovers 400 --program SERVER"),
     suite("workers", "workers --program SERVER"),
     suite("partitions", "drill --partitions --program SERVER"),
+    suite("regions-active-pair", "regions --only active-pair --program SERVER"),
+    suite("regions-active-groups", "regions --only active-three --program SERVER"),
     suite("regions-passive", "regions --only passive --program SERVER"),
     suite("backups-directory", "backups --store directory --cycles 40 --program SERVER"),
     suite("backups-s3", "backups --store s3 --cycles 30 --program SERVER"),

@@ -54,6 +54,7 @@ fn add_up(tag: Tag, base: &[u8], runs: &[Run]) -> Option<String> {
     let base: f64 = std::str::from_utf8(base).ok()?.parse().ok()?;
     #[allow(clippy::cast_precision_loss, reason = "the result is a floating-point number")]
     let sum = base + integer as f64 + float;
-    // Adding 0 turns -0 into 0.
-    (sum.is_finite() || sum.is_infinite() && tag == Tag::Score).then(|| (sum + 0.0).to_string())
+    // Only a score can be infinite. Adding 0 turns -0 into 0.
+    let limit = if tag == Tag::Score { f64::INFINITY } else { f64::MAX };
+    (!sum.is_nan() && base.abs() <= limit).then(|| (sum.clamp(-limit, limit) + 0.0).to_string())
 }

@@ -269,3 +269,35 @@ fn writes_of_another_region_wake_clients_and_reach_indexes() {
     expect(&servers[0], "exists jobs", "0");
     expect(&servers[1], "ft.search index @tag:{red} nocontent", "1 item");
 }
+
+#[test]
+fn regions_that_start_from_the_same_snapshot_do_not_multiply_its_data() {
+    let start_with_copy = |name: &str| {
+        let plain = Server::start(&[]);
+        for line in ["rpush list 1 2 1", "incrby count 5", "xadd log 1-1 f v", "save"] {
+            run(&plain, line);
+        }
+        start_in(plain.kill(), name, &[])
+    };
+    let servers = [start_with_copy("a"), start_with_copy("b")];
+    run(&servers[1], "rpush list 3");
+    synchronize(&servers);
+    expect(&servers[0], "lrange list 0 -1", "1 2 1 3");
+    expect(&servers[0], "get count", "5");
+    expect(&servers[0], "xlen log", "1");
+}
+
+#[test]
+fn a_region_that_receives_the_deletion_of_an_expired_key_reports_an_expiry() {
+    let servers = regions(2);
+    run(&servers[1], "debug set-active-expire 0");
+    run(&servers[1], "config set notify-keyspace-events Exg");
+    let mut subscriber = servers[1].connect();
+    subscriber.call(&["subscribe", "__keyevent@0__:expired"]);
+    subscriber.call(&["subscribe", "__keyevent@0__:del"]);
+    run(&servers[0], "debug set-active-expire 0");
+    run(&servers[0], "set session v px 1");
+    synchronize(&servers);
+    run(&servers[0], "debug set-active-expire 1");
+    assert_eq!(shown(&subscriber.reply()), "message __keyevent@0__:expired session");
+}

@@ -333,7 +333,12 @@ impl Recorder<'_> {
     fn replacement(self, key: &mut StoredKey<'_>, deletes: bool) -> Writes {
         let len = key.view::<List>().map(ListRef::len).or_else(|| Some(splittable(key)?.len()));
         let positions = lists::appended(None, len.unwrap_or(0), self.stamp());
-        key.splice_positions(0, key.positions().map_or(0, ListRef::len), &positions);
+        Recorder::assignments(key, &positions, deletes)
+    }
+
+    /// Like [`Recorder::replacement`], with the `positions` of the key's list elements or members.
+    fn assignments(key: &mut StoredKey<'_>, positions: &[Vec<u8>], deletes: bool) -> Writes {
+        key.splice_positions(0, key.positions().map_or(0, ListRef::len), positions);
         let deletion = deletes.then(|| (Tag::Deletions.name(), Write::Remove));
         let mut names: Vec<Name> = match key.kind() {
             // Listing the elements would serialize the value.
@@ -352,7 +357,10 @@ impl Recorder<'_> {
 
     /// Records a key that existed before replication between regions was enabled.
     pub(crate) fn adoption(self, key: &mut StoredKey<'_>, id: &KeyId) {
-        let writes = self.replacement(key, false);
+        let writes = match key.view::<List>().map(lists::adopted) {
+            Some(positions) => Recorder::assignments(key, &positions, false),
+            None => self.replacement(key, false),
+        };
         self.record(key, id, &writes);
     }
 

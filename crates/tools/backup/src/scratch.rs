@@ -40,6 +40,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_hours(2);
 const START_MS: u64 = 60_000;
 /// The COUNT of a SCAN.
 const SCAN_COUNT: &str = "64";
+/// The bits that mark the internal databases of active-active replication. The one with both holds the marks.
+const REGION_BITS: u32 = 3 << 28;
 /// The number of log lines that are shown if the server does not start.
 const LOG_LINES: usize = 3;
 /// The attempts to remove a scratch directory, which exceed the number of files that a server creates.
@@ -265,7 +267,12 @@ impl ScratchServer {
             let count = fields.split(',').next()?;
             Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
         };
-        Ok(text.lines().filter_map(database).collect())
+        let mut databases: Vec<(u32, u64)> = text.lines().filter_map(database).collect();
+        // The scratch server has so many databases that it lists those of active-active replication too.
+        if databases.iter().any(|(db, _)| *db == REGION_BITS) {
+            databases.retain(|(db, _)| db & REGION_BITS == 0);
+        }
+        Ok(databases)
     }
 
     /// The number of keys and the digest of the data set.

@@ -13,6 +13,7 @@ const SCENARIOS: &[(&str, &str)] = &[
     ("floats add up", "a: incrbyfloat K 1.5; b: incrbyfloat K 0.25; sync; *: get K => 1.75"),
     ("a deletion resets the increments that it has seen", "a: incrby K 10; sync; a: incr K; b: del K; sync; *: get K => 1"),
     ("a sum beyond 64 bits saturates", "a: incrby K 9223372036854775807; b: incrby K 5; sync; *: get K => 9223372036854775807"),
+    ("a sum of floats saturates", "a: incrbyfloat K 1e308; b: incrbyfloat K 1e308; sync; *: getrange K 0 5 => 179769"),
     ("an update wins over a deletion", "a: set K a; sync; a: append K b; b: del K; sync; *: get K => ab"),
     ("the later expiry wins", "a: set K v; sync; b: expireat K 4000000050; a: expireat K 4000000010; sync; *: expiretime K => 4000000050"),
     ("PERSIST wins over expiries", "a: set K v; sync; c: persist K; a: expire K 1000; b: expire K 5000; sync; *: ttl K => -1"),

@@ -166,8 +166,11 @@ impl<'a> StoredKey<'a> {
 
     pub(super) fn delete_value(&mut self) {
         self.discard(self.db | POSITIONS);
+        // The region that notices an expiry first deletes the key in all others.
+        let expire_at = self.entry().and_then(Entry::expire_at);
+        let has_expired = expire_at.is_some_and(|at| at <= base::clock::unix());
         if self.discard(self.db) {
-            self.announce(Event::Delete);
+            self.announce(if has_expired { Event::Expired } else { Event::Delete });
         }
     }
 

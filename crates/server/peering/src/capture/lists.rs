@@ -65,6 +65,19 @@ pub(super) fn appended(last: Option<&[u8]>, count: usize, stamp: Stamp) -> Vec<V
     std::iter::successors(Some(position::between(last, None, stamp)), next).take(count).collect()
 }
 
+/// Returns the positions for a list that existed before replication between regions was enabled. They depend only on
+/// the elements, so that regions that start with copies of one list do not multiply it.
+pub(super) fn adopted(list: ListRef<'_>) -> Vec<Vec<u8>> {
+    let mut positions: Vec<Vec<u8>> = Vec::new();
+    list.walk(0, |element| {
+        let writer = u32::try_from(values::murmur64(&element.to_vec(), 0) >> 32).unwrap_or(0);
+        let stamp = Stamp { time: positions.len() as u64, writer };
+        positions.push(position::between(None, None, stamp));
+        true
+    });
+    positions
+}
+
 /// Returns the writes of `edit`, which has run, or `None` if the lengths do not fit it.
 pub(super) fn writes(
     recorder: Recorder<'_>,
