@@ -158,6 +158,25 @@ fn a_dataset_larger_than_memory_is_complete_and_its_files_are_bounded() {
 }
 
 #[test]
+fn a_transaction_reads_more_than_fits_into_memory() {
+    let server = start(SMALL_MEMORY);
+    write(&server, 0..KEYS, 0);
+    let mut client = server.connect();
+    ask(&mut client, "multi");
+    for key in 0..KEYS {
+        ask(&mut client, &format!("getrange {key} 0 8"));
+    }
+    ask(&mut client, "append 0 !");
+    ask(&mut client, "strlen 0");
+    let replies = client.call(&["exec"]);
+    for (key, reply) in replies.as_array().unwrap()[..KEYS].iter().enumerate() {
+        assert_eq!(reply.as_bytes(), Some(format!("{key:09}").as_bytes()));
+    }
+    assert_within_memory(&server);
+    assert_eq!(ask(&mut client, "getrange 0 -1 -1"), "!");
+}
+
+#[test]
 fn a_snapshot_has_the_values_of_its_instant_and_loads_within_the_limit() {
     let server = start(SMALL_MEMORY);
     write(&server, 0..KEYS, 0);

@@ -96,11 +96,20 @@ struct LoadedValue {
     at: Millis,
 }
 
-/// A request to load a value. The requester is notified when the last copy of `completion` is dropped.
+/// A request to load a value.
 #[derive(Debug)]
 struct ReadJob {
     key: TierKey,
-    completion: Arc<dyn Any + Send + Sync>,
+    group: Arc<ReadGroup>,
+}
+
+/// The reads that one requester waits for.
+#[derive(Debug)]
+struct ReadGroup {
+    /// The values that have been loaded. Their grace period starts when all have.
+    loaded: Mutex<Vec<LoadedValue>>,
+    /// Notifies the requester when it is dropped.
+    completion: Box<dyn Any + Send + Sync>,
 }
 
 #[derive(Debug, Default)]
@@ -198,7 +207,6 @@ impl Tier {
 
     fn remember(&self, value: LoadedValue) {
         self.counters.loaded_values.fetch_add(1, Relaxed);
-        self.recent_load(value.key.location.hash).store(value.at.0, Relaxed);
         self.loaded_bytes.fetch_add(value.stub.address.len.into(), Relaxed);
         let mut loaded = self.loaded.lock();
         loaded.push_back(value);

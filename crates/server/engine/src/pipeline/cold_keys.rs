@@ -3,8 +3,12 @@
 //! Such a command is parked before it has done anything. Its event loop passes its cold keys, and those of the
 //! connection's later requests in the batch, to the reader threads, and retries it when all have been read. A value may
 //! be offloaded again before that, so the third attempt reads the remaining values itself.
+//!
+//! Only a part of `maxmemory` is loaded in advance. A transaction reads further values as it runs, and drops those
+//! that it has not changed.
 
 use super::batch::RequestBatch;
+use super::call::Call;
 use super::worker::Worker;
 use crate::args::Request;
 use crate::command::CommandEntry;
@@ -14,12 +18,14 @@ use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::keys::KeyLocation;
 use crate::tiering::TierKey;
-use keyspace::{LockSet, ReadError, Shard, Stub};
+use keyspace::{ColdValue, LockSet, ReadError, Shard, Stub};
 use spec::Flag;
 use std::sync::{Arc, mpsc};
 
 /// How often a command is parked for its values.
 const PARKS_MAX: u8 = 2;
+/// The values that are loaded before a command runs fill at most `maxmemory` divided by this number.
+const PRELOAD_SHARE: u64 = 16;
 /// The size of the values that are read ahead for later requests, at most.
 const READ_AHEAD_BYTES_MAX: u64 = 2 << 20;
 
@@ -89,6 +95,7 @@ impl<'n> Worker<'n> {
     ) -> Result<(), ReadError> {
         self.cold_keys.clear();
         let (node, now, mut db) = (self.node, self.now, session.db);
+        let (mut bytes, bytes_max) = (0, node.settings().maxmemory.count() / PRELOAD_SHARE);
         let own = (!command.flags.has(Flag::RunsQueued)).then_some((command, request));
         for (command, request) in own.into_iter().chain(node.queued_commands(session, command)) {
             for key in needed_keys(command, request) {
@@ -101,13 +108,20 @@ impl<'n> Worker<'n> {
                     guard.as_deref_mut()
                 };
                 // A busy shard is skipped: the command reads the value itself.
-                let is_cold = |shard: &&mut Shard| stub_of(shard, db, location, key, now).is_some();
-                match shard.filter(is_cold) {
-                    Some(shard) if session.cold_parks >= PARKS_MAX => {
-                        shard.load(db, location.hash, key)?
+                let Some(shard) = shard else { continue };
+                let Some(stub) = stub_of(shard, db, location, key, now) else { continue };
+                if bytes > bytes_max && bytes_max > 0 {
+                    // Another round of reads would only displace the values of the first.
+                    if session.cold_parks > 0 {
+                        self.cold_keys.clear();
                     }
-                    Some(_) => self.cold_keys.push(TierKey { db, location, name: key.into() }),
-                    None => {}
+                    return Ok(());
+                }
+                bytes += u64::from(stub.address.len);
+                if session.cold_parks >= PARKS_MAX {
+                    shard.load(db, location.hash, key)?;
+                } else {
+                    self.cold_keys.push(TierKey { db, location, name: key.into() });
                 }
                 drop(guard);
             }
@@ -182,6 +196,41 @@ impl<'n> Worker<'n> {
             tier.load(self.cold_keys.drain(..), sender);
             let _disconnected = completion.recv();
         }
+    }
+}
+
+impl Call<'_, '_> {
+    /// Runs a command of a transaction. The `tier` thread cannot offload from locked shards, so if memory is scarce, the
+    /// values that the command has loaded only to read them are replaced by their stubs again.
+    #[inline]
+    pub(super) fn run_in_transaction(
+        &mut self,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        first: Option<(&[u8], KeyLocation)>,
+    ) -> Outcome {
+        let (node, db) = (self.worker.node, self.session.db);
+        if node.tier().is_none() || command.may_change || self.program.is_some() {
+            return self.run_any(command, request, first);
+        }
+        let mut cold = Vec::new();
+        for key in needed_keys(command, request) {
+            let location = KeyLocation::of(key);
+            if let Some(shard) = self.locks.shard(location.shard())
+                && let Some(value) = shard.find(db, location.hash, key).and_then(ColdValue::of)
+            {
+                cold.push((location, value));
+            }
+        }
+        let outcome = self.run_any(command, request, first);
+        if !cold.is_empty() && node.is_memory_scarce() {
+            for (location, value) in cold {
+                if let Some(shard) = self.locks.shard(location.shard()) {
+                    shard.exchange(db, location.hash, value.stub().entry(value.key()));
+                }
+            }
+        }
+        outcome
     }
 }
 

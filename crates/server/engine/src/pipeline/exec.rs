@@ -184,7 +184,7 @@ impl Call<'_, '_> {
             let prepared = prepare(self.worker.node.table(), request);
             let Some(queued) = prepared.command else { continue };
             let one = if self.is_still_permitted(queued, request) {
-                self.run_any(queued, request, prepared.first(request))
+                self.run_in_transaction(queued, request, prepared.first(request))
             } else {
                 Outcome::Done
             };

@@ -377,6 +377,11 @@ impl Drop for Offloader<'_> {
 }
 
 impl Node {
+    /// Returns whether memory usage is at the level at which values are offloaded.
+    pub(crate) fn is_memory_scarce(&self) -> bool {
+        bytes_above(self, START_PERCENT) > 0
+    }
+
     /// Offloads every eligible value, for `tier-offload-all`. The caller must not hold a shard lock.
     #[cold]
     pub(crate) fn offload_all(&self) {

@@ -2,13 +2,15 @@
 
 use super::codec;
 use super::offload::bytes_above;
-use super::{LoadedValue, ReadJob, Status, Tier, TierKey};
+use super::{LoadedValue, ReadGroup, ReadJob, Status, Tier, TierKey};
 use crate::node::Node;
+use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
 use keyspace::{ColdValue, Entry, Stub};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
@@ -29,14 +31,26 @@ impl Tier {
         keys: impl Iterator<Item = TierKey>,
         completion: impl Any + Send + Sync,
     ) {
-        let completion: Arc<dyn Any + Send + Sync> = Arc::new(completion);
+        let loaded = Mutex::new(Rank::Leaf, Vec::new());
+        let group = Arc::new(ReadGroup { loaded, completion: Box::new(completion) });
         for key in keys {
             let mut queue = self.reads.lock();
-            queue.jobs.push_back(ReadJob { key, completion: Arc::clone(&completion) });
+            queue.jobs.push_back(ReadJob { key, group: Arc::clone(&group) });
             let idle = queue.idle_threads.pop();
             drop(queue);
             idle.inspect(thread::Thread::unpark);
         }
+        self.leave(group);
+    }
+
+    /// Drops a reference to `group`, and completes it if that was the last.
+    fn leave(&self, group: Arc<ReadGroup>) {
+        let Some(ReadGroup { loaded, completion }) = Arc::into_inner(group) else { return };
+        let at = clock::monotonic();
+        for value in loaded.into_inner() {
+            self.remember(LoadedValue { at, ..value });
+        }
+        drop(completion);
     }
 
     /// Describes `entry`, which has been read for `stub`.
@@ -44,7 +58,9 @@ impl Tier {
         let mut encoded = Vec::new();
         codec::encode(entry, &mut encoded);
         let fingerprint = codec::fingerprint(&self.fingerprints, &encoded);
-        LoadedValue { key, stub, fingerprint, access: entry.access(), at: clock::monotonic() }
+        let at = clock::monotonic();
+        self.recent_load(key.location.hash).store(at.0, Relaxed);
+        LoadedValue { key, stub, fingerprint, access: entry.access(), at }
     }
 
     /// Waits until memory usage is at most `percent` of `maxmemory`, as long as offloading can achieve that.
@@ -70,7 +86,7 @@ impl Tier {
         loop {
             let mut queue = self.reads.lock();
             queue.idle_threads.retain(|idle| idle.id() != this.id());
-            let Some(ReadJob { key, completion }) = queue.jobs.pop_front() else {
+            let Some(ReadJob { key, group }) = queue.jobs.pop_front() else {
                 queue.idle_threads.push(this.clone());
                 drop(queue);
                 thread::park();
@@ -78,12 +94,14 @@ impl Tier {
             };
             drop(queue);
             // After a failure the stub remains, and the command reports the error when it reads the value itself.
-            let _ = catch_unwind(AssertUnwindSafe(|| self.read(node, key)));
-            drop(completion);
+            if let Ok(Some(loaded)) = catch_unwind(AssertUnwindSafe(|| self.read(node, key))) {
+                group.loaded.lock().push(loaded);
+            }
+            self.leave(group);
         }
     }
 
-    fn read(&self, node: &Node, key: TierKey) -> Option<()> {
+    fn read(&self, node: &Node, key: TierKey) -> Option<LoadedValue> {
         self.await_memory(node, READ_PERCENT_MAX);
         let (keyspace, db, location) = (&node.data().keyspace, key.db, key.location);
         let cold =
@@ -93,7 +111,6 @@ impl Tier {
         let mut shard = keyspace.lock(location.shard());
         Stub::of(shard.find(db, location.hash, cold.key())?).filter(|stub| *stub == cold.stub())?;
         shard.exchange(db, location.hash, entry);
-        self.remember(loaded);
-        Some(())
+        Some(loaded)
     }
 }
