@@ -218,6 +218,7 @@ impl Index {
         let shard = keyspace.lock(scan.shard);
         let (definition, generation) = self.versioned_definition();
         let (mut records, mut cold, mut cursor) = (Vec::new(), Vec::new(), scan.cursor);
+        let mut unreadable = Vec::new();
         for _ in 0..SCAN_STEP_BUCKETS {
             cursor = shard.scan(self.db, cursor, |entry| {
                 if !definition.covers(entry.key())
@@ -231,7 +232,7 @@ impl Index {
                 {
                     None => entry,
                     Some(None) => return cold.extend(ColdValue::of(entry)),
-                    Some(Some((_, None))) => return,
+                    Some(Some((_, None))) => return unreadable.push(entry.key().to_vec()),
                     Some(Some((_, Some(document)))) => {
                         // The expiry may have changed since the read.
                         let mut document = document.copied(entry.key());
@@ -255,6 +256,7 @@ impl Index {
             return cold;
         }
         queue.awaits_scan = false;
+        queue.unreadable.extend(unreadable);
         for (key, record) in records {
             queue.push(&key, Some(record));
         }

@@ -255,6 +255,31 @@ fn a_full_disk_falls_back_to_the_eviction_policy() {
     assert!(evicted > 0 && disk <= 16 << 20, "{evicted} keys, {disk} bytes");
 }
 
+#[test]
+fn values_that_cannot_be_offloaded_do_not_evict_the_cold_keys() {
+    let server =
+        start(&format!("{SMALL_MEMORY} --maxmemory-policy allkeys-lru --tier-max-size 10kb"));
+    write(&server, 0..KEYS / 2, 0);
+    let (mut client, large) = (server.connect(), "x".repeat(100_000));
+    for number in 0..250 {
+        assert_eq!(client.call(&["set", &format!("large:{number}"), &large]).as_error(), None);
+    }
+    let [evicted, on_disk] = server.infos(["evicted_keys", "tier_keys"]);
+    assert!(evicted > 0 && on_disk > KEYS as u64 * 2 / 5, "{evicted} evicted, {on_disk} on disk");
+}
+
+#[test]
+fn an_index_that_lacks_an_unreadable_document_fails_its_queries() {
+    let server = start(ALL_COLD);
+    let mut client = server.connect();
+    ask(&mut client, "hset bad text precious");
+    ask(&mut client, "ping");
+    assert!(corrupt(&server, b"precious") > 0);
+    assert_eq!(ask(&mut client, "ft.create index schema text text"), "OK");
+    let search = || ask(&mut server.connect(), "ft.search index * nocontent");
+    wait_until(|| search().starts_with("IOERR "), search);
+}
+
 /// Returns paths through which the server's unnamed files can be opened.
 fn tier_files(server: &Server) -> Vec<PathBuf> {
     let descriptors = fs::read_dir(format!("/proc/{}/fd", server.info("process_id"))).unwrap();

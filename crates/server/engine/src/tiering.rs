@@ -33,6 +33,8 @@ pub use tier::{FILES_MAX, Stats};
 const LOADED_VALUES_MAX: usize = 16 << 10;
 /// How long a loaded value stays in memory, so that the command that requested it can run.
 const GRACE: Millis = Millis(20);
+/// The memory of a key with a short name whose value is on disk.
+pub const COLD_KEY_BYTES: u64 = 64;
 /// The number of slots in the table of recent loads.
 const RECENT_LOADS: usize = 4096;
 
@@ -190,6 +192,13 @@ impl Tier {
         let _if_drained =
             self.status.compare_exchange(Status::Drained as u8, Status::Ok as u8, Relaxed, Relaxed);
         self.request_memory()
+    }
+
+    /// Returns whether eviction should prefer keys whose values are in memory. Evicting a cold key loses its value and
+    /// frees only a stub, which helps only if the disk is full or stubs fill much of `maxmemory`.
+    pub(crate) fn spares_cold_keys(&self, maxmemory: u64) -> bool {
+        let stub_bytes = self.store.stats().live_records.load(Relaxed) * COLD_KEY_BYTES;
+        self.status() != Status::DiskFull && stub_bytes < maxmemory / 2
     }
 
     /// Returns the size of the recently loaded values, which can be offloaded even if the disk is full.

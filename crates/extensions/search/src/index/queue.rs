@@ -7,7 +7,7 @@ use ahash::AHashMap;
 use fixedbitset::FixedBitSet;
 use keyspace::{ColdValue, Entry, Keyspace, ObserverLoad, SHARD_COUNT};
 use smallvec::SmallVec;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The new state of a key.
@@ -57,6 +57,8 @@ pub(super) struct Queue {
     pub(super) complete_at: u64,
     /// The index is empty and its scan has not begun, so the scan will find the result of every change.
     pub(super) awaits_scan: bool,
+    /// The keys that are missing from the index because their values cannot be read from tiered storage.
+    pub(super) unreadable: BTreeSet<Vec<u8>>,
     changes: VecDeque<Change>,
     bytes: usize,
     /// The memory that the deletions among the changes will free, and the estimate for one deletion.
@@ -81,6 +83,7 @@ impl Queue {
             scan: None,
             complete_at: 0,
             awaits_scan: false,
+            unreadable: BTreeSet::new(),
             changes: VecDeque::new(),
             bytes: 0,
             reclaimable_bytes: 0,
@@ -111,6 +114,7 @@ impl Queue {
 
     /// Appends a change. The caller holds the lock of the key's shard.
     pub(super) fn push(&mut self, key: &[u8], record: Option<Record>) {
+        self.unreadable.remove(key);
         if self.awaits_scan {
             return;
         }
@@ -163,6 +167,7 @@ impl Queue {
     /// Discards everything, so that the index is built anew.
     pub(super) fn rebuild(&mut self) {
         self.changes.clear();
+        self.unreadable.clear();
         self.set_bytes(0);
         self.set_reclaimable(0);
         self.start_scan();

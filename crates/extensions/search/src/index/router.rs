@@ -80,8 +80,9 @@ impl KeyObserver for Router {
 
     fn added(&self, db: u32, entry: &Entry) {
         self.each_route(db, entry, |route| {
-            // A stub is added when its expiry changes. A failed read has failed the node.
+            // A stub is added when its expiry changes.
             let Ok(loaded) = ColdValue::of(entry).map(|cold| cold.read()).transpose() else {
+                route.index.queue.lock().unreadable.insert(entry.key().to_vec());
                 return;
             };
             let entry = loaded.as_ref().unwrap_or(entry);

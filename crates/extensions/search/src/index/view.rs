@@ -124,6 +124,11 @@ impl Index {
                 self.apply(node, self.await_cut(node, clock.thread)?, clock)?;
             }
         }
+        if !self.queue.lock().unreadable.is_empty() {
+            let text =
+                "IOERR The index is incomplete, because a value cannot be read from tiered storage";
+            return Err(CommandError::text(text).into());
+        }
         let arrival = self.queue.lock().add_reader();
         let mut loader = Loader { index: self, keyspace, arrival, epoch: 0, cut: 0 };
         loop {

@@ -17,7 +17,7 @@ use crate::pipeline::Worker;
 use crate::tiering::Tier;
 use base::random::Random;
 use conf::MaxmemoryPolicy;
-use keyspace::{Entry, SHARD_COUNT, Shard};
+use keyspace::{Entry, SHARD_COUNT, Shard, Stub};
 use std::sync::atomic::Ordering;
 
 /// The maximum number of candidates in a pool.
@@ -60,6 +60,8 @@ pub(crate) struct Evictor {
     /// Candidates sorted by score, best last.
     pool: Vec<Candidate>,
     policy: MaxmemoryPolicy,
+    /// Whether keys whose values are on disk are skipped.
+    spares_cold: bool,
     /// The position of the full shard scan: shard, database and cursor.
     search: (u16, u32, u64),
 }
@@ -87,6 +89,7 @@ impl Default for Evictor {
             random: Random::from_system(),
             pool: Vec::new(),
             policy: MaxmemoryPolicy::Noeviction,
+            spares_cold: false,
             search: (0, 0, 0),
         }
     }
@@ -95,10 +98,26 @@ impl Default for Evictor {
 impl Evictor {
     /// Evicts one key. Returns the bytes freed now or later, or `None` if no key was found.
     fn evict_one(&mut self, node: &Node, effects: &mut Effects) -> Option<u64> {
+        let maxmemory = node.settings().maxmemory.count();
+        if node.tier().is_some_and(|tier| tier.spares_cold_keys(maxmemory))
+            && let Some(freed) = self.evict_sampled(node, effects, true)
+        {
+            return Some(freed);
+        }
+        self.evict_sampled(node, effects, false)
+    }
+
+    /// Like [`Evictor::evict_one`]. With `spares_cold`, only keys whose values are in memory are candidates.
+    fn evict_sampled(
+        &mut self,
+        node: &Node,
+        effects: &mut Effects,
+        spares_cold: bool,
+    ) -> Option<u64> {
         let policy = node.settings().maxmemory_policy.get();
-        if policy != self.policy {
+        if (policy, spares_cold) != (self.policy, self.spares_cold) {
             self.pool.clear();
-            self.policy = policy;
+            (self.policy, self.spares_cold) = (policy, spares_cold);
         }
         let clock = node.access_clock();
         for _ in 0..FILLS_MAX {
@@ -128,7 +147,7 @@ impl Evictor {
             let Some(shard) = node.data().keyspace.try_lock(index) else { continue };
             for (number, db) in shard.dbs().filter(|(db, _)| !node.is_hidden(*db)) {
                 let eligible = if volatile { db.volatile() } else { db.len() };
-                if eligible == 0 {
+                if eligible == 0 || self.spares_cold && db.resident() == 0 {
                     continue;
                 }
                 holder = Some(index);
@@ -182,7 +201,9 @@ impl Evictor {
         let volatile = is_volatile(policy);
         for _ in 0..buckets {
             cursor = shard.scan(db, cursor, |entry| {
-                if found < wanted && !(volatile && entry.expire_at().is_none()) {
+                let is_spared =
+                    volatile && entry.expire_at().is_none() || self.spares_cold && Stub::is(entry);
+                if found < wanted && !is_spared {
                     found += 1;
                     self.offer(score(policy, clock, entry), db, entry.key());
                 }

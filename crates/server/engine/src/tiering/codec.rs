@@ -11,7 +11,6 @@
 use crate::data::image::{self, Limits};
 use crate::keys::{inline_type, kind_of};
 use crate::node::Node;
-use base::Millis;
 use conf::Settings;
 use keyspace::{Entry, Stub};
 use rdb::format::value_type::STREAM_3;
@@ -31,25 +30,19 @@ const INTEGER: u8 = 1;
 const BOXED: u8 = 2;
 /// The bytes are a `DUMP` payload.
 const PAYLOAD: u8 = 3;
-/// A key that expires within this time stays in memory.
-const EXPIRY_MARGIN: Millis = Millis(10_000);
 
 /// The conditions under which a value is offloaded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Eligibility {
     bytes_min: usize,
     bytes_max: usize,
-    expires_after: Millis,
 }
 
 impl Eligibility {
     pub(super) fn of(settings: &Settings) -> Eligibility {
-        let bytes_max = settings.tier_max_size.size();
-        if settings.tier_offload_all.get() {
-            return Eligibility { bytes_min: 0, bytes_max, expires_after: Millis(0) };
-        }
-        let expires_after = base::clock::unix() + EXPIRY_MARGIN;
-        Eligibility { bytes_min: settings.tier_min_size.size(), bytes_max, expires_after }
+        let bytes_min =
+            if settings.tier_offload_all.get() { 0 } else { settings.tier_min_size.size() };
+        Eligibility { bytes_min, bytes_max: settings.tier_max_size.size() }
     }
 
     /// Returns the memory that the value of `entry` uses, if it can be offloaded. O(1).
@@ -61,8 +54,7 @@ impl Eligibility {
             ValueRef::Boxed(object) => is_movable(object).then(|| object.heap_bytes())?,
         };
         let is_eligible = (self.bytes_min..=self.bytes_max).contains(&bytes)
-            && entry.key().len() <= self.bytes_max
-            && entry.expire_at().is_none_or(|at| at > self.expires_after);
+            && entry.key().len() <= self.bytes_max;
         is_eligible.then_some(bytes)
     }
 }

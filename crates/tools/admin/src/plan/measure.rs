@@ -10,6 +10,7 @@ use client::shard::Shard;
 use client::{ConnectionConfig, Group, Login, info};
 use conf::Settings;
 use engine::data::image::{self, Limits};
+use engine::tiering::COLD_KEY_BYTES;
 use rdb::{HashField, Item, LoadedNode, LoadedValue, Loader};
 use std::fs::File;
 use std::io::BufReader;
@@ -19,8 +20,6 @@ use std::time::Duration;
 
 /// The hash table overhead per key.
 const SLOT_BYTES: u64 = 10;
-/// The memory of a key with a short name whose value is on disk.
-const COLD_KEY_BYTES: u64 = 64;
 /// The period over which a live server is sampled.
 const SPAN: Duration = Duration::from_secs(1);
 /// The timeout for connecting and for each reply.

@@ -7,12 +7,21 @@ use client::bytes;
 /// The share of the disk space above which live values leave too little for compaction.
 const FULL_PERCENT: u64 = 75;
 
-/// Reports servers that cannot offload values, or soon will not be able to.
+/// Reports servers that cannot read or offload values, or whose disk is nearly full.
 pub(super) fn blocked(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in topology.servers.iter().filter(|server| server.number("tier_enabled") == 1) {
         let (at, status) = (server.at(), server.text("tier_status"));
         let (live, capacity) = (server.number("tier_live_bytes"), server.number("tier_max_bytes"));
-        let (name, cause, evidence, fix) = if status == "write_error" {
+        let (name, cause, evidence, fix) = if server.number("tier_read_errors") > 0 {
+            let has_failed = !server.text("redoubt_failure").is_empty();
+            let effect = if has_failed { ", and the server accepts no writes" } else { "" };
+            (
+                "tier-read-errors",
+                format!("{at} has lost values in its tiered storage"),
+                format!("{} reads have failed{effect}", server.number("tier_read_errors")),
+                "repair or replace the disk, and restart the server to reload the data from a replica or from its files",
+            )
+        } else if status == "write_error" {
             (
                 "tier-write-errors",
                 format!("{at} cannot write to its tiered storage"),
@@ -80,6 +89,7 @@ mod tests {
             ("tier_status:ok\r\ntier_live_bytes:800", "tier_enabled:1", &["tier-disk-full"]),
             ("tier_status:disk_full", "tier_enabled:1", &["tier-disk-full", "memory-full"]),
             ("tier_status:write_error", "tier_enabled:1", &["tier-write-errors", "memory-full"]),
+            ("tier_status:ok\r\ntier_read_errors:1", "tier_enabled:1", &["tier-read-errors"]),
             ("tier_status:no_candidates", "tier_enabled:1", &["memory-full"]),
             ("tier_status:ok", "tier_enabled:0", &["tier-missing-on-replica"]),
         ] {
