@@ -162,6 +162,19 @@ fn a_torn_tail_is_truncated_and_corruption_requires_a_repair() {
 }
 
 #[test]
+fn a_damaged_header_stops_the_start_and_changes_no_file() {
+    let file = keys("a");
+    for damage in [&b"S"[..], b"overwritten\0"] {
+        let directory = populated(Some(&file));
+        let (path, mut stored) = (increment(&directory), fs::read(increment(&directory)).unwrap());
+        stored[..damage.len()].copy_from_slice(damage);
+        fs::write(&path, &stored).unwrap();
+        let _directory = start(directory, Some(&file), &[]).err().unwrap();
+        assert_eq!(fs::read(&path).unwrap(), stored);
+    }
+}
+
+#[test]
 fn the_checks_write_decrypted_copies() {
     let (file, target) = (keys("a"), tempfile::tempdir().unwrap());
     let directory = populated(Some(&file));

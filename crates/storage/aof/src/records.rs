@@ -316,7 +316,12 @@ impl<R: BufRead> Records<R> {
         if taken == 0 {
             return Ok(false);
         }
+        let first = self.line.first().copied().filter(|_| self.offset == 0);
         self.offset += taken as u64;
+        // A file in another format, such as an encrypted one without its header, must not count as truncated.
+        if let Some(found) = first.filter(|byte| !b"*#\0".contains(byte)) {
+            return Err(self.damage(Reason::Prefix { expected: '*', found }));
+        }
         if self.line.last() != Some(&b'\n') {
             let reason = match taken as u64 {
                 LINE_BYTES_MAX if self.line.contains(&0) => Reason::Gap,

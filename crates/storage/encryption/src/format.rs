@@ -15,7 +15,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::rand;
 use std::io::{self, ErrorKind};
 
-pub(crate) const MAGIC: &[u8; 8] = b"RDBTENC1";
+const MAGIC: &[u8; 8] = b"RDBTENC1";
 pub(crate) const TAG_BYTES: usize = 16;
 const SALT_BYTES: usize = 32;
 pub(crate) const HEADER_BYTES: usize = MAGIC.len() + 8 + SALT_BYTES + TAG_BYTES;
@@ -125,6 +125,11 @@ impl Cipher {
         out.truncate(len.unwrap_or(0));
         len.is_some()
     }
+}
+
+/// Returns whether `head` starts with most of the magic bytes, as an encrypted file does even if it is damaged.
+pub(crate) fn resembles_header(head: &[u8]) -> bool {
+    head.iter().zip(MAGIC).filter(|(found, expected)| found == expected).count() > MAGIC.len() / 2
 }
 
 /// Returns the key ID at the start of a file, or `None` if the file is not encrypted.

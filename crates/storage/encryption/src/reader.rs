@@ -4,7 +4,7 @@
 //! damaged one had been synced, the file is corrupt (`InvalidData`). Otherwise a crash or power failure may have
 //! interrupted the write (`UnexpectedEof`), and the caller decides whether it accepts a truncated file.
 
-use crate::format::{self, Cipher, FIELDS_BYTES, Frame, HEADER_BYTES, MAGIC, invalid};
+use crate::format::{self, Cipher, FIELDS_BYTES, Frame, HEADER_BYTES, invalid};
 use crate::keyring::{KeyId, Keyring};
 use std::io::{self, ErrorKind, Read};
 
@@ -99,7 +99,7 @@ impl<R: Read> Reader<R> {
         (&mut file).take(HEADER_BYTES as u64).read_to_end(&mut head)?;
         // Without its header, an encrypted file would be taken for a plain one that a power failure has zeroed.
         let is_zeroed = !keyring.is_empty() && head.first() == Some(&0);
-        let cipher = if is_zeroed || head.starts_with(MAGIC) {
+        let cipher = if is_zeroed || format::resembles_header(&head) {
             Some(Cipher::of_header(&std::mem::take(&mut head), keyring)?)
         } else {
             None

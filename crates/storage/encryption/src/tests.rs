@@ -69,8 +69,7 @@ fn a_changed_byte_is_corruption_unless_it_may_be_a_torn_write() {
         file.write_all(piece.as_bytes()).and_then(|()| file.sync()).unwrap();
     }
     let stored = memory.bytes(path()).unwrap();
-    // Without its magic bytes, the file is not recognized, and its parser rejects it.
-    for at in 8..stored.len() {
+    for at in 0..stored.len() {
         let mut changed = stored.clone();
         changed[at] ^= 1;
         memory.put(path(), &changed);
