@@ -1,8 +1,9 @@
 //! `acl-replication`: users follow a group and a cluster.
 
-use crate::cluster;
-use crate::server::{Server, ask, wait_until};
+use crate::server::{Process, Server, ask, wait_until};
+use crate::{backup, cluster};
 use std::fs;
+use std::process::Stdio;
 
 const ENABLED: [&str; 4] = ["--acl-replication", "yes", "--repl-diskless-sync-delay", "0"];
 
@@ -82,6 +83,23 @@ fn users_are_saved_with_the_data() {
         let server = Server::start_in(server.kill(), &options).unwrap();
         assert!(accepts(&server, "app pw") && !accepts(&server, "configured pw"), "{save}");
     }
+}
+
+#[test]
+fn a_backup_restores_the_users_to_an_rdb_file() {
+    let (server, store) = (start(&[]), tempfile::tempdir().unwrap());
+    ok(&server, "acl setuser early on >pw");
+    let address = format!("127.0.0.1:{}", server.port);
+    let mut run = backup::command(&["run", &address], store.path());
+    let _run = Process(run.stdout(Stdio::null()).spawn().unwrap());
+    let mut client = server.connect();
+    for line in ["set k v", "acl setuser late on >pw", "acl setuser default -save"] {
+        assert_eq!(ask(&mut client, line), "OK");
+        wait_until(|| ask(&mut client, "wait 1 1000") == "Integer(1)", String::new);
+    }
+    let files = tempfile::tempdir().unwrap();
+    backup::backup(&["restore", files.path().join("dump.rdb").to_str().unwrap()], store.path());
+    wait_for_same_users(&server, &Server::start_in(files, &ENABLED).unwrap());
 }
 
 #[test]

@@ -29,6 +29,8 @@ use tempfile::TempDir;
 /// The internal subcommand that starts the server.
 pub(crate) const SUBCOMMAND: &str = "internal-scratch-server";
 const SOCKET: &str = "redoubt.sock";
+/// The user of the connection to the server. The restored users may restrict `default`.
+const USER: &str = "redoubt-scratch-server";
 const RDB_FILE: &str = "dump.rdb";
 /// The environment variable that overrides the `maxmemory` of the server.
 const MAXMEMORY_VARIABLE: &str = "REDOUBT_RESTORE_MAXMEMORY";
@@ -207,6 +209,9 @@ impl ScratchServer {
                 "",
             ]);
             command.args(["--aof-load-truncated", "no", "--enable-debug-command", "local"]);
+            // Without this setting, the server would drop replicated users.
+            command.args(["--acl-replication", "yes"]);
+            command.args(["--user", USER, "on", "nopass", "~*", "&*", "+@all"]);
             // The number of databases of the source is unknown, and empty ones cost nothing.
             command.args(["--databases", &i32::MAX.to_string()]);
             // Values that do not fit into memory go to unnamed files in the same directory.
@@ -372,6 +377,7 @@ fn connect(process: &mut Child, directory: &Path) -> Option<Client> {
     let address = Address::Unix(format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()).into());
     while process.try_wait().ok()?.is_none() {
         if let Ok(mut client) = Client::connect(&address, REPLY_TIMEOUT)
+            && client.call(&["AUTH", USER, ""]).is_ok()
             && let Ok(reply) = client.call(&["INFO", "persistence"])
         {
             if reply.as_text().is_some_and(|text| info::field(&text, "loading") == Some("0")) {
