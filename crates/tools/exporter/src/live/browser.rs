@@ -113,6 +113,15 @@ pub(super) fn text(bytes: &[u8]) -> String {
     if rest.is_empty() { text } else { format!("{text}... ({} more bytes)", rest.len()) }
 }
 
+/// Removes a UTF-8 character that the end of `bytes` cuts off. Returns the number of bytes removed.
+fn remove_partial_character(bytes: &mut Vec<u8>) -> u64 {
+    let tail = bytes.utf8_chunks().last().map(|chunk| chunk.invalid()).unwrap_or_default();
+    let is_partial = str::from_utf8(tail).is_err_and(|error| error.error_len().is_none());
+    let count = if is_partial { tail.len() } else { 0 };
+    bytes.truncate(bytes.len() - count);
+    count as u64
+}
+
 /// Returns an element of a reply as text.
 fn cell(value: &Value) -> String {
     match (value.as_array(), value.as_bytes()) {
@@ -233,7 +242,7 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
     let length = length.as_ref().and_then(Value::as_integer).map(i64::unsigned_abs);
     let from = if cursor.is_empty() { start.as_bytes() } else { cursor };
     let integer = |bytes: &[u8]| str::from_utf8(bytes).ok()?.parse::<u64>().ok();
-    let end = integer(from).unwrap_or(0).saturating_add(if let Paging::Index(count) = paging {
+    let mut end = integer(from).unwrap_or(0).saturating_add(if let Paging::Index(count) = paging {
         count
     } else {
         1
@@ -246,7 +255,12 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
         "{count}" => count.as_bytes(),
         _ => word.as_bytes(),
     };
-    let reply = connection.query(&command.split(' ').map(argument).collect::<Vec<_>>())?;
+    let mut reply = connection.query(&command.split(' ').map(argument).collect::<Vec<_>>())?;
+    if let (Paging::Index(_), Value::Bulk(bytes)) = (paging, &mut reply)
+        && length.is_some_and(|length| end < length)
+    {
+        end -= remove_partial_character(bytes);
+    }
     let (scanned, items) = match (paging, reply.as_array()) {
         (Paging::Cursor, Some([cursor, items])) => {
             (cursor.as_bytes(), items.as_array().unwrap_or_default())
@@ -316,6 +330,14 @@ pub fn prefixes(connection: &mut Connection, is_visible: &KeyFilter<'_>) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_page_ends_at_a_character_boundary() {
+        for (page, removed) in [(&b"a\xe2\x82"[..], 2), (b"a\xc3\xa9", 0), (b"a\xff", 0), (b"", 0)]
+        {
+            assert_eq!(remove_partial_character(&mut page.to_vec()), removed);
+        }
+    }
 
     #[test]
     fn any_bytes_become_text_and_survive_a_url() {

@@ -61,6 +61,7 @@ async function request(path, parameters = {}, method = "GET") {
   // `fetch` rejects a URL with credentials, which the address of the page may contain.
   const url = new URL(path + "?" + new URLSearchParams(parameters), location.origin + location.pathname);
   const response = await fetch(url, { method, signal: AbortSignal.timeout(path === "state" ? 5000 : 30000) });
+  if (response.status === 431) throw new Error("The key name or pattern is too long for the console. Use redoubt cli.");
   if (!response.ok) throw new Error((await response.text()).trim());
   return response.json();
 }

@@ -109,11 +109,13 @@ function judge(nodes) {
 
 function showFindings(found) {
   const open = new Set([...$("findings").querySelectorAll("details[open]")].map(details => details.dataset.name));
-  findings = found;
-  $("findings").replaceChildren(...found.map(({ name, cause, evidence, fix }) =>
+  // A rejected login is a limit of the user, not a problem of the group: sentinels often have their own password.
+  findings = found.filter(({ name }) => name !== "no-access");
+  const skipped = found.length > findings.length ? [make("li", { class: "soft" }, "Servers or sentinels that reject your login were not checked.")] : [];
+  $("findings").replaceChildren(...findings.map(({ name, cause, evidence, fix }) =>
     make("li", { class: "card" }, make("details", { "data-name": name, ...open.has(name) && { open: "" } }, make("summary", {}, cause),
       ...evidence.map(line => make("p", { class: "soft" }, line)),
-      ...fix.map(step => make("p", {}, step.what, ...step.command ? [": ", code(step.command)] : []))))));
+      ...fix.map(step => make("p", {}, step.what, ...step.command ? [": ", code(step.command)] : []))))), ...skipped);
 }
 
 // Describes common Sentinel events in plain text. Other events are shown unchanged.
