@@ -97,7 +97,15 @@ impl Store {
     }
 
     pub(crate) fn create_file(&self) -> io::Result<Arc<TierFile>> {
-        let file = TierFile::new(Arc::clone(&self.owner), self.disk.block_file(&self.directory)?);
+        let blocks = match self.disk.block_file(&self.directory) {
+            // The directory looks empty, so a cleanup job may have removed it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.disk.make_directory(&self.directory)?;
+                self.disk.block_file(&self.directory)?
+            }
+            created => created?,
+        };
+        let file = TierFile::new(Arc::clone(&self.owner), blocks);
         self.files.lock().push(Arc::clone(&file));
         Ok(file)
     }

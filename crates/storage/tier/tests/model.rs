@@ -123,6 +123,14 @@ fn compaction_empties_host_files_with_records_of_any_size() {
 }
 
 #[test]
+fn a_removed_directory_is_created_again() {
+    let parent = tempfile::tempdir().unwrap();
+    let mut model = Model::new(Arc::new(SystemDisk), &parent.path().join("removed"), LIMIT_BYTES);
+    assert!(model.put(b"key", b"value", Purpose::Offload));
+    model.check(b"key").unwrap();
+}
+
+#[test]
 fn a_file_stays_open_for_a_reader_and_for_an_address_in_transit() {
     let mut model = Model::new(Arc::new(MemoryDisk::default()), Path::new("."), LIMIT_BYTES);
     model.put(b"key", b"value", Purpose::Offload);

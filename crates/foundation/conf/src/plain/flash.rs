@@ -25,7 +25,7 @@ pub(crate) fn storage_provider(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueE
                 return Ok(words.to_vec());
             }
             Err(ValueError::Rule(
-                "the size must be a number of gigabytes, or a size of at least 16mb; RocksDB options are not supported",
+                "the size must be a whole number of gigabytes, or a size of at least 16mb; RocksDB options are not supported",
             ))
         }
         _ => Err(ValueError::Rule("expected 'flash DIRECTORY [SIZE]'")),

@@ -15,6 +15,9 @@ pub(super) fn start(node: &Arc<Node>) -> Result<(), String> {
             config.directory.display()
         )
     };
+    if config.directory.exists() && !config.directory.is_dir() {
+        return Err(failed(&"it is not a directory"));
+    }
     // The path must be absolute, because CONFIG SET dir changes the working directory.
     let directory = std::fs::create_dir_all(&config.directory)
         .and_then(|()| config.directory.canonicalize())
@@ -37,6 +40,11 @@ pub(super) fn start(node: &Arc<Node>) -> Result<(), String> {
     }
     if settings.maxmemory.get() == 0 {
         tracing::warn!("Tiered storage moves no values to disk until maxmemory is set");
+    }
+    if settings.tier_min_size.get() > settings.tier_max_size.get() {
+        tracing::warn!(
+            "Tiered storage moves no values to disk: tier-min-size exceeds tier-max-size"
+        );
     }
     if settings.save.get().is_empty()
         && !settings.appendonly.get()

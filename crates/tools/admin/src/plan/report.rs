@@ -100,20 +100,24 @@ fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
 
 /// Returns the lines on tiered storage, if the sizes of the values are known.
 fn tiering(load: &Load) -> Vec<String> {
-    let Some(Tiering { offloadable, maxmemory, disk }) = Tiering::of(load) else {
+    let Some(Tiering { offloadable, shards, maxmemory, disk }) = Tiering::of(load) else {
         return Vec::new();
     };
-    let saved_percent = load.data.saturating_sub(maxmemory) * 100 / load.data.max(1);
+    let saved_percent = load.data.saturating_sub(maxmemory * shards) * 100 / load.data.max(1);
     if saved_percent == 0 {
         return vec![format!(
             "tiered storage: saves no memory; only {} can move to disk",
             bytes(offloadable)
         )];
     }
+    let primaries = match shards {
+        1 => "one primary is enough".to_owned(),
+        _ => format!("{shards} primaries are enough"),
+    };
     vec![
         format!(
             "tiered storage: saves {saved_percent}% of the memory; {} can move to disk. With {HOT_PERCENT}% of that in memory, \
-             all primaries together need",
+             {primaries}, and each node needs",
             bytes(offloadable)
         ),
         format!("                maxmemory {}mb", maxmemory >> 20),
@@ -125,8 +129,8 @@ fn tiering(load: &Load) -> Vec<String> {
 pub(crate) fn json(load: &Load, sizing: &Sizing) -> String {
     let rule = RuleOfThumb::of(load);
     let tiering =
-        Tiering::of(load).map_or("null".to_owned(), |Tiering { offloadable, maxmemory, disk }| {
-            format!("{{\"offloadable\":{offloadable},\"maxmemory\":{maxmemory},\"disk\":{disk}}}")
+        Tiering::of(load).map_or("null".to_owned(), |Tiering { offloadable, shards, maxmemory, disk }| {
+            format!("{{\"offloadable\":{offloadable},\"shards\":{shards},\"maxmemory\":{maxmemory},\"disk\":{disk}}}")
         });
     format!(
         "{{\"data\":{},\"keys\":{},\"requests\":{},\"shards\":{},\"replicas\":{},\"node\":{{\"data\":{},\"memory\":{},\

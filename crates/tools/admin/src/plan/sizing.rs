@@ -148,10 +148,13 @@ impl Sizing {
     }
 }
 
-/// The memory and disk space of the entire dataset with tiered storage.
+/// The memory and disk space that a node needs with tiered storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tiering {
+    /// The memory that can move to disk, on all primaries together.
     pub(crate) offloadable: u64,
+    /// The number of primaries.
+    pub(crate) shards: u64,
     /// The `maxmemory` at which [`HOT_PERCENT`] of the offloadable values are in memory.
     pub(crate) maxmemory: u64,
     /// The size for `storage-provider`. It holds two copies during a full sync, and dead records.
@@ -163,11 +166,16 @@ impl Tiering {
         let offloadable = load.offloadable?.min(load.data);
         let resident = load.data - offloadable + offloadable / 100 * HOT_PERCENT;
         // Offloading starts at 90% of `maxmemory`.
-        let maxmemory = (resident / 9 * 10).next_multiple_of(1 << 20);
+        let memory = resident / 9 * 10;
+        // The process needs 1.25 times `maxmemory`.
+        let needed = memory.div_ceil((load.node_max.saturating_sub(SYSTEM_BYTES) / 5 * 4).max(1));
+        let current = load.shards.max(1);
+        let shards = if needed > current { needed.max(CLUSTER_SHARDS_MIN) } else { current };
         Some(Tiering {
             offloadable,
-            maxmemory,
-            disk: (offloadable / 2 * 5).next_multiple_of(1 << 30),
+            shards,
+            maxmemory: (memory / shards).next_multiple_of(1 << 20),
+            disk: (offloadable / shards / 2 * 5).next_multiple_of(1 << 30),
         })
     }
 }
