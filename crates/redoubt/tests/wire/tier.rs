@@ -38,9 +38,11 @@ fn each_key(
     mut check: impl FnMut(usize, Value),
 ) {
     let mut client = server.connect();
-    for batch in Vec::from_iter(keys).chunks(20) {
+    for batch in keys.collect::<Vec<_>>().chunks(20) {
         client.send(&batch.iter().flat_map(|&key| make(key)).collect::<Vec<u8>>());
-        batch.iter().for_each(|&key| check(key, client.reply()));
+        for &key in batch {
+            check(key, client.reply());
+        }
     }
 }
 
@@ -330,7 +332,7 @@ fn a_corrupt_value_is_an_error_and_stops_writes() {
         assert!(ask(&mut client, line).starts_with("IOERR "), "{line}");
     }
     for line in ["eval_ro return(redis.pcall('get','bad')) 0", "save", "set other 1"] {
-        assert!(client.call(&Vec::from_iter(line.split(' '))).as_error().is_some(), "{line}");
+        assert!(client.call(&line.split(' ').collect::<Vec<_>>()).as_error().is_some(), "{line}");
     }
     assert_eq!(ask(&mut client, "get good"), "intact");
     assert!(server.info("tier_read_errors") > 0);

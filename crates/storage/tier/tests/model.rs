@@ -99,7 +99,9 @@ fn records_survive_disk_errors_and_compaction_within_the_limit() {
         let live: u64 = addresses.map(|(address, _)| u64::from(address.len)).sum();
         assert_eq!(stats.live_bytes.load(Relaxed), live);
         assert!(stats.compacted_bytes.load(Relaxed) > 0 && stats.write_errors.load(Relaxed) > 0);
-        Vec::from_iter(model.values.keys().cloned()).iter().for_each(|key| model.delete(key));
+        for (address, _) in std::mem::take(&mut model.values).into_values() {
+            address.release();
+        }
         model.store.writer().seal_if_empty();
         model.store.remove_empty_files(|| {});
         assert_eq!(model.store.stats().file_bytes.load(Relaxed), 0);

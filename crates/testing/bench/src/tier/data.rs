@@ -42,8 +42,10 @@ pub(super) fn write(port: u16, keys: u64, version: u64) -> Outcome {
     for start in (0..keys).step_by(usize::try_from(BATCH)?) {
         let numbers = (start..keys.min(start + BATCH)).map(|at| at * step % keys);
         let replies = wire.replies(sets(numbers, version).iter())?;
-        if let Some(error) = replies.iter().find_map(|reply| reply.as_error()) {
-            return Err(Failure::new(format!("SET: {error}")));
+        for reply in &replies {
+            if let Some(error) = reply.as_error() {
+                return Err(Failure::new(format!("SET: {error}")));
+            }
         }
     }
     Ok(())

@@ -100,7 +100,8 @@ mod tests {
             let of_replica = format!("maxmemory:100\r\n{of_replica}");
             let servers = vec![primary(1, &fields, &[2]), replica(2, &of_replica, 1)];
             let findings = all(&Topology { servers, ..Topology::default() });
-            assert_eq!(Vec::from_iter(findings.iter().map(|one| one.name)), expected, "{fields}");
+            let names: Vec<_> = findings.iter().map(|one| one.name).collect();
+            assert_eq!(names, expected, "{fields}");
         }
     }
 }
