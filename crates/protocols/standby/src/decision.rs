@@ -37,7 +37,7 @@ pub enum Refusal {
     #[error("it belongs to this region")]
     SameRegion,
     /// The source is passive, and has nothing newer.
-    #[error("it is passive too; promote one of the regions")]
+    #[error("it is passive or fenced; promote one of the regions")]
     Passive,
     /// The source has missed a promotion.
     #[error(
@@ -61,8 +61,8 @@ pub enum Refusal {
     LostData,
     /// The local node has writes that the source has never had.
     #[error(
-        "this region has data that it does not have; use --discard to save a snapshot and drop \
-         the local data"
+        "this region has data that the source does not have; use --discard to save a snapshot and \
+         drop the local data"
     )]
     Diverged,
 }

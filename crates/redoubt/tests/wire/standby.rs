@@ -134,6 +134,19 @@ fn a_source_that_restarts_empty_does_not_erase_the_passive_region() {
 }
 
 #[test]
+fn a_passive_region_that_restarts_empty_is_promoted_only_with_force() {
+    let (berlin, paris) = pair();
+    let dir = paris.kill();
+    drop(berlin);
+    let _ = std::fs::remove_file(dir.path().join("dump.rdb"));
+    let paris = Server::start_in(dir, OPTIONS).expect("a server");
+    assert_refused("region status", &[&paris], "no keys and not synced");
+    assert_refused("region promote", &[&paris], "--force to promote it empty");
+    run("region promote --force", &[&paris]).unwrap();
+    assert_eq!(query(&paris, "incr k"), "Integer(1)");
+}
+
+#[test]
 fn a_detached_copy_does_not_fence_its_source() {
     let berlin = Server::start(OPTIONS);
     let paris = Server::start(&["--standby-of", &address(&berlin)]);
@@ -157,6 +170,8 @@ fn misconfigurations_are_refused_and_change_nothing() {
     assert_refused("region replicate", &[&one, &single.server], "only one of the regions");
     assert_refused("region replicate", &[&single.server, &three[0].server], "it has 3 shards");
     assert_refused("region promote", &[&one], "does not replicate");
+    let smaller = Server::start(&["--databases", "2"]);
+    assert_refused("region replicate", &[&smaller, &one], "`databases 2`");
     let active_active = Server::start(&["--region-name", "tokyo"]);
     assert_refused("region replicate", &[&other, &active_active], "active-active region");
     assert_refused("region replicate", &[&active_active, &other], "active-active region");
@@ -164,7 +179,7 @@ fn misconfigurations_are_refused_and_change_nothing() {
     assert_eq!(query(&one, "incr k"), "Integer(2)");
     // The server applies the same rules without the tool.
     query(&one, &format!("standby of {}", address(&other)));
-    wait(&one, "info replication", "has data that it does not have");
+    wait(&one, "info replication", "has data that the source does not have");
     assert_eq!(query(&one, "get k"), "2");
 }
 

@@ -60,8 +60,9 @@ pub(super) fn links(topology: &Topology, findings: &mut Vec<Finding>) {
             let error = Some(link.error.to_owned()).filter(|error| !error.is_empty());
             let evidence = error.into_iter().chain(lag).collect();
             if link.state == "down" {
-                let mut fix =
-                    vec![Step::manual("check the network, TLS, and region-auth or masterauth")];
+                let step = "resolve the reported error; if the connection or login fails, check \
+                            the network, TLS, and region-auth or masterauth";
+                let mut fix = vec![Step::manual(step)];
                 let promote =
                     format!("if that region is lost, run redoubt region promote {}", server.at());
                 fix.extend(link.is_standby.then(|| Step::manual(promote)));
