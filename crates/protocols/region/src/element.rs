@@ -96,9 +96,8 @@ impl Element {
     /// Returns the record to store, or `None` if the visible value and the key's `deletions` imply the state.
     pub fn record(&self, deletions: &Version) -> Option<Vec<u8>> {
         let is_implied = match self.implied_dot() {
-            Some(_) => self.resets.is_empty(),
             None if self.dots.is_empty() => self.resets.stamps().all(|one| deletions.covers(one)),
-            None => self.resets.is_empty(),
+            _ => self.resets.is_empty(),
         };
         if is_implied && self.runs.is_empty() {
             return None;

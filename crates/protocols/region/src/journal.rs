@@ -38,6 +38,11 @@ impl Codec for KeyId {
 /// An element of a key.
 pub(crate) type Item = (KeyId, Name);
 
+/// Returns an upper estimate of the memory that an unconfirmed write of `item` takes: its record and its queue entries.
+pub(crate) fn item_bytes((id, name): &Item) -> usize {
+    384 + 3 * id.key.len() + 3 * name.as_bytes().len()
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// The clock and the current writer.
@@ -45,6 +50,9 @@ struct State {
     /// The time of the latest local write.
     written: u64,
     items: Vec<(Item, u64)>,
+    /// The estimated memory of the writes in `items`, and of those that the site has.
+    queued_bytes: usize,
+    unstable_bytes: usize,
 }
 
 /// The journal, which all threads of a node share.
@@ -65,7 +73,7 @@ impl Journal {
     pub fn restart(&self, writer: u32, now_us: u64) {
         let mut state = self.state.lock();
         let time = state.clock.time.max(now_us);
-        *state = State { clock: Stamp { time, writer }, written: time, items: Vec::new() };
+        *state = State { clock: Stamp { time, writer }, written: time, ..State::default() };
         self.set_stable(0);
     }
 
@@ -80,7 +88,11 @@ impl Journal {
         let mut state = self.state.lock();
         let (time, was_empty) = (now_us.max(state.clock.time + 1), state.items.is_empty());
         (state.clock.time, state.written) = (time, time);
-        state.items.extend(names.map(|name| ((id.clone(), name.clone()), time)));
+        for name in names {
+            let item = (id.clone(), name.clone());
+            state.queued_bytes += item_bytes(&item);
+            state.items.push((item, time));
+        }
         (state.clock, was_empty)
     }
 
@@ -118,10 +130,22 @@ impl Journal {
         self.stable.store(time, Ordering::Relaxed);
     }
 
+    /// Returns an upper estimate of the memory that is freed once all regions have confirmed the current writes.
+    pub fn unconfirmed_bytes(&self) -> usize {
+        let state = self.state.lock();
+        state.queued_bytes + state.unstable_bytes
+    }
+
+    pub(crate) fn set_unstable_bytes(&self, bytes: usize) {
+        self.state.lock().unstable_bytes = bytes;
+    }
+
     /// Removes and returns the written elements with their times. All later writes are after the returned time.
     pub(crate) fn drain(&self, now_us: u64) -> (Vec<(Item, u64)>, u64) {
         let mut state = self.state.lock();
         state.clock.time = state.clock.time.max(now_us);
+        let queued_bytes = std::mem::take(&mut state.queued_bytes);
+        state.unstable_bytes += queued_bytes;
         (std::mem::take(&mut state.items), state.clock.time)
     }
 }

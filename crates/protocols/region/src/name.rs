@@ -124,8 +124,12 @@ impl Name {
         let (tag, suffix) = bytes.split_first()?;
         let tag = *TAGS.get(usize::from(*tag))?;
         let is_valid = match tag {
-            Tag::Deletions | Tag::String | Tag::Whole => suffix.is_empty(),
-            Tag::LastId | Tag::JsonRoot | Tag::Expiry => suffix.is_empty(),
+            Tag::Deletions
+            | Tag::String
+            | Tag::Whole
+            | Tag::LastId
+            | Tag::JsonRoot
+            | Tag::Expiry => suffix.is_empty(),
             Tag::Entry => suffix.len() == 16,
             _ => true,
         };

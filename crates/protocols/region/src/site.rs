@@ -9,7 +9,7 @@ mod outbound;
 pub use inbound::Rejection;
 pub use outbound::SessionStatus;
 
-use crate::journal::{Item, Journal, KeyId};
+use crate::journal::{Item, Journal, KeyId, item_bytes};
 use crate::key::{self, Key};
 use crate::marks::{Marks, Progress};
 use crate::message::SlotMarks;
@@ -87,6 +87,8 @@ pub struct Site {
     progress: SlotMap<Option<Progress>>,
     /// The records with writes that are not stable, and the time of their latest write.
     unstable: BTreeMap<Item, u64>,
+    /// The estimated memory of those records.
+    unstable_bytes: usize,
     /// Where the current pass over `unstable` continues. `Some(None)` is its start.
     #[allow(clippy::option_option, reason = "three states, described above")]
     collecting: Option<Option<Item>>,
@@ -117,7 +119,7 @@ impl Site {
         assert!(peers <= crate::PEERS_MAX, "the configuration limits the number of peers");
         let progress =
             store.marks()?.zip(slots, |marks, is_own| is_own.then(|| Progress::new(*marks)));
-        let mut unstable = BTreeMap::new();
+        let mut unstable: BTreeMap<Item, u64> = BTreeMap::new();
         let mut latest = progress.present().map(|own| own.marks.heard).max().unwrap_or(0);
         for partition in 0..S::PARTITIONS {
             for id in store.keys(partition, false)?.into_iter().filter(|id| *slots.get(id.slot)) {
@@ -134,12 +136,15 @@ impl Site {
             }
         }
         journal.observe(latest);
+        let unstable_bytes: usize = unstable.keys().map(item_bytes).sum();
+        journal.set_unstable_bytes(unstable_bytes);
         Ok(Site {
             journal,
             peers,
             members: 0,
             progress,
             unstable,
+            unstable_bytes,
             collecting: None,
             needs_pass: true,
             latest,
@@ -152,8 +157,11 @@ impl Site {
     /// Takes the local writes from the journal, and returns the time up to which it has taken all of them.
     pub fn drain(&mut self, now: Now) -> u64 {
         let (items, clock) = self.journal.drain(now.wall_us);
-        for (item, time) in items {
-            self.note(item, time, None);
+        if !items.is_empty() {
+            for (item, time) in items {
+                self.note(item, time, None);
+            }
+            self.journal.set_unstable_bytes(self.unstable_bytes);
         }
         clock
     }
@@ -202,10 +210,16 @@ impl Site {
         for items in due.chunk_by(|left, right| left.0 == right.0) {
             let (id, stable) = (&items[0].0, self.stable_of(items[0].0.slot));
             store.with_key(id, Access::Write, |key| {
-                items.iter().for_each(|(_, name)| key::collect(key, name, stable));
+                for (_, name) in items {
+                    key::collect(key, name, stable);
+                }
             })?;
             // A write since the drain is still in the journal, and adds its record again.
-            items.iter().for_each(|item| _ = self.unstable.remove(item));
+            for item in items {
+                self.unstable.remove(item);
+                self.unstable_bytes = self.unstable_bytes.saturating_sub(item_bytes(item));
+            }
+            self.journal.set_unstable_bytes(self.unstable_bytes);
         }
         self.collecting = next;
         Ok(self.collecting.is_some() || self.needs_pass)
@@ -266,7 +280,11 @@ impl Site {
         }
         self.latest = self.latest.max(time);
         self.outbound.values_mut().for_each(|session| session.queue(&item, source));
-        let latest = self.unstable.entry(item).or_default();
+        let bytes = item_bytes(&item);
+        let latest = self.unstable.entry(item).or_insert_with(|| {
+            self.unstable_bytes += bytes;
+            0
+        });
         *latest = time.max(*latest);
     }
 }

@@ -63,8 +63,8 @@ fn connect(servers: &[Server]) {
 }
 
 fn partition(servers: &[Server]) {
-    servers.iter().for_each(|server| server.connect().set("region-peers", ""));
     for server in servers {
+        server.connect().set("region-peers", "");
         wait_until(
             || !run(server, "info region").contains("region_peer0"),
             || "a link remains".to_owned(),
@@ -76,7 +76,9 @@ fn partition(servers: &[Server]) {
 fn synchronize(servers: &[Server]) {
     connect(servers);
     let others = (servers.len() - 1).to_string();
-    servers.iter().for_each(|server| expect(server, &format!("region wait {others} 0"), &others));
+    for server in servers {
+        expect(server, &format!("region wait {others} 0"), &others);
+    }
     let digests = || servers.iter().map(|server| run(server, "debug digest")).collect::<Vec<_>>();
     wait_until(
         || digests().windows(2).all(|pair| pair[0] == pair[1]),
@@ -300,4 +302,22 @@ fn a_region_that_receives_the_deletion_of_an_expired_key_reports_an_expiry() {
     synchronize(&servers);
     run(&servers[0], "debug set-active-expire 1");
     assert_eq!(shown(&subscriber.reply()), "message __keyevent@0__:expired session");
+}
+
+#[test]
+fn evictions_do_not_cause_more_evictions() {
+    let servers = regions(2);
+    // Only the first region evicts, so only its records and buffers matter.
+    let (mut client, value) = (servers[0].connect(), "v".repeat(10_000));
+    for key in 0..600 {
+        client.call(&["set", &key.to_string(), &value]);
+    }
+    settle(&servers);
+    let limit = servers[0].info("used_memory") - 1_500_000;
+    client.set("maxmemory-policy", "allkeys-lru");
+    client.set("maxmemory", &limit.to_string());
+    servers[0].wait_for_info_that("evicted_keys", |count| count > 0);
+    settle(&servers);
+    let remaining: u64 = run(&servers[1], "dbsize").parse().unwrap();
+    assert!(remaining > 200, "{remaining} keys remain");
 }

@@ -116,7 +116,9 @@ impl PendingWrite for Pending {
         for removal in &outcome.removals {
             let at = find(&watches, removal.db, &removal.key);
             recorder.removal(keys, removal, at.is_none());
-            at.into_iter().for_each(|at| watches[at].forget(&removal.names));
+            if let Some(at) = at {
+                watches[at].forget(&removal.names);
+            }
         }
         let mut changed: Vec<&[u8]> =
             outcome.changed.iter().map(|key| &**key).filter(|_| outcome.is_dirty).collect();

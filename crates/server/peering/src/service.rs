@@ -15,6 +15,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
+/// The memory that any number of unconfirmed writes can take: tables in all shards, and the compressors of the links.
+const ACTIVE_BYTES: u64 = 5 << 19;
+
 #[derive(Debug)]
 pub(crate) struct Service {
     node: Weak<Node>,
@@ -82,6 +85,13 @@ impl RegionService for Handle {
 
     fn expiry_horizon(&self) -> Millis {
         Millis(self.0.horizon_ms.load(Ordering::Relaxed))
+    }
+
+    fn unconfirmed_bytes(&self) -> u64 {
+        match self.0.journal.unconfirmed_bytes() {
+            0 => 0,
+            bytes => bytes as u64 + ACTIVE_BYTES,
+        }
     }
 
     fn rank(&self) -> u64 {

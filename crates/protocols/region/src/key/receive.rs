@@ -112,7 +112,9 @@ impl Merge {
                 drafts.entry(Tag::Expiry.name()).or_insert(expiry);
             } else {
                 key.delete();
-                drafts.values_mut().for_each(|draft| draft.stored = None);
+                for draft in drafts.values_mut() {
+                    draft.stored = None;
+                }
             }
         }
         self.write(key, drafts, &mut merged);
@@ -225,7 +227,9 @@ impl Merge {
                 drafts.entry(attribute).or_insert_with_key(|name| Draft::of(load(key, name)));
             }
         }
-        removed.iter().for_each(|name| key.set(name, None));
+        for name in &removed {
+            key.set(name, None);
+        }
         self.choose_type(key, &mut drafts, merged);
         for (name, draft) in &mut drafts {
             let value = draft.element.value.as_deref();

@@ -284,6 +284,7 @@ impl Site {
         for (name, time, is_new) in merged.changed {
             self.note((id.clone(), name), time, (!is_new).then_some(session.writer));
         }
+        self.journal.set_unstable_bytes(self.unstable_bytes);
         Ok(())
     }
 

@@ -69,7 +69,9 @@ fn clusters_with_different_shards_converge_while_slots_move_and_primaries_change
         } else {
             format!("{name}=127.0.0.1:{}", other.port)
         };
-        nodes.iter().for_each(|node| node.server.connect().set("region-peers", &peers));
+        for node in nodes {
+            node.server.connect().set("region-peers", &peers);
+        }
     };
     let write = |round: usize| {
         for (nodes, key) in [&large[..], &small]

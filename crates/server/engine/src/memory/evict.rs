@@ -14,6 +14,7 @@ use crate::keys::KeyLocation;
 use crate::memory::usage::balance;
 use crate::node::Node;
 use crate::pipeline::Worker;
+use crate::services::RegionService;
 use crate::tiering::Tier;
 use base::random::Random;
 use conf::MaxmemoryPolicy;
@@ -30,6 +31,8 @@ const BUCKETS_SEARCHED: usize = 4_096;
 const FILLS_MAX: usize = 8;
 /// Keys to evict between clock checks.
 const KEYS_PER_CLOCK_CHECK: usize = 16;
+/// The records of active-active replication can exceed `maxmemory` by half of it, but at least by this much.
+const RECORD_ALLOWANCE_BYTES_MIN: u64 = 32 << 20;
 
 /// The result of an attempt to free memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -316,6 +319,15 @@ impl Worker<'_> {
             || node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction
         {
             return EvictionResult::None;
+        }
+        // An eviction leaves a record for other regions, so counting the records would cause more evictions.
+        let records = node.services().region().map_or(0, RegionService::unconfirmed_bytes);
+        if records > (limit.unsigned_abs() / 2).max(RECORD_ALLOWANCE_BYTES_MIN) {
+            return EvictionResult::None;
+        }
+        let over = over.saturating_sub(records);
+        if over == 0 {
+            return EvictionResult::Enough;
         }
         let began = base::clock::monotonic_us();
         self.effects.begin(node);

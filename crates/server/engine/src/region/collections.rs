@@ -97,17 +97,17 @@ impl StoredKey<'_> {
         match (tag, value) {
             (Tag::Field, Some(value)) => {
                 self.edit(Event::HashSet, |hash: &mut Hash| {
-                    _ = hash.set(member, value, at, limits.hash)
+                    _ = hash.set(member, value, at, limits.hash);
                 });
             }
             (Tag::Field, None) => {
-                self.edit(Event::HashDelete, |hash: &mut Hash| _ = hash.remove(member))
+                self.edit(Event::HashDelete, |hash: &mut Hash| _ = hash.remove(member));
             }
             (Tag::Member, Some(_)) => {
-                self.edit(Event::SetAdd, |set: &mut Set| _ = set.add(member, limits.set))
+                self.edit(Event::SetAdd, |set: &mut Set| _ = set.add(member, limits.set));
             }
             (Tag::Member, None) => {
-                self.edit(Event::SetRemove, |set: &mut Set| _ = set.remove(member))
+                self.edit(Event::SetRemove, |set: &mut Set| _ = set.remove(member));
             }
             (_, Some(text)) => {
                 let score =
@@ -121,7 +121,7 @@ impl StoredKey<'_> {
                 });
             }
             (_, None) => {
-                self.edit(Event::SortedSetRemove, |set: &mut SortedSet| _ = set.remove(member))
+                self.edit(Event::SortedSetRemove, |set: &mut SortedSet| _ = set.remove(member));
             }
         }
     }

@@ -32,15 +32,19 @@ impl Step<'_> {
                 out.push(if matches!(self, Step::Set(..)) { 0 } else { 2 });
                 name.put(out);
                 value.is_some().put(out);
-                value.into_iter().for_each(|value| put_bytes(out, value));
+                if let Some(value) = value {
+                    put_bytes(out, value);
+                }
             }
             Step::Delete => out.push(1),
             Step::Splice(index, count, positions) => {
                 out.push(3);
-                [index, count, positions.len()]
-                    .into_iter()
-                    .for_each(|number| (number as u64).put(out));
-                positions.iter().for_each(|position| put_bytes(out, position));
+                for number in [index, count, positions.len()] {
+                    (number as u64).put(out);
+                }
+                for position in positions {
+                    put_bytes(out, position);
+                }
             }
         }
     }

@@ -116,12 +116,12 @@ impl StoredKey<'_> {
                 let is_new = self.get_in_stream(tag, suffix).is_none();
                 let event = if is_new { Event::StreamGroupCreate } else { Event::StreamGroupSetId };
                 self.edit(event, |stream| {
-                    advance_group(stream, suffix, id_of(value).unwrap_or_default())
+                    advance_group(stream, suffix, id_of(value).unwrap_or_default());
                 });
             }
             (Tag::Group, None) if exists => {
                 self.edit(Event::StreamGroupDestroy, |stream: &mut Stream| {
-                    _ = stream.remove_group(suffix)
+                    _ = stream.remove_group(suffix);
                 });
             }
             _ => {}

@@ -90,6 +90,9 @@ pub trait RegionService: Send + Sync {
     /// Returns the Unix time up to which expired data may be deleted.
     fn expiry_horizon(&self) -> Millis;
 
+    /// Returns an upper estimate of the memory that is freed once all regions have confirmed the current writes.
+    fn unconfirmed_bytes(&self) -> u64;
+
     /// Returns a number below `region::REGIONS_MAX` that no other region has.
     fn rank(&self) -> u64;
 

@@ -96,7 +96,7 @@ pub(super) fn writes(
     let mut writes = Writes::new();
     match *edit {
         ListEdit::Push(end) => {
-            push(key, (end, after.checked_sub(before)?), recorder.stamp(), &mut writes)
+            push(key, (end, after.checked_sub(before)?), recorder.stamp(), &mut writes);
         }
         ListEdit::Pop(end) => remove(key, at(end, before.checked_sub(after)?), &mut writes),
         ListEdit::Rotate(from, to) => {
@@ -108,7 +108,7 @@ pub(super) fn writes(
             remove(key, 0..index(start), &mut writes);
         }
         ListEdit::Set(at) => {
-            writes.push((Tag::Item.with(&key.positions()?.get(index(at))?), Write::Assign))
+            writes.push((Tag::Item.with(&key.positions()?.get(index(at))?), Write::Assign));
         }
         ListEdit::Insert(at) => {
             let positions = key.positions()?;
@@ -119,7 +119,9 @@ pub(super) fn writes(
             key.splice_positions(at, 0, &[new]);
         }
         ListEdit::Remove(ref indexes) => {
-            indexes.iter().for_each(|at| remove(key, *at..at + 1, &mut writes))
+            for &at in indexes {
+                remove(key, at..at + 1, &mut writes);
+            }
         }
     }
     (len(key) == after).then_some(writes)

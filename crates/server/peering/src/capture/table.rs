@@ -187,7 +187,7 @@ pub(super) fn add_other_database<'a>(
     };
     match (command, &mut keys[..]) {
         ("move", &mut [(_, at, key)]) => {
-            keys.extend(arguments.get(2).and_then(database).map(|db| (db, at, key)))
+            keys.extend(arguments.get(2).and_then(database).map(|db| (db, at, key)));
         }
         ("copy", [_, destination]) => {
             let option =

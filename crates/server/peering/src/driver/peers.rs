@@ -194,7 +194,7 @@ impl Peers {
                 remote.last_reply = Some(clock::monotonic());
                 match (remote.awaited.pop_front(), reply.as_error(), site) {
                     (Some(Awaited::Welcome(session)), _, site) => {
-                        self.welcomed(sending, site, (id, session), &reply)
+                        self.welcomed(sending, site, (id, session), &reply);
                     }
                     (Some(Awaited::Primaries), None, _) => {
                         let welcome = Welcome::decode(reply.as_bytes().unwrap_or_default());
@@ -361,10 +361,10 @@ impl Peers {
             match (is_up, error.is_empty()) {
                 (true, true) => tracing::info!("The link to region {name} at {address} is up"),
                 (true, false) => {
-                    tracing::warn!("Cannot delete the records for region {name}: {error}")
+                    tracing::warn!("Cannot delete the records for region {name}: {error}");
                 }
                 (false, _) => {
-                    tracing::warn!("Cannot replicate to region {name} at {address}: {error}")
+                    tracing::warn!("Cannot replicate to region {name} at {address}: {error}");
                 }
             }
             peer.logged = (is_up, cause);

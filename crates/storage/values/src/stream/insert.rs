@@ -35,7 +35,9 @@ impl Stream {
         if !is_added {
             rebuilt.add(id, pairs, limits)?;
         }
-        first.into_iter().for_each(|first| self.remove_block(first));
+        if let Some(first) = first {
+            self.remove_block(first);
+        }
         self.block_bytes += rebuilt.block_bytes;
         self.blocks.extend(rebuilt.blocks);
         (self.len, self.entries_added) = (self.len + 1, self.entries_added.saturating_add(1));

@@ -234,7 +234,9 @@ impl World {
         match self.mutation {
             Some(Mutation::RetainMarks) => data.marks = old.store.data.marks.clone(),
             Some(Mutation::LoseRecords) => {
-                data.keys.values_mut().for_each(|key| key.records.clear())
+                for key in data.keys.values_mut() {
+                    key.records.clear();
+                }
             }
             _ => {}
         }
@@ -278,7 +280,10 @@ impl World {
             } else {
                 (key, marks) = (data.keys.remove(&key_id(slot)), *data.marks.get(slot));
                 if self.mutation == Some(Mutation::MigrateWithoutRecords) {
-                    key.iter_mut().for_each(|key| key.records.clear());
+                    key = key.map(|mut key| {
+                        key.records.clear();
+                        key
+                    });
                 }
             }
             primary.slots =

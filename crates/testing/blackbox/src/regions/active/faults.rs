@@ -125,9 +125,9 @@ impl Run {
     fn restart(&mut self, victim: usize) -> Outcome {
         self.write(victim, true)?;
         if self.random.one_in(2) {
-            self.deployment.settle()?
+            self.deployment.settle()?;
         } else {
-            self.deployment.confirm(victim)?
+            self.deployment.confirm(victim)?;
         }
         self.write(victim, false)?;
         self.deployment.regions[victim].nodes.iter_mut().for_each(harness::node::Node::kill);

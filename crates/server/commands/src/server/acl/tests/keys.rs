@@ -35,8 +35,8 @@ fn commands_look_up_only_checked_keys() {
     let (mut server, mut generator) = (Server::new(), ArgGenerator::new(13, &KEYS));
     let mut before = fill(&mut server);
     for (name, command) in rows().into_iter().filter(|(_, command)| looks_for_keys(command)) {
-        // WATCH locks the shards itself.
-        let mut has_looked = name == "watch";
+        // WATCH locks the shards itself, and clients cannot run REGION PATCH.
+        let mut has_looked = name == "watch" || name == "region patch";
         for round in 0..REQUESTS[1] {
             if round >= REQUESTS[0] && has_looked {
                 break;
