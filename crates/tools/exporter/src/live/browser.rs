@@ -39,8 +39,10 @@ enum Paging {
     Single,
 }
 
-/// For each type: the command for its length, the command for a page, the start of the first page, and the columns.
-const TYPES: [(&str, &str, &str, Paging, &str, &[&str]); 15] = [
+/// A type's name, the commands for its length and for a page, its paging, the start of the first page, and the columns.
+type TypeRow<'a> = (&'a str, &'a str, &'a str, Paging, &'a str, &'a [&'a str]);
+
+const TYPES: [TypeRow<'_>; 15] = [
     (
         "string",
         "STRLEN",
