@@ -37,7 +37,9 @@ pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<Strin
         let crashed = (round % 3 == 1).then(|| passive.primaries()[round / 3 % 3]);
         let disaster = clock::monotonic();
         set_lost(&mut active, true);
-        crashed.into_iter().for_each(|index| passive.nodes[index].kill());
+        if let Some(index) = crashed {
+            passive.nodes[index].kill();
+        }
         let writes = writer.stop()?;
         wait::until("a failover", LIMIT_MS, || (passive.primaries().len() == 3).then_some(()))?;
         let began = clock::monotonic();
