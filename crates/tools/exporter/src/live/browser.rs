@@ -217,6 +217,12 @@ pub fn keys(
     Ok(json!({ "keys": rows.collect::<Vec<_>>(), "cursor": (cursor != "0").then_some(cursor) }))
 }
 
+/// Divides `items` into rows. A row is either an array, or as many consecutive items as there are `columns`.
+fn rows_of(items: &[Value], columns: usize) -> Vec<&[Value]> {
+    let arrays: Option<Vec<_>> = items.iter().map(Value::as_array).collect();
+    arrays.unwrap_or_else(|| items.chunks(columns).collect())
+}
+
 /// Returns a page of the value of `key` as a table. An empty `cursor` requests the first page.
 ///
 /// # Errors
@@ -269,12 +275,7 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
         }
         (_, items) => (None, items.unwrap_or(std::slice::from_ref(&reply))),
     };
-    // A row is either an array, or as many consecutive items as there are columns.
-    let rows: Vec<&[Value]> = items
-        .iter()
-        .map(Value::as_array)
-        .collect::<Option<_>>()
-        .unwrap_or_else(|| items.chunks(heads.len()).collect());
+    let rows = rows_of(items, heads.len());
     let newest = rows.last().and_then(|row| row.first()).filter(|_| rows.len() as u64 >= PAGE);
     let next = match paging {
         Paging::Cursor => scanned.filter(|cursor| *cursor != b"0").map(<[u8]>::to_vec),
