@@ -136,6 +136,8 @@ mod tests {
     #[test]
     fn slow_commands_are_logged_newest_first() {
         let mut server = Server::new();
+        // On a busy host, any command can exceed the default threshold.
+        server.check("config set slowlog-log-slower-than -1", "+OK\r\n");
         server.check("slowlog get", "*0\r\n");
         server.check("slowlog len", ":0\r\n");
         server.check("config set slowlog-log-slower-than 0", "+OK\r\n");
