@@ -64,6 +64,11 @@ fn queries_see_transactions_and_scripts_whole() {
     let (mut reader, mut writer, mut turn) = (server.connect(), server.connect(), 0);
     fill(&mut reader, 2_000);
     assert_eq!(ask(&mut reader, CREATE), "OK");
+    // A query in a script fails if the initial scan does not finish soon.
+    wait_until(
+        || flat(&mut reader, "ft.search i * limit 0 0") == "2000",
+        || "still scanning".into(),
+    );
     let transfer = || {
         turn += 1;
         let [from, to] = [turn % 50, turn * 7 % 2_000].map(|n| format!("d:{n}"));
@@ -76,7 +81,8 @@ fn queries_see_transactions_and_scripts_whole() {
         } else {
             // The query moves the script to its own thread, and applies the first write.
             let script = "redis.call('hincrby', KEYS[1], 'n', -5) redis.call('ft.search', 'i', '@n:[1 1]') return redis.call('hincrby', KEYS[2], 'n', 5)";
-            assert!(matches!(writer.call(&["eval", script, "2", &from, &to]), Value::Integer(_)));
+            let reply = writer.call(&["eval", script, "2", &from, &to]);
+            assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
         }
     };
     during(transfer, || {
