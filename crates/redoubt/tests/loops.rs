@@ -108,9 +108,7 @@ impl Server {
 
     /// Waits until writes are rejected because of the disk failure.
     fn wait_for_refusal(&self) {
-        while self.node.active_gates() & engine::gates::FILE == 0 {
-            std::thread::yield_now();
-        }
+        base::poll::until(|| self.node.active_gates() & engine::gates::FILE != 0);
     }
 
     fn connect(&self) -> UnixStream {
@@ -190,9 +188,7 @@ fn clients_are_notified_when_a_slot_moves_to_another_node() {
     let confirmed = "*3\r\n$10\r\nssubscribe\r\n$3\r\nfoo\r\n:1\r\n";
     expect(&mut listens, "ssubscribe foo\r\n", confirmed);
     waits.write_all(b"blpop foo 0\r\n").unwrap();
-    while !server.node.connections().waiters.any() {
-        std::thread::yield_now();
-    }
+    base::poll::until(|| server.node.connections().waiters.any());
     // The slot of `foo`, according to the documentation of CLUSTER KEYSLOT.
     routes.owners[12182] = Owner::Other(0);
     server.node.set_routes(routes);
@@ -214,12 +210,12 @@ fn held_replies_are_not_sent_when_the_event_loop_stops() {
     server.node.role().barrier.publish(Watermark::Appended, Some(Offset(0)));
     let (mut writes, mut reads) = (server.connect(), server.connect());
     writes.write_all(b"set k v\r\n").unwrap();
-    while {
+    base::poll::until(|| {
         let mut reply = [0; 4];
         reads.write_all(b"exists k\r\n").unwrap();
         reads.read_exact(&mut reply).unwrap();
-        reply != *b":1\r\n"
-    } {}
+        reply == *b":1\r\n"
+    });
     drop(server);
     assert_eq!(writes.read(&mut [0; 8]).unwrap(), 0, "nothing but the end");
 }
@@ -254,7 +250,7 @@ fn a_full_disk_stops_only_writes() {
             assert!(ask(&server, "set k x").starts_with("-MISCONF"), "{what}");
             disk.set_fault(None);
             expect_replies(&mut writes, "+OK\r\n$1\r\nw\r\n");
-            while ask(&server, "set k x") != "+OK\r\n" {}
+            base::poll::until(|| ask(&server, "set k x") == "+OK\r\n");
             append_only::stop(&server.node).unwrap();
         }
     }
@@ -270,10 +266,11 @@ fn a_write_that_never_reaches_the_disk_closes_its_connection_without_a_reply() {
     writes.write_all(b"set k v\r\n").unwrap();
     server.wait_for_refusal();
     let ended = std::thread::spawn(move || writes.read(&mut [0; 8]));
-    while !ended.is_finished() {
+    base::poll::until(|| {
         base::clock::pass(Millis(1_000));
         expect(&mut reads, "get k\r\n", "$1\r\nv\r\n");
-    }
+        ended.is_finished()
+    });
     assert_eq!(ended.join().unwrap().unwrap(), 0, "nothing but the end");
     disk.set_fault(None);
     append_only::stop(&server.node).unwrap();
@@ -288,9 +285,7 @@ fn a_hung_disk_stops_only_writes() {
     expect(&mut reads, "set k v\r\n", "+OK\r\n");
     disk.hold_syncs(Some(".incr"));
     writes.write_all(b"set k w\r\n").unwrap();
-    while !disk.is_held() {
-        std::thread::yield_now();
-    }
+    base::poll::until(|| disk.is_held());
     base::clock::pass(Millis(3_000));
     expect(&mut reads, "get k\r\n", "$1\r\nw\r\n");
     assert_eq!(ask(&server, "ping"), "+PONG\r\n");

@@ -1,4 +1,4 @@
-//! Checks file headers, banned words, sleeping tests and the use of `unsafe`.
+//! Checks file headers, banned words, tests that sleep or spin, and the use of `unsafe`.
 
 use super::File;
 use crate::source;
@@ -18,8 +18,17 @@ const MACHINE: [&str; 4] = [
     concat!("/ho", "me/"),
     concat!("\"resol", "ved\": \""),
 ];
-/// The function that tests must not wait with.
-const SLEEP: &str = concat!("thread::", "sleep");
+/// The functions that tests must not wait with.
+const WAITS: [&str; 6] = [
+    "thread::sleep",
+    "time::sleep",
+    "wait::pause",
+    "park_timeout",
+    "thread::yield_now",
+    "spin_loop",
+];
+/// Calls that make a loop with an empty body a busy wait: they read a clock or an atomic, or send a request.
+const PROBES: [&str; 6] = ["clock::", ".load(", ".is_finished(", ".try_", ".call(", "ask("];
 /// The crates that may contain `unsafe` code.
 const UNSAFE_IN: [&str; 2] = ["crates/foundation/structures/", "crates/server/net/"];
 
@@ -31,8 +40,9 @@ pub fn heads(files: &[File]) -> Vec<String> {
         .collect()
 }
 
-/// Reports banned words in any file, and sleeping tests.
+/// Reports banned words in any file, and tests that sleep or spin.
 pub fn check(files: &[File]) -> Vec<String> {
+    let test_modules: Vec<String> = files.iter().flat_map(test_modules).collect();
     let mut findings = Vec::new();
     for file in files {
         for (number, line) in file.text.lines().enumerate() {
@@ -41,20 +51,44 @@ pub fn check(files: &[File]) -> Vec<String> {
                 findings.push(format!("{}:{}: `{word}`", file.name, number + 1));
             }
         }
-        findings.extend(sleeps(file));
+        findings.extend(waits(file, &test_modules));
     }
     findings
 }
 
-/// Reports the lines on which a test sleeps.
-fn sleeps(file: &File) -> Vec<String> {
-    let Some(masked) = &file.masked else { return Vec::new() };
-    let all_test = file.name.contains("/tests/") || file.name.ends_with("/tests.rs");
+/// Returns the paths, without an extension, of the modules that `file` declares only for tests.
+fn test_modules(file: &File) -> Vec<String> {
+    let mut suffixes = ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].into_iter();
+    let directory = suffixes.find_map(|suffix| file.name.strip_suffix(suffix));
+    let items = file.masked.as_deref().unwrap_or_default().split("#[cfg(test)]\n").skip(1);
+    let path = |item: &str| {
+        let (_, name) = item.lines().next()?.strip_suffix(';')?.split_once("mod ")?;
+        Some(format!("{}/{name}", directory?))
+    };
+    items.filter_map(path).collect()
+}
+
+/// Reports the lines on which a test sleeps or spins.
+fn waits(file: &File, test_modules: &[String]) -> Vec<String> {
+    // Under loom, yielding is how a model lets the checker schedule another thread.
+    let Some(masked) = file.masked.as_ref().filter(|text| !text.contains("loom::")) else {
+        return Vec::new();
+    };
+    let is_within = |module: &String| {
+        file.name.strip_prefix(module).is_some_and(|rest| rest.starts_with(['/', '.']))
+    };
+    let all_test = file.name.contains("/tests/") || test_modules.iter().any(is_within);
     let parts = source::test_parts(masked);
-    let places = masked.match_indices(SLEEP).map(|(at, _)| at);
-    places
-        .filter(|at| all_test || parts.iter().any(|part| part.contains(at)))
-        .map(|at| format!("{}:{}: a test sleeps", file.name, line_of(masked, at)))
+    let is_busy = |(at, _): &(usize, &str)| {
+        let (condition, body) = masked[*at..].split_once('{').unwrap_or_default();
+        body.trim_start().starts_with('}') && PROBES.iter().any(|call| condition.contains(call))
+    };
+    let calls = WAITS.iter().flat_map(|name| masked.match_indices(name));
+    calls
+        .chain(masked.match_indices("while ").filter(is_busy))
+        .filter(|(at, _)| all_test || parts.iter().any(|part| part.contains(at)))
+        .map(|(at, _)| line_of(masked, at))
+        .map(|line| format!("{}:{line}: a test sleeps or spins; use `base::poll`", file.name))
         .collect()
 }
 
@@ -85,12 +119,28 @@ mod tests {
     }
 
     #[test]
-    fn sleeping_is_refused_in_tests_only() {
-        let sleep = format!("fn a() {{ {SLEEP}(x); }}");
-        assert_eq!(check(&[file("crates/a/src/lib.rs", &sleep)]).len(), 0);
-        assert_eq!(check(&[file("crates/a/tests/b.rs", &sleep)]).len(), 1);
-        let inside = format!("#[cfg(test)]\nmod tests {{ {sleep} }}");
-        assert_eq!(check(&[file("crates/a/src/lib.rs", &inside)]).len(), 1);
+    fn tests_may_poll_but_not_sleep_or_spin() {
+        for (statement, findings) in [
+            ("thread::sleep(x);", 1),
+            ("thread::park_timeout(x);", 1),
+            ("while !done() { std::thread::yield_now(); }", 1),
+            ("while !done() { hint::spin_loop(); }", 1),
+            ("while clock::unix() < end {}", 1),
+            ("while !done.load(order) {}", 1),
+            ("while reader.next().is_some() {}", 0),
+            ("poll::until(|| done.load(order));", 0),
+        ] {
+            let code = format!("fn a() {{ {statement} }}");
+            let count = |root: &str, name, text| {
+                check(&[file("a/src/lib.rs", root), file(name, text)]).len()
+            };
+            let (inline, declared) =
+                (format!("#[cfg(test)]\nmod b {{ {code} }}"), "#[cfg(test)]\nmod b;");
+            assert_eq!(count(declared, "a/src/bc.rs", &code), 0, "{statement}");
+            assert_eq!(count(declared, "a/src/b.rs", &code), findings, "{statement}");
+            assert_eq!(count("", "a/tests/b.rs", &code), findings, "{statement}");
+            assert_eq!(count("", "a/src/c.rs", &inline), findings, "{statement}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ pub mod host_port;
 pub mod id;
 pub mod lock;
 pub mod output;
+pub mod poll;
 pub mod random;
 pub mod reason;
 pub mod simulation;

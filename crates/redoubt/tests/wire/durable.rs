@@ -79,7 +79,7 @@ fn a_replica_reports_its_durable_offset() {
         assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
         client.call(&["waitaof", "1", "1", "50"]) == counts(1, 0)
     };
-    while !without(&mut client) {}
+    base::poll::until(|| without(&mut client));
     assert!(without(&mut client));
 }
 

@@ -134,22 +134,16 @@ fn invalidation_messages_do_not_cause_more_evictions() {
 #[test]
 fn a_client_beyond_maxclients_is_rejected() {
     let server = Server::start(&["--maxclients", "3"]);
-    let mut clients = Vec::new();
-    while clients.len() < 3 {
-        // The connections of the startup probe may still count against the limit.
+    // The connections of the startup probe may still count against the limit.
+    let admitted = || {
         let mut client = server.connect();
-        if client.call(&["ping"]) == Value::Simple(b"PONG".to_vec()) {
-            clients.push(client);
-        }
-    }
+        client.call(&["ping"]).is_status("PONG").then_some(client)
+    };
+    let mut clients: Vec<_> = (0..3).map(|_| base::poll::value(admitted)).collect();
     assert_eq!(server.connect().rest(), b"-ERR max number of clients reached\r\n");
     drop(clients.pop());
     // A new client is accepted as soon as the server has noticed the close.
-    let mut refused = 0;
-    while server.connect().raw(b"PING\r\nQUIT\r\n") != b"+PONG\r\n+OK\r\n" {
-        refused += 1;
-        assert!(refused < 10_000);
-    }
+    base::poll::until(|| server.connect().raw(b"PING\r\nQUIT\r\n") == b"+PONG\r\n+OK\r\n");
     assert_eq!(clients[0].call(&["ping"]), Value::Simple(b"PONG".to_vec()));
 }
 
@@ -178,10 +172,7 @@ fn unix_sockets() {
     client.send(&b"INCR n\r\n".repeat(1_000));
     drop(client);
     let mut other = server.connect();
-    let began = base::clock::monotonic();
-    while other.call(&["get", "n"]) != Value::Bulk(b"1000".to_vec()) {
-        assert!(base::clock::monotonic().since(began).0 < 20_000);
-    }
+    base::poll::until(|| other.call(&["get", "n"]) == Value::Bulk(b"1000".to_vec()));
 }
 
 #[test]

@@ -10,7 +10,6 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::Duration;
 use tempfile::TempDir;
 
 /// On a busy host, any command can be slow and become a finding, and a primary can miss the default timeout.
@@ -84,7 +83,7 @@ impl Up {
         self.supervisor = Some(Process(
             command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap(),
         ));
-        poll(|| self.output().contains(" ready: "), || self.output());
+        wait_until(|| self.output().contains(" ready: "), || self.output());
     }
 
     fn stop(&mut self) {
@@ -116,7 +115,7 @@ impl Up {
             })
         };
         let mut primary = None;
-        poll(
+        wait_until(
             || {
                 primary = (0..count).find(is_primary);
                 primary.is_some()
@@ -129,7 +128,7 @@ impl Up {
     /// Repeats a command until the primary returns `expected`. On a busy host, an election can start at any time.
     fn call(&self, count: u16, line: &str, expected: &str) {
         let reply = || self.ask(self.primary(count), line);
-        poll(|| reply() == expected, || format!("{line}: {}", reply()));
+        wait_until(|| reply() == expected, || format!("{line}: {}", reply()));
     }
 
     /// Runs a drill. It is repeated if a busy host has made it abort, but never after a lost write.
@@ -144,7 +143,7 @@ impl Up {
             );
             has_passed && output.contains("lossless mode") && losses.count() > 1
         };
-        poll(has_passed, || run().1);
+        wait_until(has_passed, || run().1);
     }
 
     fn kill(&self, index: u16) {
@@ -153,7 +152,7 @@ impl Up {
     }
 
     fn wait_for_page(&self, index: u16, path: &str, expected: &str) {
-        poll(|| self.page(index, path).contains(expected), || self.page(index, path));
+        wait_until(|| self.page(index, path).contains(expected), || self.page(index, path));
     }
 
     /// Returns a page of a node's metrics port.
@@ -180,19 +179,6 @@ impl Drop for Up {
             println!("the logs are in {}", self.dir.path().display());
         }
     }
-}
-
-/// Waits like `wait_until`, without occupying a CPU that the nodes need.
-fn poll(mut holds: impl FnMut() -> bool, otherwise: impl Fn() -> String) {
-    wait_until(
-        || {
-            holds() || {
-                thread::park_timeout(Duration::from_millis(20));
-                false
-            }
-        },
-        otherwise,
-    );
 }
 
 /// Returns the text of a reply, an error reply or a connection error.
@@ -225,7 +211,7 @@ fn up_refuses_what_cannot_be_lossless() {
 fn up_converts_a_group_and_replaces_and_adds_voters() {
     let mut up = Up::new();
     up.start("");
-    poll(|| (0..3).any(|node| up.ask(node, "set before 1") == "OK"), || up.output());
+    wait_until(|| (0..3).any(|node| up.ask(node, "set before 1") == "OK"), || up.output());
     up.stop();
     up.start("--lossless");
     up.call(3, "set after 2", "OK");
@@ -287,12 +273,12 @@ fn a_backup_continues_across_a_failover_and_is_restored_into_a_new_group() {
         Process(backup::command(&["run", &address], &store).stdout(Stdio::null()).spawn().unwrap());
     let wait_for_keys = |count: u16| {
         let verified = || up.run("backup verify store").1;
-        poll(|| verified().contains(&format!(" {count} keys")), verified);
+        wait_until(|| verified().contains(&format!(" {count} keys")), verified);
     };
     up.call(3, "mset a 1 b 2", "OK");
     wait_for_keys(2);
     up.kill(up.primary(3));
-    poll(|| up.output().contains("exited"), || up.output());
+    wait_until(|| up.output().contains("exited"), || up.output());
     up.call(3, "set c 3", "OK");
     wait_for_keys(3);
 
@@ -316,10 +302,10 @@ fn a_backup_continues_across_a_failover_and_is_restored_into_a_new_group() {
         ask(restored.port, &format!("lossless bootstrap 127.0.0.1:{one} 127.0.0.1:{other}")),
         "OK"
     );
-    poll(|| ask(restored.port, "set d 4") == "OK", || ask(restored.port, "info lossless"));
+    wait_until(|| ask(restored.port, "set d 4") == "OK", || ask(restored.port, "info lossless"));
     drop(restored);
     // The restored keys have reached the other voters.
-    poll(
+    wait_until(
         || [one, other].iter().any(|port| ask(*port, "exists a b c d") == "Integer(4)"),
         || ask(one, "info lossless"),
     );
@@ -364,7 +350,7 @@ fn add_and_remove_shard(up: &Up) {
         let (from, to) = (owner().id, &ids[0]);
         up.run(&format!("cli --cluster reshard @0 --cluster-from {from} --cluster-to {to} --cluster-slots 3301 --cluster-yes")).1
     };
-    poll(
+    wait_until(
         || {
             reshard()
                 .contains("[ERR] Cannot migrate slots between a lossless shard and one that is not")
@@ -372,8 +358,8 @@ fn add_and_remove_shard(up: &Up) {
         reshard,
     );
     let bootstrap = || ask(shard[0].port, "lossless bootstrap");
-    poll(|| bootstrap() == "OK", bootstrap);
-    poll(
+    wait_until(|| bootstrap() == "OK", bootstrap);
+    wait_until(
         || {
             ask(shard[0].port, "get b") == "value" || {
                 reshard();
@@ -385,12 +371,12 @@ fn add_and_remove_shard(up: &Up) {
     up.expect(&format!("cli --cluster del-node @0 {}", ids[1]), false, "LOSSLESS REMOVE");
 
     let rebalance = || up.run(&format!("cli --cluster rebalance @0 --cluster-weight {}=0", ids[0]));
-    poll(|| rebalance().0 && !ids.contains(&owner().id), || rebalance().1);
+    wait_until(|| rebalance().0 && !ids.contains(&owner().id), || rebalance().1);
     // As with redis-cli, del-node fails halfway at a node that has not heard of the deleted one.
     let ports = (0..9).map(|index| up.port + index).chain(shard.iter().map(|server| server.port));
     for port in ports {
         let nodes = || ask(port, "cluster nodes");
-        poll(|| ids.iter().all(|id| nodes().contains(id)), nodes);
+        wait_until(|| ids.iter().all(|id| nodes().contains(id)), nodes);
     }
     for id in ids.iter().rev() {
         up.wait_for(&format!("cli --cluster del-node @0 {id}"), "CLUSTER RESET SOFT");

@@ -21,7 +21,7 @@ fn a_shutdown_by_signal_can_be_aborted() {
         client.call(&["debug", "pause-cron", "1"]);
         server.signal("TERM");
         // The signal is delivered asynchronously.
-        while client.call(&["shutdown", "abort"]) == nothing {}
+        base::poll::until(|| client.call(&["shutdown", "abort"]) != nothing);
         client.call(&["debug", "pause-cron", "0"]);
         assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
     }

@@ -119,9 +119,7 @@ fn start_busy_script(server: &Server, script: &str, keys: &[&str]) -> Client<Tcp
     runner.send(&request(&[&["eval", script, &count], keys].concat()));
     let mut client = server.connect();
     let is_busy = |reply: Value| matches!(reply, Value::Error(text) if text.starts_with(b"BUSY"));
-    while !is_busy(client.call(&["config", "set", "maxmemory-samples", "5"])) {
-        std::thread::yield_now();
-    }
+    base::poll::until(|| is_busy(client.call(&["config", "set", "maxmemory-samples", "5"])));
     runner
 }
 

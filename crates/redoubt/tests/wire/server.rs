@@ -8,11 +8,10 @@ use std::net::{Shutdown, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command};
 use std::thread;
-use std::time::Duration;
 use tempfile::TempDir;
 
-/// The timeout for every wait in a test. It detects a hang, and allows for a machine that is busy with other tests.
-pub const TIMEOUT: Duration = Duration::from_secs(90);
+pub use base::poll::{TIMEOUT, wait_until};
+
 /// The maximum number of start attempts, because another process may bind the port first.
 const STARTS_MAX: usize = 20;
 
@@ -225,36 +224,19 @@ impl Server {
     }
 }
 
-/// Waits until `holds` returns true. Panics with the message from `otherwise` on timeout.
-pub fn wait_until(mut holds: impl FnMut() -> bool, otherwise: impl Fn() -> String) {
-    let began = base::clock::monotonic();
-    while !holds() {
-        let waited = base::clock::monotonic().since(began).0;
-        assert!(u128::from(waited) < TIMEOUT.as_millis(), "{}", otherwise());
-        thread::yield_now();
-    }
-}
-
+/// Waits until the server has loaded its data. Returns false if it exits instead.
 fn wait_for(child: &mut Child, at: (&str, u16), auth: &str) -> bool {
-    let began = base::clock::monotonic();
-    loop {
+    base::poll::value(|| {
         if child.try_wait().unwrap().is_some() {
-            return false;
+            return Some(false);
         }
-        if let Ok(stream) = TcpStream::connect(at) {
-            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-            let mut client = Client::new(stream);
-            // The server returns LOADING while it loads, and resets the connection if it exits.
-            let is_sent = write!(client.stream, "{auth}PING\r\nQUIT\r\n").is_ok();
-            let response = if is_sent { client.rest() } else { Vec::new() };
-            let response = String::from_utf8_lossy(&response);
-            if !response.is_empty() && !response.contains("-LOADING") {
-                return true;
-            }
-        }
-        assert!(u128::from(base::clock::monotonic().since(began).0) < TIMEOUT.as_millis());
-        thread::yield_now();
-    }
+        let mut client = Client::new(TcpStream::connect(at).ok()?);
+        client.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        // The server returns LOADING while it loads, and resets the connection if it exits.
+        write!(client.stream, "{auth}PING\r\nQUIT\r\n").ok()?;
+        let response = String::from_utf8_lossy(&client.rest()).into_owned();
+        (!response.is_empty() && !response.contains("-LOADING")).then_some(true)
+    })
 }
 
 /// A client connection.

@@ -75,18 +75,14 @@ impl Up {
 
     /// Waits until the group is ready. Returns false if the supervisor exits instead.
     fn becomes_ready(&mut self) -> bool {
-        while !self.output_text().contains(" ready: primary ") {
-            if self.supervisor.0.try_wait().unwrap().is_some() {
-                return false;
+        base::poll::value(|| {
+            let output = self.output_text();
+            if output.contains(" ready: primary ") {
+                return Some(true);
             }
-            assert!(
-                !self.output_text().contains("the group is not healthy yet"),
-                "{}",
-                self.output_text()
-            );
-            std::thread::yield_now();
-        }
-        true
+            assert!(!output.contains("the group is not healthy yet"), "{output}");
+            self.supervisor.0.try_wait().unwrap().map(|_| false)
+        })
     }
 
     /// Kills the supervisor, which leaves its nodes running.
@@ -273,10 +269,10 @@ fn a_failed_restart_does_not_affect_other_nodes() {
     fs::rename(&log, up.node(1).join("kept.log")).unwrap();
     fs::create_dir(&log).unwrap();
     up.kill(1);
-    while !up.output_text().contains("cannot start node-1: Is a directory") {
+    base::poll::until(|| {
         assert!(up.supervisor.0.try_wait().unwrap().is_none(), "{}", up.output_text());
-        std::thread::yield_now();
-    }
+        up.output_text().contains("cannot start node-1: Is a directory")
+    });
     fs::remove_dir(&log).unwrap();
     up.wait_for_restart(1);
     assert_eq!(up.process(0), first);

@@ -49,15 +49,13 @@ impl Client {
         let mut outcome = self.worker.execute(&mut self.session, &prepared, request, &mut out);
         while matches!(outcome, Outcome::Parked) {
             self.worker.leave();
-            thread::yield_now();
+            base::poll::pause();
             self.worker.enter();
             outcome = self.worker.execute(&mut self.session, &prepared, request, &mut out);
         }
         self.worker.leave();
         if let Some(Blocked::Keys(waiting)) = self.session.blocked.take() {
-            while waiting.is_waiting() {
-                thread::yield_now();
-            }
+            base::poll::until(|| !waiting.is_waiting());
         }
         out
     }

@@ -35,8 +35,6 @@ const WRITERS: u64 = 3;
 const CYCLES: [u64; 2] = [100, 5_000];
 /// The maximum number of checks for whether a recovered disk is used again.
 const CHECKS_MAX: u32 = 100_000;
-/// The maximum number of polls while waiting for another thread.
-const WAITS_MAX: u32 = 20_000_000;
 
 fn cycles() -> u64 {
     CYCLES[usize::from(std::env::var_os("PROPTEST_CASES").is_some())]
@@ -102,7 +100,7 @@ fn passes(client: &Client<'_>, gone: &AtomicBool) -> bool {
         if gone.load(Ordering::SeqCst) {
             return false;
         }
-        thread::yield_now();
+        base::poll::pause();
     }
     !gone.load(Ordering::SeqCst)
 }
@@ -207,7 +205,7 @@ fn cycle(
                         done.fetch_add(1, Ordering::SeqCst);
                     } else {
                         // Writes are refused only if the disk is off.
-                        thread::yield_now();
+                        base::poll::pause();
                     }
                 }
             });
@@ -220,7 +218,7 @@ fn cycle(
                 rewritten = true;
             }
             clock::pass(Millis(random.below(60)));
-            thread::yield_now();
+            base::poll::pause();
         }
         let after = if power { disk.cut_power(&mut random) } else { disk.kill() };
         gone.store(true, Ordering::SeqCst);
@@ -308,9 +306,7 @@ fn scenario(template: &Node, disk: &MemoryDisk) -> (Result<Arc<Node>, String>, u
     };
     (1..5).for_each(|number| put(&mut client, number));
     client.run("bgrewriteaof");
-    while node.persistence().append_only.status().is_rewriting() {
-        thread::yield_now();
-    }
+    base::poll::until(|| !node.persistence().append_only.status().is_rewriting());
     (5..9).for_each(|number| put(&mut client, number));
     drop(client);
     (Ok(node), acknowledged)
@@ -355,9 +351,7 @@ fn a_base_of_requests_holds_what_a_snapshot_would() {
     // This applies to the next rewrite.
     node.settings().aof_use_rdb_preamble.set(true);
     drop(client);
-    while node.persistence().append_only.status().is_rewriting() {
-        thread::yield_now();
-    }
+    base::poll::until(|| !node.persistence().append_only.status().is_rewriting());
     let end = node.role().log.end();
     append_only::stop(&node).expect("a flush");
     let disk = disk.kill();
@@ -430,7 +424,7 @@ fn recovers(node: &Arc<Node>, disk: &MemoryDisk, context: &str) {
         {
             return;
         }
-        thread::yield_now();
+        base::poll::pause();
     }
     panic!("{context}: it never works again: {:?}", node.persistence().append_only.status());
 }
@@ -496,13 +490,7 @@ fn a_restart_resumes_at_the_offset_where_the_file_ends() {
 /// # Panics
 /// Panics if the condition never holds.
 fn until(what: &str, has_come: impl Fn() -> bool) {
-    for _ in 0..WAITS_MAX {
-        if has_come() {
-            return;
-        }
-        thread::yield_now();
-    }
-    panic!("never: {what}");
+    base::poll::wait_until(has_come, || format!("never: {what}"));
 }
 
 /// Waits until a sync of a file with `text` in its name is stalled.

@@ -147,7 +147,7 @@ fn run(worker: &mut Worker<'_>, session: &mut Session, line: &str) {
         if !matches!(outcome, Outcome::Parked) {
             return;
         }
-        thread::yield_now();
+        base::poll::pause();
     }
 }
 
@@ -181,7 +181,7 @@ fn expire(node: &Node, done: &std::sync::atomic::AtomicBool) {
         worker.enter();
         expirer.step(&mut worker);
         worker.leave();
-        thread::yield_now();
+        base::poll::pause();
     }
 }
 

@@ -206,9 +206,7 @@ fn restored(disk: &MemoryDisk, until: u64) -> Result<String, String> {
 
 fn rewrite(node: &Node) {
     Client::new(node).run("bgrewriteaof");
-    while node.persistence().append_only.status().is_rewriting() {
-        std::thread::yield_now();
-    }
+    base::poll::until(|| !node.persistence().append_only.status().is_rewriting());
 }
 
 #[test]

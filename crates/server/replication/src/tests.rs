@@ -177,7 +177,7 @@ impl Client<'_> {
             if !matches!(outcome, Outcome::Parked) {
                 return String::from_utf8(out).unwrap();
             }
-            thread::yield_now();
+            base::poll::pause();
         }
     }
 
@@ -203,11 +203,7 @@ impl Client<'_> {
 
 #[track_caller]
 fn until(what: &str, done: impl Fn() -> bool) {
-    let began = base::clock::monotonic();
-    while !done() {
-        assert!(base::clock::monotonic().since(began) < TIMEOUT, "timed out waiting until {what}");
-        thread::yield_now();
-    }
+    base::poll::wait_until(done, || format!("timed out waiting until {what}"));
 }
 
 /// Writes on `primary` while `action` runs.

@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 
 /// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -331,7 +330,7 @@ impl Write for MemoryFile {
 impl DiskFile for MemoryFile {
     fn sync(&mut self) -> io::Result<()> {
         while self.is_held() {
-            thread::yield_now();
+            crate::poll::pause();
         }
         let mut state = self.state.lock();
         state.call()?;

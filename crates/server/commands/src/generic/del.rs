@@ -103,9 +103,7 @@ mod tests {
                     server.run(words);
                 }
                 server.check("exists big", ":0\r\n");
-                while server.node().memory().lazyfree.pending() > 0 {
-                    std::thread::yield_now();
-                }
+                base::poll::until(|| server.node().memory().lazyfree.pending() == 0);
                 let freed = server.node().memory().lazyfree.freed() - before;
                 assert_eq!(freed, u64::from(lazy), "{words:?}");
             }

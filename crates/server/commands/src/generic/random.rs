@@ -129,9 +129,7 @@ mod tests {
             server.line(&format!("pexpire gone{number} 1"));
         }
         let written = base::clock::unix();
-        while base::clock::unix() <= written + base::Millis(1) {
-            std::hint::spin_loop();
-        }
+        base::poll::until(|| base::clock::unix() > written + base::Millis(1));
         server.logged();
         server.check("dbsize", ":300\r\n");
         server.check("randomkey", "$-1\r\n");

@@ -4,7 +4,6 @@
 use crate::harness::Server;
 use engine::Session;
 use engine::context::Outcome;
-use std::thread;
 
 const BUSY: &str =
     "-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
@@ -17,17 +16,13 @@ const ABORTED: &str = "-EXECABORT Transaction discarded because of: BUSY Redis i
 fn begin(server: &mut Server, words: &[&str]) -> Session {
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     assert!(matches!(server.begin(&words).1, Outcome::Blocked), "{words:?}");
-    while server.node().scripts().long_scripts.running().is_none() {
-        thread::yield_now();
-    }
+    base::poll::until(|| server.node().scripts().long_scripts.running().is_some());
     let next = server.other_session();
     std::mem::replace(&mut server.session, next)
 }
 
 fn wait_until_late(server: &Server) {
-    while server.node().scripts().long_scripts.refusal().is_none() {
-        thread::yield_now();
-    }
+    base::poll::until(|| server.node().scripts().long_scripts.refusal().is_some());
 }
 
 /// Waits for the script of `session` and returns its reply.
@@ -95,9 +90,7 @@ fn a_role_change_kills_a_read_only_script() {
     let session = begin(&mut server, &["eval", "while true do end", "0"]);
     server.line("multi");
     server.line("replicaof 127.0.0.1 1");
-    while matches!(server.begin(&[b"exec"]).1, Outcome::Parked) {
-        thread::yield_now();
-    }
+    base::poll::until(|| !matches!(server.begin(&[b"exec"]).1, Outcome::Parked));
     assert!(server.node().role().replication.is_replica());
     let waited = base::clock::monotonic().since(started).0;
     assert!(

@@ -134,9 +134,7 @@ fn a_script_that_cannot_lock_a_key_restarts() {
     let holder = thread::spawn(move || {
         let shard = node.data().keyspace.lock(KeyLocation::of(b"other").shard());
         held.send(()).unwrap();
-        while !node.data().reservations.any() {
-            thread::yield_now();
-        }
+        base::poll::until(|| node.data().reservations.any());
         drop(shard);
     });
     is_held.recv().unwrap();

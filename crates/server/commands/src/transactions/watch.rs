@@ -111,9 +111,7 @@ mod tests {
             server.line(line);
         }
         let written = base::clock::unix();
-        while base::clock::unix() <= written + base::Millis(1) {
-            std::hint::spin_loop();
-        }
+        base::poll::until(|| base::clock::unix() > written + base::Millis(1));
         server.check("select 0", "+OK\r\n");
         server.check("watch k", "+OK\r\n");
         let mut other = server.other_session();

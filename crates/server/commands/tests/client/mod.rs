@@ -5,7 +5,6 @@ use engine::connections::client::Origin;
 use engine::context::Outcome;
 use engine::pipeline::{Worker, prepare};
 use engine::{Node, Session};
-use std::thread;
 
 /// A session on a node, with its own worker.
 pub struct Client<'n> {
@@ -33,7 +32,7 @@ impl<'n> Client<'n> {
             if !matches!(outcome, Outcome::Parked) {
                 break;
             }
-            thread::yield_now();
+            base::poll::pause();
         }
         self.node.role().log.wake_readers();
         String::from_utf8(out).expect("text")

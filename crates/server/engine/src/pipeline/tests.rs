@@ -165,7 +165,7 @@ impl<'n> Client<'n> {
             if !matches!(outcome, Outcome::Parked) {
                 return reply;
             }
-            thread::yield_now();
+            base::poll::pause();
         }
     }
 
@@ -344,7 +344,7 @@ fn admission_is_rechecked_after_waiting_for_exclusive_access() {
                 let exclusive = node.data().keyspace.global_lock.exclusive();
                 node.change_role(&exclusive, (number % 2 == 0).then(address).flatten());
                 drop(exclusive);
-                thread::yield_now();
+                base::poll::pause();
             }
             done.store(true, Ordering::Release);
         });

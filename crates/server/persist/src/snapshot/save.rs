@@ -306,9 +306,9 @@ mod tests {
         let node = Node::new(Arc::new(Settings::default()), &[], 1);
         let node = Arc::new(node.another(Arc::clone(node.settings()), Arc::new(PanickingDisk), 1));
         save_in_background(&node, &node.data().keyspace.global_lock.exclusive()).expect("begun");
-        while node.persistence().saves.state().running.is_some() && Arc::strong_count(&node) > 1 {
-            thread::yield_now();
-        }
+        base::poll::until(|| {
+            node.persistence().saves.state().running.is_none() || Arc::strong_count(&node) == 1
+        });
         assert!(
             node.persistence().saves.state().running.is_none()
                 && node.persistence().saves.last_failed()
@@ -331,9 +331,7 @@ mod tests {
         save_at_exit(&node).expect_err("a full disk");
         assert!(!is_active(), "only the caller gets the error");
         save_in_background(&node, &node.data().keyspace.global_lock.exclusive()).expect("begun");
-        while !is_active() {
-            thread::yield_now();
-        }
+        base::poll::until(is_active);
         assert_eq!(node.data().keyspace.scans(), 0);
         memory.set_fault(None);
         save_at_exit(&node).expect("a save");

@@ -77,9 +77,7 @@ fn records_for_a_slow_sink_are_spilled_to_disk() {
     let records = Arc::clone(&cut.records);
     let wait = || {
         put_all(&node, b'b');
-        while records.spool.memory_bytes() > limits.spill_bytes || node.is_full() {
-            std::thread::yield_now();
-        }
+        base::poll::until(|| records.spool.memory_bytes() <= limits.spill_bytes && !node.is_full());
     };
     let out = SlowSink { wait: Some(wait), bytes: Vec::new() };
     let options = rdb::Options { compression: false, ..rdb::Options::default() };

@@ -126,7 +126,7 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
             if slow.read_exact(&mut piece).is_err() {
                 break;
             }
-            thread::yield_now();
+            base::poll::pause();
         }
         stop.store(true, Ordering::Release);
         // Throttled writers resume when the replica disconnects.

@@ -367,9 +367,9 @@ mod tests {
         writer.enter();
         thread::scope(|scope| {
             let stopping = scope.spawn(|| begin_pause(&node));
-            while !node.data().keyspace.global_lock.is_closed() && !stopping.is_finished() {
-                thread::yield_now();
-            }
+            base::poll::until(|| {
+                node.data().keyspace.global_lock.is_closed() || stopping.is_finished()
+            });
             let is_early = stopping.is_finished();
             writer.leave();
             assert!(!is_early && node.role().pause.is_running(base::clock::monotonic()));

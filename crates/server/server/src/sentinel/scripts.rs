@@ -151,19 +151,9 @@ fn start(arguments: Vec<Vec<u8>>) -> io::Result<Child> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{Millis, clock};
+    use base::poll;
     use std::fs;
     use std::path::Path;
-
-    const WITHIN: Millis = Millis(10_000);
-
-    fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-        let began = clock::monotonic();
-        while !done() {
-            assert!(clock::monotonic().since(began) < WITHIN, "{what}");
-            thread::yield_now();
-        }
-    }
 
     #[test]
     fn a_script_that_outlives_the_sentinel_leaves_no_process_behind() {
@@ -178,15 +168,15 @@ mod tests {
             let mut scripts = Scripts::new(Signal::new().unwrap());
             scripts.run(ScriptId(1), arguments.into());
             if is_known {
-                wait_until("it starts", || !scripts.events().is_empty());
+                poll::until(|| !scripts.events().is_empty());
             }
             drop(scripts);
             let read = || fs::read_to_string(&note).unwrap_or_default();
-            wait_until("it runs", || read().ends_with('\n'));
+            poll::until(|| read().ends_with('\n'));
             let process = Path::new("/proc").join(read().trim());
             assert!(process.exists());
             fs::write(&fifo, "").unwrap();
-            wait_until("it is gone", || !process.exists());
+            poll::until(|| !process.exists());
         }
     }
 

@@ -1,20 +1,18 @@
 //! Tests of the driver over real sockets, with one sentinel, its state file and plain RESP clients.
 
 use super::{Config, Exit, Handle, Options, StartError, start};
+use base::poll::{TIMEOUT, wait_until};
 use conf::TlsClientUser;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::time::Duration;
 use tempfile::TempDir;
 use transport::Read;
 use transport::tls::authority::{Authority, Lifetime};
 use transport::tls::{
     Acceptor, Authorities, ClientTlsOptions, Connector, Pair, ServerTlsOptions, TlsContexts,
 };
-
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// A test fixture: a directory, and a server to monitor that listens but never replies.
 struct Fixture {
@@ -67,7 +65,7 @@ struct TestClient(BufReader<TcpStream>);
 impl TestClient {
     fn to(address: SocketAddr) -> TestClient {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(ANSWER_WITHIN)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         TestClient(BufReader::new(stream))
     }
 
@@ -203,7 +201,7 @@ fn a_certificate_names_a_user() {
         let authorities = Some(authorities.clone());
         let rules = ClientTlsOptions { pair: Some(pair(name)), authorities, ..Default::default() };
         let stream = TcpStream::connect(handle.addresses()[0]).unwrap();
-        stream.set_read_timeout(Some(ANSWER_WITHIN)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let socket =
             Connector::new(&rules).unwrap().connect(OwnedFd::from(stream).into(), None).unwrap();
         socket.write(b"ACL WHOAMI\r\n").unwrap();
@@ -267,15 +265,6 @@ fn idle_clients_are_closed_but_not_subscribers() {
     assert_eq!(idle.line(), "");
     assert_eq!(listener.call("PING", 5)[0], "*2");
     handle.stop();
-}
-
-fn wait_until(condition: impl Fn() -> bool, explain: impl Fn() -> String) {
-    let began = base::clock::monotonic();
-    while !condition() {
-        let waited = base::clock::monotonic().since(began).0;
-        assert!(waited < ANSWER_WITHIN.as_secs() * 1_000, "{}", explain());
-        std::thread::yield_now();
-    }
 }
 
 /// Returns whether /proc shows a keepalive timer on the other end of a connection.
@@ -403,7 +392,7 @@ fn it_connects_to_instances_and_sends_the_handshake() {
     let mut seen = Vec::new();
     for _ in 0..2 {
         let (stream, _) = fixture.server.accept().unwrap();
-        stream.set_read_timeout(Some(ANSWER_WITHIN)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut connection = TestClient(BufReader::new(stream));
         let words: Vec<String> = (0..15).map(|_| connection.line()).collect();
         assert_eq!(words[..5], ["*2", "$4", "AUTH", "$2", "pw"]);

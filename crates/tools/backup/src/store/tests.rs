@@ -168,11 +168,7 @@ fn a_lease_that_another_host_does_not_renew_is_taken_over_and_a_successor_is_not
     let lease = ObjectLease::acquire_with(cloud.clone(), cloud.path(LEASE), period).unwrap();
     assert_ne!(store.get(LEASE).unwrap().unwrap(), record.as_bytes());
     store.put(LEASE, record.as_bytes()).unwrap();
-    let deadline = base::clock::monotonic() + base::Millis(60_000);
-    while lease.successor().is_none() {
-        assert!(base::clock::monotonic() < deadline, "the holder does not notice");
-        std::thread::yield_now();
-    }
+    base::poll::until(|| lease.successor().is_some());
     assert_eq!(lease.successor().unwrap(), "process 7 on far");
     drop(lease);
     assert_eq!(

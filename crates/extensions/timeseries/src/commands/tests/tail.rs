@@ -77,9 +77,7 @@ fn a_timeout_returns_the_samples_so_far() {
     let mut node = node_with_rule();
     let id = block(&mut node, "ts.read a + block 1 5");
     while let Some(waiter) = node.node().connections().waiters.of_client(id) {
-        while waiter.again_at().unwrap() > base::clock::monotonic() {
-            std::hint::spin_loop();
-        }
+        base::poll::until(|| waiter.again_at().unwrap() <= base::clock::monotonic());
         node.serve_again(&waiter);
     }
     assert_eq!(served(&node).as_deref(), Some("*1 *2 :11 +4"));

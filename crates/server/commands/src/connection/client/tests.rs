@@ -217,7 +217,7 @@ fn pause_suspends_and_unpause_resumes() {
 /// Waits until a TTL of 1 ms has elapsed.
 fn wait_for_expiry() {
     let ended = base::clock::unix() + base::Millis(2);
-    while base::clock::unix() < ended {}
+    base::poll::until(|| base::clock::unix() >= ended);
 }
 
 /// A transaction that starts a pause can still write during it, so expirations must be replicated too.
@@ -254,11 +254,9 @@ fn a_pause_waits_for_running_commands() {
     let has_replied = AtomicBool::new(false);
     thread::scope(|scope| {
         let writing = scope.spawn(|| {
-            while !node.data().keyspace.global_lock.is_closed()
-                && !has_replied.load(Ordering::Acquire)
-            {
-                thread::yield_now();
-            }
+            base::poll::until(|| {
+                node.data().keyspace.global_lock.is_closed() || has_replied.load(Ordering::Acquire)
+            });
             let is_early = node.role().pause.is_running(base::clock::monotonic());
             writer.leave();
             is_early

@@ -442,7 +442,7 @@ mod tests {
         server.line("client tracking on noloop");
         server.line("set a 1 px 100");
         assert_eq!(server.line("get a"), "$1\r\n1\r\n");
-        while server.line("exists a") == ":1\r\n" {}
+        base::poll::until(|| server.line("exists a") != ":1\r\n");
         assert_eq!(mail(&server), sent(&[(1, false, "invalidate a")]));
         server.line("get b");
         other(&mut server, &mut writer, &["flushall"]);

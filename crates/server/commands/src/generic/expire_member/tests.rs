@@ -9,9 +9,7 @@ use values::Object;
 
 fn until_past() {
     let began = clock::unix();
-    while clock::unix() <= began + Millis(3) {
-        std::hint::spin_loop();
-    }
+    base::poll::until(|| clock::unix() > began + Millis(3));
 }
 
 #[test]

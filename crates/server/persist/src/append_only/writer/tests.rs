@@ -57,9 +57,7 @@ fn second_rewrite_of_a_starting_aof_fails() {
     node.settings().appendonly.set(true);
     disk.hold_syncs(Some("temp-rewriteaof"));
     rewrite(&node);
-    while !disk.is_held() {
-        thread::yield_now();
-    }
+    base::poll::until(|| disk.is_held());
     // Pretend that no rewrite is in progress.
     node.persistence().append_only.status().rewrite_began = None;
     rewrite(&node);
@@ -70,9 +68,7 @@ fn second_rewrite_of_a_starting_aof_fails() {
             && !node.persistence().append_only.status().is_listed
     );
     disk.hold_syncs(None);
-    while !node.persistence().append_only.status().is_listed {
-        thread::yield_now();
-    }
+    base::poll::until(|| node.persistence().append_only.status().is_listed);
     log(&node, 10);
     flush(&node).expect("a flush");
     assert_eq!(node.persistence().append_only.status().rewrites, 1, "the first went on");

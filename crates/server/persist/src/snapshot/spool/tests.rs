@@ -44,9 +44,7 @@ fn spill_until(spool: &Spool, disk: &MemoryDisk, enough: impl Fn() -> bool) {
     thread::scope(|scope| {
         let closing = spool.closing();
         let spiller = scope.spawn(|| spool.spill(disk, &PathBuf::from("/data")));
-        while !enough() && !spiller.is_finished() {
-            thread::yield_now();
-        }
+        base::poll::until(|| enough() || spiller.is_finished());
         drop(closing);
     });
 }
@@ -216,13 +214,9 @@ fn waits_for_a_chunk_that_is_being_spilled() {
         let pieces = thread::scope(|scope| {
             let _closing = spool.closing();
             scope.spawn(|| spool.spill(&MemoryDisk::default(), &PathBuf::from("/data")));
-            while !stalls.is_writing.load(Ordering::Acquire) {
-                thread::yield_now();
-            }
+            base::poll::until(|| stalls.is_writing.load(Ordering::Acquire));
             let takes = scope.spawn(|| take_all(&spool));
-            while spool.memory_bytes() > PIECE_BYTES && !takes.is_finished() {
-                thread::yield_now();
-            }
+            base::poll::until(|| spool.memory_bytes() <= PIECE_BYTES || takes.is_finished());
             stalls.end.set(arrives).expect("once");
             takes.join().expect("no panic").expect("no error")
         });
