@@ -18,6 +18,7 @@ use crate::location::{Location, edit_order};
 use crate::path::{Budget, Path};
 use crate::store::{self, Plan, Target};
 use crate::value::Value;
+use engine::budget::Budget as RequestBudget;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, Context};
 use replicate::Changes;
@@ -98,14 +99,14 @@ fn signed(len: usize) -> i64 {
 }
 
 /// Returns the evaluation budget. A replica must apply what its primary accepted.
-fn budget(is_replaying: bool, root: Value<'_>) -> Budget {
-    if is_replaying { Budget::unlimited() } else { Budget::for_document(root) }
+fn budget<'a>(request: &'a RequestBudget<'a>, is_replaying: bool, root: Value<'_>) -> Budget<'a> {
+    if is_replaying { Budget::unlimited() } else { Budget::for_request(request, root) }
 }
 
 /// Returns the locations that `path` selects at `key`, which must exist.
 fn locate(cx: &mut Context<'_>, key: &[u8], path: &str) -> Result<Vec<Location>, CommandError> {
     let root = store::peek(&mut cx.keys, key)?.ok_or(JsonError::NoKey)?;
-    Ok(Path::parse(path)?.locate(root, &mut budget(cx.session.is_replaying, root))?)
+    Ok(Path::parse(path)?.locate(root, &mut budget(cx.budget, cx.session.is_replaying, root))?)
 }
 
 /// A command that edits each match of one type.
@@ -148,6 +149,7 @@ impl Update<'_> {
         let (indexes, locations): (Vec<_>, Vec<_>) = matches.into_iter().unzip();
         let mut results = Results { all: indexes.iter().map(|_| None).collect(), last: None };
         let is_edited = store::update(&mut cx.keys, key, &locations, |target, plan| {
+            cx.budget.check()?;
             if let Some(result) = prepare(target, plan)? {
                 record(&mut self.changes, target, &result);
                 let index = indexes[target.index];

@@ -53,6 +53,8 @@ pub(crate) enum JsonError {
     Subcommand,
     #[error("ERR the command adds more than proto-max-bulk-len bytes to the document")]
     Growth,
+    #[error(transparent)]
+    Budget(#[from] engine::budget::Exceeded),
 }
 
 macro_rules! into_command_error {

@@ -84,7 +84,7 @@ impl Query {
     pub(crate) fn evaluate<'a>(
         &'a self,
         root: Value<'a>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<Outcome<'a>, BudgetExceeded> {
         self.expression.evaluate(Scope { root, current: root }, budget)
     }
@@ -96,7 +96,7 @@ impl Query {
     pub fn for_each(
         &self,
         root: Value<'_>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
         visit: impl FnMut(Value<'_>),
     ) -> Result<(), BudgetExceeded> {
         self.evaluate(root, budget).map(|outcome| outcome.values().into_iter().for_each(visit))

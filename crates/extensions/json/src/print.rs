@@ -3,6 +3,10 @@
 use crate::number::Number;
 use crate::parse::plain_len;
 use crate::value::Value;
+use engine::budget::Budget;
+
+/// The growth of a text between two checks of the budget.
+const CHECK_BYTES: usize = 64 << 10;
 
 /// The strings that `JSON.GET` inserts for readability.
 #[derive(Clone, Copy, Debug, Default)]
@@ -12,32 +16,40 @@ pub(crate) struct Style<'a> {
     pub(crate) space: &'a [u8],
 }
 
-/// Builds a JSON text. The text is incomplete once it exceeds `bytes_max`, which bounds its memory.
+/// Builds a JSON text. The text is incomplete if it exceeds the budget.
 #[derive(Debug)]
 pub(crate) struct Printer<'a> {
     out: Vec<u8>,
     style: Style<'a>,
     depth: usize,
-    bytes_max: usize,
+    budget: Option<&'a Budget<'a>>,
+    /// The length up to which the budget has approved the text.
+    approved_bytes: usize,
 }
 
 impl Value<'_> {
     /// Returns the value as JSON text without whitespace.
     pub fn to_json(self) -> Vec<u8> {
-        let mut printer = Printer::new(Style::default(), usize::MAX);
+        let mut printer = Printer::new(Style::default(), None);
         printer.value(self);
         printer.out
     }
 }
 
 impl<'a> Printer<'a> {
-    pub(crate) fn new(style: Style<'a>, bytes_max: usize) -> Printer<'a> {
-        Printer { out: Vec::with_capacity(512), style, depth: 0, bytes_max }
+    pub(crate) fn new(style: Style<'a>, budget: Option<&'a Budget<'a>>) -> Printer<'a> {
+        Printer {
+            out: Vec::with_capacity(512),
+            style,
+            depth: 0,
+            budget,
+            approved_bytes: CHECK_BYTES,
+        }
     }
 
-    /// Returns the text, or `None` if it is too long.
-    pub(crate) fn finish(self) -> Option<Vec<u8>> {
-        (!self.is_full()).then_some(self.out)
+    /// Returns the text.
+    pub(crate) fn finish(self) -> Vec<u8> {
+        self.out
     }
 
     pub(crate) fn value(&mut self, value: Value<'_>) {
@@ -116,8 +128,14 @@ impl<'a> Printer<'a> {
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.out.len() > self.bytes_max
+    fn is_full(&mut self) -> bool {
+        let len = self.out.len();
+        // The text is copied into the reply.
+        if len > self.approved_bytes && self.budget.is_none_or(|budget| budget.reserve(len).is_ok())
+        {
+            self.approved_bytes = len + CHECK_BYTES;
+        }
+        len > self.approved_bytes
     }
 
     fn string(&mut self, mut text: &[u8]) {

@@ -101,6 +101,8 @@ pub(crate) fn peek<'a, T: ExtensionValue>(
 /// EXISTS: writes one boolean for each item. A key of another type counts as an empty filter, as in Redis.
 pub(crate) fn exists<T: Filter>(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let filter = cx.keys.read_extension::<T>(args.key()?).unwrap_or_default();
+    let tables = filter.map_or(0, |filter| filter.tables().count());
+    crate::row::spend_on_items(cx.budget, args.arguments(), 1, 2 * tables)?;
     for item in args.arguments() {
         cx.reply.boolean(filter.is_some_and(|filter| filter.may_contain(item)));
     }

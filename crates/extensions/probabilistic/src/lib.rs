@@ -5,12 +5,11 @@
 //!
 //! Invariants:
 //! - A replica that applies the log holds the same value as its primary, whatever its own settings and memory are.
-//! - Every table is approved by a [`budget::Budget`] before it is allocated.
+//! - Every table is approved by the [`engine::budget::Budget`] before it is allocated.
 //! - No command publishes a keyspace event, as in Redis.
 
 mod arguments;
 mod bloom;
-mod budget;
 mod chunks;
 mod count_min;
 mod cuckoo;

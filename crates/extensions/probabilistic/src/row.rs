@@ -1,5 +1,6 @@
 //! The parts that the rows and replies of the commands share.
 
+use engine::budget::{Budget, Exceeded};
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -70,4 +71,18 @@ pub(crate) fn reply_changed(cx: &mut Context<'_>) -> CommandResult {
     cx.effects.changed_silently();
     cx.reply.ok();
     Ok(())
+}
+
+/// Accounts for hashing each of `items` once per row of a sketch, and for `steps` more per item.
+pub(crate) fn spend_on_items<'a>(
+    budget: &Budget<'_>,
+    items: impl Iterator<Item = &'a [u8]>,
+    rows: usize,
+    steps: usize,
+) -> Result<(), Exceeded> {
+    let cost = |item: &[u8]| {
+        budget.allow_input(item.len());
+        rows.saturating_mul(1 + item.len() / 16).saturating_add(steps)
+    };
+    budget.spend(items.map(cost).fold(0, usize::saturating_add))
 }

@@ -266,3 +266,28 @@ fn malformed_arguments_cause_no_panic() {
     Malformed { filling: &filling, keys, words: &["0.5", "a"], requests: 30 }
         .check(&mut node, EXTENSION.commands);
 }
+
+#[test]
+fn the_work_limit_stops_a_command_and_its_replica_agrees() {
+    let mut node = TestNode::new(&commands::all(), &[&EXTENSION]);
+    node.table(&[
+        ("config set request-work-limit 100000", "OK"),
+        ("topk.reserve topk 1 1 100 0.9", "OK"),
+        ("topk.incrby topk a 150", "[nil]"),
+        ("topk.reserve cheap 1 1 100 0.9", "OK"),
+        // The worst case of this command exceeds the limit, but its actual cost does not.
+        ("topk.incrby cheap a 100000", "[nil]"),
+        ("topk.count cheap a", "[100000]"),
+        ("cms.initbydim cms 1 60000", "OK"),
+        ("cf.reserve cuckoo 510 bucketsize 255 maxiterations 1000 expansion 0", "OK"),
+    ]);
+    let before = [node.dump("topk"), node.dump("cms")];
+    let insertion = format!("cf.insert cuckoo items{}", " a".repeat(600));
+    for line in
+        ["topk.incrby topk a 1 b 100000", "cms.incrby cms a 1 b 1", "cms.query cms a b", &insertion]
+    {
+        assert!(node.line(line).contains("raise request-work-limit"), "{line}");
+    }
+    assert_eq!([node.dump("topk"), node.dump("cms")], before);
+    node.check_replica();
+}

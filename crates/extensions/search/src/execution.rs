@@ -171,7 +171,10 @@ pub(crate) fn execute(
     query: Arc<dyn Query>,
 ) -> CommandResult {
     let (state, began_us, merged) = (State::of(cx.node)?, monotonic_us(), Arc::clone(&query));
-    let merge = move |parts: Vec<resp::Value>, _: Request<'_>, out: &mut Writer<'_>| {
+    let merge = move |parts: Vec<resp::Value>,
+                      _: Request<'_>,
+                      _: &engine::budget::Budget<'_>,
+                      out: &mut Writer<'_>| {
         let mut table = Table::default();
         parts.iter().try_for_each(|part| table.append(part)).ok_or(CommandError::Internal)?;
         Ok(merged.reply(table, &Clock::new(Thread::Worker, 0, began_us), out)?)

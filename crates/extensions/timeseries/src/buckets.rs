@@ -9,26 +9,8 @@ use crate::aggregator::{Aggregator, Bucket, Grid};
 use crate::error::Error;
 use crate::sample::{Direction, Sample, Timestamp};
 use crate::series::Series;
+use engine::budget::Budget;
 use std::ops::RangeInclusive;
-
-/// The maximum number of values that one command reports for empty buckets.
-const EMPTY_VALUES_MAX: usize = 10_000_000;
-
-/// The number of values that a command may still report for empty buckets.
-pub(crate) struct EmptyBudget(usize);
-
-impl Default for EmptyBudget {
-    fn default() -> EmptyBudget {
-        EmptyBudget(EMPTY_VALUES_MAX)
-    }
-}
-
-impl EmptyBudget {
-    pub(crate) fn spend(&mut self, values: usize) -> Result<(), Error> {
-        self.0 = self.0.checked_sub(values).ok_or(Error::TooManyEmptyBuckets)?;
-        Ok(())
-    }
-}
 
 /// The result of a query: timestamps, each with the same number of values.
 #[derive(Debug, Default)]
@@ -102,7 +84,7 @@ impl Aggregation {
         &self,
         scope: Scope<'_>,
         samples: impl Iterator<Item = Sample>,
-        budget: &mut EmptyBudget,
+        budget: &Budget<'_>,
     ) -> Result<Rows, Error> {
         let column = |&aggregator| Column {
             aggregator,
@@ -244,7 +226,7 @@ impl Run<'_> {
         &mut self,
         from: Option<Bucket>,
         to: Option<Bucket>,
-        budget: &mut EmptyBudget,
+        budget: &Budget<'_>,
     ) -> Result<(), Error> {
         let is_inside = from.is_some() && to.is_some();
         if !self.aggregation.reports_empty || !(is_inside || self.is_time_weighted) {
@@ -269,7 +251,7 @@ impl Run<'_> {
         let steps =
             (high.first - low.first).cast_unsigned().div_ceil(grid.duration.cast_unsigned());
         let count = usize::try_from(steps + 1).unwrap_or(usize::MAX).min(self.room());
-        budget.spend(count.saturating_mul(self.columns.len()))?;
+        budget.reserve(count.saturating_mul((1 + self.columns.len()) * size_of::<f64>()))?;
         for _ in 0..count {
             self.report(
                 bucket,

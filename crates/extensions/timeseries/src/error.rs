@@ -73,8 +73,8 @@ pub(crate) enum Error {
     AlignWithoutAggregation,
     #[error("ERR TSDB: {0} alignment can only be used with explicit {0} timestamp")]
     AlignToOpenEnd(&'static str),
-    #[error("ERR TSDB: too many empty buckets; use COUNT, a shorter range or longer buckets")]
-    TooManyEmptyBuckets,
+    #[error(transparent)]
+    Budget(#[from] engine::budget::Exceeded),
     #[error("ERR TSDB: CREATERULE requires exactly one aggregation type")]
     SeveralAggregators,
     #[error("ERR TSDB: the source key and destination key should be different")]

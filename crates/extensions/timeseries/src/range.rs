@@ -1,12 +1,13 @@
 //! A range query on one series: its options, and the selection of its samples.
 
 use crate::aggregator::{Aggregator, Grid};
-use crate::buckets::{self, Aggregation, EmptyBudget, Rows};
+use crate::buckets::{self, Aggregation, Rows};
 use crate::error::Error;
 use crate::keywords::{self, Keywords, is};
 use crate::number::parse_timestamp;
 use crate::sample::{Direction, Sample, Timestamp};
 use crate::series::Series;
+use engine::budget::Budget;
 use std::ops::RangeInclusive;
 use values::string::parse_i64;
 
@@ -75,7 +76,7 @@ impl Query {
         &self,
         series: &Series,
         latest: Option<Sample>,
-        budget: &mut EmptyBudget,
+        budget: &Budget<'_>,
     ) -> Result<Rows, Error> {
         let is_new = |latest: &Sample| series.samples.last().is_none_or(|last| last.at < latest.at);
         let latest = latest.filter(|latest| is_new(latest) && self.range.contains(&latest.at));
@@ -86,14 +87,16 @@ impl Query {
             (from, to) = (from.max(listed[0]), to.min(listed[listed.len() - 1]));
         }
         let all = before.into_iter().chain(series.range(from..=to, self.direction)).chain(after);
-        let selected = all.filter(|sample| {
+        budget.allow_input(series.samples.heap_bytes());
+        let steps = 1 + self.aggregators().len() / 2;
+        let selected = all.take_while(|_| budget.spend(steps).is_ok()).filter(|sample| {
             self.values.as_ref().is_none_or(|values| values.contains(&sample.value))
                 && self
                     .timestamps
                     .as_ref()
                     .is_none_or(|listed| listed.binary_search(&sample.at).is_ok())
         });
-        match &self.aggregation {
+        let rows = match &self.aggregation {
             Some(aggregation) => {
                 let scope = buckets::Scope {
                     series,
@@ -101,10 +104,12 @@ impl Query {
                     direction: self.direction,
                     count: self.count,
                 };
-                aggregation.run(scope, selected, budget)
+                aggregation.run(scope, selected, budget)?
             }
-            None => Ok(selected.take(self.count).collect()),
-        }
+            None => selected.take(self.count).collect(),
+        };
+        budget.check()?;
+        Ok(rows)
     }
 }
 

@@ -9,6 +9,7 @@ pub mod cpu_list;
 pub mod disk;
 pub mod double;
 pub mod glob;
+pub mod host;
 pub mod host_port;
 pub mod id;
 pub mod lock;

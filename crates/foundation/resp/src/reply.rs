@@ -7,10 +7,21 @@
 //! The caller must write exactly as many elements as it announced. Use [`Writer::deferred`] if the count is known only
 //! afterward.
 //!
+//! A writer with a [`Limit`] drops the output that the limit refuses. The owner of the limit must then discard the reply.
+//!
 //! Source: the RESP2 and RESP3 specifications; fallbacks observed with Redis 7.0.15.
 
 use crate::number::{write_header, write_i64};
 use crate::value::Value;
+
+/// The maximum size of an element without its text: a marker, a number, a verbatim string's kind and two line endings.
+const FRAMING_BYTES_MAX: usize = 32;
+
+/// Decides whether the buffer of a [`Writer`] may grow.
+pub trait Limit: std::fmt::Debug {
+    /// Reserves `bytes` more bytes in `buffer`, or returns false.
+    fn grow(&self, buffer: &mut Vec<u8>, bytes: usize) -> bool;
+}
 
 /// The protocol version of a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,12 +45,19 @@ pub struct Deferred {
 pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
+    limit: Option<&'a dyn Limit>,
 }
 
 impl<'a> Writer<'a> {
     /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Writer<'a> {
-        Writer { out, protocol }
+        Writer { out, protocol, limit: None }
+    }
+
+    /// Creates a writer that appends to `out` as far as `limit` allows.
+    #[inline]
+    pub fn limited(out: &'a mut Vec<u8>, protocol: Protocol, limit: &'a dyn Limit) -> Writer<'a> {
+        Writer { out, protocol, limit: Some(limit) }
     }
 
     /// Returns the protocol version.
@@ -68,13 +86,16 @@ impl<'a> Writer<'a> {
     }
 
     /// Appends an already encoded reply.
+    #[inline]
     pub fn raw(&mut self, reply: &[u8]) {
-        self.out.extend_from_slice(reply);
+        if self.has_room(reply.len()) {
+            self.out.extend_from_slice(reply);
+        }
     }
 
     /// Writes `+OK`.
     pub fn ok(&mut self) {
-        self.out.extend_from_slice(b"+OK\r\n");
+        self.raw(b"+OK\r\n");
     }
 
     /// Writes a simple string.
@@ -90,8 +111,9 @@ impl<'a> Writer<'a> {
     /// Writes an integer.
     pub fn integer(&mut self, number: i64) {
         match number {
-            0 => self.out.extend_from_slice(b":0\r\n"),
-            1 => self.out.extend_from_slice(b":1\r\n"),
+            0 => self.raw(b":0\r\n"),
+            1 => self.raw(b":1\r\n"),
+            _ if !self.has_room(FRAMING_BYTES_MAX) => {}
             _ => {
                 self.out.push(b':');
                 write_i64(self.out, number);
@@ -104,9 +126,11 @@ impl<'a> Writer<'a> {
     #[inline]
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         let bytes = bytes.as_ref();
-        self.header(b'$', bytes.len());
-        self.out.extend_from_slice(bytes);
-        self.end();
+        if self.has_room(bytes.len() + FRAMING_BYTES_MAX) {
+            write_header(self.out, b'$', bytes.len());
+            self.out.extend_from_slice(bytes);
+            self.end();
+        }
     }
 
     /// Writes the header of a bulk string, which `len` bytes and a line ending must follow.
@@ -121,7 +145,7 @@ impl<'a> Writer<'a> {
 
     /// Writes a null bulk string.
     pub fn null(&mut self) {
-        self.out.extend_from_slice(match self.protocol {
+        self.raw(match self.protocol {
             Protocol::Resp2 => b"$-1\r\n",
             Protocol::Resp3 => b"_\r\n",
         });
@@ -129,7 +153,7 @@ impl<'a> Writer<'a> {
 
     /// Writes a null array.
     pub fn null_array(&mut self) {
-        self.out.extend_from_slice(match self.protocol {
+        self.raw(match self.protocol {
             Protocol::Resp2 => b"*-1\r\n",
             Protocol::Resp3 => b"_\r\n",
         });
@@ -170,6 +194,9 @@ impl<'a> Writer<'a> {
 
     /// Writes a floating-point number.
     pub fn double(&mut self, number: f64) {
+        if !self.has_room(crate::double::BYTES_MAX) {
+            return;
+        }
         // The text is formatted at the end of the buffer and then moved, which avoids an allocation.
         let (start, mut text) = (self.out.len(), [0; crate::double::BYTES_MAX]);
         crate::double::write(self.out, number);
@@ -179,7 +206,7 @@ impl<'a> Writer<'a> {
 
     /// Writes a boolean.
     pub fn boolean(&mut self, holds: bool) {
-        self.out.extend_from_slice(match (self.protocol, holds) {
+        self.raw(match (self.protocol, holds) {
             (Protocol::Resp2, true) => b":1\r\n",
             (Protocol::Resp2, false) => b":0\r\n",
             (Protocol::Resp3, true) => b"#t\r\n",
@@ -195,8 +222,10 @@ impl<'a> Writer<'a> {
     /// Writes a verbatim string of human-readable text. `kind` is `txt` or `mkd`.
     pub fn verbatim(&mut self, kind: [u8; 3], text: impl AsRef<[u8]>) {
         let text = text.as_ref();
-        match self.protocol {
+        let protocol = self.protocol;
+        match protocol {
             Protocol::Resp2 => self.bulk(text),
+            Protocol::Resp3 if !self.has_room(text.len() + FRAMING_BYTES_MAX) => {}
             Protocol::Resp3 => {
                 self.header(b'=', text.len().saturating_add(4));
                 self.out.extend_from_slice(&kind);
@@ -284,7 +313,9 @@ impl<'a> Writer<'a> {
         let mut bytes = Vec::with_capacity(24);
         head(&mut Writer::new(&mut bytes, self.protocol));
         let at = position.at.min(self.out.len());
-        self.out.splice(at..at, bytes);
+        if self.has_room(bytes.len()) {
+            self.out.splice(at..at, bytes);
+        }
     }
 
     fn line_or_bulk(&mut self, marker: u8, text: &[u8]) {
@@ -295,6 +326,9 @@ impl<'a> Writer<'a> {
     }
 
     fn line(&mut self, marker: u8, text: &[u8]) {
+        if !self.has_room(text.len() + FRAMING_BYTES_MAX) {
+            return;
+        }
         self.out.push(marker);
         let mut rest = text;
         while let Some(at) = memchr::memchr2(b'\r', b'\n', rest) {
@@ -309,7 +343,16 @@ impl<'a> Writer<'a> {
 
     #[inline]
     fn header(&mut self, marker: u8, len: usize) {
-        write_header(self.out, marker, len);
+        if self.has_room(FRAMING_BYTES_MAX) {
+            write_header(self.out, marker, len);
+        }
+    }
+
+    /// Returns whether `bytes` may be appended. The limit is consulted only when the buffer is full.
+    #[inline]
+    fn has_room(&mut self, bytes: usize) -> bool {
+        bytes <= self.out.capacity() - self.out.len()
+            || self.limit.is_none_or(|limit| limit.grow(self.out, bytes))
     }
 
     #[inline]
@@ -321,6 +364,15 @@ impl<'a> Writer<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(Debug)]
+    struct NoGrowth;
+
+    impl Limit for NoGrowth {
+        fn grow(&self, _: &mut Vec<u8>, _: usize) -> bool {
+            false
+        }
+    }
 
     fn both(write: impl Fn(&mut Writer<'_>)) -> (String, String) {
         let text = |protocol| {
@@ -360,6 +412,9 @@ mod tests {
         ];
         for (write, resp2, resp3) in rows {
             assert_eq!(both(write), (resp2.to_string(), resp3.to_string()));
+            let mut out = Vec::new();
+            write(&mut Writer::limited(&mut out, Protocol::Resp3, &NoGrowth));
+            assert_eq!(out.capacity(), 0, "{resp3:?} ignores the limit");
         }
     }
 

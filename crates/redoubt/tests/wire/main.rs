@@ -8,6 +8,7 @@
 const IO_BACKEND: &str = "epoll";
 
 mod backup;
+mod budget;
 mod closing;
 mod cluster;
 mod cluster_admin;
@@ -38,6 +39,7 @@ mod lossless_tools;
 mod metrics;
 mod migrate;
 mod opaque;
+mod oversized;
 mod permissions;
 mod pipelines;
 mod plan;

@@ -156,9 +156,14 @@ impl Server {
         env!("CARGO_BIN_EXE_redoubt")
     }
 
+    /// Returns the process ID.
+    pub fn pid(&self) -> u32 {
+        self.process.0.id()
+    }
+
     /// Returns the process title.
     pub fn title(&self) -> String {
-        let shown = std::fs::read(format!("/proc/{}/cmdline", self.process.0.id())).unwrap();
+        let shown = std::fs::read(format!("/proc/{}/cmdline", self.pid())).unwrap();
         String::from_utf8(shown).unwrap().trim_end_matches('\0').to_owned()
     }
 

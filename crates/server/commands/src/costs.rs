@@ -101,6 +101,9 @@ fn a_reply_that_repeats_a_large_value_is_aborted() {
             request.extend(name.repeat(NAMES));
         }
         let (reply, outcome) = server.run(&request);
-        assert!(reply.len() < LARGE && matches!(outcome, Outcome::Abort), "{words}: {outcome:?}");
+        assert!(
+            reply.len() < LARGE && matches!(outcome, Outcome::Overflow),
+            "{words}: {outcome:?}"
+        );
     }
 }

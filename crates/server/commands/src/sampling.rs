@@ -2,8 +2,8 @@
 
 use crate::elements::{Element, begin, write_all};
 use base::random::Random;
-use engine::reply_size::{REPLY_BYTES, hard_limit};
-use engine::{Args, CommandError, CommandResult, Context};
+use engine::budget::{Budget, REPLY_BYTES};
+use engine::{Args, CommandError, CommandResult};
 use resp::reply::Writer;
 use std::collections::HashSet;
 
@@ -56,8 +56,6 @@ pub(crate) struct SampleRequest {
     /// The sample size. `None` requests a single element, which is returned without an enclosing array.
     size: Option<SampleSize>,
     with_values: bool,
-    /// The output size above which the connection is closed.
-    output_bytes_max: usize,
 }
 
 impl SampleRequest {
@@ -66,12 +64,10 @@ impl SampleRequest {
     /// # Errors
     /// Returns `NotInteger`, `OutOfRange` (a specific message for `i64::MIN`) or `Syntax`.
     pub(crate) fn parse(
-        cx: &Context<'_>,
         args: &mut Args<'_>,
         with_values: &str,
     ) -> Result<SampleRequest, CommandError> {
-        let mut request =
-            SampleRequest { size: None, with_values: false, output_bytes_max: usize::MAX };
+        let mut request = SampleRequest { size: None, with_values: false };
         if args.left() > 0 {
             let count = args.integer()?;
             if count == i64::MIN {
@@ -84,9 +80,6 @@ impl SampleRequest {
             request.with_values = args.take_token(with_values);
             args.end()?;
             request.size = Some(SampleSize::of(count, request.with_values)?);
-            if count < 0 {
-                request.output_bytes_max = hard_limit(cx.node, &cx.session.info);
-            }
         }
         Ok(request)
     }
@@ -95,24 +88,22 @@ impl SampleRequest {
     ///
     /// # Errors
     /// Returns `NotInteger`, `OutOfRange` or `Syntax`.
-    pub(crate) fn parse_count(
-        cx: &Context<'_>,
-        args: &mut Args<'_>,
-    ) -> Result<SampleRequest, CommandError> {
+    pub(crate) fn parse_count(args: &mut Args<'_>) -> Result<SampleRequest, CommandError> {
         // Extra arguments are reported before an invalid count.
         if args.left() > 1 {
             return Err(CommandError::Syntax);
         }
-        SampleRequest::parse(cx, args, "")
+        SampleRequest::parse(args, "")
     }
 
     /// Replies with a sample of `pool`, which is `None` if the key does not exist.
     ///
     /// # Errors
-    /// Returns `ReplyTooLong` or `OutputLimit`, before sampling if the count alone exceeds the limit.
+    /// Returns an error if the reply is too long, before sampling if the count alone shows that.
     pub(crate) fn write_reply<P: Pool>(
         self,
         pool: Option<P>,
+        budget: &Budget<'_>,
         reply: &mut Writer<'_>,
     ) -> CommandResult {
         let mut random = Random::for_sampling();
@@ -130,27 +121,23 @@ impl SampleRequest {
             (Some(pool), Some(SampleSize::Repeated(count))) => {
                 let start = reply.position();
                 let least = count.saturating_mul(ELEMENT_BYTES);
-                self.check(start, usize::try_from(least).unwrap_or(usize::MAX))?;
+                check_size(budget, usize::try_from(least).unwrap_or(usize::MAX))?;
                 begin(reply, usize::try_from(count).unwrap_or(usize::MAX), self.with_values);
                 for element in (0..count).map_while(|_| pool.one(&mut random)) {
                     element.write(reply, self.with_values);
-                    self.check(start, reply.position() - start)?;
+                    check_size(budget, reply.position() - start)?;
                 }
             }
         }
         Ok(())
     }
+}
 
-    /// Checks that a reply of `len` bytes, starting at offset `start` of the connection's output, is within the limits.
-    fn check(self, start: usize, len: usize) -> CommandResult {
-        if start.saturating_add(len) > self.output_bytes_max {
-            Err(CommandError::OutputLimit)
-        } else if len > REPLY_BYTES {
-            Err(CommandError::ReplyTooLong)
-        } else {
-            Ok(())
-        }
-    }
+/// Checks the size of a reply with repeated elements. The row does not show that a count can repeat them, so the budget
+/// alone would allow all the memory of the process.
+fn check_size(budget: &Budget<'_>, bytes: usize) -> CommandResult {
+    budget.check_reply(bytes.min(REPLY_BYTES))?;
+    if bytes > REPLY_BYTES { Err(CommandError::ReplyTooLong) } else { Ok(()) }
 }
 
 /// Returns `count` distinct elements of `pool` in arbitrary order. O(count), or O(len) for a large sample.

@@ -3,6 +3,7 @@
 mod strings;
 
 use crate::args::Request;
+use crate::budget::Budget;
 use crate::command::CommandEntry;
 use crate::connections::blocking::{Wait, Waiter};
 use crate::connections::session::{Blocked, Session};
@@ -35,7 +36,9 @@ pub struct Context<'a> {
     /// The effects that the command has declared.
     pub effects: &'a mut Effects,
     pub(crate) large_values: &'a mut LargeValues,
-    /// The reply writer.
+    /// The memory and work that the command may use.
+    pub budget: &'a Budget<'a>,
+    /// The reply writer, which is limited by the budget.
     pub reply: Writer<'a>,
     /// The Unix time at which the command started.
     pub now: Millis,

@@ -114,9 +114,6 @@ pub enum CommandError {
     /// The reply would exceed the maximum size.
     #[error("ERR the reply would be longer than 512 MB")]
     ReplyTooLong,
-    /// The reply exceeds the output buffer limit. The connection is closed without receiving this error.
-    #[error("ERR client output buffer limit reached")]
-    OutputLimit,
     /// A bug was caught while the command ran.
     #[error("ERR internal error: the command failed. Please check the Redoubt logs for details.")]
     Internal,

@@ -6,6 +6,7 @@
 //! and replies, and the engine calls the surrounding server through [`services`].
 
 pub mod args;
+pub mod budget;
 pub mod command;
 pub mod connections;
 pub mod context;
@@ -28,7 +29,6 @@ pub mod persistence;
 pub mod pipeline;
 pub mod process;
 pub mod region;
-pub mod reply_size;
 pub mod role;
 pub mod scripts;
 pub mod services;

@@ -14,6 +14,8 @@ pub enum Outcome {
     Close,
     /// Close at once, sending nothing more.
     Abort,
+    /// Close at once, and report that the reply was too large.
+    Overflow,
     /// Remove the connection from the event loop and pass it to the driver that the session names.
     Detach,
 }

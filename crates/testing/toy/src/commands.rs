@@ -4,7 +4,6 @@ use crate::LABEL_BYTES_MAX;
 use crate::index::{Definition, State};
 use crate::label::Label;
 use conf::Plain;
-use engine::args::Request;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::{Value, Writer};
@@ -125,19 +124,23 @@ fn postings(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
 
 fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = args.request();
-    cx.fan_out(request, merge_keys, |cx, coverage| {
-        let acl_request = cx.command.acl_request(request, cx.node, cx.session.db);
-        if !cx.session.info.login.may_read_all_keys(acl_request) {
-            return Err(CommandError::text("ERR toy.keys requires access to all keys"));
-        }
-        let postings = cx.node.data().extensions.state().and_then(State::postings);
-        let keys = postings.into_iter().flatten().map(|((_, _, key), _)| key);
-        let keys = keys.filter(|key| coverage.contains(key)).map(Value::Bulk);
-        merge_keys(vec![Value::Array(keys.collect())], request, &mut cx.reply)
-    })
+    cx.fan_out(
+        request,
+        |parts, _, _, reply| merge_keys(parts, reply),
+        |cx, coverage| {
+            let acl_request = cx.command.acl_request(request, cx.node, cx.session.db);
+            if !cx.session.info.login.may_read_all_keys(acl_request) {
+                return Err(CommandError::text("ERR toy.keys requires access to all keys"));
+            }
+            let postings = cx.node.data().extensions.state().and_then(State::postings);
+            let keys = postings.into_iter().flatten().map(|((_, _, key), _)| key);
+            let keys = keys.filter(|key| coverage.contains(key)).map(Value::Bulk);
+            merge_keys(vec![Value::Array(keys.collect())], &mut cx.reply)
+        },
+    )
 }
 
-fn merge_keys(partials: Vec<Value>, _: Request<'_>, reply: &mut Writer<'_>) -> CommandResult {
+fn merge_keys(partials: Vec<Value>, reply: &mut Writer<'_>) -> CommandResult {
     let mut keys = Vec::new();
     for partial in partials {
         let Value::Array(own) = partial else { return Err(CommandError::Internal) };

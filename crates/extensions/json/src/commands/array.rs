@@ -1,7 +1,7 @@
 //! The commands that modify and search arrays.
 
 use super::replicate::Changes;
-use super::reply::{self, Format, Limit};
+use super::reply::{self, Format};
 use super::{GROW, KEY, PATH, READ, Update, WRITE, arity, integer, optional_path, signed, text};
 use crate::document::{Document, Edit};
 use crate::error::JsonError;
@@ -170,12 +170,7 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     for element in elements {
         match element.map(Document::root) {
             Some(value) => {
-                Limit::new(&cx.reply, value).value(
-                    &mut cx.reply,
-                    value,
-                    format,
-                    Style::default(),
-                )?;
+                reply::value(&mut cx.reply, cx.budget, value, format, Style::default());
             }
             None => cx.reply.null(),
         }
@@ -207,7 +202,9 @@ fn index(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let needle = Document::parse(value, None).map_err(JsonError::Argument)?;
     let root = store::read(&mut cx.keys, key)?.ok_or(JsonError::NoPath)?;
-    let matches = Path::parse(path)?.select(root, &mut Budget::for_document(root))?;
+    let matches = Path::parse(path)?.select(root, &mut Budget::for_request(cx.budget, root))?;
+    // A path can match the same array many times.
+    cx.budget.spend(matches.iter().map(|value| value.size() / 8).sum())?;
     let mut indexes = matches.into_iter().map(|value| {
         let (array, needle) = (value.array()?, needle.root());
         let len = array.len();

@@ -1,13 +1,13 @@
 //! `JSON.GET`, `JSON.MGET` and `JSON.RESP`: return values.
 
-use super::reply::{self, Format, Limit};
+use super::reply::{self, Format};
 use super::{KEY, PATH, READ, optional_path, text};
 use crate::error::JsonError;
 use crate::path::{Budget, Matches, Outcome, Path, Query};
 use crate::print::{Printer, Style};
 use crate::store;
 use crate::value::Value;
-use engine::reply_size::ReplySizeLimit;
+use engine::budget::Budget as RequestBudget;
 use engine::{Args, Command, CommandResult, Context};
 use resp::reply::Writer;
 use smallvec::SmallVec;
@@ -94,8 +94,7 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.null();
         return Ok(());
     };
-    let (reply, budget) = (&mut cx.reply, &mut Budget::for_document(root));
-    let limit = Limit::new(reply, root);
+    let (reply, budget) = (&mut cx.reply, &mut Budget::for_request(cx.budget, root));
     if is_resp3 && format != Format::String {
         reply.array(paths.len());
         for path in paths {
@@ -104,7 +103,10 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             let outcome = query.as_ref().map(|query| query.evaluate(root, budget)).transpose()?;
             let matches = outcome.as_ref().map(Outcome::values).unwrap_or_default();
             reply.array(matches.len());
-            matches.into_iter().try_for_each(|value| limit.value(reply, value, format, style))?;
+            for value in matches {
+                cx.budget.status()?;
+                reply::value(reply, cx.budget, value, format, style);
+            }
         }
         Ok(())
     } else if let [path] = *paths {
@@ -114,9 +116,10 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         if query.is_legacy() && matches.is_empty() {
             return Err(JsonError::NoPath.into());
         }
-        limit.text(reply, style, |printer| print(printer, matches, query.is_legacy()))
+        reply::text(reply, cx.budget, style, |printer| print(printer, matches, query.is_legacy()));
+        Ok(())
     } else {
-        several_paths(reply, root, &paths, style)
+        several_paths(reply, cx.budget, root, &paths, style)
     }
 }
 
@@ -131,6 +134,7 @@ fn print(printer: &mut Printer<'_>, matches: Matches<'_>, is_legacy: bool) {
 /// Writes an object with a member for each distinct valid path.
 fn several_paths(
     reply: &mut Writer<'_>,
+    request: &RequestBudget<'_>,
     root: Value<'_>,
     paths: &[&str],
     style: Style<'_>,
@@ -140,7 +144,7 @@ fn several_paths(
     let distinct = paths.iter().filter(|&&text| seen.insert(text));
     let queries: Vec<_> =
         distinct.filter_map(|text| Some((text, Query::parse(text).ok()?))).collect();
-    let (budget, mut members) = (&mut Budget::for_document(root), Vec::new());
+    let (budget, mut members) = (&mut Budget::for_request(request, root), Vec::new());
     for (text, query) in &queries {
         let (outcome, is_legacy) = (query.evaluate(root, budget)?, is_legacy && query.is_legacy());
         if is_legacy && outcome.values().is_empty() {
@@ -148,32 +152,33 @@ fn several_paths(
         }
         members.push((text.as_bytes(), (outcome, is_legacy)));
     }
-    Limit::new(reply, root).text(reply, style, |printer| {
+    reply::text(reply, request, style, |printer| {
         printer.object(members.into_iter(), |printer, (outcome, is_legacy)| {
             print(printer, outcome.values(), is_legacy);
         });
-    })
+    });
+    Ok(())
 }
 
 fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let text = args.arguments().last().unwrap_or_default();
     let text = str::from_utf8(text).map_err(|_| JsonError::Utf8)?;
-    let (query, mut growth) = (Query::parse(text), ReplySizeLimit::from(cx.reply.position()));
+    let query = Query::parse(text);
     cx.reply.array(args.left() - 1);
     while args.left() > 1 {
-        growth.check(cx.node, &cx.session.info, cx.reply.position())?;
+        cx.budget.status()?;
         let (Ok(Some(root)), Ok(query)) = (store::read(&mut cx.keys, args.key()?), &query) else {
             cx.reply.null();
             continue;
         };
-        let outcome = query.evaluate(root, &mut Budget::for_document(root))?;
-        let (matches, limit) = (outcome.values(), Limit::new(&cx.reply, root));
+        let outcome = query.evaluate(root, &mut Budget::for_request(cx.budget, root))?;
+        let matches = outcome.values();
         if query.is_legacy() && matches.is_empty() {
             cx.reply.null();
         } else {
-            limit.text(&mut cx.reply, Style::default(), |out| {
+            reply::text(&mut cx.reply, cx.budget, Style::default(), |out| {
                 print(out, matches, query.is_legacy());
-            })?;
+            });
         }
     }
     Ok(())
@@ -186,16 +191,15 @@ fn resp(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     };
     let query = Query::parse(path)?;
-    let outcome = query.evaluate(root, &mut Budget::for_document(root))?;
+    let outcome = query.evaluate(root, &mut Budget::for_request(cx.budget, root))?;
     let matches = outcome.values();
     if query.is_legacy() {
         reply::bracketed(&mut cx.reply, *matches.first().ok_or(JsonError::NoPath)?);
         return Ok(());
     }
-    let limit = Limit::new(&cx.reply, root);
     cx.reply.array(matches.len());
     matches.into_iter().try_for_each(|value| {
         reply::bracketed(&mut cx.reply, value);
-        limit.check(&cx.reply)
+        Ok(cx.budget.status()?)
     })
 }

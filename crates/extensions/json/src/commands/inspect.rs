@@ -2,12 +2,13 @@
 //!
 //! With a legacy path, each command has its own reply to a missing key, a missing path and a wrong type.
 
-use super::reply::{self, Limit};
+use super::reply;
 use super::{KEY, PATH, READ, arity, optional_path, signed, text};
 use crate::error::JsonError;
 use crate::path::{Budget, Matches, Path, PathError};
 use crate::store;
 use crate::value::{Container, Value};
+use engine::budget::Budget as RequestBudget;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::reply::Writer;
 use spec::{Arg, BeginSearch, CommandSpec, FindKeys, KeyFlag, KeySpec, ReplyShape};
@@ -55,15 +56,23 @@ pub(super) const DEBUG: Command = Command {
     subcommands: &[],
 };
 
-fn select<'a>(root: Value<'a>, path: &str) -> Result<Matches<'a>, CommandError> {
-    Ok(Path::parse(path)?.select(root, &mut Budget::for_document(root))?)
+fn select<'a>(
+    budget: &RequestBudget<'_>,
+    root: Value<'a>,
+    path: &str,
+) -> Result<Matches<'a>, CommandError> {
+    Ok(Path::parse(path)?.select(root, &mut Budget::for_request(budget, root))?)
 }
 
 /// Returns the first match of a legacy path, for the commands that treat an invalid path as a missing one.
-fn first<'a>(root: Option<Value<'a>>, path: &str) -> Result<Option<Value<'a>>, CommandError> {
+fn first<'a>(
+    budget: &RequestBudget<'_>,
+    root: Option<Value<'a>>,
+    path: &str,
+) -> Result<Option<Value<'a>>, CommandError> {
     match (root, Path::parse(path)) {
         (Some(root), Ok(path)) => {
-            Ok(path.select(root, &mut Budget::for_document(root))?.first().copied())
+            Ok(path.select(root, &mut Budget::for_request(budget, root))?.first().copied())
         }
         (Some(_), Err(error @ PathError::Projection)) => Err(error.into()),
         _ => Ok(None),
@@ -77,12 +86,12 @@ fn type_of(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.array(1);
     }
     if let Some(root) = root.filter(|_| !Path::is_legacy(path)) {
-        let matches = select(root, path)?;
+        let matches = select(cx.budget, root, path)?;
         cx.reply.array(matches.len());
         for value in matches {
             cx.reply.bulk(value.type_name());
         }
-    } else if let Some(value) = first(root, path)? {
+    } else if let Some(value) = first(cx.budget, root, path)? {
         cx.reply.bulk(value.type_name());
     } else {
         cx.reply.null();
@@ -102,11 +111,11 @@ fn lengths(
         (None, true) => cx.reply.null(),
         (None, false) => return Err(JsonError::NoKey.into()),
         (Some(root), true) => {
-            let value = *select(root, path)?.first().ok_or(JsonError::NoPath)?;
+            let value = *select(cx.budget, root, path)?.first().ok_or(JsonError::NoPath)?;
             cx.reply.integer(signed(len(value).ok_or(wrong_type)?));
         }
         (Some(root), false) => {
-            let matches = select(root, path)?.into_iter();
+            let matches = select(cx.budget, root, path)?.into_iter();
             reply::integers(&mut cx.reply, matches.map(|value| len(value).map(signed)));
         }
     }
@@ -150,21 +159,21 @@ fn objects(
     let (key, path) = (args.key()?, optional_path(args)?);
     let root = store::read(&mut cx.keys, key)?;
     if Path::is_legacy(path) {
-        match first(root, path)? {
+        match first(cx.budget, root, path)? {
             Some(value) => write(&mut cx.reply, value.object().ok_or(wrong_type)?),
             None => cx.reply.null(),
         }
         return Ok(());
     }
     let root = root.ok_or(no_key)?;
-    let (matches, limit) = (select(root, path)?, Limit::new(&cx.reply, root));
+    let matches = select(cx.budget, root, path)?;
     cx.reply.array(matches.len());
     matches.into_iter().try_for_each(|value| {
         match value.object() {
             Some(object) => write(&mut cx.reply, object),
             None => cx.reply.null(),
         }
-        limit.check(&cx.reply)
+        Ok(cx.budget.status()?)
     })
 }
 
@@ -180,7 +189,8 @@ fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(JsonError::Subcommand.into());
     }
     let (key, path) = (args.next().ok_or_else(|| arity(args))?, optional_path(args)?);
-    let matches = store::read(&mut cx.keys, key)?.map(|root| select(root, path)).transpose()?;
+    let matches =
+        store::read(&mut cx.keys, key)?.map(|root| select(cx.budget, root, path)).transpose()?;
     if Path::is_legacy(path) {
         let first = matches.map(|all| all.first().copied().ok_or(JsonError::NoPath)).transpose()?;
         cx.reply.integer(signed(first.map_or(0, Value::size)));

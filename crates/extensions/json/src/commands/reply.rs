@@ -4,8 +4,7 @@ use crate::error::JsonError;
 use crate::number::Number;
 use crate::print::{Printer, Style};
 use crate::value::Value;
-use engine::reply_size::REPLY_BYTES;
-use engine::{CommandError, CommandResult};
+use engine::budget::Budget;
 use resp::reply::Writer;
 
 /// The argument of `FORMAT`.
@@ -33,48 +32,32 @@ impl Format {
     }
 }
 
-/// The position in the output that a reply may not pass. Indentation and repeated matches can multiply a document.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Limit(usize);
+/// Writes the JSON text that `print` produces.
+pub(super) fn text(
+    reply: &mut Writer<'_>,
+    budget: &Budget<'_>,
+    style: Style<'_>,
+    print: impl FnOnce(&mut Printer<'_>),
+) {
+    let mut printer = Printer::new(style, Some(budget));
+    print(&mut printer);
+    reply.bulk(printer.finish());
+}
 
-impl Limit {
-    pub(super) fn new(reply: &Writer<'_>, root: Value<'_>) -> Limit {
-        Limit((reply.position() + REPLY_BYTES).saturating_add(root.size().saturating_mul(16)))
-    }
-
-    pub(super) fn check(self, reply: &Writer<'_>) -> CommandResult {
-        if reply.position() > self.0 { Err(CommandError::ReplyTooLong) } else { Ok(()) }
-    }
-
-    /// Writes the JSON text that `print` produces.
-    pub(super) fn text(
-        self,
-        reply: &mut Writer<'_>,
-        style: Style<'_>,
-        print: impl FnOnce(&mut Printer<'_>),
-    ) -> CommandResult {
-        let mut printer = Printer::new(style, self.0.saturating_sub(reply.position()));
-        print(&mut printer);
-        reply.bulk(printer.finish().ok_or(CommandError::ReplyTooLong)?);
-        Ok(())
-    }
-
-    /// Writes one match in `format`.
-    pub(super) fn value(
-        self,
-        reply: &mut Writer<'_>,
-        value: Value<'_>,
-        format: Format,
-        style: Style<'_>,
-    ) -> CommandResult {
-        match (format, value) {
-            (Format::Expand, _)
-            | (Format::ExpandScalars, Value::Null | Value::Bool(_) | Value::Number(_)) => {
-                expand(reply, value);
-                self.check(reply)
-            }
-            _ => self.text(reply, style, |printer| printer.value(value)),
+/// Writes one match in `format`.
+pub(super) fn value(
+    reply: &mut Writer<'_>,
+    budget: &Budget<'_>,
+    value: Value<'_>,
+    format: Format,
+    style: Style<'_>,
+) {
+    match (format, value) {
+        (Format::Expand, _)
+        | (Format::ExpandScalars, Value::Null | Value::Bool(_) | Value::Number(_)) => {
+            expand(reply, value)
         }
+        _ => text(reply, budget, style, |printer| printer.value(value)),
     }
 }
 

@@ -115,9 +115,9 @@ fn calculate(
     } else if Path::is_legacy(path) {
         cx.reply.bulk(results.legacy("does not contains a number")?.to_json());
     } else {
-        let mut printer = Printer::new(Style::default(), usize::MAX);
+        let mut printer = Printer::new(Style::default(), None);
         printer.array(values);
-        cx.reply.bulk(printer.finish().unwrap_or_default());
+        cx.reply.bulk(printer.finish());
     }
     Ok(())
 }

@@ -93,7 +93,7 @@ impl Destinations {
         root: Value<'_>,
         path: &str,
         condition: Condition,
-        mut budget: Budget,
+        mut budget: Budget<'_>,
     ) -> Result<Destinations, CommandError> {
         let mut path = Path::parse(path)?;
         if condition == Condition::IfAbsent && !path.is_static() {
@@ -111,7 +111,22 @@ impl Destinations {
         }
     }
 
-    /// Stores `value`, except where it would nest too deeply. Returns whether it was stored anywhere.
+    /// Checks that `value` can be stored at every destination, and returns the size of the additional copies.
+    fn check(&self, cx: &Context<'_>, value: Value<'_>) -> Result<usize, CommandError> {
+        let depth = value.depth() + usize::from(self.name.is_some());
+        let is_too_deep =
+            self.locations.iter().any(|location| location.len() + depth >= DEPTH_LIMIT);
+        if is_too_deep && !cx.session.is_replaying {
+            return Err(JsonError::Depth.into());
+        }
+        cx.budget.allow_input(value.size());
+        let bytes = self.locations.len().saturating_sub(1).saturating_mul(value.size());
+        cx.budget.reserve(bytes)?;
+        Ok(bytes)
+    }
+
+    /// Stores `value`, and returns whether it was stored anywhere. A replayed command skips the destinations where it would
+    /// nest too deeply, as Redis and older releases do.
     fn store(
         mut self,
         cx: &mut Context<'_>,
@@ -201,8 +216,9 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         (None, ..) => return Err(JsonError::NotRoot.into()),
         (Some(root), ..) => {
-            let budget = budget(cx.session.is_replaying, root);
+            let budget = budget(cx.budget, cx.session.is_replaying, root);
             let destinations = Destinations::find(root, path, condition, budget)?;
+            destinations.check(cx, value.root())?;
             destinations.store(cx, key, value.root(), Changes::new(args.request(), path))?
         }
     };
@@ -215,7 +231,8 @@ fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !args.left().is_multiple_of(3) {
         return Err(arity(args));
     }
-    let (mut writes, mut growth) = (Vec::with_capacity(args.left() / 3), 0_usize);
+    let (mut writes, mut growth, mut copied_bytes) =
+        (Vec::with_capacity(args.left() / 3), 0_usize, 0);
     let (request, mut is_verbatim) = (args.request(), true);
     while let Some(key) = args.next() {
         let (root, path) = (store::peek(&mut cx.keys, key)?, text(args)?);
@@ -224,10 +241,14 @@ fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             None
         } else {
             let root = root.ok_or(JsonError::NotRoot)?;
-            let budget = budget(cx.session.is_replaying, root);
+            let budget = budget(cx.budget, cx.session.is_replaying, root);
             Some(Destinations::find(root, path, Condition::Always, budget)?)
         };
         let value = Document::parse(text(args)?, None)?;
+        if let Some(destinations) = &destinations {
+            copied_bytes += destinations.check(cx, value.root())?;
+            cx.budget.reserve(copied_bytes)?;
+        }
         // Checked with a margin for the overhead of a tree, so that no write fails after another has succeeded.
         let copies = destinations.as_ref().map_or(0, |all| all.locations.len());
         if copies > 1 {
@@ -278,14 +299,12 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         finish(cx, key, true, &"json.merge");
         return Ok(());
     };
-    let (patch, budget) = (document.root(), budget(cx.session.is_replaying, root));
+    let (patch, budget) = (document.root(), budget(cx.budget, cx.session.is_replaying, root));
     let destinations = Destinations::find(root, path, Condition::Always, budget)?;
+    destinations.check(cx, patch)?;
     let (depth, mut is_merged) = (patch.depth(), false);
     let mut changes = Changes::new(args.request(), path);
     if destinations.name.is_some() {
-        if destinations.locations.iter().any(|parent| parent.len() + 1 + depth >= DEPTH_LIMIT) {
-            return Err(JsonError::Depth.into());
-        }
         is_merged = destinations.store(cx, key, patch, changes)?;
     } else {
         store::update(&mut cx.keys, key, &destinations.locations, |target, plan| {

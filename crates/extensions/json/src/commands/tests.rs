@@ -217,7 +217,10 @@ fn nesting_is_limited() {
         ),
         (&format!("json.set k $ {}", nested(127)), "OK"),
         (&format!("json.arrappend k $ {}", nested(127)), "-ERR recursion limit exceeded"),
-        (&format!("json.set k $[0] {}", nested(127)), "nil"),
+        (&format!("json.set k $[0] {}", nested(127)), "-ERR recursion limit exceeded"),
+        (&format!("json.merge k $[0] {}", nested(127)), "-ERR recursion limit exceeded"),
+        (&format!("json.mset other $ 1 k $[0] {}", nested(127)), "-ERR recursion limit exceeded"),
+        ("exists other", "0"),
     ]);
     node.check_round_trip("k");
 }

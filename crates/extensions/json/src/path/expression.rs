@@ -42,7 +42,7 @@ impl Expression {
     pub(super) fn holds(
         &self,
         scope: Scope<'_>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<bool, BudgetExceeded> {
         budget.spend(1)?;
         match self {
@@ -68,7 +68,7 @@ impl Expression {
     pub(super) fn evaluate<'a>(
         &'a self,
         scope: Scope<'a>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<Outcome<'a>, BudgetExceeded> {
         let mut matches = |segments: &[Segment], start| {
             let nodes = select(segments, start, budget)?;

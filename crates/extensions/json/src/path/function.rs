@@ -73,7 +73,7 @@ impl Function {
     pub(super) fn call<'r>(
         self,
         arguments: &[Outcome<'_>],
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<Outcome<'r>, BudgetExceeded> {
         let count = |count: usize| i64::try_from(count).ok().map(Number::Integer);
         Ok(match (self, arguments) {
@@ -145,7 +145,7 @@ impl Arithmetic {
 /// Returns the number of characters, elements or members.
 pub(super) fn length(
     value: Value<'_>,
-    budget: &mut Budget,
+    budget: &mut Budget<'_>,
 ) -> Result<Option<usize>, BudgetExceeded> {
     let Value::String(text) = value else { return Ok(value.container().map(Container::len)) };
     budget.spend_bytes(text.len())?;
@@ -167,13 +167,19 @@ fn standard_deviation(numbers: &[f64]) -> f64 {
     (squares / numbers.len() as f64).sqrt()
 }
 
-fn copy<'r>(value: Option<Value<'_>>, budget: &mut Budget) -> Result<Outcome<'r>, BudgetExceeded> {
+fn copy<'r>(
+    value: Option<Value<'_>>,
+    budget: &mut Budget<'_>,
+) -> Result<Outcome<'r>, BudgetExceeded> {
     let Some(value) = value else { return Ok(Outcome::Nothing) };
     budget.spend(value.size())?;
     Ok(Outcome::Owned(value.into()))
 }
 
-fn concat<'r>(parts: &[Outcome<'_>], budget: &mut Budget) -> Result<Outcome<'r>, BudgetExceeded> {
+fn concat<'r>(
+    parts: &[Outcome<'_>],
+    budget: &mut Budget<'_>,
+) -> Result<Outcome<'r>, BudgetExceeded> {
     let mut text = Vec::new();
     for part in parts {
         let Some(Value::String(part)) = part.single() else { return Ok(Outcome::Nothing) };
@@ -186,7 +192,7 @@ fn concat<'r>(parts: &[Outcome<'_>], budget: &mut Budget) -> Result<Outcome<'r>,
 fn element<'r>(
     list: &Outcome<'_>,
     index: i64,
-    budget: &mut Budget,
+    budget: &mut Budget<'_>,
 ) -> Result<Outcome<'r>, BudgetExceeded> {
     let position = |len: usize| {
         let size = usize::try_from(index.unsigned_abs()).ok()?;
@@ -202,7 +208,7 @@ fn element<'r>(
 fn append<'r>(
     list: &Outcome<'_>,
     tail: &[Outcome<'_>],
-    budget: &mut Budget,
+    budget: &mut Budget<'_>,
 ) -> Result<Outcome<'r>, BudgetExceeded> {
     let mut added = Vec::new();
     for argument in tail {

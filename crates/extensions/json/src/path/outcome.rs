@@ -61,7 +61,7 @@ impl Outcome<'_> {
     /// can have several.
     pub(super) fn elements(
         &self,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<Option<Matches<'_>>, BudgetExceeded> {
         if let Some(array) = self.single().and_then(Value::array) {
             budget.spend(array.len())?;
@@ -71,7 +71,7 @@ impl Outcome<'_> {
     }
 
     /// Returns the operands of a set relation: each array that was matched, or else [`Outcome::elements`].
-    pub(super) fn sets(&self, budget: &mut Budget) -> Result<Vec<Matches<'_>>, BudgetExceeded> {
+    pub(super) fn sets(&self, budget: &mut Budget<'_>) -> Result<Vec<Matches<'_>>, BudgetExceeded> {
         let mut sets = Vec::new();
         if let Outcome::Nodes(nodes) = self {
             for array in nodes.iter().filter_map(|node| node.array()) {
@@ -89,7 +89,7 @@ impl Outcome<'_> {
 /// Copies `values` into an array.
 pub(super) fn array_of<'a>(
     values: impl IntoIterator<Item = Value<'a>>,
-    budget: &mut Budget,
+    budget: &mut Budget<'_>,
 ) -> Result<Document, BudgetExceeded> {
     let mut out = Vec::new();
     let (start, mut count) = (packed::open(&mut out), 0);

@@ -51,7 +51,7 @@ impl Relation {
         &self,
         left: &Outcome<'_>,
         right: &Outcome<'_>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Verdict {
         if matches!(left, Outcome::Nothing) || matches!(right, Outcome::Nothing) {
             return Ok(false);
@@ -72,7 +72,7 @@ impl Relation {
     }
 
     /// Applies the operator to one pair. `!=` is applied as `==`, and the caller negates the result for all pairs.
-    fn relates(&self, left: Value<'_>, right: Value<'_>, budget: &mut Budget) -> Verdict {
+    fn relates(&self, left: Value<'_>, right: Value<'_>, budget: &mut Budget<'_>) -> Verdict {
         budget.spend_bytes(left.size().min(right.size()))?;
         Ok(match (self, left, right) {
             (Relation::Equal | Relation::NotEqual, ..) => is_equal(left, right),
@@ -95,7 +95,7 @@ impl Relation {
         &self,
         left: &[Value<'_>],
         right: &[Value<'_>],
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Verdict {
         budget.spend(1)?;
         // A subset has no element outside the other set; the other relations depend on an element inside it.
@@ -113,7 +113,7 @@ fn any_pair<L, R>(lefts: &[L], rights: &[R], mut holds: impl FnMut(&L, &R) -> Ve
     any(lefts, |left| any(rights, |right| holds(left, right)))
 }
 
-fn contains(set: &[Value<'_>], value: Value<'_>, budget: &mut Budget) -> Verdict {
+fn contains(set: &[Value<'_>], value: Value<'_>, budget: &mut Budget<'_>) -> Verdict {
     budget.spend(1)?;
     any(set, |&element| Relation::Equal.relates(element, value, budget))
 }

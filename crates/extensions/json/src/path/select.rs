@@ -15,7 +15,7 @@ impl Path {
     pub fn select<'a>(
         &self,
         root: Value<'a>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<Matches<'a>, BudgetExceeded> {
         select(&self.segments, root, budget)
     }
@@ -24,7 +24,7 @@ impl Path {
     pub(crate) fn locate(
         &self,
         root: Value<'_>,
-        budget: &mut Budget,
+        budget: &mut Budget<'_>,
     ) -> Result<Vec<Location>, BudgetExceeded> {
         let mut locations = Vec::new();
         let found = &mut |_, trail: Option<&Trail<'_>>| {
@@ -43,7 +43,7 @@ impl Path {
 pub(super) fn select<'a>(
     segments: &[Segment],
     root: Value<'a>,
-    budget: &mut Budget,
+    budget: &mut Budget<'_>,
 ) -> Result<Matches<'a>, BudgetExceeded> {
     let mut matches = Matches::new();
     let found = &mut |value, _: Option<&Trail<'_>>| {
@@ -68,14 +68,14 @@ impl Trail<'_> {
     }
 }
 
-struct Evaluation<'a, 'b> {
+struct Evaluation<'a, 'b, 'r> {
     root: Value<'a>,
-    budget: &'b mut Budget,
+    budget: &'b mut Budget<'r>,
     /// Records a match and returns the number of steps that it costs.
     found: &'b mut dyn FnMut(Value<'a>, Option<&Trail<'_>>) -> usize,
 }
 
-impl<'a> Evaluation<'a, '_> {
+impl<'a> Evaluation<'a, '_, '_> {
     fn visit(
         &mut self,
         segments: &[Segment],

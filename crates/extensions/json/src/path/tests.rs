@@ -129,7 +129,18 @@ fn complex_paths_are_rejected() {
     }
     let nested = format!("{}{}", "[".repeat(60), "]".repeat(60));
     let query = Query::parse(&format!("${}", "..*".repeat(20))).unwrap();
-    assert_eq!(evaluate(&nested, &query), Err(BudgetExceeded));
+    assert_eq!(evaluate(&nested, &query), Err(BudgetExceeded::Document));
+}
+
+#[test]
+fn a_pattern_costs_its_expanded_size_for_each_byte() {
+    let document = format!(r#"["{}"]"#, "ab".repeat(150_000));
+    for (pattern, is_allowed) in
+        [("a([ab]{100}){100}c", false), ("a.{5000,}c", false), ("a[ab]{5}c|foo.*bar", true)]
+    {
+        let query = Query::parse(&format!(r#"$[?(@=~"{pattern}")]"#)).unwrap();
+        assert_eq!(evaluate(&document, &query).is_ok(), is_allowed, "{pattern}");
+    }
 }
 
 #[test]

@@ -9,9 +9,9 @@
 
 use super::layer::{Layer, Shape};
 use super::value::{ALL_OPTIONS, Bloom};
-use crate::budget::Budget;
 use crate::chunks::Chunks;
 use crate::filter::{Filter, narrow, take};
+use engine::budget::Budget;
 use rdb::{DataType, DecodeError, FieldReader};
 use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
 
@@ -79,7 +79,7 @@ impl Filter for Bloom {
 
 impl Bloom {
     /// Creates a filter with empty tables from the header of a dump.
-    pub(super) fn from_header(mut header: &[u8], budget: &mut Budget<'_>) -> Option<Bloom> {
+    pub(super) fn from_header(mut header: &[u8], budget: &Budget<'_>) -> Option<Bloom> {
         let header = &mut header;
         let items = u64::from_le_bytes(take(header)?);
         let mut word = || take(header).map(u32::from_le_bytes);
@@ -89,8 +89,9 @@ impl Bloom {
         if !header.is_empty() || !is_consistent(options, items, counts) {
             return None;
         }
-        budget
-            .approve(layers.iter().map(|(shape, _)| shape.bits / 8).fold(0, u64::saturating_add))?;
+        budget.approve_value(
+            layers.iter().map(|(shape, _)| shape.bits / 8).fold(0, u64::saturating_add),
+        )?;
         let mut bloom = Bloom::without_layers(options, expansion);
         for (shape, items) in layers {
             bloom.push(Layer {

@@ -2,7 +2,6 @@
 
 use super::value::{Bloom, GrowthError, Parameters};
 use crate::arguments::{after, arity_error, double, integer};
-use crate::budget::Budget;
 use crate::filter::{self, Filter, FilterError};
 use crate::row::{self, KEY, KEY_ITEM, KEY_ITEMS, READ_FAST, WRITE_FAST, command};
 use crate::settings::{self, BLOOM_CAPACITY, BLOOM_EXPANSION, ERROR_RATE_MAX, is_probability};
@@ -275,7 +274,7 @@ fn create(cx: &mut Context<'_>, key: &[u8], options: Options) -> CommandResult {
         expansion: expansion.try_into().map_err(|_| BloomError::Shape)?,
         is_scaling: expansion != 0 && !options.is_nonscaling && !is_disabled,
     };
-    let bloom = Bloom::new(parameters, &mut Budget::new(cx)).map_err(|error| match error {
+    let bloom = Bloom::new(parameters, cx.budget).map_err(|error| match error {
         GrowthError::Memory => CommandError::from(FilterError::Memory),
         _ => BloomError::Shape.into(),
     })?;
@@ -285,8 +284,8 @@ fn create(cx: &mut Context<'_>, key: &[u8], options: Options) -> CommandResult {
 
 fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, item) = (args.key()?, args.bytes()?);
-    let budget = &mut Budget::new(cx);
-    let mut add = |cx: &mut Context<'_>| {
+    let budget = cx.budget;
+    let add = |cx: &mut Context<'_>| {
         cx.keys.edit_extension(key, |bloom: &mut Bloom| bloom.add(item, budget))
     };
     let mut result = add(cx)?;
@@ -351,7 +350,7 @@ fn add_items(
     } else if is_new {
         create(cx, key, options)?;
     }
-    let (budget, mut results) = (&mut Budget::new(cx), Vec::with_capacity(items.left()));
+    let (budget, mut results) = (cx.budget, Vec::with_capacity(items.left()));
     cx.keys.edit_extension(key, |bloom: &mut Bloom| {
         for item in items.arguments() {
             results.push(bloom.add(item, budget));
@@ -458,7 +457,7 @@ fn load_chunk(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         if cursor != 1 {
             return Err(FilterError::NotFound.into());
         }
-        let bloom = Bloom::from_header(chunk, &mut Budget::new(cx)).ok_or(BloomError::BadData)?;
+        let bloom = Bloom::from_header(chunk, cx.budget).ok_or(BloomError::BadData)?;
         cx.keys.put_extension(key, bloom);
         return row::reply_changed(cx);
     };

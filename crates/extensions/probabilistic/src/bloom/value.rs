@@ -5,9 +5,9 @@
 //! Source: Almeida and others, "Scalable Bloom filters".
 
 use super::layer::{Layer, Probe, Shape};
-use crate::budget::Budget;
 use crate::chunks::Chunks;
 use crate::murmur::murmur32;
+use engine::budget::Budget;
 use values::murmur64;
 
 /// Option: the bits of a layer are not rounded up to a power of 2. Only old versions of Redis omit it.
@@ -50,10 +50,7 @@ pub(super) enum GrowthError {
 }
 
 impl Bloom {
-    pub(super) fn new(
-        parameters: Parameters,
-        budget: &mut Budget<'_>,
-    ) -> Result<Bloom, GrowthError> {
+    pub(super) fn new(parameters: Parameters, budget: &Budget<'_>) -> Result<Bloom, GrowthError> {
         let Parameters { capacity, error_rate, expansion, is_scaling } = parameters;
         let options = EXACT_SIZE | WIDE_HASH | if is_scaling { 0 } else { NO_SCALING };
         let mut bloom = Bloom::without_layers(options, expansion);
@@ -95,11 +92,7 @@ impl Bloom {
 
     /// Adds `item`, and returns whether it was new.
     #[inline]
-    pub(super) fn add(
-        &mut self,
-        item: &[u8],
-        budget: &mut Budget<'_>,
-    ) -> Result<bool, GrowthError> {
+    pub(super) fn add(&mut self, item: &[u8], budget: &Budget<'_>) -> Result<bool, GrowthError> {
         let probe = self.probe(item);
         if self.matches(probe) {
             return Ok(false);
@@ -139,11 +132,11 @@ impl Bloom {
         &mut self,
         capacity: u64,
         error_rate: f64,
-        budget: &mut Budget<'_>,
+        budget: &Budget<'_>,
     ) -> Result<(), GrowthError> {
         let is_rounded = self.options & EXACT_SIZE == 0;
         let shape = Shape::new(capacity, error_rate, is_rounded).ok_or(GrowthError::Shape)?;
-        let len = budget.approve(shape.bits / 8).ok_or(GrowthError::Memory)?;
+        let len = budget.approve_value(shape.bits / 8).ok_or(GrowthError::Memory)?;
         self.push(Layer { shape, items: 0, table: Chunks::zeroed(len) });
         Ok(())
     }

@@ -2,7 +2,6 @@
 
 use super::value::CountMin;
 use crate::arguments::{after, arity_error, double, integer, positive};
-use crate::budget::Budget;
 use crate::filter::peek;
 use crate::row::{self, KEY, KEY_INCREMENTS, KEY_ITEMS, READ_FAST, WRITE_FAST, command};
 use crate::settings::is_probability;
@@ -159,7 +158,7 @@ fn create(cx: &mut Context<'_>, key: &[u8], width: usize, depth: usize) -> Comma
     if !width.checked_mul(depth).is_some_and(|cells| cells > 0 && i64::try_from(cells).is_ok()) {
         return Err(SketchError::Invalid("init arguments").into());
     }
-    let sketch = CountMin::new(width, depth, &mut Budget::new(cx)).ok_or(SketchError::Memory)?;
+    let sketch = CountMin::new(width, depth, cx.budget).ok_or(SketchError::Memory)?;
     cx.keys.put_extension(key, sketch);
     row::reply_changed(cx)
 }
@@ -169,7 +168,8 @@ fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() % 2 == 1 {
         return Err(arity_error(args));
     }
-    peek::<CountMin>(cx, key)?.ok_or(SketchError::NotFound)?;
+    let depth = peek::<CountMin>(cx, key)?.ok_or(SketchError::NotFound)?.depth;
+    row::spend_on_items(cx.budget, args.arguments().step_by(2), depth, 0)?;
     let mut increments = Vec::with_capacity(args.left() / 2);
     while let Some(item) = args.next() {
         let increment = integer(args).ok_or(SketchError::Increment)?;
@@ -190,6 +190,7 @@ fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn query(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let sketch: &CountMin = cx.keys.read_extension(args.key()?)?.ok_or(SketchError::NotFound)?;
+    row::spend_on_items(cx.budget, args.arguments(), sketch.depth, 0)?;
     cx.reply.array(args.left());
     for item in args.arguments() {
         cx.reply.integer(sketch.count(item).into());
@@ -213,7 +214,6 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         _ => {}
     }
     let mut sources = Vec::with_capacity(count);
-    let mut budget = Budget::new(cx);
     for source in args.arguments().take(count) {
         let weight = weights
             .as_mut()
@@ -223,10 +223,10 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         if (source.width, source.depth) != (sum.width, sum.depth) {
             return Err(SketchError::Dimensions.into());
         }
-        // A clone holds 16 bytes for every 1,020 counters, and a key can be named any number of times.
-        budget
-            .approve((source.width * source.depth / 64) as u64)
-            .ok_or(CommandError::OutOfMemory)?;
+        // A key can be named any number of times.
+        let counters = source.width * source.depth;
+        cx.budget.allow_input(counters * size_of::<u32>());
+        cx.budget.spend(counters / 4)?;
         sources.push((source.clone(), weight));
     }
     sum.set_to_sum(&sources).ok_or(SketchError::MergeOverflow)?;

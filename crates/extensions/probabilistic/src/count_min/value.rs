@@ -8,10 +8,10 @@
 //!
 //! Source: Cormode and Muthukrishnan, "An improved data stream summary: the count-min sketch and its applications".
 
-use crate::budget::Budget;
 use crate::chunks::Chunks;
 use crate::filter::narrow;
 use crate::murmur::row_cells;
+use engine::budget::Budget;
 use rdb::{DataType, DecodeError, FieldReader};
 use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
 
@@ -28,8 +28,8 @@ pub(super) struct CountMin {
 
 impl CountMin {
     /// Creates an empty sketch. Returns `None` if there is not enough memory.
-    pub(super) fn new(width: usize, depth: usize, budget: &mut Budget<'_>) -> Option<CountMin> {
-        let len = budget.approve(table_len(width, depth)? as u64)?;
+    pub(super) fn new(width: usize, depth: usize, budget: &Budget<'_>) -> Option<CountMin> {
+        let len = budget.approve_value(table_len(width, depth)? as u64)?;
         Some(CountMin { width, depth, total: 0, counters: Chunks::zeroed(len) })
     }
 

@@ -8,9 +8,9 @@
 
 use super::table::Table;
 use super::value::{Cuckoo, Shape};
-use crate::budget::Budget;
 use crate::chunks::Chunks;
 use crate::filter::{Filter, narrow, take};
+use engine::budget::Budget;
 use rdb::{DataType, DecodeError, FieldReader};
 use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
 
@@ -69,7 +69,7 @@ impl Filter for Cuckoo {
 
 impl Cuckoo {
     /// Creates a filter with empty tables from the header of a dump.
-    pub(super) fn from_header(mut header: &[u8], budget: &mut Budget<'_>) -> Option<Cuckoo> {
+    pub(super) fn from_header(mut header: &[u8], budget: &Budget<'_>) -> Option<Cuckoo> {
         let mut long = || take(&mut header).map(u64::from_le_bytes);
         let (items, buckets, deletions, count) = (long()?, long()?, long()?, long()?);
         let mut short = || take(&mut header).map(u16::from_le_bytes);
@@ -80,7 +80,7 @@ impl Cuckoo {
         }
         let lens = (0..count.try_into().ok()?).map(|index| shape.table_len(index));
         let lens: Vec<u64> = lens.collect::<Option<_>>()?;
-        budget.approve(lens.iter().copied().fold(0, u64::saturating_add))?;
+        budget.approve_value(lens.iter().copied().fold(0, u64::saturating_add))?;
         let mut cuckoo = Cuckoo::without_tables(shape, items, deletions);
         for len in lens {
             cuckoo.push(Chunks::zeroed(len.try_into().ok()?));

@@ -3,13 +3,13 @@
 use super::codec::HEADER_BYTES;
 use super::value::{Cuckoo, Insertion, Shape};
 use crate::arguments::{after, arity_error, integer};
-use crate::budget::Budget;
 use crate::filter::{self, Filter, FilterError};
 use crate::row::{self, KEY, KEY_ITEM, KEY_ITEMS, READ_FAST, WRITE_FAST, command};
 use crate::settings::{
     CUCKOO_BUCKET_SIZE, CUCKOO_CAPACITY, CUCKOO_EXPANSION, CUCKOO_ITERATIONS, CUCKOO_TABLES,
     Setting,
 };
+use engine::budget::Exceeded;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, ReplyShape};
 
@@ -255,7 +255,7 @@ fn shape(capacity: i64, bucket_size: i64, moves_max: i64, expansion: i64) -> Opt
 }
 
 fn create(cx: &mut Context<'_>, key: &[u8], shape: Shape) -> CommandResult {
-    let cuckoo = Cuckoo::new(shape, &mut Budget::new(cx)).ok_or(FilterError::Memory)?;
+    let cuckoo = Cuckoo::new(shape, cx.budget).ok_or(FilterError::Memory)?;
     filter::create(cx, key, cuckoo);
     Ok(())
 }
@@ -301,6 +301,7 @@ fn insert<const IS_UNIQUE: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) -> C
     cx.reply.array(results.len());
     for result in results {
         match result {
+            Insertion::OverBudget => cx.reply.error(Exceeded::Work.to_string()),
             _ if cx.reply.is_resp3() && !IS_UNIQUE => cx.reply.boolean(result == Insertion::Added),
             Insertion::Added => cx.reply.integer(1),
             Insertion::Exists => cx.reply.integer(0),
@@ -336,12 +337,17 @@ fn add_items(
             shape(capacity, bucket_size, moves_max, expansion).ok_or(CuckooError::Shape)?,
         )?;
     }
-    let budget = &mut Budget::new(cx);
+    let slots = &mut 0;
     let results = cx.keys.edit_extension(key, |cuckoo: &mut Cuckoo| {
-        items.arguments().map(|item| cuckoo.insert(item, options.is_unique, budget)).collect()
+        items
+            .arguments()
+            .map(|item| cuckoo.insert(item, options.is_unique, cx.budget, slots))
+            .collect()
     })?;
     let results: Vec<Insertion> = results.ok_or(CommandError::Internal)?;
-    if tables.is_none() || results.contains(&Insertion::OutOfMemory) {
+    let depends_on_limits =
+        |result| matches!(result, &Insertion::OutOfMemory | &Insertion::OverBudget);
+    if tables.is_none() || results.iter().any(depends_on_limits) {
         let added =
             items.arguments().zip(&results).filter(|(_, result)| **result == Insertion::Added);
         filter::log_insertion::<Cuckoo>(cx, key, added.map(|(item, _)| item));
@@ -426,8 +432,7 @@ fn load_chunk(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         (Some(_), 1) => return Err(FilterError::Exists.into()),
         (None, 1) if chunk.len() != HEADER_BYTES => return Err(CuckooError::HeaderLength.into()),
         (None, 1) => {
-            let cuckoo =
-                Cuckoo::from_header(chunk, &mut Budget::new(cx)).ok_or(CuckooError::Header)?;
+            let cuckoo = Cuckoo::from_header(chunk, cx.budget).ok_or(CuckooError::Header)?;
             cx.keys.put_extension(key, cuckoo);
         }
         (None, _) => return Err(FilterError::NotFound.into()),

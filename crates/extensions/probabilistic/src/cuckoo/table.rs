@@ -57,8 +57,14 @@ impl Table {
 
     /// Stores the fingerprint by moving up to `moves_max` others to their alternate buckets. If that frees no slot, the
     /// moves are undone and the result is false.
-    pub(super) fn store_by_eviction(&mut self, mut carried: Probe, moves_max: u16) -> bool {
+    pub(super) fn store_by_eviction(
+        &mut self,
+        mut carried: Probe,
+        moves_max: u16,
+        visited_slots: &mut usize,
+    ) -> bool {
         for step in 0..moves_max {
+            *visited_slots += 2 + usize::from(self.bucket_size);
             carried = self.exchange(carried, step).alternate();
             if let Some(at) = self.bucket(carried).find(|&at| self.slots.byte(at) == FREE) {
                 *self.slots.byte_mut(at) = carried.fingerprint;

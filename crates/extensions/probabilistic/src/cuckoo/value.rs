@@ -4,14 +4,17 @@
 //! tables at the end are freed.
 
 use super::table::{FREE, Probe, Table};
-use crate::budget::Budget;
 use crate::chunks::Chunks;
+use engine::budget::Budget;
 
 /// The most tables that the format can describe.
 pub(super) const TABLES_MAX: usize = u16::MAX as usize;
 
 /// A compaction starts when the deletions exceed the items divided by this number.
 const COMPACTION_DIVISOR: u64 = 10;
+
+/// The slots that one step of the work limit visits.
+const SLOTS_PER_STEP: usize = 4;
 
 /// The parameters of a filter.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +46,8 @@ pub(super) enum Insertion {
     Exists,
     Full,
     OutOfMemory,
+    /// The earlier items of the command have used up its work limit.
+    OverBudget,
 }
 
 impl Shape {
@@ -63,7 +68,7 @@ impl Shape {
 
 impl Cuckoo {
     /// Creates an empty filter. Returns `None` if there is not enough memory.
-    pub(super) fn new(shape: Shape, budget: &mut Budget<'_>) -> Option<Cuckoo> {
+    pub(super) fn new(shape: Shape, budget: &Budget<'_>) -> Option<Cuckoo> {
         let mut cuckoo = Cuckoo::without_tables(shape, 0, 0);
         cuckoo.grow(budget)?;
         Some(cuckoo)
@@ -91,19 +96,29 @@ impl Cuckoo {
         self.matches(Probe::of(item)).count()
     }
 
-    /// Adds a copy of `item`, unless `is_unique` is set and the filter may contain it. A failure changes nothing.
+    /// Adds a copy of `item`, unless `is_unique` is set and the filter may contain it. A failure changes nothing. `slots`
+    /// counts the slots that the command has visited.
     pub(super) fn insert(
         &mut self,
         item: &[u8],
         is_unique: bool,
-        budget: &mut Budget<'_>,
+        budget: &Budget<'_>,
+        slots: &mut usize,
     ) -> Insertion {
+        budget.allow_input(item.len());
+        if !budget.can_spend(*slots / SLOTS_PER_STEP) {
+            return Insertion::OverBudget;
+        }
+        *slots += 2 * self.tables.len() * usize::from(self.shape.bucket_size).max(SLOTS_PER_STEP);
         let (probe, moves_max) = (Probe::of(item), self.shape.moves_max);
         if is_unique && self.matches(probe).next().is_some() {
             return Insertion::Exists;
         }
         while !self.tables.iter_mut().rev().any(|table| table.store(probe))
-            && !self.tables.last_mut().is_some_and(|last| last.store_by_eviction(probe, moves_max))
+            && !self
+                .tables
+                .last_mut()
+                .is_some_and(|last| last.store_by_eviction(probe, moves_max, slots))
         {
             if self.shape.expansion == 0 {
                 return Insertion::Full;
@@ -168,8 +183,8 @@ impl Cuckoo {
         self.tables.iter().flat_map(move |table| table.slots_with(probe, probe.fingerprint))
     }
 
-    fn grow(&mut self, budget: &mut Budget<'_>) -> Option<()> {
-        let len = budget.approve(self.shape.table_len(self.tables.len())?)?;
+    fn grow(&mut self, budget: &Budget<'_>) -> Option<()> {
+        let len = budget.approve_value(self.shape.table_len(self.tables.len())?)?;
         self.push(Chunks::zeroed(len));
         Some(())
     }

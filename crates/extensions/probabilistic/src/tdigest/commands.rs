@@ -3,7 +3,6 @@
 use super::centroid::Centroid;
 use super::value::{COMPRESSION_MAX, Digest};
 use crate::arguments::{after, arity_error, double, integer};
-use crate::budget::Budget;
 use crate::filter::peek;
 use crate::row::{self, KEY, READ_FAST, WRITE_FAST, command};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -215,7 +214,7 @@ fn new_digest(cx: &Context<'_>, compression: u64) -> Option<Digest> {
     let digest =
         Digest::new(u32::try_from(compression).ok().filter(|&number| number <= COMPRESSION_MAX)?);
     if !cx.session.is_replaying {
-        Budget::new(cx).approve(digest.capacity() as u64 * size_of::<Centroid>() as u64)?;
+        cx.budget.approve_value(digest.capacity() as u64 * size_of::<Centroid>() as u64)?;
     }
     Some(digest)
 }
@@ -293,6 +292,10 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut highest = 0;
     for source in &sources {
         let source: &Digest = cx.keys.read_extension(source)?.ok_or(DigestError::NotFound)?;
+        // A key can be named any number of times, and each merge sorts the centroids.
+        let centroids = source.distribution().centroids;
+        cx.budget.allow_input(size_of_val(centroids));
+        cx.budget.spend(16 * centroids.len())?;
         highest = highest.max(source.compression.into());
     }
     let own_compression = own_compression.filter(|_| !overrides);

@@ -2,7 +2,6 @@
 
 use super::value::{Shape, TopK};
 use crate::arguments::{arity_error, double, integer, positive};
-use crate::budget::Budget;
 use crate::filter::peek;
 use crate::row::{self, KEY, KEY_INCREMENTS, KEY_ITEMS, READ_FAST, WRITE_FAST, command};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -150,14 +149,14 @@ fn reserve(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         shape.decay =
             double(args).filter(|&decay| Shape::is_decay(decay)).ok_or(TopKError::Decay)?;
     }
-    let sketch = TopK::new(shape, &mut Budget::new(cx)).ok_or(TopKError::Memory)?;
+    let sketch = TopK::new(shape, cx.budget).ok_or(TopKError::Memory)?;
     cx.keys.put_extension(key, sketch);
     row::reply_changed(cx)
 }
 
 fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    add_items(cx, key, args.left(), args.arguments().map(|item| (item, 1)))
+    add_items(cx, key, &args.arguments().map(|item| (item, 1)).collect::<Vec<_>>())
 }
 
 fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -173,7 +172,7 @@ fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     // A Redis primary applies the items before an invalid increment, and replicates the command.
     if increments.len() == len || cx.session.is_replaying {
-        return add_items(cx, key, increments.len(), increments.into_iter());
+        return add_items(cx, key, &increments);
     }
     peek::<TopK>(cx, key)?.ok_or(TopKError::NotFound)?;
     // Clients expect this error inside the array.
@@ -184,28 +183,24 @@ fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-fn add_items<'a>(
-    cx: &mut Context<'_>,
-    key: &[u8],
-    len: usize,
-    increments: impl Iterator<Item = (&'a [u8], u32)>,
-) -> CommandResult {
-    let result = cx.keys.edit_extension(key, |sketch: &mut TopK| {
-        cx.reply.array(len);
-        for (item, increment) in increments {
-            match sketch.add(item, increment) {
-                Some(expelled) => cx.reply.bulk(expelled),
-                None => cx.reply.null(),
-            }
-        }
-    });
-    result?.ok_or(TopKError::NotFound)?;
+fn add_items(cx: &mut Context<'_>, key: &[u8], increments: &[(&[u8], u32)]) -> CommandResult {
+    let result =
+        cx.keys.edit_extension(key, |sketch: &mut TopK| sketch.add_all(increments, cx.budget))?;
+    let expelled = result.ok_or(TopKError::NotFound)??;
     cx.effects.changed_silently();
+    cx.reply.array(expelled.len());
+    for item in expelled {
+        match item {
+            Some(item) => cx.reply.bulk(item),
+            None => cx.reply.null(),
+        }
+    }
     Ok(())
 }
 
 fn query(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let sketch: &TopK = cx.keys.read_extension(args.key()?)?.ok_or(TopKError::NotFound)?;
+    sketch.spend_on_items(cx.budget, args.arguments())?;
     cx.reply.array(args.left());
     for item in args.arguments() {
         cx.reply.boolean(sketch.contains(item));
@@ -215,6 +210,7 @@ fn query(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn count(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let sketch: &TopK = cx.keys.read_extension(args.key()?)?.ok_or(TopKError::NotFound)?;
+    sketch.spend_on_items(cx.budget, args.arguments())?;
     cx.reply.array(args.left());
     for item in args.arguments() {
         cx.reply.integer(sketch.count(item).into());

@@ -7,9 +7,9 @@
 //! Source: Gong and others, "`HeavyKeeper`: an accurate algorithm for finding top-k elephant flows".
 
 use super::heap::{Entry, Heap};
-use crate::budget::Budget;
 use crate::chunks::Chunks;
 use crate::murmur::{murmur32, row_cells};
+use engine::budget::{Budget, Exceeded};
 use std::sync::Arc;
 
 const FINGERPRINT_SEED: u32 = 1919;
@@ -53,9 +53,9 @@ impl Shape {
 
 impl TopK {
     /// Creates an empty sketch. Returns `None` if there is not enough memory.
-    pub(super) fn new(shape: Shape, budget: &mut Budget<'_>) -> Option<TopK> {
+    pub(super) fn new(shape: Shape, budget: &Budget<'_>) -> Option<TopK> {
         let heap_bytes = u64::from(shape.k) * size_of::<Entry>() as u64;
-        budget.approve(shape.table_len().checked_add(heap_bytes)?)?;
+        budget.approve_value(shape.table_len().checked_add(heap_bytes)?)?;
         let buckets = Chunks::zeroed(shape.table_len().try_into().ok()?);
         Some(TopK {
             shape,
@@ -65,13 +65,58 @@ impl TopK {
         })
     }
 
-    /// Increases the count of `item`, and returns the item that this expels from the heap.
-    pub(super) fn add(&mut self, item: &[u8], increment: u32) -> Option<Arc<[u8]>> {
-        let fingerprint = murmur32(item, FINGERPRINT_SEED);
-        let counts =
-            self.shape.buckets_of(item).map(|at| self.add_to_bucket(at, fingerprint, increment));
-        let count = counts.fold(0, u32::max);
-        self.heap.offer(item, fingerprint, count)
+    /// Accounts for looking up `items` in the buckets and in the heap.
+    pub(super) fn spend_on_items<'a>(
+        &self,
+        budget: &Budget<'_>,
+        items: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<(), Exceeded> {
+        crate::row::spend_on_items(
+            budget,
+            items,
+            self.shape.depth as usize,
+            self.shape.k as usize / 8,
+        )
+    }
+
+    /// Increases the counts of items, and returns the item that each expels from the heap. An error changes nothing.
+    pub(super) fn add_all(
+        &mut self,
+        increments: &[(&[u8], u32)],
+        budget: &Budget<'_>,
+    ) -> Result<Vec<Option<Arc<[u8]>>>, Exceeded> {
+        self.spend_on_items(budget, increments.iter().map(|(item, _)| *item))?;
+        let total: usize = increments.iter().map(|(_, increment)| *increment as usize).sum();
+        // The worst case is rare, so a request that might exceed the budget is tried on a copy.
+        let mut copy = (!budget.can_spend(total.saturating_mul(self.shape.depth as usize)))
+            .then(|| self.clone());
+        let budget = copy.is_some().then_some(budget);
+        let sketch = copy.as_mut().unwrap_or(self);
+        let expelled = increments
+            .iter()
+            .map(|&(item, increment)| sketch.add(item, increment, budget))
+            .collect::<Result<_, _>>()?;
+        if let Some(copy) = copy {
+            *self = copy;
+        }
+        Ok(expelled)
+    }
+
+    fn add(
+        &mut self,
+        item: &[u8],
+        increment: u32,
+        budget: Option<&Budget<'_>>,
+    ) -> Result<Option<Arc<[u8]>>, Exceeded> {
+        let (fingerprint, mut count) = (murmur32(item, FINGERPRINT_SEED), 0);
+        for at in self.shape.buckets_of(item) {
+            let draws = self.draws;
+            count = count.max(self.add_to_bucket(at, fingerprint, increment));
+            if let Some(budget) = budget {
+                budget.spend(self.draws.wrapping_sub(draws) as usize)?;
+            }
+        }
+        Ok(self.heap.offer(item, fingerprint, count))
     }
 
     pub(super) fn contains(&self, item: &[u8]) -> bool {

@@ -3,13 +3,14 @@
 use super::read::latest;
 use super::rows::{BY_TIMESTAMP, BY_VALUE, COUNT, FROM, KEY, LATEST, ROW, TO, command};
 use crate::aggregator::Aggregator;
-use crate::buckets::{EmptyBudget, Rows};
+use crate::buckets::Rows;
 use crate::error::Error;
 use crate::keywords::Keywords;
 use crate::links;
 use crate::number::write_value;
 use crate::range::Query;
 use crate::sample::Direction;
+use engine::budget::Budget;
 use engine::{Args, Command, CommandResult, Context};
 use resp::reply::Writer;
 use spec::{Arg, CommandSpec, Flag, KeyFlag, KeySpec, ReplyShape};
@@ -80,17 +81,17 @@ fn join(cx: &mut Context<'_>, args: &mut Args<'_>, direction: Direction) -> Comm
     let keys: Vec<_> = keywords.words.drain(..key_count).collect();
     let mut lists = take_aggregators(&mut keywords, key_count)?.into_iter();
     let mut query = Query::parse(&keywords, direction)?;
-    let (mut columns, mut budget) = (Vec::new(), EmptyBudget::default());
+    let mut columns = Vec::new();
     for key in keys {
         if let Some((aggregation, list)) = query.aggregation.as_mut().zip(lists.next()) {
             aggregation.aggregators = list;
         }
         let series = links::read(&mut cx.keys, key)?;
         let latest = latest(&mut cx.keys, key, &series, query.includes_latest);
-        let rows = query.run(&series, latest, &mut budget)?;
+        let rows = query.run(&series, latest, cx.budget)?;
         columns.push(Column { width: query.aggregators().len().max(1), rows });
     }
-    Ok(write(&mut cx.reply, &columns, &query, &mut budget)?)
+    Ok(write(&mut cx.reply, &columns, &query, cx.budget)?)
 }
 
 /// Returns the aggregators of each key if there are several keys, and leaves the arguments of TS.RANGE in `keywords`.
@@ -114,25 +115,25 @@ fn take_aggregators(
     Ok(lists)
 }
 
-/// Writes the outer join of `columns`. Missing values count against `budget`.
+/// Writes the outer join of `columns`.
 fn write(
     out: &mut Writer<'_>,
     columns: &[Column],
     query: &Query,
-    budget: &mut EmptyBudget,
+    budget: &Budget<'_>,
 ) -> Result<(), Error> {
+    // The timestamps are copied, and sorting takes a buffer of the same size.
+    budget.reserve(columns.iter().map(|column| 2 * size_of_val(&*column.rows.timestamps)).sum())?;
     let mut timestamps: Vec<_> =
         columns.iter().flat_map(|column| &column.rows.timestamps).copied().collect();
     timestamps.sort_by_key(|&at| query.direction.sort_key(at));
     timestamps.dedup();
     timestamps.truncate(query.count);
-    for Column { width, rows } in columns {
-        budget.spend(timestamps.len().saturating_sub(rows.timestamps.len()) * width)?;
-    }
     let width = columns.iter().map(|column| column.width).sum();
     let mut cursors: Vec<_> = columns.iter().map(|column| column.rows.iter().peekable()).collect();
     out.array(timestamps.len());
     for at in timestamps {
+        budget.status()?;
         out.array(2);
         out.integer(at);
         out.array(width);

@@ -7,7 +7,7 @@ use super::partial::{self, Match};
 use super::read::latest;
 use super::rows::{AGGREGATION, BY_TIMESTAMP, BY_VALUE, COUNT, FROM, LATEST, ROW, TO, command};
 use super::selection::{self, LabelChoice, Projection, Selection};
-use crate::buckets::{EmptyBudget, Rows};
+use crate::buckets::Rows;
 use crate::error::Error;
 use crate::index::{self, Key};
 use crate::labels::Labels;
@@ -41,7 +41,9 @@ const GROUPBY: Arg = Arg::block(
 /// Builds the handler of a query from its [`Parser`]. A [`Merge`] cannot capture the parser, so each query needs its own.
 macro_rules! handler {
     ($parse:path) => {
-        |cx, args| run(cx, args, $parse, |parts, request, out| merge($parse, &parts, request, out))
+        |cx, args| {
+            run(cx, args, $parse, |parts, request, _, out| merge($parse, &parts, request, out))
+        }
     };
 }
 
@@ -208,13 +210,13 @@ fn project(
     }
     let needs_labels = selection.grouping.is_some()
         || !matches!(&selection.labels, LabelChoice::Selected(names) if names.is_empty());
-    let (mut matches, mut budget) = (Vec::new(), EmptyBudget::default());
+    let mut matches = Vec::new();
     for Snapshot { key, series, latest } in snapshots {
         let rows = match &selection.projection {
             Projection::Key | Projection::Labels(_) => Rows::default(),
             Projection::Last { .. } => latest.or(series.samples.last()).into_iter().collect(),
             Projection::Range { query, excludes_empty } => {
-                let rows = query.run(&series, latest, &mut budget)?;
+                let rows = query.run(&series, latest, cx.budget)?;
                 if *excludes_empty && rows.timestamps.is_empty() {
                     continue;
                 }

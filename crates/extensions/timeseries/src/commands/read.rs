@@ -4,7 +4,6 @@ use super::reply;
 use super::rows::{
     AGGREGATION, BY_TIMESTAMP, BY_VALUE, COUNT, FROM, KEY, LATEST, READS, ROW, TO, command,
 };
-use crate::buckets::EmptyBudget;
 use crate::error::Error;
 use crate::keywords::Keywords;
 use crate::links;
@@ -91,6 +90,6 @@ fn range(cx: &mut Context<'_>, args: &mut Args<'_>, direction: Direction) -> Com
     if !query.includes_latest && series.samples.len() > LOCKED_SAMPLES_MAX {
         cx.unlock_key();
     }
-    reply::rows(&mut cx.reply, &query.run(&series, latest, &mut EmptyBudget::default())?);
+    reply::rows(&mut cx.reply, &query.run(&series, latest, cx.budget)?);
     Ok(())
 }

@@ -119,10 +119,11 @@ fn empty_buckets_are_limited() {
     node().table(&[
         ("ts.add a 0 1", "0"),
         ("ts.add a 9000000000 1", "9000000000"),
+("config set maxmemory 200mb", "OK"),
         ("ts.range a - + count 2 aggregation sum 1 empty", "[[0, 1], [1, 0]]"),
         (
             "ts.range a - + aggregation sum 1 empty",
-            "-ERR TSDB: too many empty buckets; use COUNT, a shorter range or longer buckets",
+            "-ERR Cannot run the command: it needs more than 100 MB of memory. Request less data, or raise maxmemory-request",
         ),
     ]);
 }

@@ -163,6 +163,8 @@ fn vadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                 "ERR projection matrix exceeds {WEIGHTS_MAX} weights"
             )));
         }
+        let matrix_bytes = weights.saturating_mul(size_of::<f32>()) as u64;
+        cx.budget.approve_value(matrix_bytes).ok_or(CommandError::OutOfMemory)?;
         let mut set = addition.new_set();
         let values = addition.values_for(&set)?;
         add(&mut set, &values);

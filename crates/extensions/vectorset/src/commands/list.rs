@@ -13,9 +13,6 @@ use std::ops::{Bound, RangeBounds};
 /// The maximum number of elements that VRANDMEMBER returns for a negative count.
 const REPEATED_LEN_MAX: usize = 1 << 24;
 
-/// The maximum size of that reply.
-const REPEATED_BYTES_MAX: usize = 512 << 20;
-
 pub(super) const VRANDMEMBER: Command = Command {
     spec: CommandSpec {
         name: "vrandmember",
@@ -77,13 +74,11 @@ fn vrandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(count @ ..0) => {
             let count = usize::try_from(count.unsigned_abs()).ok();
             let count = count.filter(|&count| count <= REPEATED_LEN_MAX);
-            let (count, start) = (count.ok_or(CommandError::OutOfRange)?, cx.reply.position());
+            let count = count.ok_or(CommandError::OutOfRange)?;
             cx.reply.array(count);
             for _ in 0..count {
                 cx.reply.bulk(&set.names.get(below(len)).name);
-                if cx.reply.position() - start > REPEATED_BYTES_MAX {
-                    return Err(CommandError::OutOfRange);
-                }
+                cx.budget.status()?;
             }
         }
         Some(count) => {

@@ -1,7 +1,6 @@
 //! ARGET, ARMGET, ARGETRANGE and ARSCAN: read elements by index.
 
 use super::{IndexRange, READ, directed, parse_index, parse_limit, write_element, write_matches};
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, ReplyShape};
 use values::Array;
@@ -81,10 +80,8 @@ fn arget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn armget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let array = cx.keys.read::<Array>(args.key()?)?;
     let indexes = args.arguments().map(parse_index).collect::<Result<Vec<_>, _>>()?;
-    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(indexes.len());
     for index in indexes {
-        growth.check(cx.node, &cx.session.info, cx.reply.position())?;
         write_element(&mut cx.reply, array.and_then(|array| array.get(index)));
     }
     Ok(())

@@ -9,7 +9,6 @@
 use crate::hash::field_expiry::remove_expired;
 use engine::effects::Event;
 use engine::keys::{Text, kind_of};
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Slot;
 use smallvec::SmallVec;
@@ -340,19 +339,17 @@ fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResul
     let Some(to) = options.store else {
         return write_reply(cx, &options, &chosen);
     };
-    store(cx, to, &options, &chosen);
-    Ok(())
+    store(cx, to, &options, &chosen)
 }
 
 fn write_reply(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Element]) -> CommandResult {
-    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(chosen.len() * options.get.len().max(1));
     for element in chosen {
         if options.get.is_empty() {
             cx.reply.bulk(element);
         }
         for pattern in &options.get {
-            growth.check(cx.node, &cx.session.info, cx.reply.position())?;
+            cx.budget.status()?;
             match lookup_pattern(cx, pattern, element) {
                 Some(text) => cx.reply.bulk(&text),
                 None => cx.reply.null(),
@@ -362,7 +359,12 @@ fn write_reply(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Element]) 
     Ok(())
 }
 
-fn store(cx: &mut Context<'_>, to: &[u8], options: &Options<'_>, chosen: &[Element]) {
+fn store(
+    cx: &mut Context<'_>,
+    to: &[u8],
+    options: &Options<'_>,
+    chosen: &[Element],
+) -> CommandResult {
     let db = cx.keys.db;
     let limits = crate::list::limits(cx);
     let (mut list, mut len) = (List::default(), 0);
@@ -375,6 +377,7 @@ fn store(cx: &mut Context<'_>, to: &[u8], options: &Options<'_>, chosen: &[Eleme
             push(element);
         }
         for pattern in &options.get {
+            cx.budget.check()?;
             push(&lookup_pattern(cx, pattern, element).unwrap_or_default());
         }
     }
@@ -385,6 +388,7 @@ fn store(cx: &mut Context<'_>, to: &[u8], options: &Options<'_>, chosen: &[Eleme
         cx.delete(to);
     }
     cx.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));
+    Ok(())
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use crate::expire_time::{EX, EXAT, Form, PX, PXAT, millis};
 use crate::generic::expire::Condition;
 use base::Millis;
 use engine::effects::Event;
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::{Collection, Hash};
@@ -159,14 +158,12 @@ fn values(
     remove_expired(cx, key, fields.iter().copied())?;
     let now = cx.keys.fields_now();
     let hash = cx.keys.read::<Hash>(key)?;
-    let mut position = cx.reply.position();
-    let (mut growth, mut values) =
-        (ReplySizeLimit::from(position), Vec::with_capacity(fields.len()));
+    let (mut reply_bytes, mut values) = (0, Vec::with_capacity(fields.len()));
     for field in fields {
-        growth.check(cx.node, &cx.session.info, position)?;
         let value = hash.and_then(|hash| hash.get(field, now));
         let value = value.map(structures::listpack::Item::to_vec);
-        position += value.as_ref().map_or(0, Vec::len);
+        reply_bytes += value.as_ref().map_or(0, Vec::len);
+        cx.budget.check_reply(reply_bytes)?;
         values.push(value);
     }
     Ok(values)

@@ -5,7 +5,6 @@ use super::field_expiry::remove_expired;
 use super::limits;
 use crate::count::count;
 use engine::effects::Event;
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::string::increment_float;
@@ -346,10 +345,8 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let hash = cx.keys.read::<Hash>(key)?;
     let may_have_expired = hash.is_some_and(|hash| hash.may_have_expired(now));
-    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(args.left());
     for field in args.arguments() {
-        growth.check(cx.node, &cx.session.info, cx.reply.position())?;
         match hash.and_then(|hash| hash.get(field, now)) {
             Some(value) => cx.reply.bulk(value.bytes(&mut itoa::Buffer::new())),
             None => cx.reply.null(),

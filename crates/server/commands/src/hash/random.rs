@@ -75,11 +75,11 @@ impl<'a> Pool for LiveFields<'a> {
 
 fn hrandfield(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, now) = (args.key()?, cx.keys.fields_now());
-    let request = SampleRequest::parse(cx, args, "WITHVALUES")?;
+    let request = SampleRequest::parse(args, "WITHVALUES")?;
     let hash = cx.keys.read::<Hash>(key)?;
     // A hash whose fields have all expired is treated as missing.
     let hash = hash.filter(|hash| hash.iter(now).next().is_some());
-    request.write_reply(hash.map(|hash| LiveFields { hash, now }), &mut cx.reply)
+    request.write_reply(hash.map(|hash| LiveFields { hash, now }), cx.budget, &mut cx.reply)
 }
 
 #[cfg(test)]
@@ -128,7 +128,7 @@ mod tests {
             [&[b"hrandfield", &b"h"[..], b"-999999999"], &[b"srandmember", b"s", b"-999999999"]]
         {
             let (reply, outcome) = server.run(request);
-            assert!(reply.len() < 2000 && matches!(outcome, Outcome::Abort), "{request:?}");
+            assert!(reply.len() < 2000 && matches!(outcome, Outcome::Overflow), "{request:?}");
         }
     }
 }

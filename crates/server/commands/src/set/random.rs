@@ -169,9 +169,9 @@ fn take(
 
 fn srandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let request = SampleRequest::parse_count(cx, args)?;
+    let request = SampleRequest::parse_count(args)?;
     let set = cx.keys.read::<Set>(key)?;
-    request.write_reply(set, &mut cx.reply)
+    request.write_reply(set, cx.budget, &mut cx.reply)
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl<'a> Pool for SortedSetRef<'a> {
 
 fn zrandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let request = SampleRequest::parse(cx, args, "WITHSCORES")?;
+    let request = SampleRequest::parse(args, "WITHSCORES")?;
     let set = cx.keys.read::<SortedSet>(key)?;
-    request.write_reply(set, &mut cx.reply)
+    request.write_reply(set, cx.budget, &mut cx.reply)
 }

@@ -10,7 +10,6 @@ use crate::numkeys::positive;
 use base::Millis;
 use engine::args::OwnedRequest;
 use engine::connections::blocking::{TimeoutReply, Wait};
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, BeginSearch, CommandSpec, FindKeys, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::Kind;
@@ -285,14 +284,13 @@ fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         read_request.wait(cx, args, &ids, None);
         return Ok(());
     }
-    let mut growth = ReplySizeLimit::from(cx.reply.position());
     let (header, mut written, mut budget) = (cx.reply.deferred(), 0, read_request.budget);
     for (key, id) in ready {
         if budget.is_exhausted() {
             break;
         }
         written += 1;
-        growth.check(cx.node, &cx.session.info, cx.reply.position())?;
+        cx.budget.status()?;
         begin(cx, key);
         let from = id.next().unwrap_or(StreamId::MAX);
         let stream = cx.keys.peek_at::<Stream>(key)?;

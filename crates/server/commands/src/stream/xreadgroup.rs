@@ -12,7 +12,6 @@ use super::reply::{write_count, write_entry, write_fields, write_id};
 use super::xread::{ReadRequest, STREAMS, begin, streams};
 use base::Millis;
 use engine::effects::Event;
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 use values::stream::{Group as Consumers, Pending, Stream, StreamId};
@@ -107,7 +106,6 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.effects.log_nothing();
     let (header, db) = (cx.reply.deferred(), cx.keys.db);
     let (mut written, mut again_in) = (0, None);
-    let mut growth = ReplySizeLimit::from(cx.reply.position());
     let mut budget = read_request.budget;
     for (key, selection) in reads {
         if budget.is_exhausted() {
@@ -115,7 +113,7 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         // New entries are delivered once, but pending ones as often as the key is repeated.
         if matches!(selection, EntrySelection::Own(_)) {
-            growth.check(cx.node, &cx.session.info, cx.reply.position())?;
+            cx.budget.status()?;
         }
         let stream_read = StreamRead {
             log: GroupLog { db, key, group },

@@ -1,7 +1,6 @@
 //! MGET, MSET and MSETNX: several keys at once, all their shards locked together.
 
 use engine::effects::Event;
-use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -66,10 +65,8 @@ const PAIRS: &[Arg] =
     &[Arg::block("key_value", &[Arg::key("key"), Arg::bytes("value")]).multiple()];
 
 fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(args.left());
     while let Some(key) = args.next() {
-        growth.check(cx.node, &cx.session.info, cx.reply.position())?;
         match cx.keys.string(key) {
             Ok(Some(text)) => cx.reply.bulk(text.bytes(&mut itoa::Buffer::new())),
             Ok(None) | Err(_) => cx.reply.null(),

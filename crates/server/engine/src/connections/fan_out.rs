@@ -10,6 +10,7 @@
 //!   or changing owner. Otherwise it returns TRYAGAIN, and the forwarder starts a new attempt.
 
 use crate::args::Request;
+use crate::budget::Budget;
 use crate::error::{CommandError, CommandResult};
 use cluster::{OpenSlot, Owner, Redirect, Routes, SlotSet};
 use keyspace::Slot;
@@ -19,9 +20,10 @@ use std::fmt;
 use std::sync::Arc;
 
 /// Writes the client's reply, given the partial reply of each shard. Runs on the forwarder thread.
-pub type Merge = fn(Vec<Value>, Request<'_>, &mut Writer<'_>) -> CommandResult;
+pub type Merge = fn(Vec<Value>, Request<'_>, &Budget<'_>, &mut Writer<'_>) -> CommandResult;
 
-type MergeClosure = dyn Fn(Vec<Value>, Request<'_>, &mut Writer<'_>) -> CommandResult + Send + Sync;
+type MergeClosure =
+    dyn Fn(Vec<Value>, Request<'_>, &Budget<'_>, &mut Writer<'_>) -> CommandResult + Send + Sync;
 
 /// A [`Merge`] function, or a closure of the same form.
 #[derive(Clone)]

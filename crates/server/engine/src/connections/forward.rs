@@ -16,14 +16,14 @@
 //! - Commands that concern the connection or this node are never forwarded. The exception is SELECT in a transaction, which is
 //!   applied to the client's session afterwards.
 
+use crate::budget::reply_later;
 use crate::connections::blocking::Waiter;
 use crate::connections::fan_out::Merger;
 use crate::connections::login::Identity;
 use crate::connections::session::Session;
-use crate::error::CommandError;
+use crate::node::Node;
 use resp::Value;
 use resp::reply::{Protocol, Writer};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// A request on its way to other nodes.
@@ -145,7 +145,12 @@ impl Forward {
 
 impl Join {
     /// Combines the replies to the parts, given in order, into the client's reply.
-    pub(crate) fn combine(&self, mut replies: Vec<Reply>, waiting: &Waiter) -> Vec<u8> {
+    pub(crate) fn combine(
+        &self,
+        node: &Node,
+        mut replies: Vec<Reply>,
+        waiting: &Waiter,
+    ) -> Vec<u8> {
         if let Some(at) = replies.iter().position(|reply| reply.value.is_error()) {
             return replies.swap_remove(at).bytes;
         }
@@ -155,12 +160,9 @@ impl Join {
             Join::Any => return replies.pop().map(|reply| reply.bytes).unwrap_or_default(),
             Join::Merge(Merger(merge)) => {
                 let partials = replies.into_iter().map(|reply| reply.value).collect();
-                let merge = || merge(partials, waiting.request.request(), &mut writer);
-                // As in a handler, a panic fails only this command.
-                let merged = catch_unwind(AssertUnwindSafe(merge));
-                if let Err(error) = merged.unwrap_or(Err(CommandError::Internal)) {
-                    return Reply::error(&error.wire()).bytes;
-                }
+                return reply_later(node, waiting, |budget, out| {
+                    merge(partials, waiting.request.request(), budget, out)
+                });
             }
             Join::Sum => {
                 let counts = replies.iter().filter_map(|reply| reply.value.as_integer());

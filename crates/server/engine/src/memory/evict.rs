@@ -389,12 +389,15 @@ fn pending_free_bytes(node: &Node) -> u64 {
         + node.tier().map_or(0, Tier::loaded_bytes)
 }
 
-/// Returns the bytes above the limit, excluding uncounted memory and pending lazy frees.
+/// Returns the bytes above the limit, excluding uncounted memory, the memory of requests and pending lazy frees.
 fn excess(node: &Node, limit: i64) -> u64 {
     // Read the uncounted memory first; otherwise memory freed in between would appear to count.
     let not_counted = not_counted(node);
-    let used = node.memory().usage.recent(not_counted);
-    let not_counted = not_counted + pending_free_bytes(node);
+    let request_bytes = || node.memory().usage.request_bytes.load(Ordering::Relaxed) as u64;
+    let earlier_request_bytes = request_bytes();
+    let used = node.memory().usage.recent(not_counted + earlier_request_bytes);
+    let not_counted =
+        not_counted + earlier_request_bytes.max(request_bytes()) + pending_free_bytes(node);
     let over = used.saturating_sub_unsigned(not_counted).saturating_sub(limit);
     u64::try_from(over).unwrap_or(0)
 }

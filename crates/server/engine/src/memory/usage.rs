@@ -6,7 +6,8 @@
 //! publish their counters appear within 100 ms.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use tikv_jemalloc_ctl::thread::{ThreadLocal, allocatedp, deallocatedp};
 use tikv_jemalloc_ctl::{Access, AsName};
 
@@ -14,6 +15,8 @@ use tikv_jemalloc_ctl::{Access, AsName};
 const CONFIRMED_US: u64 = 1_000;
 /// How far uncounted memory may shrink before eviction reads a new total, in bytes.
 const NOT_COUNTED_STEP_BYTES: u64 = 256 << 10;
+/// How long the memory limit of the process is cached, in microseconds.
+const PROCESS_LIMIT_US: u64 = 1_000_000;
 /// The statistic for bytes in all thread caches, which the allocator counts as allocated.
 const CACHED: &[u8] = b"stats.arenas.4096.tcache_bytes\0";
 
@@ -51,6 +54,11 @@ pub fn used_memory() -> u64 {
     let allocated = tikv_jemalloc_ctl::stats::allocated::read().unwrap_or(0);
     let cached: usize = CACHED.name().read().unwrap_or(0);
     allocated.saturating_sub(cached) as u64
+}
+
+/// Returns the bytes of the pages that the allocator holds, as of the last call to [`used_memory`].
+pub(crate) fn resident_bytes() -> u64 {
+    tikv_jemalloc_ctl::stats::resident::read().unwrap_or(0) as u64
 }
 
 /// Returns the bytes of free regions in partially used slabs, which defragmentation could reclaim. The value is as of
@@ -135,9 +143,25 @@ pub struct MemoryUsage {
     not_counted: AtomicU64,
     /// Eviction ran out of time, and the event loops continue it.
     pub(crate) evicting: AtomicBool,
+    /// The sum of all [`crate::budget::Uncounted`] memory.
+    pub(crate) request_bytes: Arc<AtomicUsize>,
+    /// The memory limit of the process, and the time at which it is read again.
+    process_limit_bytes: AtomicU64,
+    process_limit_expiry_us: AtomicU64,
 }
 
 impl MemoryUsage {
+    /// Returns the memory of the host, or the current limit of the container if that is lower.
+    pub(crate) fn process_limit_bytes(&self) -> u64 {
+        let now_us = base::clock::monotonic_us();
+        if now_us >= self.process_limit_expiry_us.load(Ordering::Acquire) {
+            let bytes = base::host::memory_limit_bytes().unwrap_or(u64::MAX);
+            self.process_limit_bytes.store(bytes, Ordering::Relaxed);
+            self.process_limit_expiry_us.store(now_us + PROCESS_LIMIT_US, Ordering::Release);
+        }
+        self.process_limit_bytes.load(Ordering::Relaxed)
+    }
+
     /// Adds this thread's recent allocations to the estimate and returns it.
     #[inline]
     pub fn publish(&self) -> i64 {

@@ -6,6 +6,7 @@
 
 use super::worker::Worker;
 use crate::args::{Args, Request};
+use crate::budget::{Budget, Exceeded};
 use crate::command::CommandEntry;
 use crate::connections::Connections;
 use crate::connections::session::{Blocked, Session};
@@ -94,6 +95,7 @@ impl Call<'_, '_> {
         }
         let (db, protocol) = (session.db, session.protocol);
         let mut outcome = Outcome::Done;
+        let budget = Budget::new(node, session, command);
         let mut cx = Context {
             node,
             session,
@@ -101,16 +103,42 @@ impl Call<'_, '_> {
             exclusive: self.exclusive,
             effects: &mut self.worker.effects,
             large_values: &mut self.worker.large_values,
-            reply: Writer::new(self.reply, protocol),
+            budget: &budget,
+            reply: Writer::limited(self.reply, protocol, &budget),
             now,
             command,
             outcome: &mut outcome,
         };
         let mut args = Args::new(request, command.name_words);
-        let result = (command.command.run)(&mut cx, &mut args);
+        let mut result = (command.command.run)(&mut cx, &mut args);
         let left = cx.keys.finish();
         self.settle(left, db, request);
+        if let Err(limit) = budget.status()
+            && matches!(outcome, Outcome::Done)
+        {
+            outcome =
+                self.discard_reply(start, limit, result.is_ok() && command.flags.has(Flag::Write));
+            result = Err(limit.into());
+        }
         self.complete((command, request), (result, outcome), start)
+    }
+
+    /// Frees the reply that begins at `start` and has exceeded `limit`. An error would be untrue for a command that
+    /// `has_written`, so its connection is closed, as for the output buffer limit.
+    #[cold]
+    pub(super) fn discard_reply(
+        &mut self,
+        start: usize,
+        limit: Exceeded,
+        has_written: bool,
+    ) -> Outcome {
+        self.reply.truncate(start);
+        self.reply.shrink_to_fit();
+        if has_written || limit == Exceeded::OutputBuffer {
+            Outcome::Overflow
+        } else {
+            Outcome::Done
+        }
     }
 
     /// Handles the result of a command whose reply begins at `start`, and accounts for the command.
@@ -118,7 +146,7 @@ impl Call<'_, '_> {
     fn complete(
         &mut self,
         (command, request): (&'static CommandEntry, Request<'_>),
-        (result, mut outcome): (Result<(), CommandError>, Outcome),
+        (result, outcome): (Result<(), CommandError>, Outcome),
         start: usize,
     ) -> Outcome {
         if self.session.info.tracks(tracking::flag::ON) {
@@ -126,9 +154,6 @@ impl Call<'_, '_> {
         }
         let failed = result.is_err();
         if let Err(error) = result {
-            if error == CommandError::OutputLimit {
-                outcome = Outcome::Abort;
-            }
             self.answer_error(start, &error);
         }
         // A command that blocks on a key is counted when its wait ends.

@@ -6,6 +6,7 @@ use super::prepare;
 use super::script_thread::ReservedBy;
 use super::worker::Worker;
 use crate::args::Request;
+use crate::budget::Budget;
 use crate::command::{CommandEntry, Scope};
 use crate::connections::session::{Queue, Session, WatchedKeys};
 use crate::connections::tracking;
@@ -15,7 +16,6 @@ use crate::data::slots::named_in;
 use crate::error::CommandError;
 use crate::gates::Verdict;
 use crate::keys::KeyLocation;
-use crate::reply_size::ReplySizeLimit;
 use acl::{Context, Denial};
 use keyspace::LockSet;
 use resp::reply::Writer;
@@ -149,7 +149,7 @@ impl Call<'_, '_> {
             Writer::new(self.reply, self.session.protocol).null_array();
             Outcome::Done
         } else {
-            self.run_queued(&queue)
+            self.run_queued(command, &queue)
         };
         if self.worker.node.connections().monitors.any() {
             self.worker.feed_exec(self.session);
@@ -171,8 +171,9 @@ impl Call<'_, '_> {
         outcome
     }
 
-    fn run_queued(&mut self, queue: &Queue) -> Outcome {
-        let (start, mut growth) = (self.reply.len(), ReplySizeLimit::from(self.reply.len()));
+    fn run_queued(&mut self, command: &'static CommandEntry, queue: &Queue) -> Outcome {
+        let (start, budget) =
+            (self.reply.len(), Budget::new(self.worker.node, self.session, command));
         Writer::new(self.reply, self.session.protocol).array(queue.requests.len());
         self.worker.effects.begin_transaction();
         self.session.executing = true;
@@ -188,13 +189,12 @@ impl Call<'_, '_> {
             } else {
                 Outcome::Done
             };
-            if matches!(one, Outcome::Close | Outcome::Abort) {
+            if matches!(one, Outcome::Close | Outcome::Abort | Outcome::Overflow) {
                 outcome = one;
             }
-            if growth.check(self.worker.node, &self.session.info, self.reply.len()).is_err() {
+            if let Err(limit) = budget.check_reply(self.reply.len() - start) {
                 // The transaction still completes, but its reply is too large to send.
-                self.reply.truncate(start);
-                outcome = Outcome::Abort;
+                outcome = self.discard_reply(start, limit, true);
             }
         }
         self.session.executing = false;

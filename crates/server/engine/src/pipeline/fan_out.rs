@@ -2,6 +2,7 @@
 
 use super::forward::block;
 use crate::args::Request;
+use crate::budget::Budget;
 use crate::connections::fan_out::{self, Coverage, Merger};
 use crate::connections::forward::{Destination, Fallback, Forward, Join, Part};
 use crate::context::{Context, Outcome};
@@ -28,7 +29,7 @@ impl Context<'_> {
     pub fn fan_out(
         &mut self,
         request: Request<'_>,
-        merge: impl Fn(Vec<Value>, Request<'_>, &mut Writer<'_>) -> CommandResult
+        merge: impl Fn(Vec<Value>, Request<'_>, &Budget<'_>, &mut Writer<'_>) -> CommandResult
         + Send
         + Sync
         + 'static,

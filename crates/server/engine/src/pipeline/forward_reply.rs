@@ -19,7 +19,7 @@ impl Node {
         let selected = result.as_ref().ok().and_then(|replies| forward.selected(replies));
         let Forward { waiting, mut session, join, fallback, .. } = forward;
         let reply = match (result, fallback) {
-            (Ok(replies), _) => Some(join.combine(replies, &waiting)),
+            (Ok(replies), _) => Some(join.combine(self, replies, &waiting)),
             (Err(Failure::Refused), Fallback::Redirect(text)) => Some(Reply::error(&text).bytes),
             (Err(Failure::Connection(text)), Fallback::Redirect(_)) => {
                 Some(Reply::error(&format!("IOERR {text}")).bytes)

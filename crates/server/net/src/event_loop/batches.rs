@@ -194,9 +194,10 @@ impl LoopState<'_> {
 
     /// Handles the outcome of a connection's command.
     pub(super) fn after(&mut self, slot: usize, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Abort) {
-            self.kill(slot);
-            return;
+        match outcome {
+            Outcome::Abort => return self.kill(slot),
+            Outcome::Overflow => return self.close_for_output(slot),
+            _ => {}
         }
         let Some(mut connection) = self.slots[slot].as_mut() else { return };
         let waits_for_key = matches!(connection.session.blocked, Some(Blocked::Keys(_)));

@@ -1,0 +1,91 @@
+//! The budget of a request for memory and work.
+
+use crate::server::{Server, ask, request};
+use resp::Value;
+use std::{fs, thread};
+
+const MEGABYTE: usize = 1 << 20;
+
+/// Returns the highest resident memory of the server so far, or `None` if it has exited.
+pub fn peak_bytes(server: &Server) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).ok()?;
+    let kilobytes: u64 = status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()?;
+    Some(kilobytes << 10)
+}
+
+#[test]
+fn a_query_beyond_its_budget_fails_and_evicts_nothing() {
+    let server = Server::start(&["--maxmemory-policy", "allkeys-lru"]);
+    let mut client = server.connect();
+    client.fill(1_000);
+    let text = format!("{}\"{}\"{}", "[".repeat(100), "x".repeat(100_000), "]".repeat(100));
+    assert!(client.call(&["json.set", "j", "$", &text]).is_status("OK"));
+    ask(&mut client, "ts.add t 0 1");
+    ask(&mut client, "ts.add t 9000000 1");
+    client.set("maxmemory", &(server.info("used_memory") + (8 << 20)).to_string());
+    let before = peak_bytes(&server).unwrap();
+    thread::scope(|scope| {
+        let queries = scope.spawn(|| {
+            for line in [
+                "json.get j $..*..*",
+                "json.resp j $..*..*",
+                "json.del j $..*..*..*..*",
+                "ts.range t - + aggregation sum 1 empty",
+            ] {
+                let reply = ask(&mut client, line);
+                assert!(
+                    reply.contains("maxmemory-request") || reply.contains("too complex"),
+                    "{line}: {reply:.99}"
+                );
+            }
+        });
+        // Successive connections use both event loops, so one of them writes while a query runs.
+        while !queries.is_finished() {
+            assert!(!server.connect().call(&["incr", "counter"]).is_error());
+            base::poll::pause();
+        }
+    });
+    assert_eq!(server.info("evicted_keys"), 0);
+    assert!(peak_bytes(&server).unwrap() - before < 256 << 20);
+}
+
+#[test]
+fn core_commands_are_not_limited_by_maxmemory() {
+    let server = Server::start(&["--maxmemory", "20mb", "--request-work-limit", "1"]);
+    let mut client = server.connect();
+    client.call(&["set", "k", &"x".repeat(MEGABYTE)]);
+    let mget = request(&[&["mget"][..], &["k"; 80]].concat());
+    assert!(client.raw(&[&*mget, b"QUIT\r\n"].concat()).len() > 80 * MEGABYTE);
+}
+
+#[test]
+fn an_executed_write_never_gets_an_error_for_its_reply() {
+    let server = Server::start(&["--maxmemory-request", "2mb"]);
+    let (mut client, element) = (server.connect(), "x".repeat(MEGABYTE));
+    client.call(&["rpush", "k", &element, &element, &element, "last"]);
+    assert!(ask(&mut client, "lrange k 0 -1").contains("more than 2 MB"));
+    assert_eq!(client.raw(b"LPOP k 3\r\n"), b"");
+    assert_eq!(server.connect().call(&["llen", "k"]), Value::Integer(1));
+    assert_eq!(server.info("client_output_buffer_limit_disconnections"), 1);
+}
+
+#[test]
+fn the_output_buffer_limit_applies_only_to_replies_that_are_sent() {
+    let server = Server::start(&["--client-output-buffer-limit", "normal 100kb 0 0"]);
+    let mut client = server.connect();
+    client.call(&["hset", "k", "f", &"x".repeat(2 * MEGABYTE)]);
+    assert_eq!(
+        client.call(&["eval", "return #redis.call('hgetall', 'k')", "0"]),
+        Value::Integer(2)
+    );
+    client.send(b"CLIENT REPLY SKIP\r\nHGETALL k\r\nPING\r\n");
+    client.expect(b"+PONG\r\n");
+    assert_eq!(client.raw(b"HGETALL k\r\n"), b"");
+}
+
+#[test]
+fn a_projection_matrix_must_fit_in_maxmemory() {
+    let server = Server::start(&["--maxmemory", "100mb"]);
+    let line = format!("vadd k reduce 8192 values 8192 {}e", "1 ".repeat(8192));
+    assert!(ask(&mut server.connect(), &line).contains("OOM"));
+}

@@ -1,0 +1,313 @@
+//! The budget of one command for memory and work. Without it, a request of a few bytes could exhaust either.
+//!
+//! The engine creates a budget for every command, and the reply writer consults it whenever the buffer grows, so every
+//! reply is limited. A handler whose cost can exceed the size of its request and its values also calls
+//! [`Budget::spend`], [`Budget::reserve`] or [`Budget::check`] in its loops, before it changes anything.
+//!
+//! Memory is measured instead of declared: it is what the thread has allocated and not freed since the budget was first
+//! used. A command that never uses its budget reads no counter.
+//!
+//! Invariants:
+//! - Once a budget is exceeded, it stays exceeded, and the client receives no part of the reply.
+//! - The memory that a budget has measured does not count toward eviction while the command runs.
+//! - A replayed command is not limited, because a replica must apply what its primary has accepted.
+
+mod limits;
+mod uncounted;
+
+use crate::command::CommandEntry;
+use crate::connections::blocking::Waiter;
+use crate::connections::session::{ReplyMode, Session};
+use crate::error::{CommandError, CommandResult};
+use crate::memory::usage::{balance, used_memory};
+use crate::node::Node;
+pub use limits::{Exceeded, REPLY_BYTES};
+use resp::reply::{Limit, Writer};
+use spec::Flag;
+use std::cell::{Cell, OnceCell};
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+pub use uncounted::Uncounted;
+
+/// The memory that a command may use regardless of any limit.
+const UNCHECKED_BYTES_MAX: usize = 1 << 20;
+/// The size up to which a reply buffer grows without a measurement.
+const UNMEASURED_BYTES_MAX: usize = 64 << 10;
+/// The memory from which a command is checked against what the process has left. That check takes about 50 µs.
+const LARGE_BYTES_MIN: usize = 8 << 20;
+/// The steps between two checks.
+const STEPS_PER_CHECK: usize = 4_096;
+
+/// The memory and work that one command may use. It belongs to the thread that runs the command.
+pub struct Budget<'a> {
+    node: &'a Node,
+    /// The command, or `None` if it has no limits.
+    command: Option<&'static CommandEntry>,
+    /// Whether the reply is subject to the output buffer limit of normal clients.
+    has_output_limit: bool,
+    meter: OnceCell<Meter>,
+}
+
+/// What a command has used.
+#[derive(Debug, Default)]
+struct Meter {
+    /// The thread's allocation balance at which the command has no intermediate results.
+    baseline: Cell<i64>,
+    /// The length of the output when it first grew, and the bytes that have been written since.
+    reply_start: OnceCell<usize>,
+    reply_bytes: Cell<usize>,
+    /// The size of the reply buffer, if the command has enlarged it.
+    buffer_bytes: Cell<usize>,
+    /// The total and the largest size of the values that the command reads.
+    input_bytes: Cell<usize>,
+    input_bytes_max: Cell<usize>,
+    /// The size of the values that the command creates, and the part that has not been compared with the free memory.
+    value_bytes: Cell<usize>,
+    unchecked_value_bytes: Cell<usize>,
+    /// The memory that the process was last found to have room for.
+    confirmed_bytes: Cell<usize>,
+    /// The memory of the process without this command. It is read on demand.
+    other_bytes: OnceCell<usize>,
+    steps: Cell<usize>,
+    checked_steps: Cell<usize>,
+    uncounted: OnceCell<Uncounted>,
+    exceeded: OnceCell<Exceeded>,
+}
+
+impl<'a> Budget<'a> {
+    /// Creates the budget of `command` for `session`.
+    #[inline]
+    pub(crate) fn new(
+        node: &'a Node,
+        session: &Session,
+        command: &'static CommandEntry,
+    ) -> Budget<'a> {
+        Budget {
+            node,
+            command: (!session.is_replaying).then_some(command),
+            has_output_limit: session.script_us.is_none()
+                && session.reply_mode == ReplyMode::On
+                && session.subscriptions.is_empty(),
+            meter: OnceCell::new(),
+        }
+    }
+
+    /// Creates a budget for work that must not fail.
+    pub fn unlimited(node: &'a Node) -> Budget<'a> {
+        Budget { node, command: None, has_output_limit: false, meter: OnceCell::new() }
+    }
+
+    /// Extends the budget for a value of `bytes` that the command reads, so that a value of any size can be read.
+    #[inline]
+    pub fn allow_input(&self, bytes: usize) {
+        let meter = self.meter();
+        meter.input_bytes.update(|total| total.saturating_add(bytes));
+        meter.input_bytes_max.update(|largest| largest.max(bytes));
+    }
+
+    /// Accounts for work that is about to be done, in steps of about 10 ns, and occasionally checks the memory.
+    ///
+    /// # Errors
+    /// Returns the limit that the command has exceeded.
+    #[inline]
+    pub fn spend(&self, steps: usize) -> Result<(), Exceeded> {
+        let meter = self.meter();
+        meter.steps.update(|total| total.saturating_add(steps));
+        if meter.steps.get() - meter.checked_steps.get() < STEPS_PER_CHECK {
+            return self.status();
+        }
+        meter.checked_steps.set(meter.steps.get());
+        if self.can_spend(0) { self.check() } else { Err(self.exceed(Exceeded::Work)) }
+    }
+
+    /// Returns whether `steps` more steps are within the budget.
+    pub fn can_spend(&self, steps: usize) -> bool {
+        let meter = self.meter();
+        let steps = meter.steps.get().saturating_add(steps);
+        // Naming a key many times does not extend the budget beyond the size of the dataset.
+        let input_bytes = || meter.input_bytes.get().min(meter.other_bytes());
+        self.command
+            .is_none_or(|command| limits::allows_work(self.node, command, steps, input_bytes))
+    }
+
+    /// Checks the memory that the command holds.
+    ///
+    /// # Errors
+    /// Returns the limit that the command has exceeded.
+    pub fn check(&self) -> Result<(), Exceeded> {
+        self.reserve(0)
+    }
+
+    /// Checks that the command may allocate `bytes` more for intermediate results.
+    ///
+    /// # Errors
+    /// Returns the limit that the command would exceed.
+    pub fn reserve(&self, bytes: usize) -> Result<(), Exceeded> {
+        let meter = self.meter();
+        let working_bytes = meter.working_bytes().saturating_add(bytes);
+        self.admit(working_bytes.saturating_add(meter.reply_bytes.get()))?;
+        self.exempt(working_bytes);
+        Ok(())
+    }
+
+    /// Checks that a reply of `bytes` is allowed, for a command that can compute the size in advance.
+    ///
+    /// # Errors
+    /// Returns the limit that the reply would exceed.
+    #[inline]
+    pub fn check_reply(&self, bytes: usize) -> Result<(), Exceeded> {
+        if bytes <= UNCHECKED_BYTES_MAX {
+            self.status()
+        } else {
+            self.admit_reply(bytes, 0).map(drop)
+        }
+    }
+
+    /// Returns `bytes` as a length if the command may allocate that much for a value that it stores. The admission check
+    /// only tests whether memory is already full, and a failed allocation aborts the process. A refusal leaves the
+    /// budget intact, because each data type has its own reply for it.
+    pub fn approve_value(&self, bytes: u64) -> Option<usize> {
+        let (meter, bytes) = (self.meter(), usize::try_from(bytes).ok()?);
+        let (total, is_replayed) =
+            (meter.value_bytes.get().checked_add(bytes)?, self.command.is_none());
+        if total > limits::VALUE_BYTES_MAX && !is_replayed {
+            return None;
+        }
+        meter.unchecked_value_bytes.set(match meter.unchecked_value_bytes.get() + bytes {
+            unchecked if unchecked <= UNCHECKED_BYTES_MAX => unchecked,
+            _ if bytes <= limits::free_value_bytes(self.node, is_replayed) => 0,
+            _ => return None,
+        });
+        meter.value_bytes.set(total);
+        Some(bytes)
+    }
+
+    /// Returns the result of the checks so far, including those of the reply writer. It measures nothing.
+    ///
+    /// # Errors
+    /// Returns the limit that the command has exceeded.
+    #[inline]
+    pub fn status(&self) -> Result<(), Exceeded> {
+        self.meter.get().and_then(|meter| meter.exceeded.get()).map_or(Ok(()), |&limit| Err(limit))
+    }
+
+    #[inline]
+    fn meter(&self) -> &Meter {
+        self.meter.get_or_init(|| Meter { baseline: balance().into(), ..Meter::default() })
+    }
+
+    #[cold]
+    fn exceed(&self, limit: Exceeded) -> Exceeded {
+        *self.meter().exceeded.get_or_init(|| limit)
+    }
+
+    /// Checks that the command may hold `bytes` in total, and returns how many more it may take without another check.
+    fn admit(&self, bytes: usize) -> Result<usize, Exceeded> {
+        self.status()?;
+        let Some(command) = self.command else { return Ok(usize::MAX) };
+        if bytes <= UNCHECKED_BYTES_MAX {
+            return Ok(UNCHECKED_BYTES_MAX);
+        }
+        let meter = self.meter();
+        let limit = limits::memory_bytes(
+            self.node,
+            command,
+            meter.other_bytes(),
+            meter.input_bytes_max.get(),
+        );
+        let left = limit.checked_sub(bytes).ok_or_else(|| self.exceed(Exceeded::memory(limit)))?;
+        if bytes > meter.confirmed_bytes.get().max(LARGE_BYTES_MIN) {
+            // A buffer that grows is copied, so there must be room for as much again.
+            if bytes > limits::free_process_bytes(self.node, bytes) {
+                return Err(self.exceed(Exceeded::ProcessMemory));
+            }
+            meter.confirmed_bytes.set(bytes + bytes / 8);
+        }
+        Ok(left)
+    }
+
+    /// Like [`Budget::admit`], for a reply and the intermediate results that it is written from.
+    fn admit_reply(&self, reply_bytes: usize, working_bytes: usize) -> Result<usize, Exceeded> {
+        let is_limited = self.has_output_limit && self.command.is_some();
+        if is_limited && reply_bytes > limits::output_bytes(self.node) {
+            return Err(self.exceed(Exceeded::OutputBuffer));
+        }
+        self.admit(reply_bytes.saturating_add(working_bytes))
+    }
+
+    /// Exempts the command's memory from eviction. Before the next check, a buffer can be copied into one of twice the
+    /// size, so the exemption covers both.
+    fn exempt(&self, working_bytes: usize) {
+        let meter = self.meter();
+        let bytes = working_bytes.saturating_add(meter.buffer_bytes.get()).saturating_mul(3);
+        if bytes > UNMEASURED_BYTES_MAX && self.command.is_some() {
+            meter.uncounted.get_or_init(|| Uncounted::new(self.node, 0)).raise(bytes);
+        }
+    }
+}
+
+impl Limit for Budget<'_> {
+    fn grow(&self, buffer: &mut Vec<u8>, bytes: usize) -> bool {
+        let len = buffer.len().saturating_add(bytes);
+        if len <= UNMEASURED_BYTES_MAX {
+            buffer.reserve(bytes);
+            return true;
+        }
+        let meter = self.meter();
+        let reply_bytes = len.saturating_sub(*meter.reply_start.get_or_init(|| buffer.len()));
+        // What a write has allocated by the time that it replies is data.
+        let writes = self.command.is_some_and(|command| command.flags.has(Flag::Write));
+        let working_bytes = if writes { 0 } else { meter.working_bytes() };
+        let Ok(left) = self.admit_reply(reply_bytes, working_bytes) else { return false };
+        // The earlier replies of a transaction count too, so that its buffer grows geometrically.
+        let spare_bytes = left.max((len - reply_bytes) / 2);
+        let capacity = (2 * buffer.capacity()).clamp(len, len.saturating_add(spare_bytes));
+        meter.reply_bytes.set(reply_bytes);
+        meter.buffer_bytes.set(capacity);
+        self.exempt(working_bytes);
+        let before = balance();
+        if buffer.try_reserve_exact(capacity - buffer.len()).is_err() {
+            self.exceed(Exceeded::ProcessMemory);
+            return false;
+        }
+        meter.baseline.update(|baseline| baseline + (balance() - before));
+        true
+    }
+}
+
+impl fmt::Debug for Budget<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Budget").field("meter", &self.meter).finish_non_exhaustive()
+    }
+}
+
+impl Meter {
+    /// Returns the size of the intermediate results.
+    fn working_bytes(&self) -> usize {
+        let allocated = usize::try_from(balance() - self.baseline.get()).unwrap_or(0);
+        allocated.saturating_sub(self.value_bytes.get())
+    }
+
+    fn other_bytes(&self) -> usize {
+        let read = || limits::length(used_memory()).saturating_sub(self.working_bytes());
+        *self.other_bytes.get_or_init(read)
+    }
+}
+
+/// Returns the reply that `write` produces for a waiting client, on any thread. As in a handler, the command has a budget,
+/// and a panic fails only this command.
+pub fn reply_later(
+    node: &Node,
+    waiter: &Waiter,
+    write: impl FnOnce(&Budget<'_>, &mut Writer<'_>) -> CommandResult,
+) -> Vec<u8> {
+    let command = Some(node.table().at(waiter.command));
+    let budget = Budget { command, has_output_limit: true, ..Budget::unlimited(node) };
+    let mut reply = Vec::new();
+    let attempt = || write(&budget, &mut Writer::limited(&mut reply, waiter.protocol, &budget));
+    let result = catch_unwind(AssertUnwindSafe(attempt)).unwrap_or(Err(CommandError::Internal));
+    match budget.status().map_err(CommandError::from).and(result) {
+        Ok(()) => reply,
+        Err(error) => error.reply(),
+    }
+}

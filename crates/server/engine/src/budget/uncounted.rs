@@ -1,0 +1,37 @@
+//! Exempts the temporary memory of requests from eviction, so that no key is evicted to pay for a query.
+
+use crate::node::Node;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// Memory that does not count toward `maxmemory` until this is dropped. Drop it after that memory.
+#[derive(Debug)]
+pub struct Uncounted {
+    total: Arc<AtomicUsize>,
+    bytes: AtomicUsize,
+}
+
+impl Uncounted {
+    /// Exempts `bytes`.
+    pub fn new(node: &Node, bytes: usize) -> Uncounted {
+        let total = Arc::clone(&node.memory().usage.request_bytes);
+        total.fetch_add(bytes, Relaxed);
+        Uncounted { total, bytes: bytes.into() }
+    }
+
+    /// Raises the exemption to at least `bytes`. It adds a margin, so that the shared counter rarely changes.
+    pub(super) fn raise(&self, bytes: usize) {
+        let before = self.bytes.load(Relaxed);
+        if bytes > before {
+            let added = (bytes - before).max(before / 8);
+            self.bytes.fetch_add(added, Relaxed);
+            self.total.fetch_add(added, Relaxed);
+        }
+    }
+}
+
+impl Drop for Uncounted {
+    fn drop(&mut self) {
+        self.total.fetch_sub(*self.bytes.get_mut(), Relaxed);
+    }
+}
