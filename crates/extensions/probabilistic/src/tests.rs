@@ -226,6 +226,43 @@ fn replicas_stay_equal_despite_settings_reads_and_snapshots() {
 }
 
 #[test]
+fn digests_with_weights_beyond_the_precision_of_doubles_are_restored_exactly() {
+    let (mut node, mut restored) = (empty(), empty());
+    node.table(&[("tdigest.create a", "OK"), ("tdigest.create b compression 20", "OK")]);
+    for round in 0..100 {
+        let (target, source) = if round % 2 == 0 { ("a", "b") } else { ("b", "a") };
+        for key in [target, source] {
+            restored.line(&format!("del {key}"));
+            assert_eq!(restored.restore(key, &node.dump(key)), "OK");
+        }
+        for line in [
+            format!("tdigest.rank {source} 0 20 1000"),
+            format!("tdigest.add {target} {round} 0.5 7"),
+            format!("tdigest.merge {target} 1 {source}"),
+        ] {
+            assert_eq!(node.show(&line), restored.show(&line), "{line}");
+        }
+        assert_eq!(node.dump(target), restored.dump(target), "{round}");
+    }
+    assert!(node.show("tdigest.merge a 2 a b").contains("overflow"));
+    node.check_replica();
+}
+
+#[test]
+fn a_digest_with_a_huge_weight_merges_its_highest_values() {
+    let mut node = empty();
+    node.table(&[("tdigest.create k compression 10", "OK"), ("tdigest.add k 0", "OK")]);
+    node.table(&[("tdigest.merge k 1 k", "OK"); 62]);
+    for value in 1..200 {
+        node.line(&format!("tdigest.add k {value}"));
+    }
+    node.check_round_trip("k");
+    let info = node.value(&[b"tdigest.info", b"k"]);
+    let [capacity, merged] = [3, 5].map(|at| info.as_array().unwrap()[at].as_integer().unwrap());
+    assert!(merged < capacity, "{merged}");
+}
+
+#[test]
 fn a_frequent_item_displaces_an_earlier_one() {
     let mut node = empty();
     node.table(&[("topk.reserve k 1 1 1 0.9", "OK"), ("topk.incrby k old 20", "[nil]")]);

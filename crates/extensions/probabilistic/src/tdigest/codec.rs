@@ -44,7 +44,8 @@ fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeErro
     let compression = u32::try_from(count(fields.double()?)?).ok();
     let compression = compression.filter(|&number| number <= COMPRESSION_MAX).ok_or(INVALID)?;
     let (min, max) = (finite(fields.double()?)?, finite(fields.double()?)?);
-    let (capacity, len) = (fields.unsigned()?, fields.unsigned()?);
+    // Earlier releases could exceed the capacity with more than 2^53 observations.
+    let (_capacity, len) = (fields.unsigned()?, fields.unsigned()?);
     let (buffered_len, merges) = (fields.unsigned()?, fields.unsigned()?);
     // The total weights follow from the centroids.
     let _ = (fields.double()?, fields.double()?);
@@ -61,7 +62,7 @@ fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeErro
         // Redis does not merge a single observation, and saves it only as the minimum and the maximum.
         (0, 1) if min == max => centroids.push(Centroid { mean: min, weight: 1 }),
         (0, 0) => {}
-        (_, 0) if len <= capacity && min <= max => {}
+        (_, 0) if min <= max => {}
         _ => return Err(INVALID),
     }
     Ok(ExtensionRef::new(Digest::from_merged(compression, (min, max), centroids, merges)))

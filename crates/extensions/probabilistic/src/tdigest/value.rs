@@ -5,7 +5,7 @@
 //! did. A replica merges only when the log tells it to, so it stays equal to its primary, even if it started from a
 //! snapshot with the merged form.
 
-use super::centroid::{Centroid, compress};
+use super::centroid::{Centroid, EXACT_WEIGHT_MAX, compress, total_weight};
 use super::estimate::Distribution;
 use std::sync::OnceLock;
 
@@ -38,12 +38,11 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    /// Returns the counters after a merge that leaves `merged_len` centroids.
-    fn after_merge(self, merged_len: usize) -> Counters {
-        let merged_weight = self.merged_weight + self.buffered_weight;
+    /// Returns the counters after a merge that leaves the centroids `merged`.
+    fn after_merge(self, merged: &[Centroid]) -> Counters {
         Counters {
-            merged_len,
-            merged_weight,
+            merged_len: merged.len(),
+            merged_weight: total_weight(merged),
             merges: self.merges.wrapping_add(1),
             ..Counters::default()
         }
@@ -71,7 +70,7 @@ impl Digest {
         centroids: Vec<Centroid>,
         merges: u64,
     ) -> Digest {
-        let merged_weight = centroids.iter().map(|centroid| centroid.weight).sum();
+        let merged_weight = total_weight(&centroids);
         let counters =
             Counters { merged_len: centroids.len(), merged_weight, merges, ..Counters::default() };
         Digest { compression, min, max, centroids, counters, merged: OnceLock::new() }
@@ -82,14 +81,22 @@ impl Digest {
         6 * self.compression as usize + 10
     }
 
-    /// Returns the number of observations.
+    /// Returns the number of observations in the merged form.
     pub(super) fn weight(&self) -> u64 {
+        match self.unrounded_weight() {
+            weight @ ..=EXACT_WEIGHT_MAX => weight,
+            _ => total_weight(self.merged_centroids()),
+        }
+    }
+
+    /// Returns the number of observations before the buffer is merged.
+    fn unrounded_weight(&self) -> u64 {
         self.counters.merged_weight + self.counters.buffered_weight
     }
 
     /// Returns the counters, as of the merge if a read has needed one.
     pub(super) fn counters(&self) -> Counters {
-        self.merged.get().map_or(self.counters, |merged| self.counters.after_merge(merged.len()))
+        self.merged.get().map_or(self.counters, |merged| self.counters.after_merge(merged))
     }
 
     /// Returns the heap usage without the cache, which can appear while the value is not being changed.
@@ -99,17 +106,21 @@ impl Digest {
 
     /// Returns the merged form. The first call after a write takes O(N log N) time.
     pub(super) fn distribution(&self) -> Distribution<'_> {
-        let centroids = if self.counters.buffered_len == 0 {
+        let centroids = self.merged_centroids();
+        Distribution { centroids, min: self.min, max: self.max, total: self.weight() as f64 }
+    }
+
+    fn merged_centroids(&self) -> &[Centroid] {
+        if self.counters.buffered_len == 0 {
             &self.centroids
         } else {
             self.merged.get_or_init(|| {
                 let mut centroids = self.centroids.clone();
-                compress(&mut centroids, self.weight(), self.compression);
+                compress(&mut centroids, self.unrounded_weight(), self.compression);
                 centroids.shrink_to_fit();
                 centroids
             })
-        };
-        Distribution { centroids, min: self.min, max: self.max, total: self.weight() as f64 }
+        }
     }
 
     /// Returns whether the merged form has been read since the last write.
@@ -120,18 +131,18 @@ impl Digest {
     /// Merges the buffer, if it is not empty.
     pub(super) fn merge_buffer(&mut self) {
         if self.counters.buffered_len > 0 {
-            let weight = self.weight();
+            let weight = self.unrounded_weight();
             match self.merged.take() {
                 Some(merged) => self.centroids = merged,
                 None => compress(&mut self.centroids, weight, self.compression),
             }
-            self.counters = self.counters.after_merge(self.centroids.len());
+            self.counters = self.counters.after_merge(&self.centroids);
         }
     }
 
     /// Returns whether `weight` more observations can be counted.
     pub(super) fn can_add(&self, weight: u64) -> bool {
-        self.weight().saturating_add(weight) <= WEIGHT_MAX
+        self.unrounded_weight().saturating_add(weight) <= WEIGHT_MAX
     }
 
     /// Adds a centroid, for whose weight [`Digest::can_add`] must hold.
