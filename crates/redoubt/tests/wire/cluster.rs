@@ -1,15 +1,21 @@
 //! A small cluster whose nodes discover each other over the cluster bus.
 
 use crate::server::{Server, ask, wait_until};
+use harness::topology::Topology;
 use resp::value::Value;
 use tempfile::TempDir;
 
-/// The node timeout is long enough that a busy host causes no failover.
+/// The timeouts are long enough that a busy host does not reach them; see [`detect_failures`]. Frequent pings spread
+/// changes quickly all the same.
 const ENABLED: &[&str] = &[
     "--cluster-enabled",
     "yes",
     "--cluster-node-timeout",
-    "5000",
+    "30000",
+    "--cluster-manual-failover-timeout",
+    "30000",
+    "--cluster-ping-interval",
+    "200",
     "--repl-diskless-sync-delay",
     "0",
 ];
@@ -58,40 +64,33 @@ pub(crate) fn cluster() -> Vec<Node> {
 
 /// Starts the same cluster as `cluster`, with `more` options.
 pub(crate) fn cluster_with(more: &[&str]) -> Vec<Node> {
-    let nodes = joined(4, &[0, 5461, 10923, 16384], more);
-    let first = &nodes[0];
-    let primary = first.ask("cluster myid");
-    nodes[3].ok(&format!("cluster replicate {primary}"));
-    for node in &nodes {
-        node.wait("cluster nodes", |text| text.contains(&format!("slave {primary}")));
-    }
-    nodes[3].wait("info replication", |text| text.contains("master_link_status:up"));
-    nodes
+    sharded(&[&[0, 3], &[1], &[2]], more)
 }
 
 /// Starts a cluster of `count` primaries with equal shares of the slots.
 pub(crate) fn primaries(count: usize, more: &[&str]) -> Vec<Node> {
-    joined(count, &(0..=count).map(|at| 16384 * at / count).collect::<Vec<_>>(), more)
+    sharded(&(0..count).collect::<Vec<_>>().chunks(1).collect::<Vec<_>>(), more)
 }
 
-/// Starts a cluster of `count` nodes. The first ones own the slots between consecutive `bounds`.
-fn joined(count: usize, bounds: &[usize], more: &[&str]) -> Vec<Node> {
+/// Starts a cluster. Each of `shards` lists the indexes of a primary and of its replicas.
+pub(crate) fn sharded(shards: &[&[usize]], more: &[&str]) -> Vec<Node> {
     let start = |_| start_with(tempfile::tempdir().unwrap(), more).expect("a node");
-    let nodes: Vec<Node> = (0..count).map(start).collect();
-    for (at, range) in bounds.windows(2).enumerate() {
-        nodes[at].ok(&format!("cluster addslotsrange {} {}", range[0], range[1] - 1));
-        nodes[at].ok(&format!("cluster set-config-epoch {}", at + 1));
-    }
-    for node in &nodes[1..] {
-        node.meet(&nodes[0]);
-    }
-    let known = format!("cluster_known_nodes:{count}\r\n");
-    for node in &nodes {
-        node.wait("cluster info", |text| {
-            text.contains(&known) && text.contains("cluster_state:ok\r\n")
-        });
-    }
+    let nodes: Vec<Node> = shards.concat().into_iter().map(start).collect();
+    let ports = |shard: &&[usize]| shard.iter().map(|index| nodes[*index].server.port).collect();
+    Topology::sharded(shards.iter().map(ports).collect()).form().unwrap();
     nodes
+}
+
+/// Waits until the nodes agree on the members, their roles and their slots.
+pub(crate) fn agree<'a>(nodes: impl IntoIterator<Item = &'a Node>) {
+    Topology::cluster(nodes.into_iter().map(|node| node.server.port)).agree().unwrap();
+}
+
+/// Shortens the node timeout, for a test that waits for an automatic failover.
+pub(crate) fn detect_failures(nodes: &[Node]) {
+    for node in nodes {
+        node.ok("config set cluster-node-timeout 5000");
+    }
 }
 
 #[test]
@@ -102,6 +101,7 @@ fn a_replica_replaces_its_dead_primary_and_has_its_data() {
     nodes[3].wait("info replication", |text| !text.contains("slave_repl_offset:0\r\n"));
     assert_eq!(format!("{:?}", nodes[0].server.connect().call(&["wait", "1", "0"])), "Integer(1)");
     let dir = nodes.remove(0).server.kill();
+    detect_failures(&nodes);
     let successor = &nodes[2];
     successor.wait("role", |text| text.contains("master") || text.contains("109, 97, 115"));
     successor.wait("cluster info", |text| text.contains("cluster_state:ok\r\n"));
@@ -110,9 +110,7 @@ fn a_replica_replaces_its_dead_primary_and_has_its_data() {
     back.wait("info replication", |text| {
         text.contains("role:slave") && text.contains("master_link_status:up")
     });
-    for node in &nodes {
-        node.wait("cluster info", |text| text.contains("cluster_state:ok\r\n"));
-    }
+    agree(nodes.iter().chain([&back]));
 }
 
 #[test]

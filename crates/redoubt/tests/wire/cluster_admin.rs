@@ -2,6 +2,7 @@
 
 use crate::cluster::{Node, cluster, start_with};
 use crate::server::{Client, Process, Server, ask, wait_until};
+use harness::topology::Topology;
 use std::fs;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -82,12 +83,7 @@ fn clients_of_both_connection_types_can_reshard_whatever_the_bus_uses() {
             let more = ["--tls-key-file", &key, "--tls-port", port, "--tls-cluster", tls_cluster];
             start(&[&files[..], &more].concat())
         });
-        nodes[0].ok("cluster addslotsrange 0 8191");
-        nodes[1].ok("cluster addslotsrange 8192 16383");
-        nodes[1].meet(&nodes[0]);
-        for node in &nodes {
-            node.wait("cluster info", |text| text.contains("cluster_state:ok\r\n"));
-        }
+        Topology::cluster(nodes.iter().map(|node| node.server.port)).form().unwrap();
         let plain = nodes[0].ask("cluster nodes");
         let encrypted = cli(&format!("{tls} -p {} cluster nodes", tls_ports[0]));
         for (node, tls_port) in nodes.iter().zip(&tls_ports) {
@@ -171,5 +167,78 @@ fn the_first_command_is_served_when_there_is_little_or_nothing_to_load() {
         let mut client = Client::new(stream.unwrap());
         assert_eq!(ask(&mut client, "dbsize"), "Integer(0)", "{options}");
         assert_eq!(ask(&mut client, "save"), "OK");
+    }
+}
+
+#[test]
+fn del_node_completes_although_a_node_does_not_list_the_deleted_one() {
+    let [entry, other, deleted] = [(); 3].map(|()| start(&["--enable-debug-command", "yes"]));
+    let join = |one: &Node, two: &Node| {
+        one.meet(two);
+        for node in [one, two] {
+            node.wait("cluster nodes", |text| {
+                text.matches(" connected").count() == 2 && !text.contains("handshake")
+            });
+        }
+    };
+    join(&entry, &other);
+    // The entry node receives no more gossip: it drops PONG, and the other node forgets it and drops MEET.
+    entry.ok("debug drop-cluster-packet-filter 1");
+    other.ok("debug drop-cluster-packet-filter 2");
+    other.ok("cluster reset soft");
+    join(&other, &deleted);
+    let id = deleted.ask("cluster myid");
+    assert!(entry.ask(&format!("cluster forget {id}")).contains("Unknown node"));
+    cli(&format!("--cluster del-node {} {id}", address(&entry)));
+    assert!(!other.ask("cluster nodes").contains(&id));
+    assert!(!deleted.ask("cluster nodes").contains(&other.ask("cluster myid")));
+}
+
+#[test]
+fn a_stale_key_does_not_reappear_when_its_slot_returns() {
+    for event in ["unpause", "restart", "failover"] {
+        let mut nodes = cluster();
+        let mut source = nodes.remove(0);
+        let migrate = |from: &Node, to: &Node| {
+            from.ok(&format!(
+                "cluster migrateslots slotsrange 866 866 node {}",
+                to.ask("cluster myid")
+            ));
+            let moved = format!("MOVED 866 {}", address(to));
+            from.wait("get hello", |reply| reply == moved);
+        };
+        source.ok("set hello world");
+        source.ok("save");
+        nodes[2].wait("dbsize", |reply| reply == "Integer(1)");
+        // The pause delays the deletion.
+        source.ok("client pause 600000 write");
+        migrate(&source, &nodes[0]);
+        nodes[0].wait("del hello", |reply| reply == "Integer(1)");
+        let import = format!("cluster setslot 866 importing {}", nodes[0].ask("cluster myid"));
+        assert_eq!(source.ask(&import), "TRYAGAIN Old keys of slot 866 are being deleted");
+        match event {
+            "unpause" => source.ok("client unpause"),
+            "restart" => {
+                drop(nodes.pop());
+                let (port, bus) = (source.server.port.to_string(), source.bus);
+                source =
+                    start_with(source.server.kill(), &["--port", &port, "--cluster-port", &bus])
+                        .expect("a node");
+            }
+            _ => {
+                let moved = format!("MOVED 866 {}", address(&nodes[0]));
+                nodes[2].wait("get hello", |reply| reply == moved);
+                source = nodes.remove(2);
+                source.ok("cluster failover takeover");
+            }
+        }
+        source.wait("dbsize", |reply| reply == "Integer(0)");
+        source.wait("cluster info", |text| text.contains("cluster_state:ok"));
+        let id = source.ask("cluster myid");
+        nodes[0].wait("cluster nodes", |text| {
+            text.lines().any(|line| line.starts_with(&id) && line.contains(" master "))
+        });
+        migrate(&nodes[0], &source);
+        source.wait("exists hello", |reply| reply == "Integer(0)");
     }
 }

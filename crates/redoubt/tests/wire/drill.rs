@@ -32,10 +32,6 @@ fn a_group_without_redundancy_is_not_drilled() {
 #[test]
 fn a_drill_fails_over_and_kills_the_primary_of_a_shard() {
     let mut nodes = cluster::cluster();
-    for node in &nodes {
-        node.wait("cluster nodes", |text| text.contains("slave") && !text.contains("fail"));
-    }
-    nodes[0].wait("info replication", |text| text.contains("state=online"));
     let addresses: Vec<_> =
         nodes.iter().map(|node| format!("127.0.0.1:{}", node.server.port)).collect();
     // Only the first shard has a replica, so the drill has to find it from another shard.
@@ -44,11 +40,12 @@ fn a_drill_fails_over_and_kills_the_primary_of_a_shard() {
     let mut drill = Process(command.stdout(Stdio::piped()).spawn().unwrap());
 
     let mut killed = nodes.remove(3).server;
+    assert_eq!(killed.code(), None);
+    cluster::detect_failures(&nodes);
     let has_failed = |text: &str| {
         text.lines().any(|line| line.contains(&addresses[3]) && line.contains("master,fail "))
     };
     nodes[0].wait("cluster nodes", has_failed);
-    assert_eq!(killed.code(), None);
     nodes[0].wait("info replication", |text| text.contains("role:master"));
     let _restarted = cluster::start_in(killed.kill());
 

@@ -2,6 +2,8 @@
 
 use crate::failover::{count_up, number};
 use crate::server::{Client, Server, ask, request, wait_until};
+use harness::topology::Topology;
+use harness::wire::ValueExt;
 use resp::value::Value;
 use std::net::TcpStream;
 use std::sync::atomic::AtomicBool;
@@ -30,26 +32,26 @@ fn group_with(common: &[&str]) -> [Server; 3] {
     let primary = start(0, &["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
     let follow = ["--replicaof", "127.0.0.1", &port];
-    let servers = [start(1, &follow), start(2, &follow)];
-    wait_until(|| primary.info("connected_slaves") == 2, || "no replicas".to_owned());
-    let connect = |port| Client::new(TcpStream::connect(("127.0.0.1", port)).unwrap());
-    for sentinel in sentinels {
-        let mut sentinel = connect(sentinel);
-        let ok = Value::Simple("OK".into());
-        assert_eq!(sentinel.call(&["sentinel", "monitor", "g", "127.0.0.1", &port, "2"]), ok);
-        let limit = ["sentinel", "set", "g", "down-after-milliseconds", "1000"];
-        assert_eq!(sentinel.call(&limit), ok);
+    let servers = [primary, start(1, &follow), start(2, &follow)];
+    let group = Topology::group(servers.iter().map(|server| server.port));
+    group.agree().unwrap();
+    for server in &servers {
+        configure_sentinel(server, &format!("sentinel monitor g 127.0.0.1 {port} 2"));
+        configure_sentinel(server, "sentinel set g down-after-milliseconds 30000");
     }
-    for sentinel in sentinels {
-        let mut sentinel = connect(sentinel);
-        let mut knows = |what| {
-            let Value::Array(known) = sentinel.call(&["sentinel", what, "g"]) else { return false };
-            known.len() == 2
-        };
-        wait_until(|| knows("replicas") && knows("sentinels"), || "they are apart".to_owned());
-    }
-    let [second, third] = servers;
-    [primary, second, third]
+    Topology { sentinels: sentinels.to_vec(), ..group }.agree().unwrap();
+    servers
+}
+
+/// Shortens the timeout of a server's sentinel, which a busy host does not reach until then.
+fn detect_failures(server: &Server) {
+    configure_sentinel(server, "sentinel set g down-after-milliseconds 1000");
+}
+
+fn configure_sentinel(server: &Server, line: &str) {
+    let port = server.connect().call(&["config", "get", "sentinel-port"]).field("sentinel-port");
+    let mut sentinel = Client::new(TcpStream::connect(format!("127.0.0.1:{port}")).unwrap());
+    assert_eq!(ask(&mut sentinel, line), "OK");
 }
 
 #[test]
@@ -57,7 +59,10 @@ fn a_primary_replaced_while_paused_acknowledges_nothing_when_it_resumes() {
     let [old, second, third] = group();
     let mut client = old.connect();
     assert_eq!(client.call(&["set", "k", "v"]), Value::Simple("OK".into()));
+    detect_failures(&old);
     old.freeze();
+    detect_failures(&second);
+    detect_failures(&third);
     client.send(&request(&["set", "k", "lost"]).repeat(1_000));
     let mut others = [old.connect(), old.connect()];
     others[0].send(&request(&["publish", "__sentinel__:hello", "x"]));
@@ -80,6 +85,7 @@ fn an_isolated_primary_holds_writes_until_it_has_a_lease_again() {
     assert_eq!(ask(&mut writer, "set k 1"), "OK");
     second.freeze();
     third.freeze();
+    detect_failures(&primary);
     primary.wait_for_info("redoubt_lease_ms", 0);
     writer.send(&request(&["set", "k", "2"]));
     primary.wait_for_parked(1);
@@ -131,6 +137,7 @@ fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offse
 fn a_primary_that_was_not_replaced_serves_the_waiting_clients() {
     let [primary, ..] = group();
     let mut client = primary.connect();
+    detect_failures(&primary);
     primary.freeze();
     client.send(&request(&["incr", "k"]).repeat(3));
     // Long enough for the server to detect the pause, but too short for a failover.

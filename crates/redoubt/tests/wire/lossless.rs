@@ -2,6 +2,7 @@
 //! manual. `cargo xtask lossless` checks histories under faults.
 
 use crate::server::{Server, ask, request, wait_until};
+use harness::topology::Topology;
 use resp::value::Value;
 use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -67,6 +68,8 @@ fn group(count: usize) -> Vec<Server> {
         .map(|_| start(&["--lossless", "yes", "--enable-debug-command", "yes"]))
         .collect();
     bootstrap(&servers);
+    let group = Topology::group(servers.iter().map(|server| server.port));
+    Topology { is_lossless: true, ..group }.agree().unwrap();
     servers
 }
 

@@ -1,32 +1,18 @@
 //! Lossless clusters: failover and slot migration between shards.
 
-use crate::cluster::{Node, start_with};
+use crate::cluster::{Node, sharded, start_with};
 use crate::lossless::{TIMEOUTS, elected, wait_for};
 use crate::server::wait_until;
+use harness::topology::Topology;
 
 /// `hello` is in this slot, which belongs to the first shard.
 const SLOT: u16 = 866;
 
 /// Starts a cluster of two shards with 3 nodes each. The first node of each is its primary.
 fn shards() -> [Vec<Node>; 2] {
-    let start = |_| start_with(tempfile::tempdir().unwrap(), &TIMEOUTS).expect("a node");
-    let shards = [(); 2].map(|()| (0..3).map(start).collect::<Vec<Node>>());
-    for (at, (shard, slots)) in shards.iter().zip(["0 8191", "8192 16383"]).enumerate() {
-        shard[0].ok(&format!("cluster addslotsrange {slots}"));
-        shard[0].ok(&format!("cluster set-config-epoch {}", at + 1));
-    }
-    shards.iter().flatten().skip(1).for_each(|node| node.meet(&shards[0][0]));
-    for node in shards.iter().flatten() {
-        node.wait("cluster info", |text| {
-            text.contains("known_nodes:6\r\n") && text.contains("state:ok")
-        });
-    }
-    for shard in &shards {
-        let primary = shard[0].ask("cluster myid");
-        shard[1..].iter().for_each(|node| node.ok(&format!("cluster replicate {primary}")));
-        shard[0].server.wait_for_info("connected_slaves", 2);
-    }
-    shards
+    let mut first = sharded(&[&[0, 1, 2], &[3, 4, 5]], &TIMEOUTS);
+    let second = first.split_off(3);
+    [first, second]
 }
 
 fn lossless_shards() -> [Vec<Node>; 2] {
@@ -34,6 +20,8 @@ fn lossless_shards() -> [Vec<Node>; 2] {
     for shard in &shards {
         shard[0].ok("lossless bootstrap");
     }
+    let ports = shards.iter().map(|shard| shard.iter().map(|node| node.server.port).collect());
+    Topology { is_lossless: true, ..Topology::sharded(ports.collect()) }.agree().unwrap();
     shards
 }
 
@@ -152,4 +140,23 @@ fn a_migration_is_concluded_by_the_next_primaries() {
         || counts().contains(&"Integer(0)".to_owned()),
         || format!("both shards have the key: {:?}", counts()),
     );
+}
+
+#[test]
+fn the_next_primary_deletes_the_keys_of_a_migrated_slot() {
+    let [mut first, second] = lossless_shards();
+    first[0].wait("set hello world", |reply| reply == "OK");
+    // The pause delays the deletion.
+    first[0].ok("client pause 600000 write");
+    migrate(&first[0], &second[0]);
+    wait_for_owner(&[&first, &second], &second[0], "world");
+    assert_eq!(second[0].ask("del hello"), "Integer(1)");
+    assert_eq!(first[0].ask("dbsize"), "Integer(1)");
+    drop(first.remove(0));
+    let successor = primary(&first);
+    successor.wait("dbsize", |reply| reply == "Integer(0)");
+    // `bar` is in another slot of the first shard.
+    second[0].wait("get bar", |reply| reply.ends_with(&format!(":{}", successor.server.port)));
+    migrate(&second[0], successor);
+    successor.wait("exists hello", |reply| reply == "Integer(0)");
 }

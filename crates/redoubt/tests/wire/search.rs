@@ -273,6 +273,7 @@ fn a_cluster_answers_like_one_server_during_resharding_and_failover() {
             let offset = nodes[0].server.info("master_repl_offset");
             nodes[3].server.wait_for_info_that("master_repl_offset", |own| own >= offset);
             nodes.remove(0).server.kill();
+            crate::cluster::detect_failures(&nodes);
             nodes[2].wait("info replication", |text| text.contains("role:master"));
             for node in &nodes {
                 await_answers(node, &expected);

@@ -1,6 +1,7 @@
 //! The test harness: a server process and client connections to it.
 
 use resp::value::{Decoder, Value};
+use rustix::process::Signal;
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -92,6 +93,8 @@ impl Server {
                 .arg("server")
                 .args(["--port", &port.to_string(), "--save", "", "--io-threads", "2"])
                 .args(["--bind", "127.0.0.1", "--io-backend", crate::IO_BACKEND])
+                // A test of this timeout sets its own.
+                .args(["--search-timeout", "60000"])
                 .args(options)
                 .current_dir(dir.path())
                 .stdout(output.0.try_clone().unwrap())
@@ -174,15 +177,7 @@ impl Server {
 
     /// Pauses the process until SIGCONT (`CONT`). All of its threads are stopped when this returns.
     pub fn freeze(&self) {
-        self.signal("STOP");
-        let tasks = format!("/proc/{}/task", self.process.0.id());
-        let is_frozen = || {
-            std::fs::read_dir(&tasks).unwrap().flatten().all(|task| {
-                let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
-                stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with('T'))
-            })
-        };
-        wait_until(is_frozen, || "the process is not paused".to_owned());
+        assert!(harness::process::signal_process(self.process.0.id().cast_signed(), Signal::STOP));
     }
 
     /// Waits for the process to exit. Returns the exit code, or `None` if a signal killed it.

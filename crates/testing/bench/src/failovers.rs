@@ -6,9 +6,10 @@
 use super::report::{check_target, float, machine, median};
 use super::{BenchContext, REDIS, REDOUBT};
 use base::clock;
+use harness::deployment::NODE_TIMEOUT_MS;
 use harness::failure::Outcome;
 use harness::node::Node;
-use harness::shards::{self, LIMIT_MS, NODE_TIMEOUT_MS, SHARDS, SLOTS};
+use harness::shards::{self, LIMIT_MS, SHARDS, SLOTS};
 use harness::verdicts::Verdicts;
 use harness::wait;
 use std::fmt::Write;
@@ -64,6 +65,6 @@ fn one(nodes: &mut [Node], shard: usize) -> Outcome<f64> {
     let gap = float(clock::monotonic_us() - killed) / 1000.0;
     nodes[old].start()?;
     nodes[old].linked()?;
-    shards::serve_everything(nodes)?;
+    shards::agree(nodes)?;
     Ok(gap)
 }

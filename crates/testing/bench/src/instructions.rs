@@ -13,6 +13,7 @@ use super::generator::{self, Generator, Load};
 use super::report::{self, float, machine};
 use super::workload::{GET, SET, Workload};
 use harness::arguments::Arguments;
+use harness::deployment::cluster_settings;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
@@ -141,7 +142,7 @@ fn count(program: &Program, is_clustered: bool) -> Outcome<Counts> {
     let mut settings = settings.map(str::to_owned).to_vec();
     let port = ports::free(2)?;
     if is_clustered {
-        settings.extend(shards::settings(port + 1));
+        settings.extend(cluster_settings(port + 1));
     }
     let mut node = Node::server(&counted, &directory, port, &settings)?;
     if is_clustered {

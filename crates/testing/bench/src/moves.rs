@@ -9,6 +9,7 @@ use super::workload::GET;
 use super::{BenchContext, REDIS, REDOUBT};
 use base::clock;
 use base::random::Random;
+use harness::deployment::cluster_settings;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::{Node, REPLY_MS};
 use harness::program::Program;
@@ -83,7 +84,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
 fn one(program: &Program, directory: &Path, keys: u64, seed: u64) -> Outcome<Measurements> {
     let first = ports::free(4)?;
     let node = |at: u16| {
-        let settings = shards::settings(first + 2 + at);
+        let settings = cluster_settings(first + 2 + at);
         Node::server(program, &directory.join(at.to_string()), first + at, &settings)
     };
     let nodes = [node(0)?, node(1)?];
@@ -91,9 +92,7 @@ fn one(program: &Program, directory: &Path, keys: u64, seed: u64) -> Outcome<Mea
     for data in GET.data {
         fill(first, *data, 2 * keys)?;
     }
-    let bus = (first + 2).to_string();
-    nodes[1].query(&["CLUSTER", "MEET", "127.0.0.1", &first.to_string(), &bus])?;
-    shards::serve_everything(&nodes)?;
+    shards::join(&nodes)?;
     let over = AtomicBool::new(false);
     let (seconds, reads) = thread::scope(|scope| {
         let reader = scope.spawn(|| Reader::new(&nodes, 2 * keys, seed)?.run(&over));

@@ -16,9 +16,9 @@ pub mod writers;
 use crate::{losses, partitions};
 use base::clock;
 use harness::arguments::Arguments;
+use harness::deployment::{self, Deployment, Options};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::firewall::{self, Firewall};
-use harness::group::{self, Group, Options};
 use harness::program::{Kind, Program};
 use harness::proxy::Proxy;
 use harness::setup::clients::{self, Client};
@@ -211,13 +211,18 @@ fn drill_group(
     Ok(())
 }
 
-fn start(program: &Program, plan: Plan<'_>, directory: &Path, options: &Options) -> Outcome<Group> {
+fn start(
+    program: &Program,
+    plan: Plan<'_>,
+    directory: &Path,
+    options: &Options,
+) -> Outcome<Deployment> {
     if !plan.mixed {
-        return Group::start(program, directory, options);
+        return Deployment::up(program, directory, options);
     }
     let redis = Program::redis()?;
     let (servers, sentinels) = ([program, program, &redis], [program, &redis, program]);
-    let group = Group::of_parts(servers, sentinels, directory, options)?;
+    let group = Deployment::of_parts(servers, sentinels, directory, options)?;
     // A Redis primary could lose acknowledged writes.
     group.server(2)?.ok(&["CONFIG", "SET", "replica-priority", "0"])?;
     Ok(group)
@@ -246,7 +251,7 @@ fn judge(name: &str, table: &Table<'_>, plan: Plan<'_>, verdicts: &mut Verdicts)
 }
 
 fn one_run(
-    group: &mut Group,
+    group: &mut Deployment,
     writers: &mut [Writer],
     primary: u16,
     plan: Plan<'_>,
@@ -263,7 +268,8 @@ fn one_run(
     if plan.freeze {
         wait::pause(FROZEN_FOR);
     }
-    let others = (0..group::NODES).filter(|node| *node != primary).map(|node| group.port + node);
+    let others =
+        (0..deployment::NODES).filter(|node| *node != primary).map(|node| group.port + node);
     let prober = Prober::start(others.collect(), group.passwords().0.map(str::to_owned));
     let killed = clock::unix().0;
     group.kill(primary)?;
@@ -279,8 +285,8 @@ fn one_run(
 }
 
 /// Waits until one surviving node replicates from another, and returns the number of full syncs that they have served.
-fn full_syncs(group: &Group, killed: u16) -> Outcome<u64> {
-    let others = || (0..group::NODES).filter(|node| *node != killed);
+fn full_syncs(group: &Deployment, killed: u16) -> Outcome<u64> {
+    let others = || (0..deployment::NODES).filter(|node| *node != killed);
     let query = |node, section, name| group.server(node)?.info(section, name);
     let follows =
         |node| query(node, "replication", "master_link_status").is_ok_and(|link| link == "up");
@@ -289,19 +295,21 @@ fn full_syncs(group: &Group, killed: u16) -> Outcome<u64> {
 }
 
 /// Returns the nftables expressions for the packets that the primary sends to its replicas.
-fn replication_links(group: &Group, primary: u16) -> Outcome<Vec<String>> {
+fn replication_links(group: &Deployment, primary: u16) -> Outcome<Vec<String>> {
     let list = group.server(primary)?.ok(&["CLIENT", "LIST", "TYPE", "replica"])?.text();
     let ports = list.split(' ').filter_map(|field| field.strip_prefix("addr=127.0.0.1:"));
     let links: Vec<String> =
         ports.map(|port| format!("tcp sport {} tcp dport {port}", group.port + primary)).collect();
-    ensure(links.len() + 1 == usize::from(group::NODES), || format!("the replicas are: {list}"))?;
+    ensure(links.len() + 1 == usize::from(deployment::NODES), || {
+        format!("the replicas are: {list}")
+    })?;
     Ok(links)
 }
 
 /// Puts a proxy between each replica and the primary.
-fn link_through_proxies(group: &Group, primary: u16) -> Outcome<Vec<Proxy>> {
+fn link_through_proxies(group: &Deployment, primary: u16) -> Outcome<Vec<Proxy>> {
     let mut proxies = Vec::new();
-    for node in (0..group::NODES).filter(|node| *node != primary) {
+    for node in (0..deployment::NODES).filter(|node| *node != primary) {
         let proxy = Proxy::start(group.port + primary)?;
         let mut wire = group.server(node)?;
         wire.ok(&["REPLICAOF", "127.0.0.1", &proxy.port.to_string()])?;

@@ -6,6 +6,7 @@
 mod failover;
 mod startup;
 
+use harness::deployment::Options;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::program::Program;
 use harness::verdicts::Verdicts;
@@ -110,4 +111,9 @@ fn findings(program: &Program) -> Outcome<Vec<Outcome<Finding>>> {
         let ended = running.into_iter().map(ScopedJoinHandle::join);
         ended.map(|end| end.unwrap_or_else(|_| Err(Failure::new("a thread panicked")))).collect()
     }))
+}
+
+/// Returns the configuration of a group with Sentinel's default `failover-timeout`.
+fn defaults() -> Options {
+    Options { failover_timeout_ms: 180_000, ..Options::default() }
 }

@@ -15,7 +15,7 @@ mod objects;
 
 use base::random::Random;
 use client::{Client, Progress, Tally};
-use deployment::{Deployment, Layout};
+use deployment::{Layout, Testbed};
 use faults::Injector;
 use harness::arguments::Arguments;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -77,7 +77,7 @@ fn record(
     verdicts: &mut Verdicts,
 ) -> Outcome<Tally> {
     let firewall = Firewall::new()?;
-    let mut deployment = Deployment::start(program, layout, directory)?;
+    let mut deployment = Testbed::start(program, layout, directory)?;
     let (objects, progress) = (Objects::new(), Progress::default());
     let servers = deployment.servers();
     let new_client = |number| Client::new(number, &servers, directory, &progress);

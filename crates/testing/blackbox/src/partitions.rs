@@ -9,6 +9,7 @@
 //! sentinels must report the same primary, and all servers must have its data.
 
 use base::clock;
+use harness::deployment::{Deployment, Mode, Options};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
@@ -128,10 +129,7 @@ fn execute(
 /// A group whose parties can be partitioned.
 struct PartitionGroup {
     number: usize,
-    servers: Vec<Node>,
-    /// The separate sentinels. Empty if the sentinels are embedded.
-    sentinels: Vec<Node>,
-    sentinel_port: u16,
+    group: Deployment,
     /// The number of probe writes so far.
     written: u64,
 }
@@ -143,61 +141,19 @@ impl PartitionGroup {
         number: usize,
         is_apart: bool,
     ) -> Outcome<PartitionGroup> {
-        let count = u16::try_from(SERVERS).unwrap_or(u16::MAX);
-        let (port, sentinel_port) = (ports::free(count)?, ports::free(count)?);
-        let (mut servers, mut sentinels) = (Vec::new(), Vec::new());
-        let first = address(number, 0);
-        let watch = |at: usize| {
-            vec![
-                format!("sentinel monitor mymaster {first} {port} 2"),
-                "sentinel down-after-milliseconds mymaster 1000".to_owned(),
-                "sentinel failover-timeout mymaster 10000".to_owned(),
-                format!("sentinel announce-ip {}", address(number, at)),
-            ]
+        let settings = ["min-replicas-to-write 1", "min-replicas-max-lag 1", "repl-timeout 5"];
+        let separate = Mode::SeparateSentinels(vec![program.clone(); SERVERS]);
+        let options = Options {
+            mode: if is_apart { separate } else { Mode::Sentinel },
+            hosts: (0..2 * SERVERS).map(|party| address(number, party)).collect(),
+            settings: settings.map(str::to_owned).to_vec(),
+            ..Options::default()
         };
-        for (at, offset) in (0..SERVERS).zip(0_u16..) {
-            let own = address(number, at);
-            let mut settings = vec![
-                format!("bind {own} 127.0.0.1"),
-                format!("bind-source-addr {own}"),
-                format!("replica-announce-ip {own}"),
-                "min-replicas-to-write 1".to_owned(),
-                "min-replicas-max-lag 1".to_owned(),
-                "repl-timeout 5".to_owned(),
-                "enable-debug-command yes".to_owned(),
-            ];
-            if at > 0 {
-                settings.push(format!("replicaof {first} {port}"));
-            }
-            if !is_apart {
-                settings.push(format!("sentinel-port {}", sentinel_port + offset));
-                settings.append(&mut watch(at));
-            }
-            let directory = directory.join(format!("server-{at}"));
-            servers.push(Node::server(program, &directory, port + offset, &settings)?);
-        }
-        wait::until("both replicas", READY_MS, || {
-            (servers[0].info("replication", "connected_slaves") == "2").then_some(())
-        })?;
-        for (at, offset) in (SERVERS..2 * SERVERS).zip(0_u16..).filter(|_| is_apart) {
-            let own = address(number, at);
-            let mut settings =
-                vec![format!("bind {own} 127.0.0.1"), format!("bind-source-addr {own}")];
-            settings.append(&mut watch(at));
-            let directory = directory.join(format!("sentinel-{at}"));
-            sentinels.push(Node::sentinel(program, &directory, sentinel_port + offset, &settings)?);
-        }
-        let group = PartitionGroup { number, servers, sentinels, sentinel_port, written: 0 };
-        wait::until("sentinels to discover each other", READY_MS, || {
-            let knows = |offset: u16| -> Outcome<bool> {
-                let mut wire = Wire::open(group.sentinel_port + offset, 1_000, None)?;
-                let reply = wire.ok(&["SENTINEL", "MASTER", "mymaster"])?;
-                Ok(["num-slaves", "num-other-sentinels"].map(|name| reply.field(name))
-                    == ["2", "2"])
-            };
-            (0..count).all(|offset| knows(offset).unwrap_or(false)).then_some(())
-        })?;
-        Ok(group)
+        Ok(PartitionGroup {
+            number,
+            group: Deployment::start(program, directory, &options)?,
+            written: 0,
+        })
     }
 
     /// Injects a fault, repairs it, and checks the invariants.
@@ -226,11 +182,12 @@ impl PartitionGroup {
     }
 
     fn set(&mut self, fault: &Fault, order: &[usize], begins: bool) -> Outcome {
-        let (number, parties) = (self.number, self.servers.len() + self.sentinels.len());
+        let (number, parties) =
+            (self.number, self.group.nodes.len() + self.group.sentinel_nodes.len());
         if let Fault::Pause(side) = fault {
             let signal = if begins { Signal::STOP } else { Signal::CONT };
             for &party in side {
-                let mut nodes = self.servers.iter_mut().chain(&mut self.sentinels);
+                let mut nodes = self.group.nodes.iter_mut().chain(&mut self.group.sentinel_nodes);
                 let process = nodes.nth(order[party]).and_then(Node::process);
                 if let Some(process) = process {
                     process.signal(signal);
@@ -263,7 +220,7 @@ impl PartitionGroup {
             let mut wire = Wire::open(server.port, 200, None)?;
             Ok(!wire.call(&["SET", &key, &self.written.to_string()])?.is_error())
         };
-        let found = self.servers.iter().enumerate();
+        let found = self.group.nodes.iter().enumerate();
         found.filter(|(_, server)| takes(server).unwrap_or(false)).map(|(at, _)| at).collect()
     }
 
@@ -280,16 +237,16 @@ impl PartitionGroup {
     fn agreed_now(&self) -> Outcome<usize> {
         let mut named = BTreeSet::new();
         for offset in 0..u16::try_from(SERVERS).unwrap_or(u16::MAX) {
-            let mut wire = Wire::open(self.sentinel_port + offset, 1_000, None)?;
+            let mut wire = Wire::open(self.group.sentinel_port + offset, 1_000, None)?;
             let reply = wire.ok(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"])?;
             named.insert(reply.items().get(1).map(ValueExt::text).unwrap_or_default());
         }
         let primary =
-            self.servers.iter().position(|server| named.contains(&server.port.to_string()));
+            self.group.nodes.iter().position(|server| named.contains(&server.port.to_string()));
         let primary = primary.filter(|_| named.len() == 1);
         let primary = primary.ok_or_else(|| Failure::new(format!("sentinels name {named:?}")))?;
         let mut digests = BTreeSet::new();
-        for (at, server) in self.servers.iter().enumerate() {
+        for (at, server) in self.group.nodes.iter().enumerate() {
             let mut wire = server.wire()?;
             let link = wire.info("replication", "master_link_status")?;
             let expected = if at == primary { "" } else { "up" };

@@ -8,8 +8,8 @@ mod application;
 
 use application::{Application, Framework};
 use harness::arguments::Arguments;
+use harness::deployment::{Deployment, NODES, Options};
 use harness::failure::{During, Outcome};
-use harness::group::{Group, NODES, Options};
 use harness::process::Process;
 use harness::program::Program;
 use harness::verdicts::Verdicts;
@@ -44,7 +44,7 @@ pub fn run(program: &Program, switchovers: u32, verdicts: &mut Verdicts) -> Outc
     let scratch = workspace::scratch("workers")?;
     let directory = scratch.join("group");
     let options = Options { down_after_ms: DOWN_AFTER_MS, ..Options::default() };
-    let group = Group::start(program, &directory, &options)?;
+    let group = Deployment::up(program, &directory, &options)?;
     group.watch_closely()?;
     let verdict = |framework: Framework| {
         format!("workers: {} survives {switchovers} switchovers and a roll", framework.name())
@@ -81,7 +81,7 @@ pub fn run(program: &Program, switchovers: u32, verdicts: &mut Verdicts) -> Outc
 }
 
 /// Moves the primary role, and waits until all sentinels report the new primary.
-fn switch_over(group: &Group, number: u32) -> Outcome {
+fn switch_over(group: &Deployment, number: u32) -> Outcome {
     let primary = group.ready()?;
     if number.is_multiple_of(2) {
         group.server(primary)?.ok(&["FAILOVER"])?;

@@ -19,7 +19,7 @@ use std::{process, thread};
 /// The timeout for children to exit when the task receives a signal.
 const INTERRUPT_MS: u64 = 5_000;
 /// The timeout for all threads of a process to stop after SIGSTOP.
-const STOP_MS: u64 = 5_000;
+const STOP_MS: u64 = 60_000;
 /// The timeout for a process to exit after SIGTERM.
 const END_MS: u64 = 15_000;
 

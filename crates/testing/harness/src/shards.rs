@@ -1,9 +1,11 @@
 //! Test clusters: three shards with one primary and one replica each, or a single node that owns all slots.
 
+use crate::certificates;
+use crate::deployment::{Deployment, Mode, Options};
 use crate::failure::Outcome;
 use crate::node::Node;
 use crate::program::Program;
-use crate::{certificates, wait};
+use crate::topology::Topology;
 use std::path::Path;
 
 /// The number of shards. In the list of nodes, the primaries come first and their replicas follow.
@@ -12,18 +14,16 @@ const NODES: u16 = 6;
 /// The slot range of each primary, and a hash tag that maps to it.
 pub const SLOTS: [(&str, &str, &str); SHARDS] =
     [("0", "5460", "b"), ("5461", "10922", "c"), ("10923", "16383", "a")];
-/// The timeout for a cluster to form or to fail over.
+/// The timeout for a cluster to fail over.
 pub const LIMIT_MS: u64 = 30_000;
-/// The `cluster-node-timeout` of all nodes.
-pub const NODE_TIMEOUT_MS: u64 = 2_000;
 
-/// Returns the settings of a cluster node with the bus port `bus`.
-pub fn settings(bus: u16) -> [String; 3] {
-    [
-        "cluster-enabled yes".to_owned(),
-        format!("cluster-node-timeout {NODE_TIMEOUT_MS}"),
-        format!("cluster-port {bus}"),
-    ]
+/// Returns the configuration of a cluster of three shards.
+pub fn options() -> Options {
+    Options {
+        mode: Mode::Cluster,
+        shards: vec![vec![0, 3], vec![1, 4], vec![2, 5]],
+        ..Options::default()
+    }
 }
 
 /// Starts six nodes as a cluster of three shards.
@@ -35,46 +35,19 @@ pub fn start(
     programs: [&Program; 2 * SHARDS],
     is_encrypted: bool,
 ) -> Outcome<Vec<Node>> {
+    let (port, tls) = (ports::free(NODES)?, ports::free(NODES)?);
+    let mut options =
+        Options { port: Some(port), programs: programs.map(Program::clone).to_vec(), ..options() };
     if is_encrypted {
         certificates::certify(directory)?;
-    }
-    let first = ports::free(3 * NODES)?;
-    let (bus, tls) = (first + NODES, first + 2 * NODES);
-    let mut nodes = Vec::new();
-    for (program, at) in programs.into_iter().zip(0..) {
-        let mut settings = settings(bus + at).to_vec();
-        settings.push("enable-debug-command yes".to_owned());
-        if is_encrypted {
-            settings.extend(certificates::settings(directory, tls + at));
-            settings.extend(["tls-cluster yes".to_owned(), "tls-replication yes".to_owned()]);
+        options.settings = vec!["tls-cluster yes".to_owned(), "tls-replication yes".to_owned()];
+        for index in 0..NODES {
+            let lines = certificates::settings(directory, tls + index).into_iter();
+            options.overrides.extend(lines.map(|line| (index, line)));
         }
-        let directory = directory.join(first.to_string()).join(at.to_string());
-        nodes.push(Node::server(program, &directory, first + at, &settings)?);
     }
-    for (node, (place, (from, to, _))) in nodes.iter().zip((1..).zip(SLOTS)) {
-        node.query(&["CLUSTER", "ADDSLOTSRANGE", from, to])?;
-        node.query(&["CLUSTER", "SET-CONFIG-EPOCH", &format!("{place}")])?;
-    }
-    let (port, bus) = (if is_encrypted { tls } else { first }.to_string(), bus.to_string());
-    // A node abandons a handshake after the node timeout, which a busy host can exceed. MEET has no effect during one.
-    let id = nodes[0].query(&["CLUSTER", "MYID"])?;
-    let mut waiting: Vec<&Node> = nodes[1..].iter().collect();
-    wait::until("completed handshakes", LIMIT_MS, || {
-        waiting
-            .retain(|node| !node.query(&["CLUSTER", "NODES"]).is_ok_and(|all| all.contains(&id)));
-        for node in &waiting {
-            node.query(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus]).ok()?;
-        }
-        waiting.is_empty().then_some(())
-    })?;
-    serve_everything(&nodes)?;
-    for (at, replica) in nodes[SHARDS..].iter().enumerate() {
-        let primary = nodes[at].query(&["CLUSTER", "MYID"])?;
-        replica.query(&["CLUSTER", "REPLICATE", &primary])?;
-        replica.linked()?;
-    }
-    serve_everything(&nodes)?;
-    Ok(nodes)
+    let mut cluster = Deployment::start(programs[0], &directory.join(port.to_string()), &options)?;
+    Ok(std::mem::take(&mut cluster.nodes))
 }
 
 /// Assigns all slots to a node and waits until it serves them.
@@ -83,18 +56,22 @@ pub fn start(
 /// Returns an error if the cluster is not up in time.
 pub fn own_everything(node: &Node) -> Outcome {
     node.query(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])?;
-    serve_everything(std::slice::from_ref(node))
+    agree(std::slice::from_ref(node))
 }
 
-/// Waits until every node lists all others and reports the cluster as up.
+/// Introduces the nodes to each other, and waits until they agree.
 ///
 /// # Errors
 /// Returns an error on timeout.
-pub fn serve_everything(nodes: &[Node]) -> Outcome {
-    let known = format!("cluster_known_nodes:{}\r\n", nodes.len());
-    let is_up = |node: &Node| {
-        let info = node.query(&["CLUSTER", "INFO"]).unwrap_or_default();
-        info.contains("cluster_state:ok\r\n") && info.contains(&known)
-    };
-    wait::until("a healthy cluster", LIMIT_MS, || nodes.iter().all(is_up).then_some(()))
+pub fn join(nodes: &[Node]) -> Outcome {
+    Topology::cluster(nodes.iter().map(|node| node.port)).meet()?;
+    agree(nodes)
+}
+
+/// Waits until all nodes agree on the members, their roles and their slots.
+///
+/// # Errors
+/// Returns an error on timeout.
+pub fn agree(nodes: &[Node]) -> Outcome {
+    Topology::cluster(nodes.iter().map(|node| node.port)).agree().map(drop)
 }

@@ -25,6 +25,7 @@ impl Drop for End<'_> {
 fn write(group: &Group, is_over: &AtomicBool) -> u32 {
     let (mut number, mut at) = (0, 0);
     while !is_over.load(Ordering::Relaxed) {
+        base::poll::pause();
         let Ok(mut client) = group.connect(at, "old") else {
             at = (at + 1) % 3;
             continue;
@@ -124,12 +125,14 @@ fn writes_wait_while_most_sentinels_are_gone() {
     let leader = group.wait_healthy();
     let others: Vec<_> = (0..3).filter(|at| *at != leader).map(|at| group.process(at)).collect();
     let mut client = group.connect(leader, "old").unwrap();
+    assert!(client.call(&["SET", "a", "0"]).unwrap().is_status("OK"));
     for other in &others {
         kill_process(*other, Signal::STOP).unwrap();
     }
     wait("a paused write", || {
-        let reply = client.call(&["SET", "a", "1"]);
-        reply.is_err().then_some(())
+        client.send(&["SET", "a", "1"]).and_then(|()| client.flush()).unwrap();
+        let clients = group.send_command(leader, &["CLIENT", "LIST"]);
+        clients.as_text().unwrap().contains(" flags=b ").then_some(())
     });
     assert!(group.send_command(leader, &["GET", "a"]).as_bytes().is_some(), "reads continue");
     assert_eq!(group.page(leader, "/ready").unwrap().0, 200);

@@ -5,8 +5,8 @@
 
 use super::writers::Writer;
 use base::clock;
+use harness::deployment::{Deployment, NODES, Options};
 use harness::failure::{During, Failure, Outcome, ensure};
-use harness::group::{Group, NODES, Options};
 use harness::program::Program;
 use harness::setup::clients::{self, Client};
 use harness::verdicts::Verdicts;
@@ -54,7 +54,7 @@ pub fn execute(program: &Program, count: u32, verdicts: &mut Verdicts) -> Outcom
 
 fn run_switchovers(program: &Program, clients: &[Client], count: u32, directory: &Path) -> Outcome {
     std::fs::create_dir_all(directory)?;
-    let group = Group::start(program, &directory.join("group"), &Options::default())?;
+    let group = Deployment::up(program, &directory.join("group"), &Options::default())?;
     group.watch_closely()?;
     let mut writers = Vec::new();
     for &client in clients {

@@ -1,8 +1,8 @@
 //! Runs a client application from `tests/clients/` and reads its output as it arrives.
 
 use super::absent;
+use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
-use harness::group::Group;
 use harness::process::Process;
 use harness::setup::clients::Client;
 use harness::wait;
@@ -48,7 +48,7 @@ impl Writer {
     ///
     /// # Errors
     /// Returns an error if the process cannot be started.
-    pub fn start(client: Client, group: &Group, directory: &Path) -> Outcome<Writer> {
+    pub fn start(client: Client, group: &Deployment, directory: &Path) -> Outcome<Writer> {
         let mut command = client.command();
         command.args(["--sentinels", &group.sentinels()]);
         command.args(["--label", client.library()]);
@@ -63,7 +63,7 @@ impl Writer {
     ///
     /// # Errors
     /// Returns an error if the process cannot be started.
-    pub fn with_defaults(client: Client, group: &Group, directory: &Path) -> Outcome<Writer> {
+    pub fn with_defaults(client: Client, group: &Deployment, directory: &Path) -> Outcome<Writer> {
         let mut command = client.command();
         command.args(["--defaults", "--sentinels", &group.sentinels()]);
         Writer::of(command, &directory.join(format!("{}.log", client.library())))

@@ -3,6 +3,7 @@
 //! A client writes to every shard throughout. After each direction, the new primaries must have every acknowledged write.
 
 use super::CaseContext;
+use harness::deployment::cluster_settings;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::{Node, REPLY_MS};
 use harness::shards::{self, LIMIT_MS, SHARDS, SLOTS};
@@ -44,7 +45,7 @@ pub fn there_and_back(context: &CaseContext) -> Outcome {
     let start = |shard: usize| {
         let port = ports::free(2)?;
         let directory = context.directory.join(format!("redoubt-{shard}"));
-        Node::server(&context.redoubt, &directory, port, &shards::settings(port + 1))
+        Node::server(&context.redoubt, &directory, port, &cluster_settings(port + 1))
     };
     let new = (0..SHARDS).map(start).collect::<Outcome<Vec<Node>>>()?;
     for node in old.iter().chain(&new) {
@@ -112,7 +113,7 @@ fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]
     for node in old {
         manage(context, &["del-node", &address(&new[0]), &id(node)?])?;
     }
-    shards::serve_everything(new)?;
+    shards::agree(new)?;
     await_writes(writers)
 }
 

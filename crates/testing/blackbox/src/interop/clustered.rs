@@ -3,6 +3,7 @@
 use super::CaseContext;
 use crate::drill::writers::Writer;
 use base::clock;
+use harness::deployment::cluster_settings;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::setup::clients::{self, Client};
@@ -63,8 +64,10 @@ fn replaces_each_other(context: &CaseContext, is_encrypted: bool) -> Outcome {
             (follows && digest(old)? == digest(successor)?).then_some(())
         })
         .during(|| format!("shard {shard}"))?;
+        // The other shards reply CLUSTERDOWN until they have processed the promotion.
+        shards::agree(&nodes)?;
     }
-    shards::serve_everything(&nodes)
+    Ok(())
 }
 
 /// Kills the primary of the shard that client libraries write to. Its replica is in sync, so no acknowledged write may
@@ -103,11 +106,11 @@ pub fn clients_of_moving_slots(context: &CaseContext) -> Outcome {
     let writers = write(&context.directory, &nodes, &clients, labels)?;
     let port = ports::free(2)?;
     let directory = context.directory.join("joins");
-    nodes.push(Node::server(&context.redoubt, &directory, port, &shards::settings(port + 1))?);
+    nodes.push(Node::server(&context.redoubt, &directory, port, &cluster_settings(port + 1))?);
     let (first, joining) = (address(&nodes[0]), address(&nodes[2 * SHARDS]));
     reshard(context, &nodes, [0, 1], &slots)?;
     manage(context, &["add-node", &joining, &first])?;
-    shards::serve_everything(&nodes)?;
+    shards::agree(&nodes)?;
     reshard(context, &nodes, [1, 2 * SHARDS], &slots)?;
     reshard(context, &nodes, [2 * SHARDS, 2], &slots)?;
     manage(context, &["del-node", &first, &nodes[2 * SHARDS].query(&["CLUSTER", "MYID"])?])?;

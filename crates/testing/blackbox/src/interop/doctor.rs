@@ -2,8 +2,8 @@
 //! commands must fix.
 
 use super::CaseContext;
+use harness::deployment::{Deployment, NODES, Options};
 use harness::failure::{During, Failure, Outcome, ensure};
-use harness::group::{Group, NODES, Options};
 use harness::node::Node;
 use harness::process::Process;
 use harness::program::Program;
@@ -48,7 +48,7 @@ fn of_any_server(doctor: &Doctor<'_>, servers: &Program) -> Outcome {
 pub fn finds_nothing_wrong(context: &CaseContext) -> Outcome {
     let doctor = Doctor::new(context)?;
     let group =
-        Group::start(&context.redoubt, &context.directory.join("group"), &Options::default())?;
+        Deployment::up(&context.redoubt, &context.directory.join("group"), &Options::default())?;
     for port in [group.port, group.sentinel_port + 1] {
         let found = doctor.diagnose(&[port])?;
         ensure(found.is_empty(), || format!("a healthy group: {found:?}"))?;
@@ -292,7 +292,7 @@ fn slow_commands(doctor: &Doctor<'_>, program: &Program) -> Outcome {
 fn lost_primary(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let options = Options { down_after_ms: 100_000, ..Options::default() };
     let directory = doctor.directory.join("lost");
-    let mut group = Group::of_parts([program; 3], [program; 3], &directory, &options)?;
+    let mut group = Deployment::of_parts([program; 3], [program; 3], &directory, &options)?;
     let old = group.ready()?;
     let mut wire = group.server(old)?;
     wire.ok(&["SET", "k", "v"])?;

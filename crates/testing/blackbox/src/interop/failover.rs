@@ -4,8 +4,8 @@
 use super::CaseContext;
 use crate::drill::writers::Writer;
 use client::{Address, Client};
+use harness::deployment::{Deployment, NODES, Options};
 use harness::failure::{Outcome, ensure};
-use harness::group::{Group, NODES, Options};
 use harness::program::Program;
 use harness::setup::clients;
 use harness::setup::peers::Peer;
@@ -58,7 +58,8 @@ pub fn mixed_quorum(context: &CaseContext) -> Outcome {
 pub fn planned_by_peer(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
     let options = Options::default();
-    let group = Group::of_parts([&context.redoubt; 3], [&context.redis; 3], &directory, &options)?;
+    let group =
+        Deployment::of_parts([&context.redoubt; 3], [&context.redis; 3], &directory, &options)?;
     let old = group.ready()?;
     let mut primary = group.server(old)?;
     primary.ok(&["SET", "key", "value"])?;
@@ -81,7 +82,7 @@ fn fail_over(
     options: &Options,
 ) -> Outcome {
     let mut group =
-        Group::of_parts([servers; 3], sentinels, &context.directory.join("group"), options)?;
+        Deployment::of_parts([servers; 3], sentinels, &context.directory.join("group"), options)?;
     let old = group.ready()?;
     let mut wire = group.server(old)?;
     for number in 0..100 {
@@ -110,7 +111,7 @@ fn fail_over(
 }
 
 /// Subscribes to all events of the surviving sentinels.
-fn listen(group: &Group, dying: u16) -> Outcome<Vec<Client>> {
+fn listen(group: &Deployment, dying: u16) -> Outcome<Vec<Client>> {
     let mut listeners = Vec::new();
     for node in (0..NODES).filter(|node| *node != dying) {
         let address = Address::tcp("127.0.0.1", group.sentinel_port + node);
@@ -144,7 +145,7 @@ pub fn two_passwords(context: &CaseContext) -> Outcome {
     let options = Options { passwords, ..Options::default() };
     let directory = context.directory.join("group");
     let group =
-        Group::of_parts([&context.redoubt; 3], [&context.redoubt; 3], &directory, &options)?;
+        Deployment::of_parts([&context.redoubt; 3], [&context.redoubt; 3], &directory, &options)?;
     let mut writers = Vec::new();
     for client in clients::present()? {
         writers.push((client, Writer::start(client, &group, &context.directory)?));

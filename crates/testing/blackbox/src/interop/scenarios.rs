@@ -2,10 +2,10 @@
 //! its remedies must work.
 
 use super::CaseContext;
+use harness::deployment::{Deployment, Options};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::proxy::Proxy;
-use harness::trio::{Options, Trio};
 use harness::{run, wait};
 use std::fs;
 
@@ -43,25 +43,26 @@ fn shown(context: &CaseContext, port: u16, section: &str, name: &str) -> Outcome
 /// Runs the first scenario: the primary fails and a replica is promoted.
 pub fn primary_fails(context: &CaseContext) -> Outcome {
     // No replica is eligible yet, so that the state before the failover can be inspected.
-    let none: &[&str] = &["replica-priority 0"];
-    let options = Options { settings: [&[], none, none], ..Options::default() };
-    let mut trio = Trio::start(&context.redoubt, &context.directory, &options)?;
-    let sentinel = trio.sentinel_port + 1;
-    trio.kill(0);
+    let settings = vec!["replica-priority 0".to_owned()];
+    let options = Options { settings, ..Options::default() };
+    let mut group = Deployment::start(&context.redoubt, &context.directory, &options)?;
+    let sentinel = group.sentinel_port + 1;
+    group.kill(0)?;
     wait::until("the flags s_down and o_down", SHOWN_MS, || {
         let text = typed(context, sentinel, "SENTINEL master mymaster").ok()?;
         let flags = text.lines().skip_while(|line| *line != "flags").nth(1)?;
         (flags.contains("s_down") && flags.contains("o_down")).then_some(())
     })?;
     for at in 1..3 {
-        trio.wire(at)?.ok(&["CONFIG", "SET", "replica-priority", "100"])?;
+        group.server(at)?.ok(&["CONFIG", "SET", "replica-priority", "100"])?;
     }
-    let successor = trio.successor()?;
+    let successor = group.successor()?;
     let address = typed(context, sentinel, "SENTINEL get-master-addr-by-name mymaster")?;
     let expected = format!("127.0.0.1\n{successor}\n");
     ensure(address == expected, || format!("the address is {address}"))?;
     wait::until("the end of the failover in a log", SHOWN_MS, || {
-        let logs: Vec<String> = trio.logs().iter().flat_map(fs::read_to_string).collect();
+        let nodes = group.nodes.iter().chain(&group.sentinel_nodes);
+        let logs: Vec<String> = nodes.map(Node::log).flat_map(fs::read_to_string).collect();
         logs.iter().any(|log| LOGGED.iter().all(|event| log.contains(event))).then_some(())
     })
 }

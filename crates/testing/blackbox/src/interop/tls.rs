@@ -5,8 +5,8 @@ use super::replication::progress;
 use super::{CaseContext, compare, up};
 use crate::drill::writers::Writer;
 use base::clock;
+use harness::deployment::{self, NODES};
 use harness::failure::{During, Outcome, ensure};
-use harness::group::{self, NODES};
 use harness::node::{self, Node};
 use harness::program::Program;
 use harness::setup::clients;
@@ -104,7 +104,7 @@ pub fn clients(context: &CaseContext) -> Outcome {
     })?;
     // The primary of a new group is its first node. Clients that reconnect to another node receive the new
     // certificates.
-    let primary = group::pid_of(&directory, port)?;
+    let primary = deployment::pid_of(&directory, port)?;
     let killed = clock::unix().0;
     ensure(process::signal_process(primary, Signal::KILL), || format!("no process {primary}"))?;
     for (library, writer) in &mut writers {

@@ -4,8 +4,8 @@
 
 use super::CaseContext;
 use base::clock;
+use harness::deployment::{self, Deployment, NODES, Options};
 use harness::failure::{Failure, Outcome, ensure};
-use harness::group::{self, Group, NODES, Options};
 use harness::process::{self, Process};
 use harness::wait;
 use harness::wire::Wire;
@@ -78,7 +78,7 @@ pub fn directory_not_writable(context: &CaseContext) -> Outcome {
 /// A second `up` on the same directory fails, and the first keeps running.
 pub fn twice(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
-    let group = Group::start(&context.redoubt, &directory, &Options::default())?;
+    let group = Deployment::up(&context.redoubt, &directory, &Options::default())?;
     let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
     refuses(context, up(context, &directory, port, sentinel_port), &[port, port + 1, port + 2])?;
     group.ready().map(drop)
@@ -146,8 +146,9 @@ pub fn stops(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
     let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
     let mut first = started(context, &directory, (port, sentinel_port), &[])?;
-    let ids: Vec<i32> =
-        (0..NODES).map(|node| group::pid_of(&directory, port + node)).collect::<Outcome<_>>()?;
+    let ids: Vec<i32> = (0..NODES)
+        .map(|node| deployment::pid_of(&directory, port + node))
+        .collect::<Outcome<_>>()?;
     let mut primary = primary_of(port).ok_or_else(|| Failure::new("no primary"))?;
     fill(&mut primary)?;
     first.terminate()?;
@@ -164,7 +165,7 @@ pub fn stops(context: &CaseContext) -> Outcome {
 pub fn fast_restart(context: &CaseContext) -> Outcome {
     let options =
         Options { down_after_ms: 15_000, failover_timeout_ms: 30_000, ..Options::default() };
-    let mut group = Group::start(&context.redoubt, &context.directory.join("group"), &options)?;
+    let mut group = Deployment::up(&context.redoubt, &context.directory.join("group"), &options)?;
     let primary = group.ready()?;
     fill(&mut group.server(primary)?)?;
     let replicas: Vec<u16> = (0..NODES).filter(|node| *node != primary).collect();

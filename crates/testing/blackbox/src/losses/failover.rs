@@ -1,12 +1,12 @@
 //! Data loss during failover.
 
-use super::Finding;
+use super::{Finding, defaults};
 use crate::drill::prober::Prober;
 use base::clock;
+use harness::deployment::{Deployment, Options};
 use harness::failure::{Outcome, ensure};
 use harness::program::Program;
 use harness::proxy::Proxy;
-use harness::trio::{Options, Trio};
 use harness::wait;
 use harness::wire::{ValueExt, Wire};
 use rustix::process::Signal;
@@ -30,19 +30,19 @@ const ELECTION_MAX_MS: u64 = 15_000;
 
 /// Suspends the primary until a replica is promoted. It then resumes with requests in its socket and receives new ones.
 pub fn woken(program: &Program, directory: &Path) -> Outcome<Finding> {
-    let mut trio = Trio::start(program, directory, &Options::default())?;
-    let mut early = trio.wire(0)?;
+    let mut group = Deployment::start(program, directory, &defaults())?;
+    let mut early = group.server(0)?;
     early.ok(&["SET", "read", "old"])?;
     early.ok(&["WAIT", "2", "5000"])?;
-    trio.signal(0, Signal::STOP);
+    group.signal(0, Signal::STOP);
     for number in 0..WAITING {
         early.send(&["SET", &format!("early:{number}"), "value"])?;
     }
     early.send(&["GET", "read"])?;
-    let successor = trio.successor()?;
+    let successor = group.successor()?;
     let mut current = Wire::open(successor, 5_000, None)?;
     current.ok(&["SET", "read", "new"])?;
-    trio.signal(0, Signal::CONT);
+    group.signal(0, Signal::CONT);
     let output = (0..WAITING).map_while(|_| early.receive().ok()).collect::<Vec<_>>();
     let mut taken: Vec<String> = output
         .iter()
@@ -51,7 +51,7 @@ pub fn woken(program: &Program, directory: &Path) -> Outcome<Finding> {
         .map(|(number, _)| format!("early:{number}"))
         .collect();
     let is_stale = early.receive().is_ok_and(|reply| reply.text() == "old");
-    taken.append(&mut write_until_refused(&trio));
+    taken.append(&mut write_until_refused(&group));
     let mut exists = vec!["EXISTS"];
     exists.extend(taken.iter().map(String::as_str));
     let retained: usize = if taken.is_empty() { 0 } else { current.ok(&exists)?.text().parse()? };
@@ -63,9 +63,9 @@ pub fn woken(program: &Program, directory: &Path) -> Outcome<Finding> {
 }
 
 /// Writes to the old primary until it returns an error. Returns the acknowledged keys.
-fn write_until_refused(trio: &Trio) -> Vec<String> {
+fn write_until_refused(group: &Deployment) -> Vec<String> {
     let (start, mut taken, mut number) = (clock::monotonic(), Vec::new(), 0);
-    let mut wire = trio.wire(0).ok();
+    let mut wire = group.server(0).ok();
     while clock::monotonic().since(start).0 < AWAKE_MS {
         number += 1;
         let key = format!("late:{number}");
@@ -74,7 +74,7 @@ fn write_until_refused(trio: &Trio) -> Vec<String> {
             Some(Ok(reply)) if reply.is_error() => return taken,
             Some(Ok(_)) => taken.push(key),
             // The server closes client connections when it becomes a replica.
-            _ => wire = trio.wire(0).ok(),
+            _ => wire = group.server(0).ok(),
         }
         wait::pause(WRITE_EVERY);
     }
@@ -83,17 +83,17 @@ fn write_until_refused(trio: &Trio) -> Vec<String> {
 
 /// The lagging one of two replicas has the better priority.
 pub fn preferred(program: &Program, directory: &Path) -> Outcome<Finding> {
-    let options = Options { settings: [&[], &["replica-priority 10"], &[]], ..Options::default() };
-    let mut trio = Trio::start(program, directory, &options)?;
-    let proxy = Proxy::start(trio.port)?;
-    let mut behind = trio.wire(1)?;
+    let options = Options { overrides: vec![(1, "replica-priority 10".to_owned())], ..defaults() };
+    let mut group = Deployment::start(program, directory, &options)?;
+    let proxy = Proxy::start(group.port)?;
+    let mut behind = group.server(1)?;
     behind.ok(&["REPLICAOF", "127.0.0.1", &proxy.port.to_string()])?;
     wait::until("a link through the proxy", 10_000, || {
         let up = behind.info("replication", "master_link_status").ok()? == "up";
         (up && proxy.accepted() > 0).then_some(())
     })?;
     proxy.freeze(true);
-    let mut wire = trio.wire(0)?;
+    let mut wire = group.server(0)?;
     for number in 0..SHARED {
         wire.ok(&["SET", &format!("key:{number}"), "value"])?;
         let copies = wire.ok(&["WAIT", "1", "5000"])?.text();
@@ -101,20 +101,20 @@ pub fn preferred(program: &Program, directory: &Path) -> Outcome<Finding> {
     }
     // This discards the data that the proxy has buffered.
     proxy.cut(true);
-    trio.kill(0);
-    let left = Wire::open(trio.successor()?, 5_000, None)?.ok(&["DBSIZE"])?.text().parse()?;
+    group.kill(0)?;
+    let left = Wire::open(group.successor()?, 5_000, None)?.ok(&["DBSIZE"])?.text().parse()?;
     Ok(Finding::lost(SHARED.saturating_sub(left), SHARED))
 }
 
 /// Suspends all nodes briefly, as a hypervisor can. The primary does not resume.
 pub fn all_asleep(program: &Program, directory: &Path) -> Outcome<Finding> {
-    let mut trio = Trio::start(program, directory, &Options::default())?;
-    (0..3).for_each(|at| trio.signal(at, Signal::STOP));
-    trio.kill(0);
+    let mut group = Deployment::start(program, directory, &defaults())?;
+    (0..3).for_each(|at| group.signal(at, Signal::STOP));
+    group.kill(0)?;
     wait::pause(ASLEEP_FOR);
     let woken = clock::unix().0;
-    let prober = Prober::start(vec![trio.port + 1, trio.port + 2], None);
-    (1..3).for_each(|at| trio.signal(at, Signal::CONT));
+    let prober = Prober::start(vec![group.port + 1, group.port + 2], None);
+    (1..3).for_each(|at| group.signal(at, Signal::CONT));
     let Ok(accepted) = prober.finish(ELECTION_MS) else {
         let text = format!("no primary for more than {} s", ELECTION_MS / 1_000);
         return Ok(Finding { text, holds: false });

@@ -1,11 +1,12 @@
 //! Data loss at startup, during the first sync, and without enough replicas.
 
-use super::Finding;
+use super::{Finding, defaults};
 use base::clock;
-use harness::failure::Outcome;
+use harness::deployment::{Deployment, Options};
+use harness::failure::{Outcome, ensure};
 use harness::node::{Node, START_MS};
 use harness::program::Program;
-use harness::trio::{Options, Trio};
+use harness::topology::Topology;
 use harness::wait;
 use harness::wire::Wire;
 use rustix::process::Signal;
@@ -27,14 +28,25 @@ fn fill(wire: &mut Wire) -> Outcome {
     wire.pipeline(&(0..KEYS).map(set).collect::<Vec<_>>()).map(drop)
 }
 
+/// Waits until all servers replicate from one primary and have the same number of keys. Returns that number.
+fn keys(group: &Deployment) -> Outcome<usize> {
+    wait::retry("equal key counts", || {
+        Topology::group(group.nodes.iter().map(|node| node.port)).agree()?;
+        let counts =
+            group.nodes.iter().map(|node| node.query(&["DBSIZE"])).collect::<Outcome<Vec<_>>>()?;
+        ensure(counts.iter().all(|count| *count == counts[0]), || format!("{counts:?}"))?;
+        Ok(counts[0].parse()?)
+    })
+}
+
 /// Kills the primary and restarts it immediately, without its data.
 pub fn emptied(program: &Program, directory: &Path) -> Outcome<Finding> {
-    let options = Options { down_after_ms: 5_000, prepare: fill, ..Options::default() };
-    let mut trio = Trio::start(program, directory, &options)?;
-    trio.keys()?;
-    trio.kill(0);
-    trio.restart(0)?;
-    Ok(Finding::lost(KEYS - trio.keys()?, KEYS))
+    let options = Options { down_after_ms: 5_000, prepare: fill, ..defaults() };
+    let mut group = Deployment::start(program, directory, &options)?;
+    keys(&group)?;
+    group.kill(0)?;
+    group.restart(0)?;
+    Ok(Finding::lost(KEYS - keys(&group)?, KEYS))
 }
 
 /// Kills the primary while its replicas are still empty, and restarts it from its snapshot.
@@ -45,12 +57,13 @@ pub fn first_sync(program: &Program, directory: &Path) -> Outcome<Finding> {
         // The unit is microseconds, so the sync takes much longer than the test.
         wire.ok(&["CONFIG", "SET", "rdb-key-save-delay", "20000"]).map(drop)
     };
-    let options = Options { settings: [&["save 900 1"], &[], &[]], prepare, ..Options::default() };
-    let mut trio = Trio::start(program, directory, &options)?;
-    trio.kill(0);
+    let options = Options { overrides: vec![(0, "save 900 1".to_owned())], prepare, ..defaults() };
+    let mut group = Deployment::launch(program, directory, &options)?;
+    group.topology.discover()?;
+    group.kill(0)?;
     wait::pause(GONE_FOR);
-    trio.restart(0)?;
-    Ok(Finding::lost(KEYS - trio.keys()?, KEYS))
+    group.restart(0)?;
+    Ok(Finding::lost(KEYS - keys(&group)?, KEYS))
 }
 
 /// Restarts a server that has a snapshot with `appendonly yes` added to its configuration file.

@@ -3,17 +3,18 @@
 //! Each server has its own loopback address, which its peers and the clients use, so that a firewall can partition
 //! them. The task itself connects through 127.0.0.1, which is never partitioned.
 
-use harness::failure::{During, Failure, Outcome, ensure};
-use harness::node::Node;
+use harness::deployment::{Deployment, Mode, Options};
+use harness::failure::{Failure, Outcome, ensure};
 use harness::program::Program;
-use harness::shards::{self, SHARDS, SLOTS};
-use harness::wait;
+use harness::shards::SHARDS;
+use harness::topology::Topology;
+use harness::wait::{self, retry};
 use harness::wire::{ValueExt, Wire};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fmt, fs};
 
 /// The timeout for an election, a membership change or a full recovery.
@@ -39,16 +40,14 @@ pub struct Layout {
 pub struct Servers {
     /// The configuration.
     pub layout: Layout,
-    /// The first of the consecutive ports: those for clients, followed by those of the sentinels or the cluster bus.
+    /// The first of the servers' consecutive ports.
     first_port: u16,
 }
 
 /// Running servers.
-pub struct Deployment {
+pub struct Testbed {
     servers: Servers,
-    program: Program,
-    directory: PathBuf,
-    nodes: Vec<Node>,
+    deployment: Deployment,
 }
 
 impl fmt::Display for Layout {
@@ -94,7 +93,9 @@ impl Servers {
         } else {
             &["role:master"]
         };
-        self.reports(server, lines).is_ok()
+        let info =
+            self.query(server, &["INFO", "replication", "lossless"]).map(|reply| reply.text());
+        info.is_ok_and(|info| lines.iter().all(|line| info.lines().any(|found| found == *line)))
     }
 
     /// Waits until one of `candidates` is a primary, and returns it.
@@ -106,110 +107,36 @@ impl Servers {
 
     /// Waits until all servers of a shard are in sync with one primary, and returns it.
     pub fn healthy(self, shard: usize) -> Outcome<usize> {
-        retry(&format!("shard {shard} to be healthy"), || {
-            let primary = self.members(shard).find(|server| self.is_primary(*server));
-            let primary = primary.ok_or_else(|| Failure::new("no primary"))?;
-            let link = format!("master_port:{}", self.address(primary).port());
-            for replica in self.members(shard).filter(|server| *server != primary) {
-                self.reports(replica, &[&link, "master_link_status:up"])?;
-            }
-            if self.layout.is_lossless {
-                let counts = ["voters", "voters_in_sync"]
-                    .map(|name| format!("lossless_{name}:{}", self.layout.voters));
-                self.reports(primary, &[&counts[0], &counts[1]])?;
-            }
-            Ok(primary)
-        })
-    }
-
-    /// Makes the servers of a shard its voters. A stalled disk can make the command fail, also after it took effect.
-    fn bootstrap(self, shard: usize) -> Outcome {
-        let mut command = vec!["LOSSLESS".to_owned(), "BOOTSTRAP".to_owned()];
-        command.extend(self.members(shard).map(|server| self.address(server).to_string()));
-        let first = self.members(shard).start;
-        let voters = format!("lossless_voters:{}", self.layout.voters);
-        retry(&format!("shard {shard} to be bootstrapped"), || {
-            self.reports(first, &[&voters]).or_else(|_| {
-                let mut wire = Wire::open(self.address(first).port(), RECOVERY_MS, None)?;
-                wire.pipeline(std::slice::from_ref(&command)).map(drop)
-            })
-        })
-    }
-
-    /// Checks that a server's INFO has all of `lines`.
-    fn reports(self, server: usize, lines: &[&str]) -> Outcome {
-        let info = self.query(server, &["INFO", "replication", "lossless"]);
-        let info = info.during(|| format!("server {server}"))?.text();
-        let missing = lines.iter().find(|line| !info.lines().any(|found| found == **line));
-        missing.map_or(Ok(()), |line| Err(Failure::new(format!("server {server} lacks {line}"))))
-    }
-
-    /// Returns the port of a server's sentinel or cluster bus.
-    fn second_port(self, server: usize) -> u16 {
-        self.address(self.all().end + server).port()
-    }
-
-    fn settings(self, server: usize) -> Vec<String> {
-        let (own, second_port) = (*self.address(server).ip(), self.second_port(server));
-        let mut settings = vec![
-            format!("bind {own} 127.0.0.1"),
-            format!("bind-source-addr {own}"),
-            format!("replica-announce-ip {own}"),
-            "protected-mode no".to_owned(),
-            "enable-debug-command yes".to_owned(),
-            "io-threads 2".to_owned(),
-            // Faults must also interrupt rewrites of the append-only file.
-            "auto-aof-rewrite-min-size 512kb".to_owned(),
-        ];
-        if self.layout.is_lossless {
-            settings.push("lossless yes".to_owned());
-            settings.extend(self.layout.lease_ms.map(|ms| format!("lossless-lease {ms}")));
-        } else {
-            settings.extend(["appendonly yes".to_owned(), "appendfsync always".to_owned()]);
-        }
-        if self.layout.is_cluster {
-            settings.extend(shards::settings(second_port));
-            settings.push(format!("cluster-announce-ip {own}"));
-            settings.push("cluster-allow-replica-migration no".to_owned());
-            return settings;
-        }
-        let first = format!("{} {}", self.address(0).ip(), self.first_port);
-        settings.extend((server > 0).then(|| format!("replicaof {first}")));
-        settings.extend([
-            format!("sentinel-port {second_port}"),
-            format!("sentinel monitor mymaster {first} {}", self.layout.voters / 2 + 1),
-            "sentinel down-after-milliseconds mymaster 1000".to_owned(),
-            "sentinel failover-timeout mymaster 3000".to_owned(),
-            format!("sentinel announce-ip {own}"),
-        ]);
-        settings
+        let ports = self.members(shard).map(|server| self.address(server).port());
+        let shard = Topology { is_lossless: self.layout.is_lossless, ..Topology::group(ports) };
+        Ok(usize::from(shard.agree()? - self.first_port))
     }
 }
 
-impl Deployment {
+impl Testbed {
     /// Starts the servers in `directory`, and waits until they are healthy.
-    pub fn start(program: &Program, layout: Layout, directory: &Path) -> Outcome<Deployment> {
-        let count = Servers { layout, first_port: 0 }.all().end;
-        let servers = Servers { layout, first_port: ports::free(u16::try_from(2 * count)?)? };
-        let (program, directory) = (program.clone(), directory.to_path_buf());
-        let mut deployment = Deployment { servers, program, directory, nodes: Vec::new() };
-        deployment.nodes =
-            servers.all().map(|server| deployment.new_node(server)).collect::<Outcome<_>>()?;
-        if layout.is_cluster {
-            deployment.form_cluster()?;
+    pub fn start(program: &Program, layout: Layout, directory: &Path) -> Outcome<Testbed> {
+        let servers = Servers { layout, first_port: 0 };
+        // Faults must also interrupt rewrites of the append-only file.
+        let mut settings =
+            vec!["auto-aof-rewrite-min-size 512kb", "protected-mode no", "io-threads 2"];
+        settings.extend(layout.is_cluster.then_some("cluster-allow-replica-migration no"));
+        if !layout.is_lossless {
+            settings.extend(["appendonly yes", "appendfsync always"]);
         }
-        for shard in 0..servers.shards() {
-            let Range { start: primary, end } = servers.members(shard);
-            deployment.nodes[primary + 1..end].iter().try_for_each(Node::linked)?;
-            if layout.is_lossless {
-                servers.bootstrap(shard)?;
-            }
-            servers.healthy(shard)?;
-        }
-        if !layout.is_cluster {
-            servers.all().try_for_each(|server| deployment.discovered(server))?;
-        }
-        Ok(deployment)
+        let lease = layout.lease_ms.map(|ms| format!("lossless-lease {ms}"));
+        let indexes = |shard| servers.members(shard).flat_map(u16::try_from).collect();
+        let options = Options {
+            mode: if layout.is_cluster { Mode::Cluster } else { Mode::Sentinel },
+            shards: (0..servers.shards()).map(indexes).collect(),
+            hosts: servers.all().map(|server| servers.address(server).ip().to_string()).collect(),
+            settings: settings.into_iter().map(str::to_owned).chain(lease).collect(),
+            failover_timeout_ms: 3_000,
+            is_lossless: layout.is_lossless,
+            ..Options::default()
+        };
+        let deployment = Deployment::start(program, directory, &options)?;
+        Ok(Testbed { servers: Servers { layout, first_port: deployment.port }, deployment })
     }
 
     /// Returns the addresses.
@@ -221,19 +148,22 @@ impl Deployment {
     pub fn kill(&mut self, victims: &[usize]) {
         self.signal(victims, Signal::KILL);
         for &server in victims {
-            self.nodes[server].kill();
+            self.deployment.nodes[server].kill();
         }
     }
 
     /// Starts killed servers, without waiting for them.
     pub fn restart(&mut self, victims: &[usize]) -> Outcome {
-        victims.iter().try_for_each(|server| self.nodes[*server].launch_only())
+        victims.iter().try_for_each(|server| self.deployment.nodes[*server].launch_only())
     }
 
     /// Sends a signal to servers.
     pub fn signal(&mut self, victims: &[usize], signal: Signal) {
         for &server in victims {
-            self.nodes[server].process().into_iter().for_each(|process| process.signal(signal));
+            self.deployment.nodes[server]
+                .process()
+                .into_iter()
+                .for_each(|process| process.signal(signal));
         }
     }
 
@@ -244,11 +174,11 @@ impl Deployment {
         let others: Vec<usize> = servers.members(shard).filter(|other| *other != server).collect();
         let old_id = servers.layout.is_cluster.then(|| self.id(server)).transpose()?;
         self.kill(&[server]);
-        for entry in fs::read_dir(&self.nodes[server].directory)? {
+        for entry in fs::read_dir(&self.deployment.nodes[server].directory)? {
             let path = entry?.path();
             if path.is_dir() {
                 fs::remove_dir_all(path)?;
-            } else if path != self.nodes[server].log() {
+            } else if path != self.deployment.nodes[server].log() {
                 fs::remove_file(path)?;
             }
         }
@@ -256,7 +186,7 @@ impl Deployment {
             // Without a vote file to miss, an empty server could keep the primary role.
             servers.primary_among(&others)?;
         }
-        self.nodes[server] = self.new_node(server)?;
+        self.deployment.nodes[server] = self.deployment.new_server(u16::try_from(server)?)?;
         if let Some(old_id) = old_id {
             self.rejoin_cluster(server, servers.primary_among(&others)?, &old_id)?;
         }
@@ -276,7 +206,7 @@ impl Deployment {
 
     /// Checks that no server has exited by itself or has logged a panic.
     pub fn check_processes(&mut self) -> Outcome {
-        for (server, node) in self.nodes.iter_mut().enumerate() {
+        for (server, node) in self.deployment.nodes.iter_mut().enumerate() {
             if let Some(status) = node.process().and_then(harness::process::Process::ended) {
                 return Err(Failure::new(format!("server {server} exited with {status}")));
             }
@@ -292,7 +222,8 @@ impl Deployment {
         for shard in 0..servers.shards() {
             servers.healthy(shard)?;
             retry(&format!("shard {shard} to converge"), || {
-                let digest = |server: usize| self.nodes[server].query(&["DEBUG", "DIGEST"]);
+                let digest =
+                    |server: usize| self.deployment.nodes[server].query(&["DEBUG", "DIGEST"]);
                 let digests =
                     servers.members(shard).map(digest).collect::<Outcome<BTreeSet<_>>>()?;
                 ensure(digests.len() == 1, || format!("the digests are {digests:?}"))
@@ -301,77 +232,22 @@ impl Deployment {
         self.check_processes()
     }
 
-    fn new_node(&self, server: usize) -> Outcome<Node> {
-        let directory = self.directory.join(format!("server-{server}"));
-        let port = self.servers.address(server).port();
-        Node::server(&self.program, &directory, port, &self.servers.settings(server))
-    }
-
-    /// Waits until the sentinel of a server has discovered all servers and sentinels.
-    fn discovered(&self, server: usize) -> Outcome {
-        let others = (self.servers.layout.voters - 1).to_string();
-        retry(&format!("sentinel {server} to discover the group"), || {
-            let mut wire = Wire::open(self.servers.second_port(server), POLL_REPLY_MS, None)?;
-            let group = wire.ok(&["SENTINEL", "MASTER", "mymaster"])?;
-            ["num-slaves", "num-other-sentinels"].into_iter().try_for_each(|name| {
-                ensure(group.field(name) == others, || format!("{name} is {}", group.field(name)))
-            })
-        })
-    }
-
-    fn form_cluster(&self) -> Outcome {
-        let servers = self.servers;
-        for (shard, (first, last, _)) in SLOTS.into_iter().enumerate() {
-            let primary = &self.nodes[servers.members(shard).start];
-            primary.query(&["CLUSTER", "ADDSLOTSRANGE", first, last])?;
-            primary.query(&["CLUSTER", "SET-CONFIG-EPOCH", &(shard + 1).to_string()])?;
-        }
-        servers.all().skip(1).try_for_each(|server| self.meet(server, 0))?;
-        shards::serve_everything(&self.nodes)?;
-        for server in servers.all().filter(|server| server % servers.layout.voters > 0) {
-            let primary = self.id(server - server % servers.layout.voters)?;
-            self.nodes[server].query(&["CLUSTER", "REPLICATE", &primary])?;
-        }
-        Ok(())
-    }
-
     fn rejoin_cluster(&self, server: usize, primary: usize, old_id: &str) -> Outcome {
         for other in self.servers.all().filter(|other| *other != server) {
             retry(&format!("server {other} to forget {old_id}"), || {
-                let forgot = self.nodes[other].query(&["CLUSTER", "FORGET", old_id]);
-                let is_listed = self.nodes[other].query(&["CLUSTER", "NODES"])?.contains(old_id);
+                let forgot = self.deployment.nodes[other].query(&["CLUSTER", "FORGET", old_id]);
+                let is_listed =
+                    self.deployment.nodes[other].query(&["CLUSTER", "NODES"])?.contains(old_id);
                 if is_listed { forgot.map(drop) } else { Ok(()) }
             })?;
         }
-        self.meet(server, primary)?;
-        retry(&format!("server {server} to replicate from server {primary}"), || {
-            self.nodes[server].query(&["CLUSTER", "REPLICATE", &self.id(primary)?]).map(drop)
-        })
-    }
-
-    /// Introduces `server` to `member`. A busy host can exceed the timeout of a handshake, so this repeats it.
-    fn meet(&self, server: usize, member: usize) -> Outcome {
-        let (address, id) = (self.servers.address(member), self.id(member)?);
-        let (host, port) = (address.ip().to_string(), address.port().to_string());
-        let bus = self.servers.second_port(member).to_string();
-        retry(&format!("server {server} to meet server {member}"), || {
-            if self.nodes[server].query(&["CLUSTER", "NODES"])?.contains(&id) {
-                return Ok(());
-            }
-            self.nodes[server].query(&["CLUSTER", "MEET", &host, &port, &bus])?;
-            Err(Failure::new("the handshake is incomplete"))
-        })
+        let [primary, replica] = [primary, server].map(|index| self.servers.address(index).port());
+        let pair = Topology::cluster([primary, replica]);
+        pair.meet()?;
+        pair.replicate(replica, primary)
     }
 
     fn id(&self, server: usize) -> Outcome<String> {
-        self.nodes[server].query(&["CLUSTER", "MYID"])
+        self.deployment.nodes[server].query(&["CLUSTER", "MYID"])
     }
-}
-
-/// Repeats `attempt` until it succeeds. A timeout reports its last error.
-pub fn retry<T>(what: &str, mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-    let mut last = String::new();
-    let found =
-        wait::until(what, RECOVERY_MS, || attempt().map_err(|error| last = error.to_string()).ok());
-    found.map_err(|failure| Failure::new(format!("{failure}: {last}")))
 }

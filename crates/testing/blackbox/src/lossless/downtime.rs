@@ -2,7 +2,7 @@
 //!
 //! A client writes to the primary throughout, so the other voters have just renewed its lease and are not idle.
 
-use super::deployment::{Deployment, Layout, RECOVERY_MS, Servers};
+use super::deployment::{Layout, RECOVERY_MS, Servers, Testbed};
 use crate::drill::prober::Prober;
 use base::clock;
 use base::random::Random;
@@ -33,7 +33,7 @@ pub fn measure(
 ) -> Outcome {
     ensure(!layout.is_cluster, || "--failovers measures groups; omit --cluster".to_owned())?;
     let directory = workspace::scratch(&format!("failovers-{layout}"))?;
-    let mut deployment = Deployment::start(program, layout, &directory)?;
+    let mut deployment = Testbed::start(program, layout, &directory)?;
     let (servers, mut random) = (deployment.servers(), Random::from_seed(1));
     let (mut kills, mut switchovers) = (Vec::new(), Vec::new());
     for _ in 0..count {

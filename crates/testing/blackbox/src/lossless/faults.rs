@@ -4,7 +4,7 @@
 //! often starts while servers are still recovering from the previous one.
 
 use super::client::{OTHERS, Progress, READERS, WRITERS};
-use super::deployment::{Deployment, RECOVERY_MS, Servers, retry};
+use super::deployment::{RECOVERY_MS, Servers, Testbed};
 use base::clock;
 use base::random::Random;
 use harness::failure::{During, Outcome};
@@ -78,7 +78,7 @@ const FAULTS: [Fault; 13] = [
 
 /// The source of faults.
 pub struct Injector<'a> {
-    deployment: &'a mut Deployment,
+    deployment: &'a mut Testbed,
     servers: Servers,
     firewall: &'a Firewall,
     progress: &'a Progress,
@@ -89,7 +89,7 @@ pub struct Injector<'a> {
 impl<'a> Injector<'a> {
     /// Creates the injector and its log.
     pub fn new(
-        deployment: &'a mut Deployment,
+        deployment: &'a mut Testbed,
         firewall: &'a Firewall,
         progress: &'a Progress,
         directory: &Path,
@@ -230,7 +230,7 @@ impl<'a> Injector<'a> {
         let others: Vec<usize> = servers.members(shard).filter(|other| *other != primary).collect();
         let target = others[self.below(others.len())];
         // A busy host can make a switchover time out, so it is requested until it has happened.
-        retry("a switchover", || {
+        wait::retry("a switchover", || {
             if others.iter().any(|other| servers.is_primary(*other)) {
                 return Ok(());
             }

@@ -1,7 +1,7 @@
 //! A running worker and its producer, observed through the files that they append to (`tests/README.md`).
 
+use harness::deployment::Deployment;
 use harness::failure::{During, Outcome, ensure};
-use harness::group::Group;
 use harness::process::Process;
 use harness::setup::workers;
 use harness::wait;
@@ -65,7 +65,7 @@ impl Framework {
 
 impl Application {
     /// Starts the worker and the producer, with a directory of their own in `scratch`.
-    pub fn start(framework: Framework, group: &Group, scratch: &Path) -> Outcome<Application> {
+    pub fn start(framework: Framework, group: &Deployment, scratch: &Path) -> Outcome<Application> {
         let (interpreter, [worker, producer]) = framework.install()?;
         let journal = scratch.join(framework.name().to_lowercase());
         fs::create_dir_all(&journal)?;

@@ -3,21 +3,21 @@
 //! Dropping the group kills the agents and their servers.
 
 use base::HostPort;
+use base::poll::TIMEOUT;
 use client::{Address, Client};
+use harness::process::{self, Process};
 use operator::facts::{AGENT_PORT, Facts, Peer, Report, Role};
 use resp::Value;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread;
-use std::time::Duration;
 use tempfile::TempDir;
 
 const SERVERS: u8 = 3;
 const PORT: u16 = 6379;
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for any awaited condition. It is below the 60 s for which replicas wait for their previous primary, so
 /// that a group which stalls there fails.
 const WAIT_MAX_MS: u64 = 55_000;
@@ -30,7 +30,7 @@ pub struct Group {
     directory: TempDir,
     /// The second and third octets of the loopback addresses.
     net: (u8, u8),
-    agents: Vec<Child>,
+    agents: Vec<Process>,
 }
 
 /// Waits until `holds` returns a value.
@@ -43,6 +43,7 @@ impl Group {
     /// Starts a new group with these settings, and waits until it is healthy.
     pub fn start(settings: &str) -> Group {
         build_server();
+        process::guard().unwrap();
         // Other runs of these tests may be in progress.
         let id = std::process::id().to_le_bytes();
         let net = (id[0], id[1] ^ GROUPS.fetch_add(1, Ordering::Relaxed).reverse_bits());
@@ -68,20 +69,15 @@ impl Group {
         group
     }
 
-    fn spawn(&self, at: u8) -> Child {
-        let log = self.directory.path().join(format!("{at}.log"));
-        let log = fs::File::options().create(true).append(true).open(log).unwrap();
-        Command::new(env!("CARGO_BIN_EXE_redoubt-operator"))
+    fn spawn(&self, at: u8) -> Process {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_redoubt-operator"));
+        command
             .args(["instance", "--old-password", "1", "--root"])
             .arg(self.root(at))
             .env("POD_NAME", name(at))
             .env("POD_IP", self.host(at))
-            .env_remove("KUBERNETES_SERVICE_HOST")
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap()
+            .env_remove("KUBERNETES_SERVICE_HOST");
+        Process::start(command, &self.directory.path().join(format!("{at}.log"))).unwrap()
     }
 
     fn root(&self, at: u8) -> PathBuf {
@@ -162,11 +158,11 @@ impl Group {
 
     /// Sends SIGTERM to all agents and waits for them to exit.
     pub fn stop(&mut self) {
-        for agent in &self.agents {
-            kill_process(Pid::from_child(agent), Signal::TERM).unwrap();
+        for agent in &mut self.agents {
+            agent.signal(Signal::TERM);
         }
         for mut agent in self.agents.drain(..) {
-            let status = wait("an agent to exit", || agent.try_wait().unwrap());
+            let status = agent.wait(WAIT_MAX_MS).unwrap();
             assert!(status.success(), "{status}");
         }
     }
@@ -188,10 +184,9 @@ impl Drop for Group {
             // Killing an agent does not stop its server.
             let id = agent.id();
             let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
-            let _ = agent.kill();
-            let _ = agent.wait();
+            agent.kill();
             for child in children.unwrap_or_default().split_whitespace() {
-                let _ = kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL);
+                process::signal_process(child.parse().unwrap(), Signal::KILL);
             }
         }
     }

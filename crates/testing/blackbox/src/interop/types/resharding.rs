@@ -7,7 +7,7 @@ use super::{CaseContext, LIMIT_MS, connect, server, words};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::wire::ValueExt;
-use harness::{run, shards, wait};
+use harness::{run, shards};
 use resp::Value;
 
 /// The source, the target and the number of slots of each migration. The first tag moves twice and the second once, so
@@ -29,7 +29,7 @@ pub fn under_writes(context: &CaseContext) -> Outcome {
     for (source, target, slots) in MIGRATIONS {
         let (source, target) = (&nodes[source], &nodes[target]);
         writer.write_during(|| reshard(context, source, target, slots))?;
-        agree_on_slots(&nodes)?;
+        shards::agree(&nodes)?;
     }
     for node in &nodes {
         let keys = connect(node.port)?.ok(&["DBSIZE"])?.text();
@@ -63,34 +63,10 @@ fn cluster(context: &CaseContext) -> Outcome<Vec<Node>> {
         if nodes.is_empty() {
             shards::own_everything(&node)?;
         }
-        let port = node.port.to_string();
-        for other in &nodes {
-            connect(other.port)?.ok(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus])?;
-        }
         nodes.push(node);
     }
-    agree_on_slots(&nodes)?;
-    shards::serve_everything(&nodes)?;
+    shards::join(&nodes)?;
     Ok(nodes)
-}
-
-/// Waits until every node has completed its handshakes and reports the same slot owners.
-pub(super) fn agree_on_slots(nodes: &[Node]) -> Outcome {
-    let owners = |node: &Node| {
-        let text = node.query(&["CLUSTER", "NODES"]).ok()?;
-        // The first field of a line is the node's ID, and the slots start at the ninth.
-        let owner = |line: &str| {
-            let fields: Vec<&str> = line.split(' ').collect();
-            Some(format!("{} {:?}", fields.first()?, fields.get(8..)?))
-        };
-        let mut owners = text.lines().map(owner).collect::<Option<Vec<_>>>()?;
-        owners.sort();
-        (owners.len() == nodes.len()).then_some(owners)
-    };
-    wait::until("agreement on the slot owners", LIMIT_MS, || {
-        let views = nodes.iter().map(owners).collect::<Option<Vec<_>>>()?;
-        views.iter().all(|view| *view == views[0]).then_some(())
-    })
 }
 
 fn reshard(context: &CaseContext, source: &Node, target: &Node, slots: &str) -> Outcome {

@@ -2,7 +2,6 @@
 
 use super::contents::Contents;
 use super::families::{FAMILIES, Family};
-use super::resharding::agree_on_slots;
 use super::writer::Writer;
 use super::{CaseContext, LIMIT_MS, connect, server};
 use harness::failure::{During, Outcome, ensure};
@@ -64,7 +63,7 @@ pub fn there_and_back(context: &CaseContext) -> Outcome {
         in_second_database(peer, &["SET", "{b}second", "1"])?;
     }
     writer.write_during(|| migrate(context, peer, redoubt, ["0", "8000"], true))?;
-    agree_on_slots(&nodes)?;
+    shards::agree(&nodes)?;
     wait::until("the replica to have the keys", LIMIT_MS, || {
         let digest = |node: &Node| node.query(&["DEBUG", "DIGEST"]).ok();
         (digest(replica)? == digest(redoubt)?).then_some(())
@@ -74,7 +73,7 @@ pub fn there_and_back(context: &CaseContext) -> Outcome {
         allow_internal_auth(context, redoubt, peer)?;
     }
     writer.write_during(|| migrate(context, redoubt, peer, ["0", "5000"], true))?;
-    agree_on_slots(&nodes)?;
+    shards::agree(&nodes)?;
     wait::until("the source to delete the keys", LIMIT_MS, || {
         (redoubt.query(&["CLUSTER", "COUNTKEYSINSLOT", "3300"]).ok()? == "0").then_some(())
     })?;
@@ -118,15 +117,11 @@ fn cluster(context: &CaseContext) -> Outcome<Vec<Node>> {
         if nodes.is_empty() {
             shards::own_everything(&node)?;
         }
-        for other in &nodes {
-            other.query(&["CLUSTER", "MEET", "127.0.0.1", &node.port.to_string(), &bus])?;
-        }
         nodes.push(node);
     }
-    agree_on_slots(&nodes)?;
+    shards::join(&nodes)?;
     nodes[2].query(&["CLUSTER", "REPLICATE", &nodes[1].query(&["CLUSTER", "MYID"])?])?;
-    nodes[2].linked()?;
-    shards::serve_everything(&nodes)?;
+    shards::agree(&nodes)?;
     if context.peer == Peer::Redis8 {
         // Redis announces its secret in the first heartbeat after it has seen that the receiver supports extensions.
         let id = nodes[0].query(&["CLUSTER", "MYID"])?;

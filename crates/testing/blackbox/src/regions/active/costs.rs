@@ -1,6 +1,6 @@
 //! What active-active replication costs: the time to heal, the lag under load, and memory. Times are only reported.
 
-use super::deployment::{Deployment, send};
+use super::deployment::{Regions, send};
 use base::clock;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
@@ -19,7 +19,7 @@ const COUNTER_BYTES_MAX: u64 = 150;
 
 /// Heals a partition in which 100,000 keys have changed.
 pub(super) fn healing(program: &Program, _rounds: u64) -> Outcome {
-    let pair = Deployment::pair(program, "active-healing")?;
+    let pair = Regions::pair(program, "active-healing")?;
     pair.heal()?;
     pair.partition(true, |_, _| true);
     for region in 0..2 {
@@ -38,11 +38,11 @@ pub(super) fn healing(program: &Program, _rounds: u64) -> Outcome {
 
 /// Measures how long a write takes to become visible in the other region while both are under load.
 pub(super) fn lag(program: &Program, _rounds: u64) -> Outcome {
-    let pair = Deployment::pair(program, "active-lag")?;
+    let pair = Regions::pair(program, "active-lag")?;
     WRITES_PER_S.into_iter().try_for_each(|rate| lag_at(&pair, rate))
 }
 
-fn lag_at(pair: &Deployment, rate: u64) -> Outcome {
+fn lag_at(pair: &Regions, rate: u64) -> Outcome {
     pair.settle()?;
     let (start, nodes) = (clock::monotonic(), [pair.primary(0), pair.primary(1)]);
     let elapsed_ms = || clock::monotonic().since(start).0;
@@ -92,7 +92,7 @@ fn lag_at(pair: &Deployment, rate: u64) -> Outcome {
 
 /// Compares the memory that keys take with that on a plain server, once the regions are idle.
 pub(super) fn memory(program: &Program, _rounds: u64) -> Outcome {
-    let pair = Deployment::pair(program, "active-memory")?;
+    let pair = Regions::pair(program, "active-memory")?;
     let plain =
         Node::server(program, &workspace::scratch("active-memory-plain")?, ports::free(1)?, &[])?;
     let growth = |command: &str, count: u64| -> Outcome<[u64; 2]> {

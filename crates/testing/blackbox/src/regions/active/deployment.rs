@@ -1,10 +1,12 @@
 //! Regions of real servers, with a proxy on every path between two of them.
 
 use base::clock;
+use harness::deployment::{Deployment, Mode, Options};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
 use harness::proxy::Proxy;
+use harness::topology::Topology;
 use harness::wire::ValueExt;
 use harness::{wait, workspace};
 
@@ -14,7 +16,7 @@ const LATENCY_MS: u64 = 40;
 pub(super) const LIMIT_MS: u64 = 120_000;
 const GROUP: &str = "mymaster";
 /// Sentinel's timeout between the planned failures, so that neither a restart nor a busy host causes a failover.
-const NO_FAILOVER_MS: &str = "600000";
+const NO_FAILOVER_MS: u64 = 600_000;
 
 pub(super) struct Region {
     pub(super) nodes: Vec<Node>,
@@ -44,23 +46,23 @@ impl Region {
         self.nodes[old].kill();
         set_timeout("1000")?;
         wait::until("Sentinel to fail over", LIMIT_MS, monitors_new)?;
-        set_timeout(NO_FAILOVER_MS)?;
+        set_timeout(&NO_FAILOVER_MS.to_string())?;
         self.primary = new;
         self.nodes[old].start()?;
         self.nodes[old].follow(self.nodes[new].port)
     }
 }
 
-pub(super) struct Deployment {
+pub(super) struct Regions {
     pub(super) regions: Vec<Region>,
     /// The proxies, each with the region that connects to it and the region behind it.
     proxies: Vec<(usize, usize, Proxy)>,
 }
 
-impl Deployment {
+impl Regions {
     /// Starts two servers with the configuration of the production guide.
-    pub(super) fn pair(program: &Program, name: &str) -> Outcome<Deployment> {
-        Deployment::start(program, name, (2, 1), |_, peers| {
+    pub(super) fn pair(program: &Program, name: &str) -> Outcome<Regions> {
+        Regions::start(program, name, (2, 1), |_, peers| {
             let port =
                 peers.iter().flat_map(|(_, ports)| ports).map(u16::to_string).collect::<String>();
             vec!["active-replica yes".to_owned(), format!("replicaof 127.0.0.1 {port}")]
@@ -68,8 +70,8 @@ impl Deployment {
     }
 
     /// Starts three regions of a primary, a replica and a sentinel each, with clocks that differ by up to 5 s.
-    pub(super) fn groups(program: &Program, name: &str) -> Outcome<Deployment> {
-        let mut deployment = Deployment::start(program, name, (3, 2), |region, peers| {
+    pub(super) fn groups(program: &Program, name: &str) -> Outcome<Regions> {
+        Regions::start(program, name, (3, 2), |region, peers| {
             let peers = peers.iter().map(|(other, ports)| {
                 let addresses: Vec<_> =
                     ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
@@ -79,22 +81,8 @@ impl Deployment {
                 format!("region-name r{region}"),
                 format!("region-peers {}", peers.collect::<Vec<_>>().join(" ")),
                 format!("debug-clock-offset {}", region * 2_500),
-                "repl-diskless-sync-delay 0".to_owned(),
             ]
-        })?;
-        for region in &mut deployment.regions {
-            let primary = &region.nodes[0];
-            region.nodes[1].follow(primary.port)?;
-            let settings = [
-                format!("sentinel monitor {GROUP} 127.0.0.1 {} 1", primary.port),
-                format!("sentinel down-after-milliseconds {GROUP} {NO_FAILOVER_MS}"),
-                format!("sentinel failover-timeout {GROUP} 5000"),
-            ];
-            let directory = primary.directory.with_extension("sentinel");
-            region.sentinel =
-                Some(Node::sentinel(program, &directory, ports::free(1)?, &settings)?);
-        }
-        Ok(deployment)
+        })
     }
 
     fn start(
@@ -102,10 +90,11 @@ impl Deployment {
         name: &str,
         (count, size): (usize, u16),
         settings: impl Fn(usize, &[(usize, Vec<u16>)]) -> Vec<String>,
-    ) -> Outcome<Deployment> {
+    ) -> Outcome<Regions> {
         let directory = workspace::scratch(name)?;
         let firsts = (0..count).map(|_| ports::free(size)).collect::<Result<Vec<u16>, _>>()?;
-        let mut deployment = Deployment { regions: Vec::new(), proxies: Vec::new() };
+        let mut deployment = Regions { regions: Vec::new(), proxies: Vec::new() };
+        let mut topologies = Vec::new();
         for (region, first) in firsts.iter().enumerate() {
             let mut peers = Vec::new();
             for other in (0..count).filter(|other| *other != region) {
@@ -117,13 +106,23 @@ impl Deployment {
                 }
                 peers.push((other, ports));
             }
-            let mut lines = settings(region, &peers);
-            lines.push("enable-debug-command yes".to_owned());
-            let start =
-                |port: u16| Node::server(program, &directory.join(port.to_string()), port, &lines);
-            let nodes = (*first..first + size).map(start).collect::<Outcome<_>>()?;
-            deployment.regions.push(Region { nodes, primary: 0, sentinel: None });
+            let options = Options {
+                mode: Mode::SeparateSentinels(vec![program.clone(); usize::from(size > 1)]),
+                shards: vec![(0..size).collect()],
+                port: Some(*first),
+                settings: settings(region, &peers),
+                down_after_ms: NO_FAILOVER_MS,
+                failover_timeout_ms: 5_000,
+                ..Options::default()
+            };
+            let mut group =
+                Deployment::launch(program, &directory.join(format!("r{region}")), &options)?;
+            topologies.extend((size > 1).then(|| group.topology.clone()));
+            let (nodes, sentinel) = (std::mem::take(&mut group.nodes), group.sentinel_nodes.pop());
+            deployment.regions.push(Region { nodes, primary: 0, sentinel });
         }
+        topologies.iter().try_for_each(Topology::form)?;
+        deployment.heal()?;
         Ok(deployment)
     }
 

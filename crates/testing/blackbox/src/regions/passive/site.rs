@@ -1,10 +1,12 @@
 //! A region under test: a group of 3 or a cluster of 3 shards, with a slow link in front of every server.
 
+use harness::deployment::{Deployment, Options};
 use harness::failure::{During, Outcome};
 use harness::node::Node;
 use harness::program::Program;
 use harness::proxy::Proxy;
-use harness::wire::{ValueExt, Wire};
+use harness::topology::Topology;
+use harness::wire::Wire;
 use harness::{run, shards, wait};
 use std::path::Path;
 
@@ -12,7 +14,6 @@ use std::path::Path;
 pub(super) const LIMIT_MS: u64 = 90_000;
 /// The latency of a link in each direction.
 const LATENCY_MS: u64 = 40;
-const GROUP_NODES: u16 = 3;
 
 /// The servers of a region.
 pub(super) struct Site {
@@ -20,8 +21,7 @@ pub(super) struct Site {
     /// The other region reaches each node through its proxy.
     pub(super) proxies: Vec<Proxy>,
     program: Program,
-    /// The port of the first sentinel, or `None` in a cluster.
-    sentinel_port: Option<u16>,
+    topology: Topology,
 }
 
 impl Site {
@@ -34,20 +34,20 @@ impl Site {
     }
 
     fn start(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<Site> {
-        let sentinel_port = (!is_cluster).then(|| ports::free(GROUP_NODES)).transpose()?;
-        let nodes = match sentinel_port {
-            Some(sentinel_port) => group(program, dir, sentinel_port)?,
-            None => shards::start(dir, [program; 6], false)?,
+        let mut options = if is_cluster {
+            shards::options()
+        } else {
+            Options { down_after_ms: 2_000, ..Options::default() }
         };
-        let mut proxies = Vec::new();
-        for node in &nodes {
-            node.query(&["CONFIG", "SET", "repl-backlog-size", "64mb"])?;
-            node.query(&["CONFIG", "REWRITE"])?;
-            proxies.push(Proxy::with_latency(node.port, LATENCY_MS)?);
-        }
-        let site = Site { nodes, proxies, program: program.clone(), sentinel_port };
-        site.await_health()?;
-        Ok(site)
+        options.settings.push("repl-backlog-size 64mb".to_owned());
+        let mut deployment = Deployment::start(program, dir, &options)?;
+        let (nodes, topology) =
+            (std::mem::take(&mut deployment.nodes), deployment.topology.clone());
+        let proxies = nodes
+            .iter()
+            .map(|node| Proxy::with_latency(node.port, LATENCY_MS))
+            .collect::<Result<_, _>>()?;
+        Ok(Site { nodes, proxies, program: program.clone(), topology })
     }
 
     pub(super) fn ports(&self) -> Vec<u16> {
@@ -71,7 +71,7 @@ impl Site {
 
     /// Connects to the sentinel of a node.
     pub(super) fn sentinel(&self, index: usize) -> Outcome<Wire> {
-        Wire::open(self.sentinel_port.unwrap_or(0) + u16::try_from(index)?, 5_000, None)
+        Wire::open(self.topology.sentinels[index], 5_000, None)
     }
 
     /// Returns the indexes of the nodes that report the primary role.
@@ -89,32 +89,7 @@ impl Site {
 
     /// Waits until every shard has one primary, and could lose it.
     pub(super) fn await_health(&self) -> Outcome {
-        let shards = if self.sentinel_port.is_some() { 1 } else { shards::SHARDS };
-        let is_ready = |index: usize, primaries: &[usize]| -> Outcome<bool> {
-            let node = &self.nodes[index];
-            let follows = |&primary: &usize| {
-                node.info("replication", "master_port") == self.nodes[primary].port.to_string()
-                    && node.info("replication", "master_link_status") == "up"
-            };
-            let is_known = if self.sentinel_port.is_some() {
-                let group = self.sentinel(index)?.ok(&["SENTINEL", "MASTER", "mymaster"])?;
-                let port = self.nodes[primaries[0]].port.to_string();
-                let fields = ["num-slaves", "num-other-sentinels", "flags", "port"];
-                fields.map(|name| group.field(name)) == ["2", "2", "master", &port]
-            } else {
-                let members = node.query(&["CLUSTER", "NODES"])?;
-                node.query(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")
-                    && members.matches("slave").count() == shards
-                    && !members.contains("fail")
-            };
-            Ok(is_known && (primaries.contains(&index) || primaries.iter().any(follows)))
-        };
-        wait::until("a healthy region", LIMIT_MS, || {
-            let primaries = self.primaries();
-            let are_ready =
-                || (0..self.nodes.len()).all(|at| is_ready(at, &primaries).unwrap_or(false));
-            (primaries.len() == shards && are_ready()).then_some(())
-        })
+        self.topology.agree().map(drop)
     }
 
     /// Kills a primary, waits for its successor, and restarts it.
@@ -154,19 +129,4 @@ impl Site {
 
 fn addresses(ports: impl IntoIterator<Item = u16>) -> String {
     ports.into_iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
-}
-
-fn group(program: &Program, dir: &Path, sentinel_port: u16) -> Outcome<Vec<Node>> {
-    let port = ports::free(GROUP_NODES)?;
-    let start = |index: u16| {
-        let mut settings = vec![
-            format!("sentinel-port {}", sentinel_port + index),
-            format!("sentinel monitor mymaster 127.0.0.1 {port} 2"),
-            "sentinel down-after-milliseconds mymaster 2000".to_owned(),
-            "sentinel failover-timeout mymaster 10000".to_owned(),
-        ];
-        settings.extend((index > 0).then(|| format!("replicaof 127.0.0.1 {port}")));
-        Node::server(program, &dir.join(index.to_string()), port + index, &settings)
-    };
-    (0..GROUP_NODES).map(start).collect()
 }
