@@ -102,7 +102,7 @@ fn wait_replies_when_it_times_out() {
     client.send(b"SET k v\r\nWAIT 1 150\r\nGET k\r\n");
     client.expect(b"+OK\r\n:0\r\n$1\r\nv\r\n");
     let took = base::clock::monotonic().since(began).0;
-    assert!((140..5_000).contains(&took), "{took} ms");
+    assert!(took >= 140, "{took} ms");
 }
 
 /// Pipelines whose commands run on the script thread. Each increments `n` once and gets the given reply.

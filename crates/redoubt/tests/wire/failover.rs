@@ -42,6 +42,18 @@ pub fn pair(of_replica: &[&str]) -> (Server, Server) {
     (primary, replica)
 }
 
+/// The setting that extends the periods after a switchover.
+pub const SCALE: &str = "debug-switchover-scale";
+
+/// Subscribes like a sentinel, so that the server forwards writes after a switchover. No period of the switchover expires
+/// until the test sets [`SCALE`] back to 1.
+pub fn pose_as_sentinel(server: &Server) -> Client<TcpStream> {
+    let mut client = server.connect();
+    client.set(SCALE, "1000");
+    client.call(&["subscribe", "__sentinel__:hello"]);
+    client
+}
+
 /// Increments a counter until the server reports that it is no longer the primary, the connection closes, or `is_over`
 /// is set. Returns the last acknowledged value.
 pub fn count_up(server: &Server, is_over: &AtomicBool) -> i64 {
@@ -203,9 +215,7 @@ fn clients_that_opt_in_are_notified_of_the_new_primary() {
 #[test]
 fn the_old_primary_forwards_writes_until_sentinels_announce_the_new_one() {
     let (primary, replica) = pair(&[]);
-    // Sentinels discover each other through this channel.
-    let mut listens = primary.connect();
-    listens.call(&["subscribe", "__sentinel__:hello"]);
+    let _subscriber = pose_as_sentinel(&primary);
     let (mut writer, mut idle, mut limited) =
         (primary.connect(), primary.connect(), primary.connect());
     for server in [&primary, &replica] {
@@ -234,6 +244,7 @@ fn the_old_primary_forwards_writes_until_sentinels_announce_the_new_one() {
     limited.send(b"SET k ann\r\n");
     primary.wait_for_parked(1);
     let mut sentinel = primary.connect();
+    sentinel.set(SCALE, "1");
     let port = replica.port.to_string();
     let kill = ["client", "kill", "type", "normal"];
     for args in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
@@ -259,8 +270,7 @@ fn the_old_primary_forwards_writes_until_sentinels_announce_the_new_one() {
 #[test]
 fn a_client_that_a_sentinel_closes_is_served_once_more() {
     let (primary, replica) = pair(&[]);
-    let mut listens = primary.connect();
-    listens.call(&["subscribe", "__sentinel__:hello"]);
+    let _subscriber = pose_as_sentinel(&primary);
     let mut writer = primary.connect();
     writer.call(&["ping"]);
     assert_eq!(primary.connect().call(&["failover"]), ok());
@@ -274,7 +284,10 @@ fn a_client_that_a_sentinel_closes_is_served_once_more() {
     // This write is in transit when the connection is closed.
     sentinel.send(b"EXEC\r\n");
     writer.send(b"SET k w\r\n");
-    assert_eq!(String::from_utf8_lossy(&writer.rest()), "+OK\r\n");
+    assert_eq!(writer.reply(), ok());
+    sentinel.reply();
+    sentinel.set(SCALE, "1");
+    assert_eq!(writer.rest(), b"");
     assert_eq!(replica.connect().call(&["get", "k"]), Value::Bulk(b"w".to_vec()));
 }
 

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
 
 const MANUAL: &str = include_str!("../../../../docs/security/authentication.md");
-const FORWARDING: &[&str] = &["--cluster-forward", "yes", "--cluster-node-timeout", "30000"];
+const FORWARDING: &[&str] = &["--cluster-forward", "yes"];
 const READONLY: &str = "READONLY You can't write against a read only replica.";
 const APP: &str = "acl setuser app reset on >pw ~app:* +@all -@dangerous +sort";
 const READ_SECRET: &str = "eval return(redis.call('get','secret:{foo}')) 1 app:{foo}";

@@ -91,12 +91,7 @@ fn clients_are_redirected_without_forwarding() {
 
 #[test]
 fn a_half_closed_client_gets_the_replies_of_forwarded_commands() {
-    let nodes = crate::cluster::cluster_with(&[
-        "--cluster-forward",
-        "yes",
-        "--cluster-node-timeout",
-        "15000",
-    ]);
+    let nodes = crate::cluster::cluster_with(&["--cluster-forward", "yes"]);
     let mut client = nodes[0].server.connect();
     client
         .send(b"INCR foo\r\nXREAD STREAMS {foo}s 0\r\nINCR foo\r\nBLPOP {foo}l 0\r\nINCR foo\r\n");

@@ -6,9 +6,9 @@
 //! forwarded rules can deny it.
 
 use crate::cluster::cluster_with;
+use crate::failover::pose_as_sentinel;
 use crate::forward_rights::{link_up, login, replica_of};
 use crate::server::{Client, Server, ask, request, wait_until};
-use base::Millis;
 use resp::value::Value;
 use spec::{Arg, ArgKind, Channels, CommandSpec, Flag, Group};
 use std::net::{TcpListener, TcpStream};
@@ -308,7 +308,7 @@ fn transactions_scripts_and_replicas_have_the_rights_of_a_direct_request() {
 #[test]
 fn a_cluster_forwards_with_the_rights_of_a_direct_request() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let nodes = cluster_with(&["--cluster-forward", "yes", "--cluster-node-timeout", "30000"]);
+    let nodes = cluster_with(&["--cluster-forward", "yes"]);
     let (front, owner, cases) = (&nodes[1].server, &nodes[OWNER].server, cases(&listener));
     let expected = direct(owner, &cases);
     assert_eq!(nodes[OWNER].ask("acl deluser none app"), "Integer(2)");
@@ -318,19 +318,15 @@ fn a_cluster_forwards_with_the_rights_of_a_direct_request() {
 
 #[test]
 fn a_switchover_forwards_with_the_rights_of_a_direct_request() {
-    /// The old primary forwards for 2.5 s, so the roles are swapped again and again.
-    const INTERVAL: Millis = Millis(1_500);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (first, cases) = (Server::start(&["--repl-diskless-sync-delay", "0"]), cases(&listener));
     let expected = direct(&first, &cases);
     let second = replica_of(&first, &[]);
-    let _sentinels = [&first, &second].map(|server| {
-        let mut sentinel = server.connect();
-        sentinel.call(&["subscribe", "__sentinel__:hello"]);
-        sentinel
-    });
-    let (mut primary, mut replica) = (&first, &second);
-    let mut window: Option<(Millis, Clients<'_>)> = None;
+    let _sentinel = pose_as_sentinel(&first);
+    define_users(&first, None);
+    define_users(&second, Some("~* &* +@all"));
+    switch_over(&first);
+    let (primary, mut clients) = (&second, Clients(&first, [None, None]));
     compare(&cases, &expected, true, |case, wrapper| {
         let Some((case, expected)) = case else {
             reset_data(primary);
@@ -342,24 +338,7 @@ fn a_switchover_forwards_with_the_rights_of_a_direct_request() {
         if blocks && *expected != Outcome::Denied {
             return None;
         }
-        for _ in 0..10 {
-            window.take_if(|(end, _)| base::clock::monotonic() >= *end);
-            let (_, clients) = window.get_or_insert_with(|| {
-                define_users(primary, None);
-                define_users(replica, Some("~* &* +@all"));
-                switch_over(primary);
-                (primary, replica) = (replica, primary);
-                (base::clock::monotonic() + INTERVAL, Clients(replica, [None, None]))
-            });
-            match clients.run(case, wrapper) {
-                Some(Outcome::Unavailable) if !case.may_be_unavailable(wrapper, false) => {}
-                None => {}
-                outcome => return outcome,
-            }
-            // A slow host has missed the end of the forwarding period.
-            window = None;
-        }
-        Some(Outcome::Unavailable)
+        Some(clients.run(case, wrapper).unwrap_or(Outcome::Unavailable))
     });
 }
 
@@ -375,7 +354,7 @@ fn switch_over(primary: &Server) {
 #[test]
 fn no_internal_command_lifts_a_restriction() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let nodes = cluster_with(&["--cluster-node-timeout", "30000"]);
+    let nodes = cluster_with(&[]);
     let (owner, cases) = (&nodes[OWNER], cases(&listener));
     let expected = direct(&owner.server, &cases);
     let source = nodes[1].ask("cluster myid");

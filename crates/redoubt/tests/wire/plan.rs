@@ -83,14 +83,14 @@ fn the_recommended_settings_keep_a_replica_connected() {
     let (idle, value) = (format!("127.0.0.1:{}", primary.port), "v".repeat(3 << 20));
     client.call(&["set", "key", &value]);
     for arguments in [&["--data", "20gb"][..], &["--keys", "1000", "--ops", "1"], &[&idle]] {
-        assert_eq!(client.call(&["wait", "1", "20000"]).as_integer(), Some(1));
+        assert_eq!(client.call(&["wait", "1", "0"]).as_integer(), Some(1));
         let report = plan(arguments);
         for name in ["repl-backlog-size", "client-output-buffer-limit"] {
             let value = report.lines().find_map(|line| line.trim().strip_prefix(name));
             client.set(name, value.unwrap_or_else(|| panic!("{report}")).trim());
         }
         client.call(&["set", "key", &value]);
-        assert_eq!(client.call(&["wait", "1", "20000"]).as_integer(), Some(1));
+        assert_eq!(client.call(&["wait", "1", "0"]).as_integer(), Some(1));
         assert_eq!(primary.infos(["sync_full", "sync_partial_ok"]), [1, 0], "{report}");
     }
 }

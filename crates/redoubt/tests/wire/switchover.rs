@@ -2,7 +2,7 @@
 //! replication clients that cannot be promoted.
 
 use crate::cluster::cluster;
-use crate::failover::{number, ok, pair, role, wait_for_state};
+use crate::failover::{SCALE, number, ok, pair, pose_as_sentinel, role, wait_for_state};
 use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
 use std::fs;
@@ -11,13 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 const INCREMENT: &str = "return redis.call('incr', KEYS[1])";
-
-/// Subscribes like a sentinel, so that the server forwards writes after a switchover.
-fn pose_as_sentinel(server: &Server) -> Client<TcpStream> {
-    let mut client = server.connect();
-    client.call(&["subscribe", "__sentinel__:hello"]);
-    client
-}
 
 /// Sends the transaction with which Redis Sentinel reconfigures a server.
 fn reconfigure(server: &Server, primary_port: u16) {
@@ -95,10 +88,11 @@ fn a_cluster_failover_redirects_or_disconnects_blocked_clients() {
 
 #[test]
 fn a_worker_that_reconnects_to_the_old_primary_is_disconnected_again() {
-    let (primary, _replica) = pair(&[]);
+    let (primary, replica) = pair(&[]);
     let _sentinel = pose_as_sentinel(&primary);
-    let mut worker = primary.connect();
     switch_over(&primary);
+    reconfigure(&primary, replica.port);
+    let mut worker = primary.connect();
     worker.send(b"BRPOP celery 0\r\n");
     assert_eq!(rest(&mut worker), "");
 }
@@ -172,6 +166,7 @@ fn a_client_that_outlives_the_sentinels_kill_gets_no_readonly_for_a_script() {
     let _sentinel = pose_as_sentinel(&primary);
     let mut reader = primary.connect();
     switch_over(&primary);
+    reader.set(SCALE, "1");
     reconfigure(&primary, replica.port);
     // Reads keep the connection open until the server has stopped forwarding for new clients.
     let mut is_open = true;

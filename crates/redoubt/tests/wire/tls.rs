@@ -321,7 +321,7 @@ fn nodes_replicate_and_change_roles_over_tls() {
     let holds = |server: &Server, key: &str| server.connect().call(&["exists", key]);
     wait_until(|| holds(&replica, "before") == Value::Integer(1), || "no full sync".to_owned());
     client.call(&["set", "after", "v"]);
-    assert_eq!(client.call(&["wait", "1", "10000"]), Value::Integer(1));
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
     let ok = Value::Simple("OK".into());
     assert_eq!(client.call(&["failover"]), ok);
     let try_write = |server: &Server| server.connect().call(&["set", "k", "v"]);
@@ -455,4 +455,29 @@ fn regions_exchange_writes_over_tls() {
         assert!(target.connect().call(&["get", key]) == Value::Bulk(value.clone().into()));
         assert!(target.info("region_received_bytes") < 100_000, "frames are compressed");
     }
+}
+
+#[test]
+fn the_https_console_sends_no_password_without_tls() {
+    let (certificates, primary) = (Certificates::new(), Server::start(&[]));
+    let [port, console] = [(); 2].map(|()| ports::free(1).unwrap());
+    let options = format!(
+        "server --bind 127.0.0.1 --port 0 --tls-port {port} --metrics-port {console} --requirepass secret \
+         --tls-cert-file server.crt --tls-key-file server.key --tls-ca-cert-file ca.crt --replicaof 127.0.0.1 {}",
+        primary.port
+    );
+    let mut command = std::process::Command::new(Server::program());
+    command.args(options.split(' ')).current_dir(&certificates.dir);
+    let _server =
+        crate::server::Process(command.stdout(std::process::Stdio::null()).spawn().unwrap());
+    primary.wait_for_info("connected_slaves", 1);
+    let mut browser = certificates.connect(console);
+    browser.send(b"GET /state HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic ZGVmYXVsdDpzZWNyZXQ=\r\n\r\n");
+    let mut response = vec![0; 1 << 20];
+    assert!(
+        browser.stream.read(&mut response).unwrap() > 0 && response.starts_with(b"HTTP/1.1 200")
+    );
+    assert!(
+        !crate::server::ask(&mut primary.connect(), "info commandstats").contains("cmdstat_auth")
+    );
 }

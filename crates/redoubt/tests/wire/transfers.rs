@@ -196,7 +196,7 @@ fn a_source_that_starts_with_a_grant_in_its_file_serves_its_slots_once_the_targe
 
 #[test]
 fn a_running_script_finishes_before_the_slot_of_its_undeclared_key_moves() {
-    let nodes = cluster_with(&["--busy-reply-threshold", "10", "--cluster-node-timeout", "15000"]);
+    let nodes = cluster_with(&["--busy-reply-threshold", "10"]);
     let script = "repeat until redis.call('pubsub', 'numsub', ARGV[1])[2] > 0 \
                   return redis.call('incr', ARGV[1])";
     let eval = |keys: &[&str]| request(&[&["eval", script][..], keys].concat());

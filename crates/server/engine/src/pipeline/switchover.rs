@@ -9,7 +9,7 @@ use crate::command::CommandEntry;
 use crate::connections::session::Session;
 use crate::connections::transaction;
 use crate::context::Outcome;
-use crate::role::failover::SETTLED_AFTER;
+use crate::role::failover::settled_after;
 use resp::reply::Writer;
 use spec::Flag;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ impl Worker<'_> {
         let is_watching = command.flags.has(Flag::RunsQueued) && session.watched.is_some();
         let is_announced = session.info.leaves.load(Ordering::Relaxed)
             || node.role().pause.is_settling(now)
-                && !node.role().pause.is_settling(now + SETTLED_AFTER);
+                && !node.role().pause.is_settling(now + settled_after(node));
         if !is_announced || !(is_watching || command.flags.has(Flag::Blocking)) {
             return None;
         }

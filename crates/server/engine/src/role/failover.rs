@@ -15,7 +15,17 @@ use psync::failover::{Action, Candidate, FailoverError, FailoverRequest, Promoti
 /// How long writes are forwarded if no sentinel confirms the new primary, which is when clients can discover it.
 const SETTLING_MAX: Millis = Millis(2_500);
 /// How long forwarding continues after confirmation: another sentinel may just have given a client the old address.
-pub(crate) const SETTLED_AFTER: Millis = Millis(500);
+const SETTLED_AFTER: Millis = Millis(500);
+
+/// Returns `period`, which tests can extend so that they do not have to finish within it.
+pub fn scaled(node: &Node, period: Millis) -> Millis {
+    Millis(period.0 * node.settings().debug_switchover_scale.count())
+}
+
+/// Returns how long forwarding continues after a sentinel has confirmed the new primary.
+pub(crate) fn settled_after(node: &Node) -> Millis {
+    scaled(node, SETTLED_AFTER)
+}
 
 /// Starts a switchover (`FAILOVER`).
 ///
@@ -92,7 +102,9 @@ fn perform(node: &Node, exclusive: &Exclusive<'_>) {
             Some(Action::Resume) => {
                 let successor = node.role().replication.state().local_primary();
                 if successor.is_some() && is_watched(node) {
-                    node.role().pause.settle_until(base::clock::monotonic() + SETTLING_MAX);
+                    node.role()
+                        .pause
+                        .settle_until(base::clock::monotonic() + scaled(node, SETTLING_MAX));
                 }
                 node.role().pause.end_failover();
                 node.refresh();
@@ -117,6 +129,6 @@ fn is_watched(node: &Node) -> bool {
 pub fn confirm(node: &Node) {
     let now = base::clock::monotonic();
     if node.role().pause.is_settling(now) {
-        node.role().pause.settle_until(now + SETTLED_AFTER);
+        node.role().pause.settle_until(now + settled_after(node));
     }
 }

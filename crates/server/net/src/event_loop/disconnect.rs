@@ -117,7 +117,8 @@ impl LoopState<'_> {
             let idle_ms = self.now.since(last).0;
             let leaving_ms =
                 if session.watched.is_some() { LEAVING_WATCHER_MS } else { LEAVING_MS };
-            let leaves = session.info.leaves.load(Ordering::Relaxed) && idle_ms > leaving_ms;
+            let leaves = session.info.leaves.load(Ordering::Relaxed)
+                && idle_ms > engine::role::failover::scaled(self.node, Millis(leaving_ms)).0;
             let idle = !exempt && (leaves || timeout_ms > 0 && idle_ms > timeout_ms);
             if idle {
                 tracing::debug!("Closing idle client");
