@@ -109,7 +109,7 @@ impl CommandEntry {
     }
 }
 
-/// The maximum length of a command name in a lookup.
+/// The maximum length of a command name that is looked up by its hash.
 const NAME_BYTES_MAX: usize = 32;
 
 /// The maximum length of a name that fits in a `u64`.
@@ -267,7 +267,11 @@ impl CommandTable {
     /// Like [`CommandTable::find`], for names of any length.
     fn find_any(&self, name: &[u8]) -> Option<&'static CommandEntry> {
         let mut lower = [0; NAME_BYTES_MAX];
-        let lower = lower.get_mut(..name.len())?;
+        let Some(lower) = lower.get_mut(..name.len()) else {
+            // Only `rename-command` creates such names.
+            let found = self.by_name.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+            return found.map(|(_, command)| *command);
+        };
         lower.copy_from_slice(name);
         lower.make_ascii_lowercase();
         self.by_name.get(&*lower).copied()
