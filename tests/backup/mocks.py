@@ -70,11 +70,15 @@ class Bucket(Server):
     def __init__(self, tls=None):
         self.objects, self.uploads, self.lock = {}, {}, threading.Lock()
         self.has_conditions, self.is_down = True, False
+        # Returns a response to send instead of the usual one, or None.
+        self.intercept = lambda request: None
         super().__init__(tls)
 
     def respond(self, request):
         if self.is_down:
             return 503, "", {}
+        if response := self.intercept(request):
+            return response
         name = request.route.lstrip("/").partition("/")[2]
         with self.lock:
             if "list-type" in request.query:

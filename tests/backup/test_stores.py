@@ -22,6 +22,45 @@ class ObjectStores(Case):
         self.backup("restore", f"s3://bucket/{snapshot}", target.address)
         self.assertEqual(target("STRLEN", 24), 1_000_024)
 
+    def test_checksums_are_sent_only_to_a_bucket_that_requires_them(self):
+        server = self.server()
+        server("SET", "k", os.urandom(9_000_000))
+        for has_object_lock in (True, False):
+
+            def intercept(request, is_required=has_object_lock):
+                if request.command == "PUT" and ("x-amz-checksum-sha256" in request.headers) != is_required:
+                    return 400, "<Error><Code>InvalidRequest</Code><Message>x-amz-checksum-</Message></Error>", {}
+                return None
+
+            self.use(Bucket()).intercept = intercept
+            self.backup("run", STORE, server.address, "--once")
+            self.backup("verify", STORE)
+
+    def test_retention_and_the_lease_work_without_bulk_delete(self):
+        server = self.server()
+        for status in (400, 404, 405, 501):
+            bucket = self.use(Bucket())
+            bucket.intercept = lambda request, status=status: "delete" in request.query and (status, "", {})
+            for _ in range(2):
+                self.backup("run", STORE, server.address, "--once", "--keep", "0s")
+            self.assertEqual(sum(name.endswith(".rdb") for name in bucket.objects), 1)
+            self.assertNotIn("prefix/lease", bucket.objects)
+
+    def test_a_failed_write_of_the_lease_does_not_overwrite_that_of_another_process(self):
+        server = self.server()
+        for response in ((400, "<Error><Code>RequestTimeout</Code></Error>", {}), (403, "", {})):
+            bucket = self.use(Bucket())
+
+            def intercept(request, bucket=bucket, response=response):
+                if "If-None-Match" not in request.headers:
+                    return None
+                bucket.objects["prefix/lease"] = b"id other\n"
+                return response
+
+            bucket.intercept = intercept
+            self.backup("run", STORE, server.address, "--once", code=1)
+            self.assertEqual(bucket.objects, {"prefix/lease": b"id other\n"})
+
     def test_proxies_and_redirects_are_followed(self):
         bucket = self.use(Bucket())
         closed = f"http://127.0.0.1:{free_port()}"
@@ -135,8 +174,24 @@ class OtherTools(Case):
             checker = os.path.join(os.path.dirname(os.environ["REDIS8"]), "redis-check-rdb")
             self.assertIn("1 keys read", subprocess.check_output([checker, self.directory / f"{key}.rdb"], text=True))
 
+    def test_a_flush_of_redis_is_undone_repeatedly_even_if_it_is_renamed(self):
+        for name, options in (("FLUSHALL", ()), ("WIPE", ("--rename-command", "FLUSHALL", "WIPE"))):
+            redis = self.server(*options, program=[os.environ["REDIS8"]])
+            redis("SET", "order", "paid")
+            self.run_backup(name, redis)
+            redis(name)
+            for _ in range(2):
+                redis("SET", "later", "v")
+                self.backup("sync", name, redis.address)
+                self.backup("restore", name, redis.address, "--before", "FLUSHALL", "--flush")
+                self.assertEqual((redis("GET", "order"), redis("DBSIZE")), ("paid", 1))
+            self.backup("sync", name, redis.address)
+            self.assertIn("restored 1 keys", self.backup("restore", name, redis.address, "--flush"))
+
     def test_what_only_redis_8_understands_is_restored_or_left_alone(self):
         redis = self.server(program=[os.environ["REDIS8"], "--rename-command", "SADD", "OTHER.ADD"])
+        # Without COMMAND INFO, the renamed command is like one of an unknown module.
+        redis("ACL", "SETUSER", "default", "-command")
         redis("VADD", "vectors", "VALUES", 2, 1, 2, "first")
         process = self.run_backup("store", redis)
         self.backup("verify", "store")

@@ -3,6 +3,10 @@
 //!
 //! Object stores and their credentials are tested by `tests/backup`.
 
+mod members;
+mod renames;
+mod repeats;
+
 use crate::backup::{backup, command};
 use crate::server::{Process, Server, ask, wait_until};
 use resp::value::Value;
@@ -21,8 +25,12 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
-        let server =
-            Server::start(&["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"]);
+        Site::with(&[])
+    }
+
+    fn with(options: &[&str]) -> Site {
+        let usual = ["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"];
+        let server = Server::start(&[&usual, options].concat());
         let address = format!("127.0.0.1:{}", server.port);
         Site { server, store: tempfile::tempdir().unwrap(), address }
     }
@@ -178,6 +186,22 @@ fn a_time_when_no_backup_was_running_cannot_be_restored() {
     }
     assert_eq!(restored(site.store.path(), &target, &[], "0", &["k"]), "after");
     assert_eq!(site.server.info("sync_full"), 1);
+}
+
+#[test]
+fn a_region_that_has_never_reached_a_peer_is_restored_without_its_records() {
+    let peers = format!("tokyo=127.0.0.1:{}", ports::free(1).unwrap());
+    let site = Site::with(&[
+        "--region-name",
+        "paris",
+        "--region-peers",
+        &peers,
+        "--region-catch-up-timeout",
+        "0",
+    ]);
+    let _run = site.run();
+    site.write(&["set a 1", "incr b", "del a"]);
+    assert_eq!(restored(site.store.path(), &Server::start(&[]), &[], "0", &["a", "b"]), "- 1");
 }
 
 #[test]

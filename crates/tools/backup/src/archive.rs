@@ -6,6 +6,7 @@
 //! 20261224T020304.512Z/log-FROM-TO-TIME.aof   the stream after that offset, in segments
 //! 20261224T020304.512Z/position               how far the log must reach, and until when it is complete
 //! 20261224T020304.512Z/gap-SINCE-UNTIL        an interval whose changes were received late, so their times are unknown
+//! 20261224T020304.512Z/commands               the original names of renamed commands in the log, if there are any
 //! 20261224T020304.512Z/verified               the result of the last test restore
 //! ```
 //!

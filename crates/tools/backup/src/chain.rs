@@ -315,8 +315,10 @@ impl Chain {
     }
 
     fn start_stream(&mut self) {
-        let server = self.connection.as_ref().map(|(server, _)| server.clone());
-        self.current.iter_mut().for_each(|current| current.watermark.set_server(server.clone()));
+        if let (Some(current), Some((server, _))) = (&mut self.current, &self.connection) {
+            current.watermark.set_server(Some(server.clone()));
+            current.writer.resolver.set_server(&self.connector, server);
+        }
         self.query_offset();
     }
 
@@ -348,11 +350,13 @@ impl Chain {
         Ok(())
     }
 
-    /// An upper bound for the size of a snapshot that is streamed without a length.
+    /// A generous estimate for the size of a snapshot that is streamed without a length.
     fn estimate_size(&self) -> Option<u64> {
-        let reply = self.connector.query(&self.connection.as_ref()?.0, &["INFO", "memory"]).ok()?;
-        info::number(&reply.as_text()?, "used_memory")
-            .map(|bytes| bytes.unsigned_abs().saturating_mul(2))
+        let reply = self.connector.query(&self.connection.as_ref()?.0, &["INFO", "all"]).ok()?;
+        let text = reply.as_text()?;
+        let on_disk = info::number(&text, "tier_live_bytes").unwrap_or(0);
+        let bytes = info::number(&text, "used_memory")?.saturating_add(on_disk);
+        Some(bytes.unsigned_abs().saturating_mul(2))
     }
 
     fn write_snapshot(&mut self, bytes: &[u8]) -> io::Result<()> {

@@ -17,6 +17,9 @@ use std::ffi::OsString;
 
 /// A command that a client has sent to all shards reaches them within this time.
 const BROADCAST_MAX: Millis = Millis(60_000);
+/// The error for undoing a flush that deleted nothing, such as the second of two.
+const NOTHING_TO_UNDO: &str = "there were no keys before that command, so --flush would only empty the servers; find an \
+    earlier one with `redoubt backup log --grep ^flush`, and add its time as --to";
 
 /// The requested state of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,11 +56,17 @@ fn unreachable(moment: Moment, reason: &str) -> String {
     )
 }
 
+/// Prints the option with which `--before` selects the match at `time` regardless of later commands.
+fn print_restore_point(time: Millis) {
+    output::print(&format!("To select this state again later, add --to {}\n", time::millis(time)));
+}
+
 /// Selects the state of a group, or of one shard, that `goal` describes.
 pub(crate) fn select(store: &Store, goal: &Goal) -> Result<Selection, String> {
     if let Some(pattern) = &goal.before {
         let found = search::last(store, pattern, goal.time)?.ok_or_else(|| pattern.not_found())?;
         output::print(&format!("Restoring to just before {}\n", found.line));
+        print_restore_point(found.selection.time);
         return Ok(found.selection);
     }
     let Some(moment) = goal.time else {
@@ -136,6 +145,7 @@ fn cluster_moment(
             output::print(&format!("Restoring to just before {}\n", found.line));
             fixed.insert(shard, found.selection);
         }
+        print_restore_point(last);
         return Ok((Moment::exactly(first), fixed));
     }
     if let Some(moment) = goal.time {
@@ -151,17 +161,41 @@ fn cluster_moment(
     Ok((Moment::exactly(times.max().unwrap_or_default()), fixed))
 }
 
+/// Fails if the latest state is what an interrupted restore with `--flush` has left.
+fn refuse_unfinished_restore(sources: &[Source]) -> Result<(), String> {
+    let mut starts = Vec::new();
+    for source in sources {
+        if let Source::Backup(selection, _) = source {
+            starts.extend(search::unfinished_restore(selection)?);
+        }
+    }
+    starts.into_iter().min().map_or(Ok(()), |start| {
+        Err(format!(
+            "the latest state is incomplete: a restore with --flush started at {}, and the log does not have its end. \
+             Select a state with --before or --to; the state before that restore is --to {}",
+            time::millis(start),
+            time::millis(Millis(start.0.saturating_sub(1)))
+        ))
+    })
+}
+
 /// Writes `sources` into `servers`, and returns the message for the user. With `flush`, the servers are emptied first, but
 /// only after every source has been loaded and the servers have accepted a sample of it.
 pub(crate) fn restore(
     sources: &[Source],
+    goal: &Goal,
     mut servers: Servers,
     flush: bool,
 ) -> Result<String, String> {
     let unchanged = |error| format!("{error}\nNothing has been deleted.");
+    let mut has_keys = false;
     if flush {
+        if *goal == Goal::default() {
+            refuse_unfinished_restore(sources).map_err(unchanged)?;
+        }
         for source in sources.iter().skip(1) {
             let (mut scratch, part) = source.load().map_err(unchanged)?;
+            has_keys |= scratch.has_keys()?;
             servers.probe(&mut scratch, part).map_err(unchanged)?;
         }
     }
@@ -169,10 +203,19 @@ pub(crate) fn restore(
     for (index, source) in sources.iter().enumerate() {
         let (mut scratch, part) = source.load()?;
         if flush && index == 0 {
+            if goal.before.as_ref().is_some_and(Pattern::is_flush)
+                && !has_keys
+                && !scratch.has_keys()?
+            {
+                return Err(unchanged(NOTHING_TO_UNDO.to_owned()));
+            }
             servers.probe(&mut scratch, part).map_err(unchanged)?;
             servers.flush(&mut scratch)?;
         }
         count += servers.fill(&mut scratch, part)?;
+        if index + 1 == sources.len() {
+            servers.finish(scratch);
+        }
     }
     let (names, evicted) = (servers.names(), servers.evicted_keys()?.saturating_sub(evicted));
     if evicted > 0 {

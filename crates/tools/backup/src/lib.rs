@@ -21,11 +21,13 @@ mod gather;
 mod list;
 mod log;
 mod maps;
+mod marks;
 mod naming;
 mod options;
 mod output;
 mod parallel;
 mod progress;
+mod renames;
 mod replay;
 mod report;
 mod restore;
@@ -54,6 +56,7 @@ use gather::{Goal, Source};
 use maps::Map;
 use options::{Destination, Request, Target, Task};
 use output::{print, warn};
+use renames::Renames;
 use servers::Servers;
 use std::ffi::{OsStr, OsString};
 use store::{Location, Store};
@@ -67,11 +70,12 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
         return 1;
     }
     let result = match options::parse(program, arguments) {
-        Ok(Request::Store { address, key_file, task }) => {
-            perform(Location { address: &address, key_file: key_file.as_deref() }, &task)
+        Ok(Request::Store { address, key_file, renames, task }) => {
+            perform(Location { address: &address, key_file: key_file.as_deref() }, &renames, &task)
         }
         Ok(Request::Import { files, destination }) => {
-            restore_into(&files.into_iter().map(Source::File).collect::<Vec<_>>(), &destination)
+            let sources: Vec<_> = files.into_iter().map(Source::File).collect();
+            restore_into(&sources, &Goal::default(), &destination)
         }
         Err(error) => return arguments::report(&error).into(),
     };
@@ -88,15 +92,16 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
 }
 
 /// Performs `task`, and returns the text to print.
-fn perform(location: Location<'_>, task: &Task) -> Result<String, String> {
+fn perform(location: Location<'_>, renames: &Renames, task: &Task) -> Result<String, String> {
     if matches!(task, Task::Run(_) | Task::Restore(..)) {
         logline::start("backup")?;
     }
     let with_maps = |store: Store| {
+        let store = store.with_renames(renames);
         maps::read(&store).map(|maps| (store, maps)).map_err(|error| error.to_string())
     };
     match task {
-        Task::Run(options) => run::run(location, options).map(|()| String::new()),
+        Task::Run(options) => run::run(location, renames, options).map(|()| String::new()),
         Task::Sync { from, login, timeout } => {
             sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
         }
@@ -114,7 +119,8 @@ fn perform(location: Location<'_>, task: &Task) -> Result<String, String> {
         }
         Task::Verify(Some(name)) => {
             let (shard, name) = name.rsplit_once('/').unwrap_or(("", name));
-            verification::verify(&location.open_shared()?.within(shard), Some(name))
+            let store = location.open_shared()?.with_renames(renames);
+            verification::verify(&store.within(shard), Some(name))
         }
         Task::Verify(None) => {
             let (store, maps) = with_maps(location.open_shared()?)?;
@@ -150,16 +156,21 @@ fn restore(
         }
         (Target::Servers(destination), None) => restore_into(
             &[Source::Backup(Box::new(gather::select(store, goal)?), None)],
+            goal,
             destination,
         ),
         (Target::Servers(destination), Some(_)) => {
-            restore_into(&gather::select_shards(store, maps, goal)?, destination)
+            restore_into(&gather::select_shards(store, maps, goal)?, goal, destination)
         }
     }
 }
 
-fn restore_into(sources: &[Source], destination: &Destination) -> Result<String, String> {
+fn restore_into(
+    sources: &[Source],
+    goal: &Goal,
+    destination: &Destination,
+) -> Result<String, String> {
     let servers =
         Servers::find(ConnectionConfig::new(&destination.login)?, destination.address.clone())?;
-    gather::restore(sources, servers, destination.flush)
+    gather::restore(sources, goal, servers, destination.flush)
 }

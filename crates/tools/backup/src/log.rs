@@ -6,7 +6,7 @@ use crate::archive::Gap;
 use crate::segment::{self, Segment};
 use aof::{Record, Records};
 use base::{Millis, Offset};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
 /// A batch is uploaded early once this many bytes are buffered.
@@ -32,6 +32,8 @@ pub(crate) struct Batch {
     pub(crate) chunks: Vec<(Millis, usize)>,
     /// The interval in which the batch's delayed changes were made.
     pub(crate) gap: Option<Gap>,
+    /// The names of the batch's commands, and possibly of some that follow it.
+    pub(crate) names: BTreeSet<Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -89,9 +91,14 @@ impl Log {
             self.arrivals.iter().take_while(|(_, arrival)| arrival.monotonic <= by).peekable();
         let mut records = Records::new(&self.buffer[..], 0);
         let (mut chunks, mut gap, mut len, mut has_change) = (Vec::new(), None::<Gap>, 0, false);
+        let mut names = BTreeSet::new();
         while let Ok(Some(record)) = records.next_record() {
-            has_change |=
-                matches!(&record, Record::Request(arguments) if segment::is_change(arguments));
+            if let Record::Request(arguments) = record
+                && segment::is_change(&arguments)
+            {
+                has_change = true;
+                names.extend(arguments.into_iter().next());
+            }
             let end = usize::try_from(records.valid_until()).ok()?;
             if end == len {
                 // A transaction is open.
@@ -117,7 +124,7 @@ impl Log {
         let rest = self.buffer.split_off(len);
         self.from = segment.to;
         self.arrivals.retain(|(offset, _)| *offset > segment.to);
-        Some(Batch { segment, bytes: mem::replace(&mut self.buffer, rest), chunks, gap })
+        Some(Batch { segment, bytes: mem::replace(&mut self.buffer, rest), chunks, gap, names })
     }
 }
 

@@ -4,6 +4,7 @@
 //! subcommand. A value is parsed only if the subcommand uses it.
 
 use crate::gather::Goal;
+use crate::renames::Renames;
 use crate::schedule::Schedule;
 use crate::search::{Filter, Pattern};
 use crate::store;
@@ -62,6 +63,10 @@ struct CommandLine {
     /// With rekey: the new passphrase or age identity
     #[arg(long, value_name = "FILE", value_parser = arguments::path())]
     new_key_file: Option<PathBuf>,
+    /// A rename-command setting of the backed-up servers, if run cannot detect it;
+    /// can be repeated
+    #[arg(long, num_args = 2, value_names = ["NAME", "NEW_NAME"], verbatim_doc_comment)]
+    rename_command: Vec<OsString>,
     /// Exit when the snapshot is complete, for a cluster that of each shard
     #[arg(long, help_heading = RUN)]
     once: bool,
@@ -117,7 +122,7 @@ enum Subcommand {
 /// A parsed command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    Store { address: OsString, key_file: Option<PathBuf>, task: Task },
+    Store { address: OsString, key_file: Option<PathBuf>, renames: Renames, task: Task },
     Import { files: Vec<OsString>, destination: Destination },
 }
 
@@ -201,7 +206,11 @@ impl CommandLine {
             return Err(invalid(format!("unexpected argument '{}'", extra.display())));
         }
         let task = self.task()?;
-        Ok(Request::Store { address: self.store, key_file: self.key_file, task })
+        let mut renames = Renames::default();
+        for [original, new] in self.rename_command.as_chunks().0 {
+            renames.add(original.as_encoded_bytes(), new.as_encoded_bytes());
+        }
+        Ok(Request::Store { address: self.store, key_file: self.key_file, renames, task })
     }
 
     fn task(&self) -> Result<Task, Error> {

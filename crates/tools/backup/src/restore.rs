@@ -3,6 +3,7 @@
 //! The files hold decrypted data, so they are accessible to their owner only.
 
 use crate::archive::SNAPSHOT;
+use crate::renames::Renames;
 use crate::replay;
 use crate::scratch::ScratchServer;
 use crate::segment::CRC;
@@ -46,24 +47,28 @@ pub(crate) fn to_path(selection: &Selection, target: &Path) -> Result<String, St
         File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed)?;
         return Ok(format!("Restored the state of {time} into {shown}\n"));
     }
+    // A server with the original configuration loads renamed commands only under their new names.
+    let renames = Renames::load(&selection.store).map_err(failed)?;
+    let options: String = renames.directives().flat_map(|line| [" --".to_owned(), line]).collect();
     fs::create_dir_all(target).map_err(failed)?;
     let create = |path: &Path| {
         File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
     };
-    if let Err(error) = write_files(selection, target, create) {
+    if let Err(error) = write_files(selection, &Renames::default(), target, create) {
         // The files are incomplete, and would block another attempt.
         let _ = fs::remove_dir_all(created);
         return Err(failed(error));
     }
     Ok(format!(
-        "Restored the state of {time} into {shown}; start a server with: redoubt server --dir {shown} --appendonly yes\n"
+        "Restored the state of {time} into {shown}; start a server with: redoubt server --dir {shown} --appendonly yes{options}\n"
     ))
 }
 
-/// Writes the append-only files into the server directory `target`. `create` opens each for reading and writing. Returns the
-/// snapshot's auxiliary fields.
+/// Writes the append-only files into the server directory `target`, with the original names for `renames`. `create` opens
+/// each for reading and writing. Returns the snapshot's auxiliary fields.
 pub(crate) fn write_files(
     selection: &Selection,
+    renames: &Renames,
     target: &Path,
     mut create: impl FnMut(&Path) -> io::Result<File>,
 ) -> io::Result<Fields> {
@@ -79,7 +84,7 @@ pub(crate) fn write_files(
     let mut output = BufWriter::with_capacity(BUFFER_BYTES, &increment);
     let db = stream_db(&fields).to_string();
     write!(output, "*2\r\n$6\r\nSELECT\r\n${}\r\n{db}\r\n", db.len())?;
-    copy_log(selection, &mut output)?;
+    copy_log(selection, renames, &mut output)?;
     output.flush()?;
     increment.sync_all()?;
     directory.write_manifest(&manifest).map_err(io::Error::other)?;
@@ -112,7 +117,7 @@ fn copy_snapshot(selection: &Selection, output: &mut File) -> io::Result<()> {
 }
 
 /// Copies the changes, with an annotation for each second as `aof-timestamp-enabled` writes it.
-fn copy_log(selection: &Selection, output: &mut impl Write) -> io::Result<()> {
+fn copy_log(selection: &Selection, renames: &Renames, output: &mut impl Write) -> io::Result<()> {
     let Selection { store, backup, end, time, .. } = selection;
     let (mut second, mut is_past) = (0, false);
     replay::read(store, &backup.segments, backup.snapshot.position.offset..*end, |chunk| {
@@ -126,7 +131,10 @@ fn copy_log(selection: &Selection, output: &mut impl Write) -> io::Result<()> {
                 Annotation::Time(second).write(&mut annotation);
                 output.write_all(&annotation)?;
             }
-            output.write_all(command.bytes)
+            match renames.undo(command.arguments) {
+                Some(original) => output.write_all(&resp::command(&original)),
+                None => output.write_all(command.bytes),
+            }
         })
     })
 }

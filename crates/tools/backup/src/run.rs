@@ -8,6 +8,7 @@ use crate::chain::Chain;
 use crate::naming;
 use crate::options::Run;
 use crate::output::{print, warn};
+use crate::renames::Renames;
 use crate::source::Source;
 use crate::status::{BackupStatus, ShardStatus};
 use crate::store::{Location, Store};
@@ -76,9 +77,10 @@ pub(crate) struct Job<'j> {
 }
 
 /// Makes backups until a signal arrives or another process takes the store over.
-pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
+pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> Result<(), String> {
     let connector = ConnectionConfig::new(&options.login)?;
     let (store, lease) = location.open_exclusive()?;
+    let store = store.with_renames(renames);
     let stops = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         let registered = signal_hook::flag::register(signal, Arc::clone(&stops));
@@ -99,7 +101,7 @@ pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
                 if is_cluster {
                     return cluster::run(&store, job, &stops);
                 }
-                back_up(&store, "", &Source::Group(vec![options.from.clone()]), job, &stops)
+                back_up(&store, "", &Source::group(&connector, options.from.clone()), job, &stops)
             },
         );
         stops.store(true, Ordering::Release);

@@ -3,6 +3,7 @@
 //! Decrypted data must not outlive this process, even after kill -9. So the files have no names: the server's directory holds
 //! only symbolic links to this process's descriptors. The kernel kills the server when this process exits.
 
+use crate::renames::Renames;
 use crate::selection::Selection;
 use crate::{restore, store};
 use base::clock;
@@ -16,6 +17,7 @@ use signal_hook::iterator::Signals;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader};
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
@@ -44,10 +46,15 @@ const START_MS: u64 = 60_000;
 const SCAN_COUNT: &str = "64";
 /// The bits that mark the internal databases of active-active replication. The one with both holds the marks.
 const REGION_BITS: u32 = 3 << 28;
+/// The internal databases with the records of the first 65,536 databases. They identify a region that has no marks yet.
+const RECORD_DATABASES: Range<u32> = 0x2000_0000..0x2001_0000;
 /// The number of log lines that are shown if the server does not start.
 const LOG_LINES: usize = 3;
 /// The attempts to remove a scratch directory, which exceed the number of files that a server creates.
 const REMOVALS_MAX: usize = 32;
+/// The advice for a log with an unknown command.
+const RENAME_REMEDY: &str =
+    "\nIf the servers rename that command, add --rename-command NAME NEW_NAME.";
 
 /// The last scratch directory. Only one is in use at a time.
 static CURRENT: Mutex<Option<PathBuf>> = Mutex::new(Rank::Leaf, None);
@@ -88,13 +95,7 @@ pub(crate) fn exec_server(parent: &OsStr, arguments: &[OsString]) -> io::Error {
 
 /// Returns two thirds of the memory that the host has available or the container may use, in bytes.
 fn default_maxmemory() -> Option<OsString> {
-    let number = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
-    let host = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let available =
-        host.lines().find_map(|line| Some(number(line.strip_prefix("MemAvailable:")?)? << 10));
-    let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    let limits = limits.into_iter().filter_map(|path| number(&fs::read_to_string(path).ok()?));
-    Some((limits.chain(available).min()? / 3 * 2).to_string().into())
+    Some((base::host::memory_available_bytes()? / 3 * 2).to_string().into())
 }
 
 /// Makes the signals that end the process remove the current scratch directory first.
@@ -154,12 +155,15 @@ impl ScratchServer {
         };
         let mut directory = Directory::new(parent).map_err(failed)?;
         let path = directory.directory.path().to_owned();
-        let fields = restore::write_files(selection, &path, |path| directory.create(path))
-            .map_err(failed)?;
+        let renames = Renames::load(&selection.store).map_err(failed)?;
+        let fields =
+            restore::write_files(selection, &renames, &path, |path| directory.create(path))
+                .map_err(failed)?;
         let server =
             ScratchServer::start(directory, "yes", first_stage(fields.has_cluster_databases));
         server.map_err(|error| {
-            format!("the backup {} cannot be loaded: {error}", selection.store.path(""))
+            let remedy = if error.contains("Unknown command") { RENAME_REMEDY } else { "" };
+            format!("the backup {} cannot be loaded: {error}{remedy}", selection.store.path(""))
         })
     }
 
@@ -266,18 +270,16 @@ impl ScratchServer {
 
     /// The databases that have keys, with the number of keys.
     fn databases(&mut self) -> Result<Vec<(u32, u64)>, String> {
-        let text = self.text(&["INFO", "keyspace"])?;
-        let database = |line: &str| {
-            let (name, fields) = line.split_once(":keys=")?;
-            let count = fields.split(',').next()?;
-            Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
-        };
-        let mut databases: Vec<(u32, u64)> = text.lines().filter_map(database).collect();
+        let mut databases = key_counts(&self.text(&["INFO", "keyspace"])?);
         // The scratch server has so many databases that it lists those of active-active replication too.
-        if databases.iter().any(|(db, _)| *db == REGION_BITS) {
+        if databases.iter().any(|(db, _)| *db == REGION_BITS || RECORD_DATABASES.contains(db)) {
             databases.retain(|(db, _)| db & REGION_BITS == 0);
         }
         Ok(databases)
+    }
+
+    pub(crate) fn has_keys(&mut self) -> Result<bool, String> {
+        Ok(!self.databases()?.is_empty())
     }
 
     /// The number of keys and the digest of the data set.
@@ -289,6 +291,12 @@ impl ScratchServer {
     /// The function libraries, as a payload for FUNCTION RESTORE.
     pub(crate) fn functions(&mut self) -> Result<Vec<u8>, String> {
         Ok(self.call(&["FUNCTION", "DUMP"])?.as_bytes().unwrap_or_default().to_vec())
+    }
+
+    /// Stops the server, and returns a payload for FUNCTION RESTORE that has no libraries.
+    pub(crate) fn into_empty_functions(mut self) -> Result<Vec<u8>, String> {
+        self.call(&["FUNCTION", "FLUSH"])?;
+        self.functions()
     }
 
     /// The search indexes and their aliases, synonyms and dictionaries, in the format of `FT._CATALOG`.
@@ -363,6 +371,16 @@ impl ScratchServer {
         moved
             .map_err(|error| format!("cannot write {}: {}", target.display(), base::reason(&error)))
     }
+}
+
+/// Parses INFO keyspace: the databases that have keys, with the number of keys.
+pub(crate) fn key_counts(text: &str) -> Vec<(u32, u64)> {
+    let database = |line: &str| {
+        let (name, fields) = line.split_once(":keys=")?;
+        let count = fields.split(',').next()?;
+        Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
+    };
+    text.lines().filter_map(database).collect()
 }
 
 fn lost(error: &ClientError) -> String {

@@ -1,8 +1,12 @@
 //! Searches the log: `redoubt backup log` prints its commands, and `restore --before` finds the last one that matches.
+//!
+//! The commands of an earlier restore never match, so that repeating a restore selects the same state.
 
 use crate::archive::{self, Backup, SNAPSHOT};
+use crate::marks::RestoreStep;
 use crate::naming;
 use crate::output;
+use crate::renames::Renames;
 use crate::segment::Command;
 use crate::selection::Selection;
 use crate::store::Store;
@@ -45,6 +49,8 @@ struct Entry<'a> {
     time: Millis,
     db: u64,
     command: Command<'a>,
+    /// The command with its original name, if it is renamed.
+    original: Option<Vec<Vec<u8>>>,
 }
 
 /// Normalizes a command name. UNLINK counts as DEL, because the server may replicate one as the other.
@@ -66,6 +72,11 @@ impl Pattern {
         })
     }
 
+    /// Returns whether the command deletes entire databases.
+    pub(crate) fn is_flush(&self) -> bool {
+        matches!(&self.name[..], b"FLUSHALL" | b"FLUSHDB")
+    }
+
     pub(crate) fn not_found(&self) -> String {
         let command = render(
             &[std::slice::from_ref(&self.name), &self.arguments].concat(),
@@ -78,7 +89,7 @@ impl Pattern {
 }
 
 /// Formats a command on one line, quoting arguments as `redis-cli` reads them and shortening them to `limit` bytes.
-fn render(arguments: &[Vec<u8>], limit: usize) -> String {
+pub(crate) fn render(arguments: &[Vec<u8>], limit: usize) -> String {
     let argument = |bytes: &Vec<u8>| {
         let shown = bytes.get(..limit).unwrap_or(bytes);
         let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b"\"'\\".contains(byte);
@@ -92,8 +103,22 @@ fn render(arguments: &[Vec<u8>], limit: usize) -> String {
 }
 
 impl Entry<'_> {
+    /// Returns the command as it was replicated and, if it is renamed, with its original name.
+    fn forms(&self) -> impl Iterator<Item = &[Vec<u8>]> {
+        [self.command.arguments].into_iter().chain(self.original.as_deref())
+    }
+
+    fn restore_step(&self) -> Option<RestoreStep> {
+        RestoreStep::of(self.command.arguments)
+    }
+
     fn line(&self, shard: &str) -> String {
-        let command = render(self.command.arguments, ARGUMENT_BYTES_MAX);
+        let arguments = self.original.as_deref().unwrap_or(self.command.arguments);
+        let mut command = render(arguments, ARGUMENT_BYTES_MAX);
+        if self.restore_step().is_some() {
+            let (name, rest) = command.split_once(' ').unwrap_or((&command, ""));
+            command = format!("{} {rest} # sent by a restore", name.to_ascii_uppercase());
+        }
         format!(
             "{} {} {command}",
             time::millis(self.time),
@@ -115,6 +140,7 @@ fn scan(
     let store = store.within(&backup.name);
     let snapshot = store.read(SNAPSHOT).map_err(|error| store.failed("read", SNAPSHOT, &error))?;
     let mut db = restore::stream_db(&Fields::of_head(BufReader::new(snapshot)).0);
+    let renames = Renames::load(&store)?;
     let last = backup.segments.iter().find(|segment| segment.time > until);
     let range =
         backup.snapshot.position.offset..last.map_or(backup.end.offset, |segment| segment.to);
@@ -127,7 +153,10 @@ fn scan(
                     .unwrap_or(db);
                 Ok(())
             }
-            _ if chunk.time <= until => visit(Entry { time: chunk.time, db, command }),
+            _ if chunk.time <= until => {
+                let original = renames.undo(command.arguments);
+                visit(Entry { time: chunk.time, db, command, original })
+            }
             _ => Ok(()),
         })
     })
@@ -152,13 +181,23 @@ pub(crate) fn last(
                     "the backup {name} has a {damage}; add --to to search before it"
                 )));
             }
-            let mut found = None;
+            let (mut found, mut skipped) = (None, None);
             scan(store, &backup, until, |entry| {
-                if pattern.matches(entry.command.arguments) {
-                    found = Some((entry.command.boundary, entry.time, entry.line(&store.path(""))));
+                if entry.forms().any(|command| pattern.matches(command)) {
+                    let line = entry.line(&store.path(""));
+                    match entry.restore_step() {
+                        Some(_) => skipped = Some(line),
+                        None => {
+                            (found, skipped) =
+                                (Some((entry.command.boundary, entry.time, line)), None)
+                        }
+                    }
                 }
                 Ok(())
             })?;
+            if let Some(line) = skipped {
+                output::warn(&format!("Ignoring {line}"));
+            }
             if let Some((end, time, line)) = found {
                 return Ok(Some(Match {
                     selection: Selection::new(store, backup, end, time),
@@ -169,6 +208,24 @@ pub(crate) fn last(
         Ok(None)
     };
     search().map_err(|error| error.to_string())
+}
+
+/// Returns the time at which a restore started to delete keys, if no restore has been completed between then and `selection`.
+pub(crate) fn unfinished_restore(selection: &Selection) -> Result<Option<Millis>, String> {
+    let Selection { store, backup, end, .. } = selection;
+    let mut start = None;
+    let read =
+        replay::read(store, &backup.segments, backup.snapshot.position.offset..*end, |chunk| {
+            chunk.commands(|command| {
+                match RestoreStep::of(command.arguments) {
+                    Some(RestoreStep::Flush) => start = start.or(Some(chunk.time)),
+                    Some(RestoreStep::End) => start = None,
+                    _ => {}
+                }
+                Ok(())
+            })
+        });
+    read.map(|()| start).map_err(|error| error.to_string())
 }
 
 /// Prints the commands that `filter` selects, one shard after another.
@@ -184,7 +241,7 @@ pub(crate) fn print(store: &Store, shards: &[String], filter: &Filter) -> Result
     let printed = shards.iter().try_for_each(|shard| {
         entries(&store.within(shard), &times, |entry| {
             let is_match = |grep: &regex_lite::Regex| {
-                grep.is_match(&render(entry.command.arguments, usize::MAX))
+                entry.forms().any(|command| grep.is_match(&render(command, usize::MAX)))
             };
             if grep.as_ref().is_none_or(is_match) {
                 writeln!(output, "{}", entry.line(shard))

@@ -2,17 +2,20 @@
 //! shards. Replicas receive the data through replication.
 //!
 //! Keys are written with ordinary commands, so clients see them as they arrive and the servers may run Redis. After a
-//! failure, the keys written so far remain and are overwritten by the next attempt.
+//! failure, the keys written so far remain and are overwritten by the next attempt. The commands carry [`marks`].
 
+mod flush;
 mod indexes;
 
 use crate::maps::RestorePart;
+use crate::marks;
 use crate::scratch::{Key, ScratchServer};
 use crate::source;
 use base::{HostPort, Millis, clock};
 use client::slots::has_moved;
 use client::{Client, ClientError, ConnectionConfig, info, member};
 use keyspace::{SLOT_COUNT, Slot};
+use resp::Value;
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
@@ -48,9 +51,14 @@ struct Primary {
 
 impl Primary {
     /// Runs a command, and fails if the server replies with an error.
-    fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+    fn call(&mut self, arguments: &[&[u8]]) -> Result<Value, String> {
         let reply = self.client.call(arguments).map_err(|error| self.lost(&error))?;
-        reply.as_error().map_or(Ok(()), |text| Err(self.refused(arguments[0], &text)))
+        reply.as_error().map_or(Ok(()), |text| Err(self.refused(arguments[0], &text)))?;
+        Ok(reply)
+    }
+
+    fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        self.call(arguments).map(drop)
     }
 
     fn lost(&self, error: &ClientError) -> String {
@@ -62,7 +70,7 @@ impl Primary {
     }
 
     fn refused(&self, what: &[u8], text: &str) -> String {
-        format!("{} rejected {}: {text}", self.address, what.escape_ascii())
+        format!("{} rejected {}: {text}", self.address, what.to_ascii_uppercase().escape_ascii())
     }
 }
 
@@ -125,7 +133,7 @@ impl Servers {
                 if !probed.insert(kind.to_vec()) {
                     return Ok(());
                 }
-                let name = [&key[..], b":redoubt-restore-probe"].concat();
+                let name = [&key[..], marks::PROBE_SUFFIX].concat();
                 let owner = servers.owner(&name);
                 let primary = &mut servers.primaries[owner];
                 let reply = primary.client.call(&[&b"RESTORE"[..], &name, PROBE_TTL_MS, payload]);
@@ -139,20 +147,13 @@ impl Servers {
         })
     }
 
-    /// Removes all keys, search indexes and function libraries, unless the servers reject those of `scratch`.
-    pub(crate) fn flush(&mut self, scratch: &mut ScratchServer) -> Result<(), String> {
-        self.probe_indexes(scratch)
-            .map_err(|error| format!("{error}. Nothing has been deleted."))?;
-        // This is atomic, so it comes first: a server that rejects the libraries keeps its data. A full server rejects
-        // the command as such, and gets the libraries after the flush.
-        match self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"]) {
-            Err(error) if !error.contains(": OOM") && !error.contains("already exists") => {
-                return Err(format!("{error}. Nothing has been deleted."));
-            }
-            _ => {}
+    /// Marks the end of the restore in the replication stream. `scratch` is the last source.
+    pub(crate) fn finish(&mut self, scratch: ScratchServer) {
+        // The data is complete even if a full server rejects the mark. A later restore then requires `--to`.
+        let Ok(payload) = scratch.into_empty_functions() else { return };
+        for primary in &mut self.primaries {
+            let _ = primary.execute(&[marks::FUNCTION, b"RESTORE", &payload, marks::END_POLICY]);
         }
-        self.execute(&[b"FLUSHALL", b"SYNC"])?;
-        self.execute(&[b"FUNCTION", b"FLUSH"])
     }
 
     /// Writes the keys and libraries of `scratch`, replacing those of the same names, creates its search indexes, and returns
@@ -164,7 +165,7 @@ impl Servers {
     ) -> Result<usize, String> {
         let only_absent = part.is_some_and(|part| part.only_absent);
         if !only_absent {
-            self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
+            self.execute(&[marks::FUNCTION, b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
             // An index with SKIPINITIALSCAN covers only the keys that are written after it.
             self.create_indexes(scratch)?;
         }
@@ -242,7 +243,7 @@ impl Servers {
             let primary = &mut self.primaries[owner];
             let until = until.to_string();
             let arguments: [&[u8]; 6] =
-                [b"RESTORE", &key, until.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
+                [marks::RESTORE, &key, until.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
             let arguments = arguments.get(..if only_absent { 5 } else { 6 }).unwrap_or_default();
             primary.client.send(arguments).map_err(|error| primary.lost(&error))?;
             sent[owner].push(key);

@@ -2,23 +2,34 @@
 //!
 //! A group is discovered through its servers. The servers of a cluster's shard are supplied by [`crate::cluster`].
 
+mod roster;
+
 use base::lock::{Mutex, Rank};
-use base::{HostPort, Millis};
-use client::{Client, ConnectionConfig, Group, info};
-use std::sync::Arc;
+use base::{HostPort, Millis, clock};
+use client::{Client, ConnectionConfig, Group, QueryError, info};
+use roster::Roster;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::thread;
 use std::time::Duration;
 
 /// How long a connection may take to be established, and a server to accept a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between two queries of a group's members.
+const ROSTER_PERIOD: Duration = Duration::from_secs(2);
+/// Absent servers are queried in one of this many rounds.
+const ABSENT_ROUNDS: u32 = 10;
 /// How long the log of a shard waits for the slot map to be recorded.
 const MAP_WAIT_MAX: Millis = Millis(2_000);
 
 /// The origin of a stream.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// A replication group, by the servers and sentinels that are known to belong to it.
-    Group(Vec<HostPort>),
+    /// A replication group. All connections share the roster, and each counts its own attempts.
+    Group {
+        roster: Arc<Mutex<Roster>>,
+        attempts: usize,
+    },
     Shard(Arc<Shard>),
 }
 
@@ -51,10 +62,18 @@ impl Shard {
 }
 
 impl Source {
+    /// Returns the group of the server or sentinel `seed`. A thread tracks its members while the source exists.
+    pub(crate) fn group(connector: &ConnectionConfig, seed: HostPort) -> Source {
+        let roster = Arc::new(Mutex::new(Rank::Leaf, Roster::new(seed)));
+        let (connector, weak) = (connector.clone(), Arc::downgrade(&roster));
+        thread::spawn(move || track(&connector, &weak));
+        Source::Group { roster, attempts: 0 }
+    }
+
     /// The monotonic time as of which the slot map has been recorded; constant for a group.
     pub(crate) fn mapped(&self) -> Millis {
         match self {
-            Source::Group(_) => Millis(0),
+            Source::Group { .. } => Millis(0),
             Source::Shard(shard) => Millis(shard.mapped.load(Ordering::Acquire)),
         }
     }
@@ -62,7 +81,7 @@ impl Source {
     /// Returns the monotonic time up to which received data may be stored at `now`.
     pub(crate) fn released(&self, now: Millis) -> Millis {
         match self {
-            Source::Group(_) => now,
+            Source::Group { .. } => now,
             Source::Shard(_) => {
                 self.mapped().clamp(Millis(now.0.saturating_sub(MAP_WAIT_MAX.0)), now)
             }
@@ -72,7 +91,7 @@ impl Source {
     /// An address for log messages.
     pub(crate) fn address(&self) -> HostPort {
         let last = match self {
-            Source::Group(servers) => servers.last().cloned(),
+            Source::Group { roster, .. } => Some(roster.lock().primary()),
             Source::Shard(shard) => shard.members.lock().servers.last().cloned(),
         };
         last.unwrap_or(HostPort::new("", 0))
@@ -87,14 +106,12 @@ impl Source {
             connector.connect(server, TIMEOUT).map_err(|error| format!("{server}: {error}"))
         };
         match self {
-            Source::Group(known) => {
-                let (_, group) = first(known, |server| find_group(connector, server))?;
-                // Backups are listed with port 0.
-                let replicas = group.replicas.into_iter().filter(|replica| replica.port != 0);
-                let servers: Vec<_> = replicas.chain([group.primary]).collect();
-                // The address from the command line stays first: it may be a sentinel or a name that follows the group.
-                known.truncate(1);
-                known.extend_from_slice(&servers);
+            Source::Group { roster, attempts } => {
+                let candidates = roster.lock().candidates(*attempts);
+                *attempts = attempts.wrapping_add(1);
+                let (_, group) = first(&candidates, |server| find_group(connector, server))?;
+                let servers = servers_of(group);
+                roster.lock().update(servers.clone());
                 first(&servers, connect)
             }
             Source::Shard(shard) => {
@@ -118,6 +135,37 @@ impl Source {
     }
 }
 
+/// Returns the replicas of `group`, and then its primary.
+fn servers_of(group: Group) -> Vec<HostPort> {
+    // Backups are listed with port 0.
+    let replicas = group.replicas.into_iter().filter(|replica| replica.port != 0);
+    replicas.chain([group.primary]).collect()
+}
+
+/// Updates `roster` until it is dropped, because replicas can join while the stream stays connected.
+fn track(connector: &ConnectionConfig, roster: &Weak<Mutex<Roster>>) {
+    for round in (0..ABSENT_ROUNDS).cycle() {
+        thread::sleep(ROSTER_PERIOD);
+        let Some(roster) = roster.upgrade() else { return };
+        let servers = roster.lock().servers();
+        let mut replies = servers.iter().rev().map(|server| group_from_info(connector, server));
+        let group =
+            match replies.find(|reply| reply.as_ref().err().is_none_or(QueryError::is_forbidden)) {
+                Some(Ok(group)) => group,
+                // Without INFO, only new connections update the roster.
+                Some(Err(_)) => return,
+                // The stream's connection logs why no server is reachable.
+                None => continue,
+            };
+        roster.lock().update(servers_of(group));
+        let absent = if round == 0 { roster.lock().absent() } else { Vec::new() };
+        for server in absent {
+            let primary = group_from_info(connector, &server).ok().map(|group| group.primary);
+            roster.lock().observe(&server, primary.as_ref(), clock::monotonic());
+        }
+    }
+}
+
 /// The first of `servers` for which `attempt` succeeds.
 fn first<T>(
     servers: &[HostPort],
@@ -135,14 +183,18 @@ fn first<T>(
 
 /// Finds the group of a server or sentinel. A user that may not run ROLE uses INFO instead.
 pub(crate) fn find_group(connector: &ConnectionConfig, from: &HostPort) -> Result<Group, String> {
+    match Group::find(connector, from, None) {
+        Err(error) if error.is_forbidden() => Ok(group_from_info(connector, from)?),
+        result => Ok(result?),
+    }
+}
+
+/// Finds the group of the server `from` with INFO.
+fn group_from_info(connector: &ConnectionConfig, from: &HostPort) -> Result<Group, QueryError> {
     let replication = |server: &HostPort| {
         let reply = connector.query(server, &["INFO", "replication"])?;
-        Ok::<_, String>(reply.as_text().unwrap_or_default().into_owned())
+        Ok::<_, QueryError>(reply.as_text().unwrap_or_default().into_owned())
     };
-    match Group::find(connector, from, None) {
-        Err(error) if error.is_forbidden() => {}
-        result => return Ok(result?),
-    }
     let address =
         |host: Option<&str>, port: Option<&str>| Some(HostPort::new(host?, port?.parse().ok()?));
     let text = replication(from)?;

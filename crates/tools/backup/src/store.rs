@@ -7,11 +7,14 @@ mod aws;
 mod cloud;
 mod directory;
 mod encryption;
+mod fallback;
 mod http;
 mod lease;
 mod legacy;
+mod upload;
 
 use crate::naming;
+use crate::renames::Renames;
 use cloud::Cloud;
 use directory::Directory;
 use encryption::{Keys, Secret};
@@ -30,7 +33,7 @@ pub(crate) trait Backend: Send + Sync {
     /// Lists the immediate children of `directory`, in any order. A directory that does not exist is empty.
     fn list(&self, directory: &str) -> io::Result<Listing>;
 
-    /// Starts writing an object of at most about `size_hint` bytes, which replaces any object of that name.
+    /// Starts writing an object of an estimated `size_hint` bytes, which replaces any object of that name.
     fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>>;
 
     /// Opens an object. Fails with `NotFound` if it does not exist.
@@ -73,6 +76,8 @@ pub(crate) struct Listing {
 pub(crate) struct Store {
     backend: Arc<dyn Backend>,
     keys: Option<Arc<Keys>>,
+    /// The renamed commands from the command line, which apply to every log in the store.
+    renames: Arc<Renames>,
     prefix: String,
 }
 
@@ -173,7 +178,15 @@ fn split(address: &OsStr) -> (&OsStr, Option<&str>) {
 impl Store {
     /// An unencrypted store.
     pub(crate) fn new(backend: Arc<dyn Backend>) -> Store {
-        Store { backend, keys: None, prefix: String::new() }
+        Store { backend, keys: None, renames: Arc::default(), prefix: String::new() }
+    }
+
+    pub(crate) fn with_renames(self, renames: &Renames) -> Store {
+        Store { renames: Arc::new(renames.clone()), ..self }
+    }
+
+    pub(crate) fn renames(&self) -> &Renames {
+        &self.renames
     }
 
     /// A directory of this store. An empty name selects the store itself.
@@ -206,7 +219,7 @@ impl Store {
         Ok(listing)
     }
 
-    /// Starts writing an object of at most about `size_hint` bytes. The caller adds the name to errors.
+    /// Starts writing an object of an estimated `size_hint` bytes. The caller adds the name to errors.
     pub(crate) fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>> {
         let upload = self.backend.create(&self.path(name), size_hint)?;
         match &self.keys {

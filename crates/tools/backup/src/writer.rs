@@ -8,6 +8,7 @@ use crate::archive::{self, Position};
 use crate::compaction;
 use crate::log::{Batch, Log};
 use crate::output;
+use crate::renames::{Renames, Resolver};
 use crate::segment::SegmentWriter;
 use crate::store::Store;
 use base::{Millis, Offset, RunId, clock};
@@ -27,6 +28,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// The objects that one upload writes.
 struct Upload {
+    renames: Renames,
     batch: Option<Batch>,
     position: Option<Position>,
 }
@@ -43,6 +45,7 @@ pub(crate) struct LogWriter {
     /// The offset of the snapshot.
     start: Offset,
     pub(crate) log: Log,
+    pub(crate) resolver: Resolver,
     /// The end of the log according to the objects in the store.
     stored: Position,
     /// The Unix time in the last `position` object.
@@ -58,6 +61,7 @@ impl LogWriter {
     /// Continues after `end` the log that starts at `start` in the backup whose directory is `store`.
     pub(crate) fn new(store: Store, start: Offset, end: Position) -> LogWriter {
         LogWriter {
+            resolver: Resolver::new(store.renames().clone()),
             store,
             start,
             log: Log::new(end.offset, end.time),
@@ -104,12 +108,13 @@ impl LogWriter {
                 let is_due = recovery_point.since(self.position_time) >= BUSY_POSITION_PERIOD
                     || (batch.is_none() && recovery_point.since(self.stored.time) >= idle_period);
                 let position = is_due.then_some(Position { time: recovery_point, ..self.stored });
-                Upload { batch, position }
+                let renames = self.resolver.resolve(batch.iter().flat_map(|batch| &batch.names));
+                Upload { renames, batch, position }
             }
             State::Failed(upload) => upload,
             running @ State::Running(_) => return self.state = running,
         };
-        if upload.batch.is_some() || upload.position.is_some() {
+        if upload.batch.is_some() || upload.position.is_some() || !upload.renames.is_empty() {
             let store = self.store.clone();
             self.state = State::Running(thread::spawn(move || {
                 let result = upload.write(&store);
@@ -202,6 +207,8 @@ impl LogWriter {
 
 impl Upload {
     fn write(&self, store: &Store) -> io::Result<()> {
+        // The segment cannot be replayed without them.
+        self.renames.save(store)?;
         if let Some(batch) = &self.batch {
             // The gap comes first, so that its changes are never visible with times that appear exact.
             batch.gap.iter().try_for_each(|gap| store.put(&gap.name(), b""))?;

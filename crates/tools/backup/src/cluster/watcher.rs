@@ -27,6 +27,8 @@ pub(crate) struct Primary {
 /// Polls the topology of a cluster.
 pub(crate) struct Watcher<'w> {
     connector: &'w ConnectionConfig,
+    /// The address from the command line.
+    seed: HostPort,
     /// The known nodes, in the order in which they are queried.
     nodes: Vec<HostPort>,
     clients: BTreeMap<String, Client>,
@@ -35,7 +37,7 @@ pub(crate) struct Watcher<'w> {
 impl<'w> Watcher<'w> {
     /// Creates a watcher whose seed node is `from`.
     pub(crate) fn new(connector: &'w ConnectionConfig, from: HostPort) -> Watcher<'w> {
-        Watcher { connector, nodes: vec![from], clients: BTreeMap::new() }
+        Watcher { connector, seed: from.clone(), nodes: vec![from], clients: BTreeMap::new() }
     }
 
     fn query(&mut self, node: &HostPort, arguments: &[&str]) -> Result<String, String> {
@@ -74,10 +76,14 @@ impl<'w> Watcher<'w> {
         for node in self.nodes.clone() {
             match self.members(&node) {
                 Ok(members) if has_majority(&members) => {
-                    let named = self.nodes.pop();
                     let known = members.iter().filter(|member| member.is_reachable());
                     self.nodes = known.map(address).collect();
-                    self.nodes.extend(named);
+                    self.nodes.push(self.seed.clone());
+                    // A failed node may return, and then be the only one left.
+                    let failed = members
+                        .iter()
+                        .filter(|member| member.has_flag("fail") && !member.host.is_empty());
+                    self.nodes.extend(failed.map(address));
                     return Ok(self.primaries(&members));
                 }
                 Ok(_) => {

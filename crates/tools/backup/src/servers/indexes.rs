@@ -3,6 +3,7 @@
 //! Only public commands are used, so the servers may run Redis. They go to one primary, which applies them to all shards.
 
 use super::{Primary, Servers};
+use crate::marks;
 use crate::output::warn;
 use crate::scratch::ScratchServer;
 use resp::Value;
@@ -73,7 +74,7 @@ impl Servers {
             return self.primaries.iter_mut().try_for_each(Primary::require_no_indexes);
         }
         for index in &indexes {
-            let name = [&index.name[..], b":redoubt-restore-probe"].concat();
+            let name = [&index.name[..], marks::PROBE_SUFFIX].concat();
             let drop = [DROP.as_bytes(), &name, b"_FORCEKEEPDOCS"];
             // This removes the probe of an interrupted restore, and fails before a probe is created that cannot be dropped.
             if let Some(text) = self.define(index.db, &drop)?

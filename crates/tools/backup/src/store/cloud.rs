@@ -3,38 +3,42 @@
 //! Endpoints and credentials come from the environment, as `object_store` reads it. Requests run on a small Tokio runtime;
 //! callers block. Large objects are transferred in parts, several at a time.
 
+use super::fallback::{self, Fallback};
 use super::http::Connector;
 use super::lease::ObjectLease;
+use super::upload::NewObject;
 use super::{Backend, LEASE, Lease, Listing, Upload, aws};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use object_store::aws::Checksum;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
 use object_store::{
-    BackoffConfig, ClientConfigKey, Error, ObjectStore, ObjectStoreExt, RetryConfig, WriteMultipart,
+    BackoffConfig, ClientConfigKey, Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+    RetryConfig,
 };
-use std::io::{self, Cursor, ErrorKind, Read, Write};
+use std::env;
+use std::io::{self, Cursor, ErrorKind, Read};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use std::{env, mem};
 use tokio::runtime::{Builder, Runtime};
 
 /// The size of a downloaded range, and the minimum size of an uploaded part.
 pub(super) const PART_BYTES: usize = 8 << 20;
-/// The size of a part if the size of the object is unknown, which allows for objects of 640 GB.
-const UNKNOWN_PART_BYTES: usize = 64 << 20;
-/// The number of parts that an object of the expected size is split into at most. S3 allows 10,000.
-const PARTS_MAX: u64 = 9_000;
 /// The number of parts or ranges of one object that are in flight.
-const CONCURRENCY: usize = 4;
-/// Parts in flight are limited to this much memory, or to one part if that is larger.
-const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
+pub(super) const CONCURRENCY: usize = 4;
 
 /// A prefix in a bucket or container.
 #[derive(Clone)]
 pub(super) struct Cloud {
     pub(super) store: Arc<dyn ObjectStore>,
+    with_checksums: Arc<Fallback>,
+    without_bulk_delete: Arc<Fallback>,
+    /// The size of the largest object that has needed unequal parts. If the service has rejected them, the next attempt
+    /// avoids them.
+    pub(super) underestimated_bytes: Arc<AtomicU64>,
     prefix: Path,
     runtime: Arc<Runtime>,
 }
@@ -54,10 +58,12 @@ impl Cloud {
         // An `http://` endpoint is used as configured, unless a variable forbids that.
         let allow_http = |variable| env::var(variable).unwrap_or_else(|_| "true".to_owned());
         let connector = Connector::new(None);
+        let mut s3 = None;
         let store: Arc<dyn ObjectStore> = match scheme {
             "s3" | "s3a" => {
                 let builder = runtime.block_on(aws::builder(allow_http("AWS_ALLOW_HTTP")))?;
-                Arc::new(builder.with_url(url).with_retry(retry).build().map_err(failed)?)
+                let builder = s3.insert(builder.with_url(url).with_retry(retry));
+                Arc::new(builder.clone().build().map_err(failed)?)
             }
             "az" | "azure" | "abfs" | "abfss" => {
                 let key = object_store::azure::AzureConfigKey::Client(ClientConfigKey::AllowHttp);
@@ -80,12 +86,30 @@ impl Cloud {
             }
         };
         let prefix = url.splitn(4, '/').nth(3).unwrap_or_default();
-        Ok(Cloud { store, prefix: Path::from(prefix), runtime: Arc::new(runtime) })
+        let mut cloud = Cloud::with_runtime(store, prefix, runtime);
+        if let Some(builder) = s3 {
+            cloud.with_checksums =
+                Arc::new(Fallback::new(builder.clone().with_checksum_algorithm(Checksum::SHA256)));
+            cloud.without_bulk_delete =
+                Arc::new(Fallback::new(builder.with_disable_bulk_delete(true)));
+        }
+        Ok(cloud)
+    }
+
+    fn with_runtime(store: Arc<dyn ObjectStore>, prefix: &str, runtime: Runtime) -> Cloud {
+        Cloud {
+            store,
+            with_checksums: Arc::default(),
+            without_bulk_delete: Arc::default(),
+            underestimated_bytes: Arc::default(),
+            prefix: Path::from(prefix),
+            runtime: Arc::new(runtime),
+        }
     }
 
     #[cfg(test)]
     pub(super) fn new(store: Arc<dyn ObjectStore>, prefix: &str) -> Cloud {
-        Cloud { store, prefix: Path::from(prefix), runtime: Arc::new(runtime().unwrap()) }
+        Cloud::with_runtime(store, prefix, runtime().unwrap())
     }
 
     pub(super) fn path(&self, name: &str) -> Path {
@@ -98,18 +122,34 @@ impl Cloud {
         self.runtime.block_on(request).map_err(failed)
     }
 
-    /// Deletes objects in batches.
-    fn delete(&self, paths: BoxStream<'static, Result<Path, Error>>) -> io::Result<()> {
-        self.wait(async {
-            let mut results = self.store.delete_stream(paths);
-            while let Some(result) = results.next().await {
-                if let Err(error) = result
-                    && !matches!(error, Error::NotFound { .. })
-                {
-                    return Err(error);
+    /// Returns the client for multipart uploads. Writing the lease has shown whether they require checksums.
+    pub(super) fn uploader(&self) -> &dyn ObjectStore {
+        self.with_checksums.client(&*self.store)
+    }
+
+    /// Writes an object in one request.
+    pub(super) fn put(&self, path: &Path, payload: &PutPayload, mode: &PutMode) -> io::Result<()> {
+        self.with_checksums.run(&*self.store, fallback::requires_checksum, |store| {
+            self.wait(store.put_opts(path, payload.clone(), mode.clone().into())).map(drop)
+        })
+    }
+
+    /// Deletes objects, in batches if the service supports that, and ignores those that do not exist.
+    pub(super) fn delete(&self, paths: &[Path]) -> io::Result<()> {
+        self.without_bulk_delete.run(&*self.store, fallback::lacks_bulk_delete, |store| {
+            let paths: Vec<_> = paths.iter().cloned().map(Ok).collect();
+            self.wait(async {
+                let mut results = store.delete_stream(stream::iter(paths).boxed());
+                while let Some(result) = results.next().await {
+                    match result {
+                        // For `DeleteObjects` as a whole, status 404 does not refer to an object.
+                        Err(Error::NotFound { source, .. })
+                            if !source.to_string().contains("?delete") => {}
+                        result => drop(result?),
+                    }
                 }
-            }
-            Ok(())
+                Ok(())
+            })
         })
     }
 }
@@ -120,10 +160,11 @@ fn runtime() -> io::Result<Runtime> {
 
 /// Converts an error, with the causes that its own text omits, such as a certificate that is not trusted.
 #[allow(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
-fn failed(error: Error) -> io::Error {
+pub(super) fn failed(error: Error) -> io::Error {
     let kind = match error {
         Error::NotFound { .. } => ErrorKind::NotFound,
         Error::AlreadyExists { .. } | Error::Precondition { .. } => ErrorKind::AlreadyExists,
+        Error::NotImplemented { .. } | Error::NotSupported { .. } => ErrorKind::Unsupported,
         _ => ErrorKind::Other,
     };
     io::Error::new(kind, describe(&error))
@@ -143,12 +184,6 @@ pub(super) fn describe(error: &dyn std::error::Error) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// The part size for an object of at most about `size_hint` bytes. Some services require all parts to be equal.
-pub(super) fn part_bytes(size_hint: Option<u64>) -> usize {
-    let needed = size_hint.and_then(|size| usize::try_from(size.div_ceil(PARTS_MAX)).ok());
-    needed.map_or(UNKNOWN_PART_BYTES, |needed| needed.max(PART_BYTES))
-}
-
 impl Backend for Cloud {
     fn list(&self, directory: &str) -> io::Result<Listing> {
         let listed = self.wait(self.store.list_with_delimiter(Some(&self.path(directory))))?;
@@ -160,8 +195,7 @@ impl Backend for Cloud {
     }
 
     fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>> {
-        let (cloud, path, part_bytes) = (self.clone(), self.path(name), part_bytes(size_hint));
-        Ok(Box::new(NewObject { cloud, path, part_bytes, head: Vec::new(), parts: None }))
+        Ok(Box::new(NewObject::new(self.clone(), self.path(name), size_hint)))
     }
 
     fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
@@ -185,13 +219,13 @@ impl Backend for Cloud {
     }
 
     fn remove(&self, names: Vec<String>) -> io::Result<()> {
-        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
-        self.delete(stream::iter(paths).boxed())
+        let paths: Vec<_> = names.iter().map(|name| self.path(name)).collect();
+        self.delete(&paths)
     }
 
     fn clear(&self, directory: &str) -> io::Result<()> {
         let objects = self.store.list(Some(&self.path(directory)));
-        self.delete(objects.map_ok(|object| object.location).boxed())
+        self.delete(&self.wait(objects.map_ok(|object| object.location).try_collect::<Vec<_>>())?)
     }
 
     fn lock(&self) -> io::Result<Box<dyn Lease>> {
@@ -200,64 +234,6 @@ impl Backend for Cloud {
 
     fn is_metered(&self) -> bool {
         true
-    }
-}
-
-/// An object that is being uploaded: in one request, or in parts once it exceeds the size of a part.
-struct NewObject {
-    path: Path,
-    part_bytes: usize,
-    /// The bytes that were written before the multipart upload started.
-    head: Vec<u8>,
-    parts: Option<WriteMultipart>,
-    cloud: Cloud,
-}
-
-impl Write for NewObject {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let NewObject { cloud, path, part_bytes, head, parts } = self;
-        if parts.is_none() && head.len() + bytes.len() <= *part_bytes {
-            head.extend_from_slice(bytes);
-            return Ok(bytes.len());
-        }
-        let bytes = bytes.get(..*part_bytes).unwrap_or(bytes);
-        cloud.wait(async {
-            let parts = if let Some(parts) = parts {
-                parts
-            } else {
-                let upload = cloud.store.put_multipart(path).await?;
-                let parts = parts.insert(WriteMultipart::new_with_chunk_size(upload, *part_bytes));
-                parts.put(mem::take(head).into());
-                parts
-            };
-            let in_flight = (IN_FLIGHT_BYTES_MAX / *part_bytes).clamp(1, CONCURRENCY);
-            parts.wait_for_capacity(in_flight).await?;
-            parts.write(bytes);
-            Ok(bytes.len())
-        })
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Upload for NewObject {
-    fn finish(mut self: Box<Self>) -> io::Result<()> {
-        let (head, parts) = (mem::take(&mut self.head), self.parts.take());
-        match parts {
-            Some(parts) => self.cloud.wait(parts.finish()).map(drop),
-            None => self.cloud.wait(self.cloud.store.put(&self.path, head.into())).map(drop),
-        }
-    }
-}
-
-impl Drop for NewObject {
-    fn drop(&mut self) {
-        if let Some(parts) = self.parts.take() {
-            // Parts that remain are not an object; the bucket's lifecycle rules remove them.
-            let _ = self.cloud.wait(parts.abort());
-        }
     }
 }
 

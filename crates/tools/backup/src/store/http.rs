@@ -4,6 +4,7 @@
 //! certificate from `openssl req -x509`, which OpenSSL and Go accept, and it fails on a host without CA certificates even if
 //! the endpoint does not use TLS.
 
+use super::fallback::STATUS_PREFIX;
 use client::tls::{self, Authorities, ClientTlsOptions};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -108,6 +109,15 @@ impl HttpService for Client {
         let client =
             if request.method() == http::Method::GET { &self.reader } else { &self.writer };
         let response = tokio::time::timeout(timeout, HttpService::call(client, request)).await;
-        response.map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))?
+        let response =
+            response.map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))??;
+        let status = response.status();
+        if status == http::StatusCode::NOT_IMPLEMENTED {
+            // `object_store` would retry the response for several seconds, like any other server error.
+            let body = response.into_body().bytes().await?;
+            let text = format!("{STATUS_PREFIX}{status}: {}", String::from_utf8_lossy(&body));
+            return Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(text)));
+        }
+        Ok(response)
     }
 }

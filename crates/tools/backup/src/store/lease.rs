@@ -7,6 +7,7 @@
 
 use super::Lease;
 use super::cloud::Cloud;
+use super::fallback::is_unsupported;
 use crate::fields::field;
 use crate::output;
 use base::random::system_u64;
@@ -89,7 +90,7 @@ impl ObjectLease {
                         return drop(found.set(record.holder()));
                     }
                     Ok(_) if is_released => {
-                        drop(holder.cloud.wait(holder.cloud.store.delete(&holder.path)));
+                        drop(holder.cloud.delete(std::slice::from_ref(&holder.path)));
                     }
                     Ok(record) => drop(holder.write(record)),
                     Err(_) => {}
@@ -165,13 +166,21 @@ impl Holder {
         let text = format!(
             "id {id}\nhost {host}\npid {pid}\nnamespace {namespace}\nstarted {started}\ntime {now}\n"
         );
-        let put = |mode: PutMode| {
-            let request = self.cloud.store.put_opts(&self.path, text.clone().into(), mode.into());
-            self.cloud.wait(request).map(drop)
+        let payload = text.into();
+        let mode = match previous {
+            None => PutMode::Create,
+            // The service provides nothing that a condition could refer to.
+            Some(Record { version: UpdateVersion { e_tag: None, version: None }, .. }) => {
+                PutMode::Overwrite
+            }
+            Some(record) => PutMode::Update(record.version),
         };
-        match put(previous.map_or(PutMode::Create, |record| PutMode::Update(record.version))) {
+        match self.cloud.put(&self.path, &payload, &mode) {
             // Some services reject conditional writes. There the next renewal decides between two simultaneous starts.
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => put(PutMode::Overwrite),
+            // After any other failure, such as a timeout, another process may have taken the lease meanwhile.
+            Err(error) if is_unsupported(&error) => {
+                self.cloud.put(&self.path, &payload, &PutMode::Overwrite)
+            }
             result => result,
         }
     }

@@ -1,6 +1,6 @@
 //! Every kind of store behaves alike; encryption and the lease protect it.
 
-use super::cloud::{PART_BYTES, part_bytes};
+use super::cloud::PART_BYTES;
 use super::lease::ObjectLease;
 use super::*;
 use object_store::memory::InMemory;
@@ -50,14 +50,6 @@ fn an_object_is_visible_only_when_it_is_complete() {
         fs::metadata(directory.path().join(name)).unwrap().permissions().mode() & 0o777
     };
     assert_eq!((mode("new"), mode("new/bb"), mode("new/top")), (0o700, 0o700, 0o600));
-}
-
-#[test]
-fn a_snapshot_of_terabytes_fits_the_limits_of_s3() {
-    for size in [1 << 20, 200 << 30, 1 << 40, 4 << 40] {
-        let part = part_bytes(Some(size)) as u64;
-        assert!(size.div_ceil(part) <= 10_000 && (5 << 20..=5 << 30).contains(&part), "{size}");
-    }
 }
 
 #[test]
