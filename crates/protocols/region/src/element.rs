@@ -111,13 +111,8 @@ impl Element {
     pub fn reset(&mut self, stamp: Stamp, value: Option<Vec<u8>>) {
         self.resets.add(stamp);
         self.dots = value.iter().map(|value| Dot { stamp, value: value.clone() }).collect();
-        self.remove_runs(stamp, u64::MAX);
         self.value = value;
-    }
-
-    /// Removes the increments of the runs that last changed at or before `until`.
-    pub(crate) fn remove_runs(&mut self, stamp: Stamp, until: u64) {
-        for run in self.runs.iter_mut().filter(|run| run.is_live() && run.changed <= until) {
+        for run in self.runs.iter_mut().filter(|run| run.is_live()) {
             (run.removed, run.changed) = (run.added, run.changed.max(stamp.time));
         }
     }

@@ -49,6 +49,8 @@ struct State {
     clock: Stamp,
     /// The time of the latest local write.
     written: u64,
+    /// The writes of the current writer up to this time stand for keys that existed before replication was enabled.
+    adopted: u64,
     items: Vec<(Item, u64)>,
     /// The estimated memory of the writes in `items`, and of those that the site has.
     queued_bytes: usize,
@@ -118,6 +120,16 @@ impl Journal {
     /// Returns the time of the latest local write, or of the start of the term.
     pub fn written(&self) -> u64 {
         self.state.lock().written
+    }
+
+    /// Declares that the writes of this term so far stand for keys that existed before replication was enabled.
+    pub fn finish_adoption(&self) {
+        let mut state = self.state.lock();
+        state.adopted = state.written;
+    }
+
+    pub(crate) fn adopted(&self) -> u64 {
+        self.state.lock().adopted
     }
 
     /// Returns a time up to which every region has the writes of all local slots.

@@ -4,6 +4,7 @@
 //! has the write. A [`Site`] sends changed elements to the other regions, [merges](key) theirs, and deletes the records
 //! that are no longer needed. `README.md` explains why the regions converge.
 
+pub mod catch_up;
 pub mod codec;
 pub mod element;
 pub mod journal;

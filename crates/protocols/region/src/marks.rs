@@ -81,6 +81,8 @@ pub(crate) struct Progress {
     pub(crate) acknowledged: [u64; PEERS_MAX],
     /// The regions that cannot finish an interrupted full sync.
     pub(crate) declined: [bool; PEERS_MAX],
+    /// The regions that have delivered all their writes once, since the start of the site or its last full sync.
+    pub(crate) delivered: [bool; PEERS_MAX],
 }
 
 impl Progress {
@@ -90,6 +92,7 @@ impl Progress {
             reports: [None; PEERS_MAX],
             acknowledged: [0; PEERS_MAX],
             declined: [false; PEERS_MAX],
+            delivered: [false; PEERS_MAX],
         }
     }
 

@@ -1,5 +1,7 @@
 //! Files that earlier releases wrote must open completely. See docs/internals/file-formats.md.
 
+mod version_3;
+
 use crate::server::{Server, ask, wait_until};
 use resp::value::Value;
 use std::process::Command;

@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod refusals;
+mod restarts;
 mod topologies;
 
 use crate::server::{Process, Server, wait_until};
@@ -12,7 +13,7 @@ use tempfile::TempDir;
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 /// Formats a reply: the items of an array are separated by spaces.
-fn shown(value: &Value) -> String {
+pub(crate) fn shown(value: &Value) -> String {
     match value {
         Value::Integer(number) => number.to_string(),
         Value::Null => "nil".to_owned(),
@@ -21,17 +22,28 @@ fn shown(value: &Value) -> String {
     }
 }
 
-fn run(server: &Server, line: &str) -> String {
+fn attempt(server: &Server, line: &str) -> String {
     shown(&server.connect().call(&line.split(' ').collect::<Vec<_>>()))
 }
 
+/// Runs a command, and repeats it while the server is catching up.
+pub(crate) fn run(server: &Server, line: &str) -> String {
+    let mut reply = String::new();
+    let is_served = || {
+        reply = attempt(server, line);
+        !reply.starts_with("LOADING")
+    };
+    wait_until(is_served, || format!("{line}: LOADING"));
+    reply
+}
+
 #[track_caller]
-fn expect(server: &Server, line: &str, expected: &str) {
+pub(crate) fn expect(server: &Server, line: &str, expected: &str) {
     assert_eq!(run(server, line), expected, "{line}");
 }
 
 #[track_caller]
-fn wait_for(server: &Server, line: &str, expected: &str) {
+pub(crate) fn wait_for(server: &Server, line: &str, expected: &str) {
     wait_until(
         || run(server, line).contains(expected),
         || format!("{line}: {}", run(server, line)),
@@ -88,7 +100,7 @@ fn synchronize(servers: &[Server]) {
 }
 
 /// Synchronizes the servers, and waits until they have deleted their records.
-fn settle(servers: &[Server]) {
+pub(crate) fn settle(servers: &[Server]) {
     synchronize(servers);
     // The number is published periodically. In the first pass, it is up to date only on the servers that have written.
     for server in servers.iter().chain(servers) {
@@ -116,7 +128,7 @@ fn the_pair_of_the_guide_accepts_writes_on_both_sides() {
     for client in &mut clients {
         client.call(&["auth", "secret"]);
         assert!(shown(&client.call(&["role"])).starts_with("master"));
-        client.call(&["incrby", "visits", "21"]);
+        wait_until(|| client.call(&["incrby", "visits", "21"]).as_error().is_none(), String::new);
     }
     for client in &mut clients {
         assert_eq!(client.call(&["region", "wait", "1", "0"]), Value::Integer(1));

@@ -6,6 +6,7 @@
 //! follows the order in which Redis reports errors.
 
 pub(crate) mod lossless;
+mod region;
 
 use crate::args::{OwnedRequest, Request};
 use crate::command::{CommandEntry, Scope};
@@ -95,6 +96,9 @@ pub const SWITCHING: u32 = 1 << 23;
 /// This primary replicates with other regions, so its writes are recorded. Does not affect replies.
 pub const REGIONS: u32 = 1 << 24;
 
+/// This primary may lack writes that the other regions have confirmed.
+pub const CATCHING_UP: u32 = 1 << 28;
+
 /// The checks that apply to every write command.
 pub(crate) const WRITES: u32 = FEW_REPLICAS | READ_ONLY | FAILED | DISK | FILE;
 
@@ -169,7 +173,7 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
     }
     let replicates = flags.has(Flag::MayReplicate) || flags.has(Flag::RunsQueued);
     if replicates || KEY_ACCESS_FLAGS.iter().any(|flag| flags.has(*flag)) {
-        gates |= FENCED | COMMIT | NO_PRIMARY | REPLICA_READS | SWITCHING;
+        gates |= FENCED | COMMIT | NO_PRIMARY | REPLICA_READS | SWITCHING | CATCHING_UP;
     }
     if !spec.keys.is_empty() || flags.has(Flag::RunsQueued) {
         gates |= SLOTS | REDIRECT;
@@ -294,6 +298,11 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     let queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
     if active & SLOTS != 0 && !session.executing && !queued && is_held(&case) {
         return Verdict::Wait;
+    }
+    if active & CATCHING_UP != 0
+        && let Some(verdict) = region::check_catch_up(&case)
+    {
+        return verdict;
     }
     if active & FENCED != 0 && !session.executing && !queued && is_fenced(&case) {
         return Verdict::Wait;

@@ -23,7 +23,7 @@ use crate::role::Role;
 use crate::role::fence::Fence;
 use crate::role::pause::Extent;
 use crate::scripts::Scripts;
-use crate::services::Services;
+use crate::services::{RegionAccess, Services};
 use crate::telemetry::{Telemetry, access_flags};
 use crate::tiering::Tier;
 use base::disk::{Disk, SystemDisk};
@@ -373,6 +373,7 @@ impl Node {
         set(gates::MUTE, is_mute);
         set(gates::IMPORT_MODE, settings.import_mode.get() && !is_mute);
         set(gates::REGIONS, self.services.region().is_some() && !is_mute);
+        set(gates::CATCHING_UP, !is_mute && self.region_access() != RegionAccess::Open);
         set(gates::SLOTS, self.data.slots.is_on());
         set(
             gates::LIMITED,

@@ -26,6 +26,7 @@ use crate::effects::Effects;
 use crate::gates;
 use crate::keys::{KeyLocation, LockedShards};
 use crate::node::Node;
+use crate::services::RegionAccess;
 use keyspace::Shard;
 use region::{Name, Tag};
 use std::fmt;
@@ -179,6 +180,21 @@ impl Node {
         self.active_gates() & gates::REGIONS != 0
     }
 
+    /// Returns whether this node, as a primary, has caught up with the other regions or serves clients regardless.
+    pub(crate) fn region_access(&self) -> RegionAccess {
+        let settings = self.settings();
+        match self.services().region() {
+            Some(service) if settings.region_catch_up_timeout.get() > 0 => service.access(),
+            _ => RegionAccess::Open,
+        }
+    }
+
+    /// Returns whether clients cannot access data until this primary has the writes of the other regions.
+    pub fn is_catching_up(&self) -> bool {
+        self.is_active_active()
+            && matches!(self.region_access(), RegionAccess::Delayed | RegionAccess::Refused)
+    }
+
     /// Returns whether `db` is one of the internal databases of active-active replication.
     #[inline]
     pub fn is_internal(&self, db: u32) -> bool {
@@ -199,7 +215,10 @@ impl Node {
     /// Prepares a node that has become a primary. Requires that no command can run.
     pub fn enter_region(&self) {
         match self.services().region() {
-            Some(service) => service.become_primary(),
+            Some(service) => {
+                service.become_primary();
+                self.refresh();
+            }
             // The records would not reflect later writes. Without them, the keys count as new if regions are enabled again.
             None => self.delete_internal_databases(),
         }

@@ -5,11 +5,13 @@ mod cluster;
 mod lossless;
 mod process;
 mod region;
+mod region_access;
 mod replication;
 mod standby;
 
 pub use self::cluster::ClusterService;
 pub use self::region::{PeerStatus, RegionRequest, RegionService, RegionStatus};
+pub use self::region_access::RegionAccess;
 pub use self::standby::StandbyService;
 pub use lossless::{LosslessRequest, LosslessService};
 pub use process::{

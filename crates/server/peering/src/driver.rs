@@ -196,7 +196,14 @@ impl<'n> Driver<'n> {
         }
         let horizon_us = self.site.as_ref().map_or(0, Site::horizon_us);
         self.service.horizon_ms.store(horizon_us / 1000, Ordering::Relaxed);
+        self.update_access();
         self.publish();
+    }
+
+    fn update_access(&self) {
+        if let Some(site) = &self.site {
+            self.service.access.update(self.node, self.store.term, site);
+        }
     }
 
     /// Sends frames, retries deferred requests and deletes records. Returns whether more work is ready.

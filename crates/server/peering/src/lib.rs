@@ -5,6 +5,7 @@
 //! per remote address [moves the bytes](link). Incoming frames arrive as `REGION` commands on the client port, so they
 //! use its TLS and ACLs.
 
+mod access;
 mod capture;
 mod driver;
 mod event;

@@ -1,5 +1,6 @@
 //! The state that event loops share with the `region` thread, and the interface that the engine calls.
 
+use crate::access::ClientAccess;
 use crate::capture::{self, Recorder};
 use crate::event::Event;
 use crate::store;
@@ -7,7 +8,7 @@ use base::lock::{Mutex, Rank};
 use base::{Millis, clock, random};
 use engine::connections::blocking::Waiter;
 use engine::region::{LockedKeys, PendingWrite, Removal};
-use engine::services::{RegionRequest, RegionService, RegionStatus};
+use engine::services::{RegionAccess, RegionRequest, RegionService, RegionStatus};
 use engine::{CommandEntry, Node, Request};
 use region::codec::Codec;
 use region::{Journal, SlotMap};
@@ -25,6 +26,7 @@ pub(crate) struct Service {
     pub(crate) journal: Arc<Journal>,
     /// The number of terms as the primary so far. It changes only while no command runs.
     pub(crate) term: AtomicU64,
+    pub(crate) access: ClientAccess,
     /// Written by the `region` thread.
     pub(crate) horizon_ms: AtomicU64,
     pub(crate) rank: AtomicU64,
@@ -41,6 +43,7 @@ impl Service {
             events,
             journal: Arc::default(),
             term: AtomicU64::new(0),
+            access: ClientAccess::new(),
             horizon_ms: AtomicU64::new(0),
             rank: AtomicU64::new(0),
             status: Mutex::new(Rank::Leaf, RegionStatus::default()),
@@ -79,8 +82,13 @@ impl RegionService for Handle {
             Some(marks) => marks.values().for_each(|marks| self.0.journal.observe(marks.heard)),
             None => store::adopt_keys(&node, &self.0),
         }
-        self.0.term.fetch_add(1, Ordering::Release);
+        let term = self.0.term.fetch_add(1, Ordering::Release) + 1;
+        self.0.access.start_term(&node, term);
         self.0.send(Event::Written);
+    }
+
+    fn access(&self) -> RegionAccess {
+        self.0.access.get()
     }
 
     fn expiry_horizon(&self) -> Millis {

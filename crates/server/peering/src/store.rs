@@ -123,6 +123,7 @@ pub(crate) fn adopt_keys(node: &Node, service: &Service) {
             Some(())
         });
     }
+    service.journal.finish_adoption();
     let marks = SlotMap::all(Marks::new(random::system_u64()));
     node.with_region_shard(&mut effects, marks_shard(), |keys| write_marks(keys, &marks));
     if count > 0 {

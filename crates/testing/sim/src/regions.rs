@@ -3,7 +3,8 @@
 //! Regions are partitioned, connections break, clocks differ by up to 5 s, and slots migrate. A primary can be replaced
 //! by one with slightly older data, with much older data or with none, and can continue to run after its replacement.
 //! The first region never loses data. After healing, a run checks that the regions are equal, that their records are
-//! gone, and that every add and increment is present exactly if no deletion has observed it.
+//! gone, and that every add and increment is present exactly if no deletion has observed it. Only a full sync can undo a
+//! deletion. A primary that waits without a timeout must serve everything that the first region had when it started.
 
 mod ledger;
 mod mutation;

@@ -10,6 +10,10 @@ macro_rules! regions_settings {
         /// any servers of that region.
         region_peers: List = Row::list("region-peers", &[], crate::regions::peers)
             .hidden().acts(&[RegionPeers]);
+        /// Seconds without progress after which a new primary stops waiting for the writes of the other regions, and
+        /// serves data that may be stale. 0 serves clients at once, also during a full sync.
+        region_catch_up_timeout: Number =
+            Row::number("region-catch-up-timeout", 10, 0, INT).unit(Unit::Seconds).hidden();
         /// Logs the key of every write that is discarded because of a concurrent write in another region.
         region_log_conflicts: Flag = Row::flag("region-log-conflicts", false).hidden();
         /// Makes this server a region of its own, as in `KeyDB`. `replicaof` then names another region instead of a

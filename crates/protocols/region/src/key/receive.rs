@@ -3,6 +3,8 @@
 //! Elements are joined one by one. What the join cannot represent is resolved by a new local write, which then reaches
 //! the other regions like any other: two types in one key, or an expiry without its key.
 
+mod rejoin;
+
 use super::{Delta, Key, deletions, load, set_deletions};
 use crate::element::{Element, Run};
 use crate::merge::{Side, add_run, join};
@@ -31,7 +33,10 @@ pub struct Merge {
 #[derive(Clone, Copy, Debug)]
 pub enum Rejoin {
     /// All local writes: this region is joining for the first time.
-    All,
+    All {
+        /// The writes of the current writer up to this time stand for keys that the region already had.
+        adopted: u64,
+    },
     /// The writes of the current writer after this time.
     OwnAfter(u64),
 }
@@ -84,7 +89,10 @@ impl Merge {
             }
         }
         remote.remove(&Tag::Deletions.name());
+        self.discard_adopted(key, &remote);
+        let is_restored = self.undo_deletions(&mut own, &delta.deletions, &remote);
         let is_reissued = self.reissue(&mut own);
+        merged.conflicts += u64::from(is_restored);
         let mut drafts = Drafts::new();
         for (name, mut element) in remote {
             if name.tag() == Tag::Group && element.value.is_some() {
@@ -94,7 +102,12 @@ impl Merge {
             let remote =
                 Side { element: &element, deletions: &delta.deletions, stable: self.remote_stable };
             let mut draft = Draft::of(load(key, &name));
-            merged.conflicts += u64::from(self.join(name.tag(), &mut draft, &own, remote));
+            let has_conflict = if self.rejoin.is_some() {
+                self.rebase(name.tag(), &mut draft, (&own, is_restored), remote)
+            } else {
+                self.join(name.tag(), &mut draft, &own, remote)
+            };
+            merged.conflicts += u64::from(has_conflict);
             drafts.insert(name, draft);
         }
         if replaces {
@@ -127,9 +140,6 @@ impl Merge {
 
     /// Joins `remote` into `draft`. Returns whether a write was discarded.
     fn join(&self, tag: Tag, draft: &mut Draft, own: &Version, remote: Side<'_>) -> bool {
-        if self.rejoin.is_some() {
-            return self.rebase(tag, draft, own, remote);
-        }
         let local = Side { element: &draft.element, deletions: own, stable: self.stable };
         let mut joined = join(tag, local, remote);
         // A primary that was replaced can deliver writes after its region has moved past their time. They need a new
@@ -158,64 +168,6 @@ impl Merge {
             return true;
         }
         joined.has_conflict
-    }
-
-    /// Takes the sender's state, and puts the local writes that it has not seen on top of it.
-    fn rebase(&self, tag: Tag, draft: &mut Draft, own: &Version, remote: Side<'_>) -> bool {
-        let mut mine = std::mem::take(&mut draft.element);
-        self.reissue(&mut mine.resets);
-        let is_shared = |stamp| remote.element.dots.iter().any(|dot| dot.stamp == stamp);
-        mine.dots.retain(|dot| {
-            let is_concurrent = is_shared(dot.stamp) && dot.stamp.time > self.remote_stable;
-            is_concurrent || !remote.covers(dot.stamp) || self.is_unsent(dot.stamp)
-        });
-        for dot in mine.dots.iter_mut().filter(|dot| self.is_unsent(dot.stamp)) {
-            dot.stamp = self.stamp;
-        }
-        for run in &mut mine.runs {
-            if self.is_unsent(Stamp { time: run.changed, ..run.first }) {
-                run.changed = self.stamp.time;
-            }
-        }
-        mine.runs.retain(|run| run.changed > self.remote_stable);
-        let local = Side { element: &mine, deletions: own, stable: self.remote_stable };
-        let mut element = remote.element.clone();
-        let is_reset = local.has_reset_unseen_by(&remote);
-        if is_reset {
-            element.dots.retain(|dot| !local.covers(dot.stamp));
-            element.dots.extend(mine.dots.iter().cloned());
-            element.dots.sort_by_key(|dot| dot.stamp);
-            element.dots.dedup_by_key(|dot| dot.stamp);
-            element.resets.join(&mine.resets);
-            element.remove_runs(self.stamp, self.remote_stable);
-        }
-        let is_incremented = local.runs_unseen_by(&remote).next().is_some();
-        mine.runs.iter().for_each(|run| add_run(&mut element, run));
-        let mut has_conflict = false;
-        if is_reset || is_incremented {
-            (element.value, has_conflict) = resolve(tag, &element);
-        }
-        (draft.element, draft.is_changed) = (element, true);
-        has_conflict
-    }
-
-    /// Returns whether the sender of a full sync would mistake the write `stamp` for one that it has seen.
-    fn is_unsent(&self, stamp: Stamp) -> bool {
-        let is_own = match self.rejoin {
-            None => false,
-            Some(Rejoin::All) => stamp.time > 0,
-            Some(Rejoin::OwnAfter(time)) => stamp.writer == self.stamp.writer && stamp.time > time,
-        };
-        is_own && stamp.time <= self.remote_stable
-    }
-
-    /// Gives `version` a new timestamp if it includes an unsent write, and returns whether it did.
-    fn reissue(&self, version: &mut Version) -> bool {
-        let is_needed = version.stamps().any(|stamp| self.is_unsent(stamp));
-        if is_needed {
-            version.add(self.stamp);
-        }
-        is_needed
     }
 
     /// Stores the joined elements: first the removals, then the elements that make up the key, then their attributes.

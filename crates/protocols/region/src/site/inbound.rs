@@ -6,6 +6,7 @@
 
 use super::outbound::keys_within;
 use super::{Access, Now, Site, Store, Unavailable};
+use crate::catch_up::{CatchUpProgress, Delivery};
 use crate::journal::KeyId;
 use crate::key::{Delta, Merge, Rejoin};
 use crate::marks::{Marks, PeerReport, Progress, Relation};
@@ -101,7 +102,10 @@ impl Site {
             own.declined[peer] =
                 own.marks.is_partial && own.marks.relation(theirs) == Relation::PeerStale;
         });
-        progress.update(&offer.marks.within(&stale), |own, _| own.marks.is_partial = true);
+        progress.update(&offer.marks.within(&stale), |own, _| {
+            own.marks.is_partial = true;
+            own.delivered.fill(false);
+        });
         let progress = self.abandon_full_syncs(&progress, now);
         self.set_progress(store, progress)?;
         let slots = if is_full_sync {
@@ -168,6 +172,34 @@ impl Site {
     /// Returns whether `peer` is sending a full sync.
     pub fn is_receiving_full_sync(&self, peer: usize) -> bool {
         self.inbound.values().any(|session| session.peer == peer && session.full_sync.is_some())
+    }
+
+    /// Returns how far the other regions have delivered the writes that this node may lack.
+    pub fn catch_up_progress(&self) -> CatchUpProgress {
+        let ranges = || self.progress.present();
+        let delivery = if ranges().all(|own| !own.delivered[..self.peers].contains(&false)) {
+            Delivery::AllRegions
+        } else if ranges().any(|own| own.marks.is_partial) {
+            Delivery::PartialSync
+        } else if ranges().all(|own| own.marks.stable > 0 && own.delivered.contains(&true)) {
+            Delivery::SomeRegions
+        } else {
+            Delivery::Nothing
+        };
+        let is_awaited = |session: &&Inbound| {
+            let has_started = session.sequence > 0 || session.full_sync.is_some();
+            has_started
+                && self
+                    .progress
+                    .within(&session.slots)
+                    .present()
+                    .any(|own| !own.delivered[session.peer])
+        };
+        let awaited = self.inbound.values().filter(is_awaited);
+        CatchUpProgress {
+            delivery,
+            last_frame_us: awaited.map(|session| session.last_frame_us).max(),
+        }
     }
 
     /// Returns the region that sends `session`.
@@ -261,6 +293,9 @@ impl Site {
         }
         let mut progress = self.progress.clone();
         progress.update(&frame.marks, Progress::adopt_lineage);
+        if frame.report.is_some() {
+            progress.update(&frame.marks, |own, _| own.delivered[session.peer] = true);
+        }
         if let Some(report) = frame.report.as_ref().filter(|report| report.members == self.members)
         {
             let (sent, wall_us) = (report.sent, report.wall_us);
@@ -284,7 +319,11 @@ impl Site {
         let both = self.progress.get(id.slot).zip(*marks.get(id.slot));
         let (Progress { marks: own, .. }, theirs) = both.ok_or(Rejection::NoSession)?;
         let is_new = own.lineage != theirs.lineage;
-        let rejoin = if is_new { Rejoin::All } else { Rejoin::OwnAfter(own.complete) };
+        let rejoin = if is_new {
+            Rejoin::All { adopted: self.journal.adopted() }
+        } else {
+            Rejoin::OwnAfter(own.complete)
+        };
         let merged = store.with_key(id, Access::Write, |key| {
             let merge = Merge {
                 stamp: self.journal.stamp(now.wall_us),

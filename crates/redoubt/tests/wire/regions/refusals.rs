@@ -8,7 +8,7 @@ fn a_misconfigured_peer_is_refused_with_the_cause() {
     let server = start("a", &[]);
     run(&server, "set own 1");
     let listed = format!("a=127.0.0.1:{}", server.port);
-    let lists = ["--region-peers", &listed];
+    let lists = ["--region-peers", &listed, "--region-catch-up-timeout", "0"];
     let with = |name: &str, more: &[&str]| start(name, &[&lists, more].concat());
     for (peer, cause) in [
         (start("a", &[]), "duplicate region name"),

@@ -10,7 +10,7 @@ use spec::Flag;
 use std::sync::atomic::Ordering;
 
 /// Returns whether `is_so` holds for the command, or for a command that it runs as `EXEC`.
-fn runs_any(
+pub(super) fn runs_any(
     node: &Node,
     session: &Session,
     command: &CommandEntry,

@@ -54,10 +54,11 @@ impl Node {
     }
 
     /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
-    /// paused or rejected, data is loading, or the primary is fenced. Nor does it in import mode. Costs one load.
+    /// paused or rejected, data is loading, or the primary is fenced. Nor does it in import mode, or while it catches up
+    /// with other regions. Costs one load.
     #[inline]
     pub fn removes_keys(&self) -> bool {
-        self.active_gates() & (LOG_FROZEN | gates::IMPORT_MODE) == 0
+        self.active_gates() & (LOG_FROZEN | gates::IMPORT_MODE | gates::CATCHING_UP) == 0
     }
 
     /// Returns whether this is a primary with `import-mode yes`. Costs one load.

@@ -1,5 +1,6 @@
 //! The interface of the driver of active-active replication.
 
+use super::region_access::RegionAccess;
 use crate::args::Request;
 use crate::command::CommandEntry;
 use crate::connections::blocking::Waiter;
@@ -86,6 +87,9 @@ pub trait RegionService: Send + Sync {
 
     /// Starts a term as the primary. No command runs meanwhile.
     fn become_primary(&self);
+
+    /// Returns whether this primary serves its data. Takes no lock.
+    fn access(&self) -> RegionAccess;
 
     /// Returns the Unix time up to which expired data may be deleted.
     fn expiry_horizon(&self) -> Millis;

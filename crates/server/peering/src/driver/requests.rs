@@ -47,6 +47,8 @@ impl Driver<'_> {
         let task = match request {
             RegionRequest::Sync(bytes) => {
                 let reply = self.welcome(&bytes);
+                // Clients must not see a full sync in progress.
+                self.update_access();
                 return self.reply(&waiter, reply);
             }
             RegionRequest::Frame { is_compressed, bytes } => {
@@ -153,6 +155,7 @@ impl Driver<'_> {
         // Clients can write to the slots before the site has them.
         marks.present().for_each(|marks| self.service.journal.observe(marks.heard));
         self.service.journal.set_stable(0);
+        self.service.access.note_import();
         KeyspaceStore::set_marks(&mut self.store, marks).ok().map(|()| OK.to_vec())
     }
 

@@ -16,7 +16,9 @@ type Writer = u32;
 #[derive(Debug, Default)]
 struct Token {
     added_by: Writer,
+    /// The removals that no full sync can have undone.
     removed_by: Vec<Writer>,
+    was_removed: bool,
     /// The token has been present in the region that never loses data.
     is_durable: bool,
 }
@@ -25,16 +27,10 @@ struct Token {
 pub(super) struct Ledger {
     /// The tokens of each key.
     tokens: BTreeMap<u16, Vec<Token>>,
-    /// The writers that have deleted each key.
-    deletions: BTreeMap<u16, Vec<Writer>>,
     /// The writers whose data was lost.
     lost: BTreeSet<Writer>,
     /// The writers of each region so far.
     writers: BTreeMap<usize, BTreeSet<Writer>>,
-    /// The writers of regions that have lost data. Their deletions can count as later than writes that they have not
-    /// observed.
-    stale: BTreeSet<Writer>,
-    damaged_regions: BTreeSet<usize>,
 }
 
 /// Returns the tokens that `key` contains, as bits.
@@ -49,15 +45,19 @@ impl Ledger {
     /// Records that a primary of `region` is about to write.
     pub(super) fn note_writer(&mut self, region: usize, writer: Writer) {
         self.writers.entry(region).or_default().insert(writer);
-        if self.damaged_regions.contains(&region) {
-            self.stale.insert(writer);
+    }
+
+    /// Records that `region` is receiving a full sync, which can undo its removals so far.
+    pub(super) fn note_full_sync(&mut self, region: usize) {
+        let writers = self.writers.entry(region).or_default();
+        for token in self.tokens.values_mut().flatten() {
+            token.removed_by.retain(|writer| !writers.contains(writer));
         }
     }
 
     /// Records that `region` has lost data, which may include any of its writes so far.
     pub(super) fn lose(&mut self, region: usize) {
         self.lost.extend(self.writers.entry(region).or_default().iter());
-        self.damaged_regions.insert(region);
     }
 
     /// Creates a token, unless the key has too many.
@@ -68,11 +68,11 @@ impl Ledger {
         Some(bit)
     }
 
-    pub(super) fn remove(&mut self, slot: u16, bits: u64, writer: Writer, is_whole_key: bool) {
-        self.each(slot, bits, |token| token.removed_by.push(writer));
-        if is_whole_key {
-            self.deletions.entry(slot).or_default().push(writer);
-        }
+    pub(super) fn remove(&mut self, slot: u16, bits: u64, writer: Writer) {
+        self.each(slot, bits, |token| {
+            token.removed_by.push(writer);
+            token.was_removed = true;
+        });
     }
 
     pub(super) fn mark_durable(&mut self, slot: u16, bits: u64) {
@@ -85,8 +85,6 @@ impl Ledger {
         if bits >> tokens.len() != 0 {
             return Err(format!("key {slot} has a token that was never added: {bits:b}"));
         }
-        let mut deleters = self.deletions.get(&slot).into_iter().flatten();
-        let may_be_deleted = deleters.any(|writer| self.stale.contains(writer));
         for (bit, token) in tokens.iter().enumerate() {
             let is_present = bits >> bit & 1 == 1;
             let is_removed = token.removed_by.iter().any(|writer| !self.lost.contains(writer));
@@ -94,7 +92,7 @@ impl Ledger {
             if is_present && is_removed {
                 return Err(format!("the deleted token {bit} of key {slot} is back"));
             }
-            if !is_present && is_safe && token.removed_by.is_empty() && !may_be_deleted {
+            if !is_present && is_safe && !token.was_removed {
                 return Err(format!("token {bit} of key {slot} is lost"));
             }
         }

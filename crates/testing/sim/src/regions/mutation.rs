@@ -22,11 +22,13 @@ pub enum Mutation {
     RemoveUnobserved,
     /// Slots migrate without their records.
     MigrateWithoutRecords,
+    /// A new primary serves clients before it has caught up.
+    ServeEarly,
 }
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Mutation; 8] = [
+    pub const ALL: [Mutation; 9] = [
         Mutation::ReuseWriter,
         Mutation::ReportEarly,
         Mutation::RetainMarks,
@@ -35,6 +37,7 @@ impl Mutation {
         Mutation::ForgetRemovedSums,
         Mutation::RemoveUnobserved,
         Mutation::MigrateWithoutRecords,
+        Mutation::ServeEarly,
     ];
 
     /// Returns the name on the command line.
@@ -48,6 +51,7 @@ impl Mutation {
             Mutation::ForgetRemovedSums => "forget-removed-sums",
             Mutation::RemoveUnobserved => "remove-unobserved",
             Mutation::MigrateWithoutRecords => "migrate-without-records",
+            Mutation::ServeEarly => "serve-early",
         }
     }
 

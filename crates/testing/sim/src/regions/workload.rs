@@ -13,6 +13,8 @@ use region::{Key, Kind, Name, Tag, Write};
 pub(super) const KEYS: u16 = 7;
 /// The number of keys with tokens: a counter and a set that only grow, and one of each with deletions.
 pub(super) const TOKEN_KEYS: u16 = 4;
+/// The number of keys that only grow.
+pub(super) const GROWING_KEYS: u16 = 2;
 
 type Writes = Vec<(Name, Write)>;
 
@@ -27,13 +29,13 @@ pub(super) fn run(
         return any_command(random, key);
     }
     let (is_counter, present) = (slot.is_multiple_of(2), tokens_of(key));
-    if slot >= 2 && present != 0 && random.one_in(3) {
+    if slot >= GROWING_KEYS && present != 0 && random.one_in(3) {
         if is_counter || random.one_in(3) {
-            ledger.remove(slot, present, writer, true);
+            ledger.remove(slot, present, writer);
             return delete(key);
         }
         let bit = present.trailing_zeros().to_le_bytes()[0];
-        ledger.remove(slot, 1 << bit, writer, false);
+        ledger.remove(slot, 1 << bit, writer);
         return remove(key, &Tag::Member.with(&[bit]));
     }
     match ledger.add(slot, writer) {

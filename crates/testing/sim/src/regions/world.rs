@@ -2,9 +2,10 @@
 
 use super::ledger::{Ledger, tokens_of};
 use super::store::{Data, Elements, MemoryStore};
-use super::workload::{self, KEYS, TOKEN_KEYS};
+use super::workload::{self, GROWING_KEYS, KEYS, TOKEN_KEYS};
 use super::{Mutation, Outcome};
 use base::random::Random;
+use region::catch_up::CatchUp;
 use region::codec::Codec;
 use region::message::Frame;
 use region::site::{Now, Rejection};
@@ -25,6 +26,9 @@ struct Primary {
     store: MemoryStore,
     journal: Arc<Journal>,
     site: Site,
+    catch_up: CatchUp,
+    /// The tokens that clients must see in each key.
+    required: BTreeMap<u16, u64>,
     skew_us: u64,
     /// Earlier states of the data, oldest first.
     snapshots: Vec<Data>,
@@ -54,6 +58,7 @@ pub(super) struct World {
     /// The faults of this run include the loss of data, and replaced primaries that continue to run.
     loses_data: bool,
     has_split_brain: bool,
+    catch_up_timeout_us: u64,
     ledger: Ledger,
     outcome: Outcome,
 }
@@ -72,6 +77,10 @@ impl Primary {
         Now { wall_us: START_US + step * STEP_US + self.skew_us, monotonic_us: step * STEP_US }
     }
 
+    fn update_catch_up(&mut self, timeout_us: u64, now: Now) {
+        self.catch_up.update(self.site.catch_up_progress(), timeout_us, now.monotonic_us);
+    }
+
     fn restart_site(&mut self, regions: usize) {
         let failures = self.store.failures.take();
         let site =
@@ -87,6 +96,8 @@ impl World {
         let regions = [2, 2, 2, 3, 3, 3, 4, 5][usize::from(random.below(8).to_le_bytes()[0])];
         let loses_data = !random.one_in(3);
         let has_split_brain = loses_data && random.one_in(3);
+        let catch_up_timeout_us =
+            [0, 0, 1_000_000, u64::MAX][usize::from(random.below(4).to_le_bytes()[0])];
         let mut world = World {
             random,
             mutation,
@@ -99,6 +110,7 @@ impl World {
             last_writer: 0,
             loses_data,
             has_split_brain,
+            catch_up_timeout_us,
             ledger: Ledger::default(),
             outcome: Outcome::default(),
         };
@@ -127,15 +139,20 @@ impl World {
         self.partitions.clear();
         self.primaries.retain(|_, primary| primary.runs_until.is_none());
         self.primaries.values_mut().for_each(|primary| primary.store.failures = None);
-        let is_settled =
-            |world: &World| world.primaries.values().all(|one| one.site.unstable_len() == 0);
+        let is_settled = |world: &World| {
+            world
+                .primaries
+                .values()
+                .all(|one| one.site.unstable_len() == 0 && one.catch_up.since_us().is_none())
+        };
         while self.step < FAULT_STEPS + HEALING_STEPS
             && !(is_settled(&self) && self.check().is_ok())
         {
             self.advance();
         }
-        let unsettled = (!is_settled(&self)).then(|| "records remain after healing".to_owned());
-        self.outcome.violation = self.check().err().or(unsettled);
+        let unsettled =
+            (!is_settled(&self)).then(|| "records or waits remain after healing".to_owned());
+        self.outcome.violation = self.outcome.violation.take().or(self.check().err()).or(unsettled);
         self.outcome.conflicts +=
             self.primaries.values().map(|one| one.store.conflicts).sum::<u64>();
         self.outcome
@@ -191,8 +208,24 @@ impl World {
         let site = Site::start(&mut store, Arc::clone(&journal), &slots, self.regions - 1);
         store.failures = Some(Random::from_seed(self.random.next_u64()));
         let (site, snapshots) = (site.expect("the store does not fail"), Vec::new());
-        let primary =
-            Primary { region, slots, store, journal, site, skew_us, snapshots, runs_until: None };
+        let catch_up = CatchUp::new(self.random.one_in(2), self.step * STEP_US);
+        let is_strict = self.catch_up_timeout_us == u64::MAX && !self.has_split_brain;
+        let sources = self.primaries.values().filter(|one| is_strict && one.region == 0);
+        let keys =
+            sources.flat_map(|one| &one.store.data.keys).filter(|(id, _)| id.slot < GROWING_KEYS);
+        let required = keys.map(|(id, key)| (id.slot, tokens_of(key))).collect();
+        let primary = Primary {
+            region,
+            slots,
+            store,
+            journal,
+            site,
+            catch_up,
+            required,
+            skew_us,
+            snapshots,
+            runs_until: None,
+        };
         self.primaries.insert(self.last_id, primary);
         self.last_id
     }
@@ -289,6 +322,7 @@ impl World {
             primary.slots =
                 primary.slots.zip(&moved, |own, is_moved| if *is_moved { is_target } else { *own });
             primary.snapshots.clear();
+            primary.required.remove(&slot);
             primary.restart_site(self.regions);
         }
     }
@@ -298,8 +332,15 @@ impl World {
         let primary = self.primaries.get_mut(&id).filter(|primary| *primary.slots.get(slot));
         let Some(primary) = primary else { return };
         let (now, writer) = (primary.now(self.step), primary.journal.writer());
+        primary.update_catch_up(self.catch_up_timeout_us, now);
+        if primary.catch_up.since_us().is_some() && self.mutation != Some(Mutation::ServeEarly) {
+            return;
+        }
         self.ledger.note_writer(primary.region, writer);
         let key = primary.store.data.keys.entry(key_id(slot)).or_default();
+        if primary.required.get(&slot).is_some_and(|tokens| tokens & !tokens_of(key) != 0) {
+            self.outcome.violation = Some(format!("a new primary serves a stale key {slot}"));
+        }
         let writes = workload::run(&mut self.random, &mut self.ledger, (slot, key), writer);
         if !writes.is_empty() {
             let names = writes.iter().map(|(name, _)| name);
@@ -317,6 +358,7 @@ impl World {
             // Both are repeated in the next step.
             let _ = primary.site.tick(&mut primary.store, now);
             let _ = primary.site.collect(&mut primary.store, now);
+            primary.update_catch_up(self.catch_up_timeout_us, now);
             let data = &primary.store.data;
             // Data from before the first contact would count as an import, which brings deleted keys back by design.
             if (0..KEYS).all(|slot| !primary.slots.get(slot) || data.marks.get(slot).stable > 0) {
@@ -362,6 +404,9 @@ impl World {
         for _ in 0..=self.random.below(4) {
             let Some(frame) = connection.frames.front_mut() else { break };
             let now = receiver.now(self.step);
+            if (1..self.regions).any(|number| receiver.site.is_receiving_full_sync(number - 1)) {
+                self.ledger.note_full_sync(receiver.region);
+            }
             match receiver.site.receive(&mut receiver.store, frame, now) {
                 Ok(is_synced) => self.outcome.full_syncs += u64::from(is_synced),
                 Err(Rejection::Unavailable(_)) => break,

@@ -11,6 +11,9 @@ pub(super) const FIELDS: &[Field] = &[
     When("region_peers", |info| {
         status(info).map(|_| info.node.settings().region_peers.get().len().to_string())
     }),
+    When("region_catching_up", |info| {
+        status(info).map(|_| context::flag(info.node.is_catching_up()))
+    }),
     When("region_records", |info| Some(status(info)?.records.to_string())),
     When("region_conflicts", |info| Some(status(info)?.conflicts.to_string())),
     When("region_full_syncs", |info| Some(status(info)?.full_syncs.to_string())),

@@ -1,0 +1,100 @@
+//! Publishes to the event loops whether this primary has [caught up](region::catch_up) with the other regions.
+
+use base::clock;
+use base::lock::{Mutex, Rank};
+use engine::Node;
+use engine::services::RegionAccess::{self, Delayed, NoSlots, Open, Refused};
+use region::Site;
+use region::catch_up::{CatchUp, Delivery};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The time for which commands wait instead of failing. Most starts and failovers need less.
+const DELAY_US_MAX: u64 = 3_000_000;
+
+#[derive(Debug)]
+pub(crate) struct ClientAccess {
+    /// The current term and its wait.
+    wait: Mutex<(u64, CatchUp)>,
+    /// A `RegionAccess`. It changes only while `wait` is locked.
+    published: AtomicUsize,
+}
+
+impl ClientAccess {
+    pub(crate) fn new() -> ClientAccess {
+        let wait = Mutex::new(Rank::Leaf, (0, CatchUp::new(false, 0)));
+        ClientAccess { wait, published: AtomicUsize::new(Open as usize) }
+    }
+
+    pub(crate) fn get(&self) -> RegionAccess {
+        let published = self.published.load(Ordering::Acquire);
+        [NoSlots, Delayed, Refused]
+            .into_iter()
+            .find(|one| *one as usize == published)
+            .unwrap_or(Open)
+    }
+
+    /// Starts the wait of `term`. No command runs meanwhile.
+    pub(crate) fn start_term(&self, node: &Node, term: u64) {
+        let has_peers = !node.settings().region_peers.get().is_empty();
+        let mut catch_up = CatchUp::new(!node.is_loading(), clock::monotonic_us());
+        if !has_peers {
+            catch_up.finish();
+        }
+        let mut wait = self.wait.lock();
+        *wait = (term, catch_up);
+        self.published.store(if has_peers { Delayed } else { Open } as usize, Ordering::Release);
+    }
+
+    /// Ends the wait of a node that receives its first slots with their data, from a node that is serving them.
+    pub(crate) fn note_import(&self) {
+        let mut wait = self.wait.lock();
+        if self.get() == NoSlots {
+            wait.1.finish();
+        }
+    }
+
+    /// Starts or ends the wait according to `site`, which was created in `term`.
+    pub(crate) fn update(&self, node: &Node, term: u64, site: &Site) {
+        let timeout_us = node.settings().region_catch_up_timeout.get().unsigned_abs() * 1_000_000;
+        let (progress, now_us) = (site.catch_up_progress(), clock::monotonic_us());
+        let mut wait = self.wait.lock();
+        // The site of the new term decides.
+        if wait.0 != term {
+            return;
+        }
+        let after = if wait.1.since_us().is_some() && !site.slots().any() {
+            wait.1.restart(now_us);
+            NoSlots
+        } else {
+            wait.1.update(progress, timeout_us, now_us);
+            match wait.1.since_us() {
+                None => Open,
+                Some(since_us) if now_us < since_us + DELAY_US_MAX => Delayed,
+                Some(_) => Refused,
+            }
+        };
+        let before = self.get();
+        self.published.store(after as usize, Ordering::Release);
+        drop(wait);
+        if before != after {
+            node.refresh();
+            node.wake_loops();
+            log_change(before, after, progress.delivery);
+        }
+    }
+}
+
+fn log_change(before: RegionAccess, after: RegionAccess, delivery: Delivery) {
+    match (before, after) {
+        (_, Refused) => tracing::warn!(
+            "Replying LOADING until the other regions have sent their writes; see INFO region. To serve data that may be stale, set region-catch-up-timeout to 0"
+        ),
+        (Delayed | Refused, Open) if delivery == Delivery::AllRegions => {
+            tracing::info!("Caught up with the other regions; serving clients");
+        }
+        (Delayed | Refused, Open) => tracing::warn!(
+            "Serving data that may be stale: not all regions have sent their writes within region-catch-up-timeout; see INFO region"
+        ),
+        _ => {}
+    }
+}
