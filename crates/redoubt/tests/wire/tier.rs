@@ -471,3 +471,30 @@ fn the_directory_is_checked_at_startup() {
     assert_eq!(dragonfly.info("tier_enabled"), 1);
     assert!(dragonfly.names().contains(&"ssd".to_owned()));
 }
+
+#[test]
+fn unused_values_with_a_hash_tag_are_offloaded_first() {
+    let server = start("--storage-provider flash tier 1 --maxmemory 1gb");
+    write(&server, 0..1_000, 0);
+    let mut client = server.connect();
+    let dump = client.call(&["dump", "0"]);
+    let restore = |key: usize| {
+        let mut bytes = Vec::new();
+        let mut writer = resp::Writer::new(&mut bytes, resp::Protocol::Resp2);
+        writer.array(6);
+        let name = format!("{{tag}}{key}");
+        for word in
+            [b"restore", name.as_bytes(), b"0", dump.as_bytes().unwrap(), b"idletime", b"9999"]
+        {
+            writer.bulk(word);
+        }
+        bytes
+    };
+    each_key(&server, 0..1_000, restore, |_, reply| assert_eq!(reply.as_error(), None));
+    let limit = server.info("used_memory");
+    assert_eq!(ask(&mut client, &format!("config set maxmemory {limit}")), "OK");
+    server.wait_for_info_that("tier_keys", |keys| keys >= 200);
+    assert_eq!(ask(&mut client, "config set maxmemory 1gb"), "OK");
+    each_key(&server, 0..1_000, |key| request(&["del", &format!("{{tag}}{key}")]), |_, _| ());
+    server.wait_for_info_that("tier_keys", |keys| keys < 100);
+}

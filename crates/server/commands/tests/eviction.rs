@@ -19,6 +19,16 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The headroom above the memory in use at the start of a round.
 const HEADROOM_BYTES: u64 = 4 << 20;
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+/// The policies that evict.
+const POLICIES: [MaxmemoryPolicy; 7] = [
+    MaxmemoryPolicy::AllkeysLru,
+    MaxmemoryPolicy::AllkeysLfu,
+    MaxmemoryPolicy::AllkeysRandom,
+    MaxmemoryPolicy::VolatileLru,
+    MaxmemoryPolicy::VolatileLfu,
+    MaxmemoryPolicy::VolatileRandom,
+    MaxmemoryPolicy::VolatileTtl,
+];
 
 /// A client that sets limits.
 struct Server<'n>(Client<'n>);
@@ -78,6 +88,7 @@ fn memory_stays_under_its_limit() {
     few_volatile_keys_are_found(&mut server);
     soonest_expiring_keys_are_evicted_first(&mut server);
     least_used_keys_are_evicted_first(&mut server);
+    every_key_has_the_same_chance(&mut server);
     what_is_evicted_is_logged(&mut server);
     values_retained_by_a_snapshot_count_as_freed(&mut server);
     a_replica_evicts_nothing(&mut server);
@@ -115,15 +126,7 @@ fn noeviction_refuses_writes(server: &mut Server<'_>) {
 }
 
 fn every_policy_evicts(server: &mut Server<'_>) {
-    for policy in [
-        MaxmemoryPolicy::AllkeysLru,
-        MaxmemoryPolicy::AllkeysLfu,
-        MaxmemoryPolicy::AllkeysRandom,
-        MaxmemoryPolicy::VolatileLru,
-        MaxmemoryPolicy::VolatileLfu,
-        MaxmemoryPolicy::VolatileRandom,
-        MaxmemoryPolicy::VolatileTtl,
-    ] {
+    for policy in POLICIES {
         server.limit(policy, HEADROOM_BYTES);
         let limit = server.0.node.settings().maxmemory.get().unsigned_abs();
         for at in 0..20_000 {
@@ -209,6 +212,51 @@ fn least_used_keys_are_evicted_first(server: &mut Server<'_>) {
     let unused = (1_000..2_500).filter(|at| server.exists(&format!("k{at}"))).count();
     assert!(used > 900 && unused < 1_000, "{used} {unused}");
     server.unlimited();
+}
+
+/// Two groups of equal size differ in their hash tags or databases. A ranking policy must evict the group that is worse by
+/// its measure, and a random policy both alike.
+fn every_key_has_the_same_chance(server: &mut Server<'_>) {
+    const KEYS: usize = 2_000;
+    let node = server.0.node;
+    for policy in POLICIES {
+        for (db, prefix) in [(0, "{tag}"), (1, "old"), (1, "{tag}")] {
+            node.settings().maxmemory_policy.set(policy);
+            node.refresh();
+            server.run(&format!("select {db}"));
+            for at in 0..KEYS {
+                server.run(&format!("set {prefix}{at} {} ex 10000", value(500)));
+            }
+            let unused = rdb::Attributes {
+                lru_idle_s: Some(1_000),
+                lfu_frequency: Some(0),
+                ..Default::default()
+            };
+            let access = node.access_clock().restored(&unused).expect("both attributes are set");
+            node.data().keyspace.each_shard(|_, shard| {
+                shard
+                    .dbs()
+                    .flat_map(|(_, db)| db.iter())
+                    .for_each(|entry| entry.set_access(access));
+            });
+            server.run("select 0");
+            for at in 0..KEYS {
+                server.run(&format!("set new{at} {} ex 20000", value(500)));
+            }
+            server.limit(policy, 0);
+            node.settings().maxmemory.set(node.settings().maxmemory.get() - (500 << 10));
+            server.run("ping");
+            node.settings().maxmemory.set(0);
+            let missing = (0..KEYS).filter(|at| !server.exists(&format!("new{at}"))).count() as u64;
+            let percent = 100 * missing / server.evicted();
+            let expected = if policy.as_str().ends_with("random") { 38..62 } else { 0..10 };
+            assert!(
+                expected.contains(&percent),
+                "{policy:?}, {prefix} in {db}: {percent}% were new"
+            );
+            server.unlimited();
+        }
+    }
 }
 
 fn what_is_evicted_is_logged(server: &mut Server<'_>) {

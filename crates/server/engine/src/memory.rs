@@ -3,6 +3,7 @@
 pub mod defrag;
 pub mod evict;
 pub mod lazyfree;
+pub(crate) mod sampler;
 pub mod usage;
 
 use crate::tiering::Tier;

@@ -1,9 +1,7 @@
 //! Eviction: deletes keys when memory usage exceeds `maxmemory`.
 //!
 //! There is no index by access time. For each evicted key, `maxmemory-samples` random entries are sampled. The best
-//! ones join a small per-thread pool of candidates, and the best candidate is evicted first. Locked shards are skipped.
-//! Entries with an expiration are sampled from a few buckets of shards that contain some; only if that finds none is a
-//! whole shard scanned, incrementally.
+//! ones join a small per-thread pool of candidates, and the best candidate is evicted first. Busy shards are skipped.
 //!
 //! Source: Redis documentation, "Key eviction"; Salvatore Sanfilippo, "Random notes on improving the Redis LRU
 //! algorithm" (2016).
@@ -11,22 +9,18 @@
 use crate::data::access::AccessClock;
 use crate::effects::{Effects, Event};
 use crate::keys::KeyLocation;
+use crate::memory::sampler::{Population, Sampler, lock_briefly};
 use crate::memory::usage::balance;
 use crate::node::Node;
 use crate::pipeline::Worker;
 use crate::services::RegionService;
 use crate::tiering::Tier;
-use base::random::Random;
 use conf::MaxmemoryPolicy;
-use keyspace::{Entry, SHARD_COUNT, Shard, Stub};
+use keyspace::Entry;
 use std::sync::atomic::Ordering;
 
 /// The maximum number of candidates in a pool.
 const POOL_MAX: usize = 16;
-/// Buckets sampled per database to find entries with an expiration.
-const BUCKETS_SAMPLED: usize = 64;
-/// Buckets scanned when sampling finds no entry.
-const BUCKETS_SEARCHED: usize = 4_096;
 /// Maximum pool refills per evicted key. Candidates may have been deleted, or their shards may be busy.
 const FILLS_MAX: usize = 8;
 /// Keys to evict between clock checks.
@@ -59,14 +53,12 @@ struct Candidate {
 /// The eviction state of one thread.
 #[derive(Debug)]
 pub(crate) struct Evictor {
-    random: Random,
+    sampler: Sampler,
     /// Candidates sorted by score, best last.
     pool: Vec<Candidate>,
     policy: MaxmemoryPolicy,
     /// Whether keys whose values are on disk are skipped.
     spares_cold: bool,
-    /// The position of the full shard scan: shard, database and cursor.
-    search: (u16, u32, u64),
 }
 
 /// Returns whether only keys with an expiration may be evicted.
@@ -89,11 +81,10 @@ fn score(policy: MaxmemoryPolicy, clock: AccessClock, entry: &Entry) -> u64 {
 impl Default for Evictor {
     fn default() -> Evictor {
         Evictor {
-            random: Random::from_system(),
+            sampler: Sampler::default(),
             pool: Vec::new(),
             policy: MaxmemoryPolicy::Noeviction,
             spares_cold: false,
-            search: (0, 0, 0),
         }
     }
 }
@@ -124,7 +115,7 @@ impl Evictor {
         }
         let clock = node.access_clock();
         for _ in 0..FILLS_MAX {
-            if self.fill(node, clock) == 0 && self.pool.is_empty() {
+            if !self.fill(node, clock) && self.pool.is_empty() {
                 return None;
             }
             while let Some(candidate) = self.pool.pop() {
@@ -136,106 +127,32 @@ impl Evictor {
         None
     }
 
-    /// Adds candidates to the pool and returns the number of entries sampled.
-    fn fill(&mut self, node: &Node, clock: AccessClock) -> usize {
+    /// Adds candidates to the pool. Returns false if there are no keys to sample.
+    fn fill(&mut self, node: &Node, clock: AccessClock) -> bool {
         let ranked = !self.policy.as_str().ends_with("random");
         let samples = node.settings().maxmemory_samples.get().unsigned_abs();
         let samples = if ranked { usize::try_from(samples).unwrap_or(1) } else { 1 };
-        let volatile = is_volatile(self.policy);
-        let mut seen = 0;
-        let first = self.below(usize::from(SHARD_COUNT));
-        let mut holder = None;
-        for step in 0..SHARD_COUNT {
-            let index = (u16::try_from(first).unwrap_or(0) + step) % SHARD_COUNT;
-            let Some(shard) = node.data().keyspace.try_lock(index) else { continue };
-            for (number, db) in shard.dbs().filter(|(db, _)| !node.is_hidden(*db)) {
-                let eligible = if volatile { db.volatile() } else { db.len() };
-                if eligible == 0 || self.spares_cold && db.resident() == 0 {
-                    continue;
-                }
-                holder = Some(index);
-                let start = self.random.next_u64();
-                // A random policy takes one sample, which should not always be the first in its bucket.
-                let skip = if ranked { 0 } else { self.below(eligible.min(4)) };
-                let wanted = (samples - seen).min(eligible) + skip;
-                let found = self.gather(&shard, number, start, (BUCKETS_SAMPLED, wanted), clock);
-                seen += found.0.min(samples - seen);
-                if seen >= samples {
-                    return seen;
-                }
-            }
-        }
-        match holder {
-            Some(index) if seen == 0 => self.search(node, index, clock),
-            _ => seen,
-        }
+        let population =
+            Population { is_volatile: is_volatile(self.policy), is_resident: self.spares_cold };
+        self.sampler.sample(node, population, samples, |db, entry| {
+            offer(&mut self.pool, score(self.policy, clock, entry), db, entry.key());
+        })
     }
+}
 
-    /// Scans the next part of a shard whose eligible entries were missed by sampling.
-    fn search(&mut self, node: &Node, index: u16, clock: AccessClock) -> usize {
-        let volatile = is_volatile(self.policy);
-        let Some(shard) = node.data().keyspace.try_lock(index) else { return 0 };
-        let (at, from_db, from) = self.search;
-        for (number, db) in shard.dbs().filter(|(db, _)| !node.is_hidden(*db)) {
-            if (if volatile { db.volatile() } else { db.len() }) == 0 {
-                continue;
-            }
-            let cursor = if (at, from_db) == (index, number) { from } else { 0 };
-            let (found, next) = self.gather(&shard, number, cursor, (BUCKETS_SEARCHED, 1), clock);
-            self.search = (index, number, next);
-            if found > 0 || next != 0 {
-                return 1;
-            }
-        }
-        0
+/// Puts a candidate into the pool if it is among the best.
+fn offer(pool: &mut Vec<Candidate>, score: u64, db: u32, key: &[u8]) {
+    let at = pool.partition_point(|other| other.score < score);
+    let full = pool.len() >= POOL_MAX;
+    if (full && at == 0) || pool.iter().any(|other| other.db == db && *other.key == *key) {
+        return;
     }
-
-    /// Offers eligible entries to the pool, starting at `cursor`, until `wanted` entries are found or `buckets` buckets
-    /// are scanned. Returns the number found and the next cursor.
-    fn gather(
-        &mut self,
-        shard: &Shard,
-        db: u32,
-        mut cursor: u64,
-        (buckets, wanted): (usize, usize),
-        clock: AccessClock,
-    ) -> (usize, u64) {
-        let (policy, mut found) = (self.policy, 0);
-        let volatile = is_volatile(policy);
-        for _ in 0..buckets {
-            cursor = shard.scan(db, cursor, |entry| {
-                let is_spared =
-                    volatile && entry.expire_at().is_none() || self.spares_cold && Stub::is(entry);
-                if found < wanted && !is_spared {
-                    found += 1;
-                    self.offer(score(policy, clock, entry), db, entry.key());
-                }
-            });
-            if found >= wanted {
-                break;
-            }
-        }
-        (found, cursor)
-    }
-
-    /// Puts a candidate into the pool if it is among the best.
-    fn offer(&mut self, score: u64, db: u32, key: &[u8]) {
-        let at = self.pool.partition_point(|other| other.score < score);
-        let full = self.pool.len() >= POOL_MAX;
-        if (full && at == 0) || self.pool.iter().any(|other| other.db == db && *other.key == *key) {
-            return;
-        }
-        let candidate = Candidate { score, db, location: KeyLocation::of(key), key: key.into() };
-        if full {
-            self.pool.remove(0);
-            self.pool.insert(at - 1, candidate);
-        } else {
-            self.pool.insert(at, candidate);
-        }
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
+    let candidate = Candidate { score, db, location: KeyLocation::of(key), key: key.into() };
+    if full {
+        pool.remove(0);
+        pool.insert(at - 1, candidate);
+    } else {
+        pool.insert(at, candidate);
     }
 }
 
@@ -249,10 +166,7 @@ fn evict_candidate(
     candidate: &Candidate,
 ) -> Option<u64> {
     let Candidate { db, location, key, .. } = candidate;
-    let mut shard = node.data().keyspace.try_lock(location.shard())?;
-    if node.data().reservations.holds(location.shard()) {
-        return None;
-    }
+    let mut shard = lock_briefly(node, location.shard())?;
     let entry = shard.find(*db, location.hash, key)?;
     let spared = is_volatile(policy) && entry.expire_at().is_none();
     if spared || score(policy, clock, entry) < candidate.score {

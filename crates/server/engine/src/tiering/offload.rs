@@ -2,7 +2,8 @@
 //!
 //! Offloading starts at 90% of `maxmemory`. There are two sources of candidates:
 //!
-//! - A sweep goes through the keyspace in scan order. The least-used quarter of each sample is offloaded.
+//! - A sweep goes through the keyspace in scan order. The least-used quarter of each sample is offloaded. Hash tags and
+//!   databases can put the hot values next to each other; while the sweep passes those, random samples replace its own.
 //! - A value that was loaded is ranked by its access *before* the load. If that is older than the median of the sample,
 //!   the value leaves memory again. One pass over all keys therefore does not displace the hot values. If the value is
 //!   unchanged, its stub gets the old address and nothing is written.
@@ -16,6 +17,7 @@ use crate::data::access::AccessClock;
 use crate::data::key_location::KeyLocation;
 use crate::keys::kind_of;
 use crate::memory::evict::not_counted;
+use crate::memory::sampler::{Population, Sampler};
 use crate::node::Node;
 use base::Millis;
 use keyspace::{Entry, Keyspace, SHARD_COUNT, Shard, Stub};
@@ -29,6 +31,8 @@ pub(super) const START_PERCENT: u64 = 90;
 const STOP_PERCENT: u64 = 89;
 /// The number of values in a sample, and of loaded values that one step examines.
 const SAMPLE_VALUES: usize = 128;
+/// The size of the random sample with which a sample of the sweep is compared.
+const REFERENCE_VALUES: usize = 30;
 /// The number of buckets that one step scans at most.
 const SAMPLE_BUCKETS_MAX: usize = 1024;
 /// The number of buckets that are scanned under one lock.
@@ -159,6 +163,19 @@ fn rank(clock: AccessClock, access: u32) -> u64 {
     }
 }
 
+/// Returns the rank and the key of an entry. A value that a command may still be waiting for has the lowest rank.
+fn candidate(
+    tier: &Tier,
+    clock: AccessClock,
+    now: Millis,
+    db: u32,
+    entry: &Entry,
+) -> (u64, TierKey) {
+    let key = TierKey::new(db, entry.key());
+    let loaded_at = Millis(tier.recent_load(key.location.hash).load(Relaxed));
+    (if loaded_at + GRACE > now { 0 } else { rank(clock, entry.access()) }, key)
+}
+
 /// The position of the sweep, and what it has seen since memory became scarce or its last pass ended.
 #[derive(Debug, Default)]
 struct Sweep {
@@ -176,6 +193,7 @@ pub struct Offloader<'a> {
     node: &'a Node,
     pub(super) compactor: Compactor<'a>,
     sweep: Sweep,
+    sampler: Sampler,
     is_active: bool,
     /// The last status that this offloader has set is [`Status::Drained`], which a writer can end.
     is_drained: bool,
@@ -193,6 +211,7 @@ impl<'a> Offloader<'a> {
             node,
             compactor: Compactor::new(tier, node),
             sweep: Sweep::default(),
+            sampler: Sampler::default(),
             is_active: false,
             is_drained: false,
             median_rank: 0,
@@ -248,8 +267,11 @@ impl<'a> Offloader<'a> {
         self.steps_since_sample = 0;
         let mut sample = self.sample(writer.eligibility, clock);
         sample.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
-        self.median_rank = sample.get(sample.len() / 2).map_or(self.median_rank, |(rank, _)| *rank);
         let is_scarce = matches!(self.tier.status(), Status::NoCandidates | Status::Drained);
+        if !is_scarce && self.is_hotter_than_average(&sample, writer.eligibility, clock) {
+            sample = self.random_sample(SAMPLE_VALUES, writer.eligibility, clock);
+        }
+        self.median_rank = sample.get(sample.len() / 2).map_or(self.median_rank, |(rank, _)| *rank);
         sample.truncate(if is_scarce { sample.len() } else { sample.len().div_ceil(4) });
         for (_, key) in &sample {
             if freed >= wanted {
@@ -297,6 +319,37 @@ impl<'a> Offloader<'a> {
         (freed, count)
     }
 
+    /// Returns whether less than an eighth of the sorted `sample` belongs to the least-used quarter of all values.
+    fn is_hotter_than_average(
+        &mut self,
+        sample: &[(u64, TierKey)],
+        eligibility: Eligibility,
+        clock: AccessClock,
+    ) -> bool {
+        let Some((rank, _)) = sample.get(sample.len() / 8) else { return false };
+        let reference = self.random_sample(REFERENCE_VALUES, eligibility, clock);
+        // Where few values are eligible, only the sweep finds enough of them.
+        reference.len() >= REFERENCE_VALUES / 4 && reference[reference.len() / 4].0 > *rank
+    }
+
+    /// Returns the eligible keys among `size` random values in memory, highest rank first.
+    fn random_sample(
+        &mut self,
+        size: usize,
+        eligibility: Eligibility,
+        clock: AccessClock,
+    ) -> Vec<(u64, TierKey)> {
+        let (mut sample, now) = (Vec::new(), base::clock::monotonic());
+        let population = Population { is_volatile: false, is_resident: true };
+        self.sampler.sample(self.node, population, size, |db, entry| {
+            if eligibility.bytes(entry).is_some() {
+                sample.push(candidate(self.tier, clock, now, db, entry));
+            }
+        });
+        sample.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
+        sample
+    }
+
     /// Advances the sweep, and returns the eligible keys that it has passed with their ranks.
     fn sample(&mut self, eligibility: Eligibility, clock: AccessClock) -> Vec<(u64, TierKey)> {
         let (mut sample, mut buckets, now) = (Vec::new(), 0, base::clock::monotonic());
@@ -318,10 +371,7 @@ impl<'a> Offloader<'a> {
                 *cursor = shard.scan(number, *cursor, |entry| {
                     let Some(bytes) = eligibility.bytes(entry) else { return };
                     *bytes_seen += bytes as u64;
-                    let key = TierKey::new(number, entry.key());
-                    let loaded_at = Millis(self.tier.recent_load(key.location.hash).load(Relaxed));
-                    let is_awaited = loaded_at + GRACE > now;
-                    sample.push((if is_awaited { 0 } else { rank(clock, entry.access()) }, key));
+                    sample.push(candidate(self.tier, clock, now, number, entry));
                 });
                 if *cursor == 0 {
                     *db += 1;
