@@ -9,7 +9,7 @@ mod show;
 mod subcommands;
 
 pub(crate) use subcommands::descriptions as subcommand_descriptions;
-pub use subcommands::names as subcommand_names;
+pub use subcommands::summaries as subcommand_summaries;
 
 use crate::action::{Action, ClientId, Reply};
 use crate::hello::HELLO_CHANNEL;

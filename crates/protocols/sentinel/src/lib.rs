@@ -39,7 +39,7 @@ mod unverified;
 mod vote;
 
 pub use action::{Action, ClientId, Event, Level, LinkId, Reply, ScriptId};
-pub use command::{ServerInfo, handles, subcommand_names};
+pub use command::{ServerInfo, handles, subcommand_summaries};
 pub use config::{Config, ConfigError, GroupConfig, Line, State};
 pub use docs::markdown;
 pub use hello::{HELLO_CHANNEL, Hello};

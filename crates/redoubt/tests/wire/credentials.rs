@@ -44,8 +44,11 @@ fn an_embedded_sentinel_requires_the_servers_password_for_changes() {
         let (server, port) = embedded(&settings);
         let state = || fs::read(server.dir.path().join(format!("sentinel-{port}.conf"))).unwrap();
         let (before, mut client, id) = (state(), connect(port), "a".repeat(40));
+        // rueidis does not start without this.
+        assert_eq!(ask(&mut client, "client tracking on optin"), "OK");
+        assert!(ask(&mut client, "client pause 1").starts_with("NOAUTH"));
         // redis-py 8 sends the first of these when it connects.
-        for optional in ["maint_notifications on", "tracking on", "capa redirect"] {
+        for optional in ["maint_notifications on", "capa redirect"] {
             let reply = ask(&mut client, &format!("client {optional}"));
             assert!(reply.contains("unknown subcommand"), "{reply}");
         }

@@ -1,6 +1,7 @@
 //! Generates the HELP reply of container commands from their subcommand rows, and formats argument syntax.
 
-use engine::{Args, Command, CommandError, CommandResult, Context};
+use engine::{Args, Command, CommandEntry, CommandError, CommandResult, Context};
+use resp::reply::Writer;
 use spec::{Arg, ArgKind, CommandSpec, Flag, ReplyShape};
 
 /// The row of a HELP subcommand; the container adds group and version.
@@ -37,6 +38,12 @@ pub(crate) fn subcommand_arity_error(args: &Args<'_>) -> CommandError {
 pub(crate) fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.request().argument(0);
     let rows = cx.node.table().find(name).map_or(&[][..], |found| &found.subcommands[..]);
+    write_help(&mut cx.reply, &String::from_utf8_lossy(name), rows);
+    Ok(())
+}
+
+/// Writes the HELP reply of the container `name`, whose subcommands are `rows`.
+pub fn write_help(reply: &mut Writer<'_>, name: &str, rows: &[&CommandEntry]) {
     let mut lines = Vec::new();
     for row in rows
         .iter()
@@ -48,14 +55,12 @@ pub(crate) fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         lines.push(format!("{}{blank}{words}", row.name.to_ascii_uppercase()));
         lines.push(format!("    {}", row.summary));
     }
-    write(cx, &String::from_utf8_lossy(name), &lines);
-    Ok(())
+    write(reply, name, &lines);
 }
 
 /// Writes a help reply: `lines` between the same header and footer as in Redis.
-pub(crate) fn write(cx: &mut Context<'_>, name: &str, lines: &[String]) {
+pub(crate) fn write(reply: &mut Writer<'_>, name: &str, lines: &[String]) {
     let name = name.to_ascii_uppercase();
-    let reply = &mut cx.reply;
     reply.array(lines.len() + 3);
     reply.simple(format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
     for line in lines {

@@ -58,6 +58,7 @@ use engine::Command;
 use engine::extension::Registry;
 
 pub use docs::{group_markdown, markdown};
+pub use help::write_help;
 
 /// Returns the built-in commands, followed by those of the extensions.
 pub fn with_extensions(registry: Registry) -> Vec<&'static Command> {

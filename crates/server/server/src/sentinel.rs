@@ -19,8 +19,10 @@ mod scripts;
 mod server_users;
 mod session;
 mod state;
+mod table;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tracking;
 mod users;
 
 pub(crate) use ::sentinel::Config;

@@ -34,9 +34,13 @@ fn always(_: &[Vec<u8>]) -> bool {
     true
 }
 
-/// Returns the names of all subcommands, including aliases.
-pub fn names() -> impl Iterator<Item = &'static str> {
-    SUBCOMMANDS.iter().flat_map(|row| row.names).copied()
+/// Returns each name or alias of a subcommand, with its allowed number of arguments and its description.
+pub fn summaries() -> impl Iterator<Item = (&'static str, RangeInclusive<usize>, String)> {
+    SUBCOMMANDS.iter().flat_map(|row| {
+        let lines: Vec<&str> =
+            row.help.iter().filter_map(|line| line.strip_prefix("    ")).collect();
+        row.names.iter().map(move |name| (*name, row.arguments.clone(), lines.join(" ")))
+    })
 }
 
 /// Returns the names and the HELP lines of each subcommand.

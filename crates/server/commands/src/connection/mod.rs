@@ -6,6 +6,7 @@ mod hello;
 mod ping;
 mod quit;
 
+pub use client::{TrackingMode, TrackingOptions, parse_pause};
 use engine::Command;
 
 /// The group's commands.

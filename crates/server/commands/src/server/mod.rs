@@ -17,6 +17,7 @@ mod shutdown;
 mod slowlog;
 mod time;
 
+pub use command::describe_commands;
 pub use config::rewrite::rewrite_config;
 
 use engine::Command;

@@ -1,7 +1,10 @@
 //! A client of the sentinel: its connection and session state.
 
 use super::connection::Connection;
+use super::tracking::Tracking;
 use base::glob;
+use engine::connections::session::ReplyMode;
+use engine::connections::tracking::flag;
 use resp::{Arguments, Parser, Protocol, Writer};
 use std::collections::BTreeSet;
 
@@ -24,7 +27,7 @@ pub(super) struct Client {
 }
 
 /// The state of a client connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Session {
     pub(super) id: u64,
     pub(super) address: String,
@@ -42,6 +45,8 @@ pub(super) struct Session {
     pub(super) server_user: Option<Vec<u8>>,
     pub(super) channels: BTreeSet<Vec<u8>>,
     pub(super) patterns: BTreeSet<Vec<u8>>,
+    pub(super) tracking: Tracking,
+    pub(super) reply_mode: ReplyMode,
     pub(super) created_ms: u64,
     pub(super) active_ms: u64,
     pub(super) last_command: String,
@@ -59,6 +64,25 @@ impl Session {
         !self.channels.is_empty() || !self.patterns.is_empty()
     }
 
+    /// Returns whether CLIENT REPLY suppresses the reply to the current request.
+    pub(super) fn is_muted(&self) -> bool {
+        self.reply_mode != ReplyMode::On
+    }
+
+    /// Records the start of a request.
+    pub(super) fn begin_request(&mut self, now_ms: u64, command: &str) {
+        self.active_ms = now_ms;
+        command.clone_into(&mut self.last_command);
+        self.reply_mode = match self.reply_mode {
+            ReplyMode::SkipNext => ReplyMode::SkipThis,
+            ReplyMode::SkipThis => ReplyMode::On,
+            mode => mode,
+        };
+        if !command.starts_with("client|") {
+            self.tracking.flags &= !flag::CACHING;
+        }
+    }
+
     pub(super) fn subscriptions(&self) -> usize {
         self.channels.len() + self.patterns.len()
     }
@@ -66,16 +90,20 @@ impl Session {
     /// Formats the client's line of CLIENT LIST.
     pub(super) fn line(&self, now_ms: u64) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let flags = match (self.is_subscribed(), self.is_unix) {
-            (true, true) => "PU",
-            (true, false) => "P",
-            (false, true) => "U",
-            (false, false) => "N",
-        };
+        let flags = [
+            ('P', self.is_subscribed()),
+            ('t', self.tracking.is_on()),
+            ('B', self.tracking.flags & flag::BCAST != 0),
+            ('U', self.is_unix),
+        ];
+        let flags: String =
+            flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
+        let flags = if flags.is_empty() { "N" } else { &flags };
+        let redirect = self.tracking.mode().redirect_id();
         let protocol = if self.protocol == Protocol::Resp3 { 3 } else { 2 };
         format!(
             "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db=0 sub={} psub={} \
-             ssub=0 multi=-1 events=r cmd={} user={} redir=-1 resp={protocol} lib-name={} \
+             ssub=0 multi=-1 events=r cmd={} user={} redir={redirect} resp={protocol} lib-name={} \
              lib-ver={}\n",
             self.id,
             self.address,
@@ -94,6 +122,13 @@ impl Session {
 }
 
 impl Client {
+    /// Writes the reply to the current request, unless it is suppressed.
+    pub(super) fn reply(&mut self, write: impl FnOnce(&mut Writer<'_>)) {
+        if !self.session.is_muted() {
+            write(&mut Writer::new(self.connection.link.output(), self.session.protocol));
+        }
+    }
+
     /// Sends an event to the client if it is subscribed to the channel.
     pub(super) fn publish(&mut self, channel: &str, message: &str) {
         let session = &self.session;

@@ -20,6 +20,7 @@ use ::sentinel::{
 };
 use base::random::Random;
 use base::{Millis, clock};
+use engine::role::pause::Extent;
 use net::Listener;
 use resp::Decoder;
 use rustix::event::{Timespec, epoll};
@@ -98,6 +99,8 @@ pub(super) struct Driver {
     options: Options,
     stats: Stats,
     next_client: u64,
+    /// The end and the extent of CLIENT PAUSE.
+    pause: Option<(Millis, Extent)>,
     /// The time of the next check for idle clients.
     next_idle_check: Millis,
     started: Millis,
@@ -160,6 +163,7 @@ impl Driver {
             options,
             stats: Stats::default(),
             next_client: 0,
+            pause: None,
             next_idle_check: now,
             started: now,
             has_logged_refusal: false,
@@ -228,6 +232,7 @@ impl Driver {
             self.perform();
         }
         self.close_late_links();
+        self.resume_clients();
         let now = clock::monotonic();
         if now >= self.next_idle_check {
             self.next_idle_check = now + IDLE_CHECK_INTERVAL;
@@ -261,7 +266,7 @@ impl Driver {
 
     fn sleep(&self) -> Timespec {
         let now = clock::monotonic();
-        let timer = self.machine.poll_timeout().into_iter();
+        let timer = self.machine.poll_timeout().into_iter().chain(self.pause.map(|(end, _)| end));
         let deadlines = self.links.values().filter_map(|link| link.deadline);
         let next = timer.chain(deadlines).min().unwrap_or(now + Millis(SLEEP_MAX_MS));
         let span = next.since(now).0.min(SLEEP_MAX_MS);
@@ -284,7 +289,9 @@ impl Driver {
                 Action::Disconnect(link) => self.forget_link(link),
                 Action::Reply { client, reply, .. } => {
                     self.stats.errors += u64::from(matches!(reply, Reply::Error(_)));
-                    if let Some(client) = self.clients.get_mut(&client) {
+                    if let Some(client) = self.clients.get_mut(&client)
+                        && !client.session.is_muted()
+                    {
                         let protocol = client.session.protocol;
                         encode::write(client.connection.link.output(), protocol, &reply);
                     }

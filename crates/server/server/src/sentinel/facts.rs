@@ -112,7 +112,10 @@ fn of_clients<'a>(
         ("client_recent_max_input_buffer", most(|client| client.connection.input.len())),
         ("client_recent_max_output_buffer", most(|client| client.connection.link.unsent())),
         ("blocked_clients", "0".to_owned()),
-        ("tracking_clients", "0".to_owned()),
+        (
+            "tracking_clients",
+            clients.clone().filter(|client| client.session.tracking.is_on()).count().to_string(),
+        ),
         ("clients_in_timeout_table", "0".to_owned()),
         ("pubsub_clients", subscribers.to_string()),
     ]

@@ -4,7 +4,6 @@
 //! REPLICAOF or SLAVEOF for SENTINEL subcommands, PUBLISH on the hello channel for hello messages and votes, and the
 //! command of the same name for the rest. Users are looked up for each request, so changes apply immediately.
 
-use super::session::CLIENT_SUBCOMMANDS;
 use super::users::AclRequest;
 use acl::User;
 use base::HELLO_CHANNEL;
@@ -14,8 +13,9 @@ use std::sync::Arc;
 
 /// Commands that change nothing outside the connection and reveal neither secrets nor the servers' INFO.
 const DISCOVERY: &str = "\
-    acl|genpass acl|whoami auth client|getname client|id client|info client|list client|no-evict client|no-touch \
-    client|setinfo client|setname command echo hello info ping psubscribe punsubscribe quit reset role \
+    acl|cat acl|genpass acl|help acl|whoami auth client|caching client|getname client|getredir client|help client|id \
+    client|info client|list client|no-evict client|no-touch client|reply client|setinfo client|setname client|tracking \
+    client|trackinginfo command echo hello info ping psubscribe punsubscribe quit reset role \
     sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|get-primary-addr-by-name sentinel|help \
     sentinel|master sentinel|masters sentinel|myid sentinel|pending-scripts sentinel|primaries sentinel|primary \
     sentinel|replicas sentinel|sentinels sentinel|slaves subscribe unsubscribe";
@@ -71,12 +71,7 @@ impl ServerUsers {
 
 /// Returns whether `request` is served without authentication.
 pub(super) fn is_discovery(request: &[Vec<u8>]) -> bool {
-    // Libraries send optional subcommands when they connect. They accept "unknown subcommand", but give up on NOAUTH.
-    let is_unknown = |name: &Vec<u8>| {
-        !CLIENT_SUBCOMMANDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
-    };
     is_among(DISCOVERY, request)
-        || (is_among("client", request) && request.get(1).is_some_and(is_unknown))
 }
 
 /// Returns whether `request` is a request for a vote.

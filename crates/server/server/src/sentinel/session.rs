@@ -4,14 +4,18 @@
 //! messages are those of Redis, because clients match on them.
 
 mod client;
+mod filter;
 mod handshake;
 mod listing;
 mod subscriptions;
 
 use super::client::Session;
 use super::server_users::{is_discovery, is_vote};
+use super::table::{TABLE, resolve};
 use super::users::Accounts;
-pub(super) use client::SUBCOMMANDS as CLIENT_SUBCOMMANDS;
+use base::Millis;
+use engine::role::pause::Extent;
+pub(super) use filter::Target;
 use resp::{Protocol, Writer};
 use std::borrow::Cow;
 
@@ -30,39 +34,20 @@ pub(super) enum Verdict {
     Machine,
     /// Pass a vote request from an untrusted client to the machine.
     UnverifiedVote,
-    /// Reply with the client list.
-    List,
+    /// Reply with the list of the matching clients.
+    List(Target),
+    /// Apply CLIENT TRACKING, whose arguments may name another client.
+    Tracking,
+    /// Delay requests for this long.
+    Pause(Millis, Extent),
+    /// End a pause.
+    Unpause,
     /// Disconnect the matching clients.
     Kill(Target),
     /// Shut down the sentinel.
     Shutdown,
     /// Disconnect clients whose user was deleted or has lost a permission that their subscriptions need.
     Users,
-}
-
-/// The filter of CLIENT KILL.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Target {
-    id: Option<u64>,
-    address: Option<String>,
-    local: Option<String>,
-    user: Option<Vec<u8>>,
-    /// Matches clients with subscriptions, or clients without any.
-    is_subscribed: Option<bool>,
-    pub(super) spares_caller: bool,
-    /// The old syntax, which returns +OK or an error instead of a count.
-    pub(super) is_old: bool,
-}
-
-impl Target {
-    /// Returns whether the filter matches a client.
-    pub(super) fn means(&self, session: &Session) -> bool {
-        self.id.is_none_or(|id| session.id == id)
-            && self.address.as_ref().is_none_or(|address| session.address == *address)
-            && self.local.as_ref().is_none_or(|local| session.local == *local)
-            && self.user.as_ref().is_none_or(|user| session.user_name() == user)
-            && self.is_subscribed.is_none_or(|wanted| session.is_subscribed() == wanted)
-    }
 }
 
 /// A client's request and its context.
@@ -79,8 +64,6 @@ struct Request<'a> {
 /// A supported command.
 struct Command {
     name: &'static str,
-    /// The arity, as reported by COMMAND.
-    arity: i64,
     run: fn(&mut Request<'_>) -> Verdict,
     /// The command is allowed before authentication.
     is_allowed_before_auth: bool,
@@ -89,8 +72,8 @@ struct Command {
 }
 
 impl Command {
-    const fn new(name: &'static str, arity: i64, run: fn(&mut Request<'_>) -> Verdict) -> Command {
-        Command { name, arity, run, is_allowed_before_auth: false, is_for_subscribers: false }
+    const fn new(name: &'static str, run: fn(&mut Request<'_>) -> Verdict) -> Command {
+        Command { name, run, is_allowed_before_auth: false, is_for_subscribers: false }
     }
 
     const fn before_auth(self) -> Command {
@@ -100,33 +83,28 @@ impl Command {
     const fn for_subscribers(self) -> Command {
         Command { is_for_subscribers: true, ..self }
     }
-
-    fn takes(&self, arguments: usize) -> bool {
-        let arguments = i64::try_from(arguments).unwrap_or(i64::MAX);
-        if self.arity < 0 { arguments >= -self.arity } else { arguments == self.arity }
-    }
 }
 
 /// The supported commands.
 const COMMANDS: &[Command] = &[
-    Command::new("acl", -2, acl),
-    Command::new("auth", -2, handshake::auth).before_auth(),
-    Command::new("client", -2, client::client),
-    Command::new("command", -1, listing::command),
-    Command::new("echo", 2, echo),
-    Command::new("hello", -1, handshake::hello).before_auth(),
-    Command::new("info", -1, ask_machine),
-    Command::new("ping", -1, ping).for_subscribers(),
-    Command::new("psubscribe", -2, subscriptions::psubscribe).for_subscribers(),
-    Command::new("publish", 3, ask_machine),
-    Command::new("punsubscribe", -1, subscriptions::punsubscribe).for_subscribers(),
-    Command::new("quit", -1, quit).before_auth().for_subscribers(),
-    Command::new("reset", 1, handshake::reset).before_auth().for_subscribers(),
-    Command::new("role", 1, ask_machine),
-    Command::new("sentinel", -2, ask_machine),
-    Command::new("shutdown", -1, shutdown),
-    Command::new("subscribe", -2, subscriptions::subscribe).for_subscribers(),
-    Command::new("unsubscribe", -1, subscriptions::unsubscribe).for_subscribers(),
+    Command::new("acl", acl),
+    Command::new("auth", handshake::auth).before_auth(),
+    Command::new("client", client::client),
+    Command::new("command", listing::command),
+    Command::new("echo", echo),
+    Command::new("hello", handshake::hello).before_auth(),
+    Command::new("info", ask_machine),
+    Command::new("ping", ping).for_subscribers(),
+    Command::new("psubscribe", subscriptions::psubscribe).for_subscribers(),
+    Command::new("publish", ask_machine),
+    Command::new("punsubscribe", subscriptions::punsubscribe).for_subscribers(),
+    Command::new("quit", quit).before_auth().for_subscribers(),
+    Command::new("reset", handshake::reset).before_auth().for_subscribers(),
+    Command::new("role", ask_machine),
+    Command::new("sentinel", ask_machine),
+    Command::new("shutdown", shutdown),
+    Command::new("subscribe", subscriptions::subscribe).for_subscribers(),
+    Command::new("unsubscribe", subscriptions::unsubscribe).for_subscribers(),
 ];
 
 fn find(name: &[u8]) -> Option<&'static Command> {
@@ -153,8 +131,15 @@ pub(super) fn run(
         return Verdict::Done;
     };
     let name = command.name;
-    if !command.takes(arguments.len()) {
-        out.error(format!("ERR wrong number of arguments for '{name}' command"));
+    // Libraries send optional subcommands when they connect. They accept "unknown subcommand", but give up on NOAUTH.
+    let Some(entry) = resolve(arguments) else {
+        let word = args.first().map(|word| printable(word)).unwrap_or_default();
+        out.error(format!("ERR unknown subcommand '{word}'. Try {} HELP.", name.to_uppercase()));
+        return Verdict::Done;
+    };
+    let full_name = &entry.full_name;
+    if !entry.fits(arguments.len()) {
+        out.error(format!("ERR wrong number of arguments for '{full_name}' command"));
         return Verdict::Done;
     }
     let is_guest = !session.authenticated && !accounts.is_open();
@@ -173,7 +158,7 @@ pub(super) fn run(
     let only_subscribes = session.is_subscribed() && session.protocol == Protocol::Resp2;
     if only_subscribes && !command.is_for_subscribers {
         out.error(format!(
-            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / \
+            "ERR Can't execute '{full_name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / \
              RESET are allowed in this context"
         ));
         return Verdict::Done;
@@ -187,6 +172,13 @@ pub(super) fn run(
             out.error(text);
             return Verdict::Done;
         }
+    }
+    if entry.command.spec.name == "help"
+        && name != "sentinel"
+        && let Some(container) = TABLE.find(name.as_bytes())
+    {
+        commands::write_help(&mut out, name, &container.subcommands);
+        return Verdict::Done;
     }
     (command.run)(&mut Request { session, out, name, args, accounts })
 }
@@ -206,7 +198,7 @@ fn echo(request: &mut Request<'_>) -> Verdict {
 }
 
 fn ping(request: &mut Request<'_>) -> Verdict {
-    if !request.session.is_subscribed() || request.out.is_resp3() {
+    if !request.session.is_subscribed() || request.out.is_resp3() || request.args.len() > 1 {
         return Verdict::Machine;
     }
     request.out.array(2);
@@ -225,10 +217,12 @@ fn shutdown(request: &mut Request<'_>) -> Verdict {
     let known = |arg: &Vec<u8>| {
         ["save", "nosave", "now", "force"].iter().any(|w| arg.eq_ignore_ascii_case(w.as_bytes()))
     };
-    if request.args.iter().all(known) {
+    let has = |word: &[u8]| request.args.iter().any(|arg| arg.eq_ignore_ascii_case(word));
+    if request.args.iter().all(known) && !(has(b"save") && has(b"nosave")) {
         return Verdict::Shutdown;
     }
-    request.out.error("ERR syntax error");
+    let is_abort = matches!(request.args, [word] if word.eq_ignore_ascii_case(b"abort"));
+    request.out.error(if is_abort { "ERR No shutdown in progress." } else { "ERR syntax error" });
     Verdict::Done
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the driver over real sockets, with one sentinel, its state file and plain RESP clients.
 
+mod commands;
+
 use super::{Config, Exit, Handle, Options, StartError, start};
 use base::poll::{TIMEOUT, wait_until};
 use conf::TlsClientUser;

@@ -3,6 +3,7 @@
 use super::client::Session;
 use super::server_users::{ServerUsers, is_discovery, is_vote};
 use super::session::{Verdict, served};
+use super::table::{TABLE, resolve};
 use acl::{
     Access, AccessCheck, Commands, Context, Database, Denial, DenialReason, Entry, Log,
     RuleContext, User, Users, replies,
@@ -11,7 +12,7 @@ use base::clock;
 use base::disk::SystemDisk;
 use engine::connections::accounts::UserLine;
 use resp::Writer;
-use spec::{CommandSpec, Flag, Group};
+use spec::CommandSpec;
 use std::path::Path;
 
 const NO_FILE: &str = "This sentinel is not configured to use an ACL file: see 'aclfile'";
@@ -56,7 +57,7 @@ pub(crate) fn commands() -> Commands {
 }
 
 /// Returns those commands with their specifications. Some of the subcommands are implemented only by the server.
-pub(super) fn rows() -> Vec<(String, CommandSpec)> {
+fn rows() -> Vec<(String, CommandSpec)> {
     let known = ::commands::all();
     let mut rows: Vec<(String, CommandSpec)> = Vec::new();
     for name in served() {
@@ -67,15 +68,8 @@ pub(super) fn rows() -> Vec<(String, CommandSpec)> {
         let subcommands = command.subcommands.iter();
         rows.extend(subcommands.map(|sub| (format!("{name}|{}", sub.spec.name), sub.spec)));
     }
-    let own = CommandSpec {
-        summary: "Inspects or changes the monitored instances.",
-        since: "2.8.4",
-        group: Group::Server,
-        flags: &[Flag::Admin],
-        ..CommandSpec::EMPTY
-    };
-    rows.push(("sentinel".to_owned(), own));
-    rows.extend(::sentinel::subcommand_names().map(|name| (format!("sentinel|{name}"), own)));
+    let own = TABLE.all().iter().filter(|entry| entry.full_name.starts_with("sentinel"));
+    rows.extend(own.map(|entry| (entry.full_name.clone(), entry.command.spec)));
     rows
 }
 
@@ -126,6 +120,12 @@ impl Accounts {
     /// Returns the users of the embedding server, if they apply to this session.
     fn server_of(&self, session: &Session) -> Option<&ServerUsers> {
         self.server().filter(|_| session.user == acl::DEFAULT)
+    }
+
+    /// Returns whether the sentinel, or the server whose users apply, has the user `name`.
+    pub(super) fn has_user(&self, name: &[u8]) -> bool {
+        self.users.get(name).is_some()
+            || self.server().is_some_and(|server| server.accounts.user(name).is_some())
     }
 
     /// Returns whether the session has to authenticate before it can do anything else.
@@ -271,6 +271,8 @@ impl Accounts {
                 return self.change(&subcommand, writer, &arguments);
             }
             (b"whoami", []) => writer.bulk(session.user_name()),
+            (b"cat", [] | [_]) => self.show_category(writer, arguments.first().copied()),
+            (b"dryrun", [user, _, ..]) => self.dry_run(writer, user, &args[2..]),
             (b"list", []) => replies::lines(writer, &self.users),
             (b"users", []) => replies::names(writer, &self.users),
             (b"getuser", [name]) => {
@@ -301,6 +303,50 @@ impl Accounts {
             }
         }
         Verdict::Done
+    }
+
+    /// Handles ACL CAT.
+    fn show_category(&self, writer: &mut Writer<'_>, name: Option<&[u8]>) {
+        let mut names: Vec<&str> = Vec::new();
+        if let Some(name) = name {
+            let Some(category) = self.commands.category(name) else {
+                return writer
+                    .error(format!("ERR Unknown category '{}'", String::from_utf8_lossy(name)));
+            };
+            let members = TABLE
+                .all()
+                .iter()
+                .filter(|entry| spec::categories(&entry.command.spec).contains(&category));
+            names.extend(members.map(|entry| entry.full_name.as_str()));
+        } else {
+            names = self.commands.categories().map(spec::Category::name).collect();
+        }
+        writer.array(names.len());
+        for name in names {
+            writer.bulk(name);
+        }
+    }
+
+    /// Handles ACL DRYRUN, for a user of the sentinel itself.
+    fn dry_run(&self, writer: &mut Writer<'_>, name: &[u8], request: &[Vec<u8>]) {
+        let text = String::from_utf8_lossy;
+        let Some(user) = self.users.get(name) else {
+            return writer.error(format!("ERR User '{}' not found", text(name)));
+        };
+        let Some(command) = resolve(request) else {
+            return writer.error(format!("ERR Command '{}' not found", text(&request[0])));
+        };
+        let full_name = &command.full_name;
+        if !command.fits(request.len()) {
+            return writer
+                .error(format!("ERR wrong number of arguments for '{full_name}' command"));
+        }
+        let what = match user.check(AclRequest::new(&self.commands, request)) {
+            Ok(()) => return writer.ok(),
+            Err(Denial::Channel(channel)) => format!("access the '{}' channel", text(channel)),
+            Err(_) => format!("run the '{full_name}' command"),
+        };
+        writer.bulk(format!("User {} has no permissions to {what}", text(name)));
     }
 
     fn show_log(&self, writer: &mut Writer<'_>, count: usize) {

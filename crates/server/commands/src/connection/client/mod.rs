@@ -9,10 +9,13 @@ mod names;
 mod pause;
 mod switches;
 mod tracking;
+mod tracking_mode;
 mod unblock;
 
 pub(crate) use kill::close;
 pub(super) use names::check_name;
+pub use pause::parse_pause;
+pub use tracking_mode::{TrackingMode, TrackingOptions};
 
 use crate::help;
 use engine::{Args, Command, CommandResult, Context};

@@ -41,7 +41,11 @@ pub(super) const UNPAUSE: Command = Command {
     subcommands: &[],
 };
 
-fn pause(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+/// Parses the arguments of CLIENT PAUSE.
+///
+/// # Errors
+/// Returns the error reply for an invalid timeout or mode.
+pub fn parse_pause(args: &mut Args<'_>) -> Result<(Millis, Extent), CommandError> {
     let timeout = args.bytes()?;
     let extent = match args.next() {
         None => Extent::All,
@@ -57,7 +61,12 @@ fn pause(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let span = values::string::parse_i64(timeout)
         .ok_or_else(|| CommandError::text("ERR timeout is not an integer or out of range"))?;
     let span = u64::try_from(span).map_err(|_| CommandError::text("ERR timeout is negative"))?;
-    cx.node.role().pause.begin(base::clock::monotonic() + Millis(span), extent);
+    Ok((Millis(span), extent))
+}
+
+fn pause(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let (span, extent) = parse_pause(args)?;
+    cx.node.role().pause.begin(base::clock::monotonic() + span, extent);
     cx.node.refresh();
     cx.reply.ok();
     Ok(())

@@ -1,10 +1,10 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: client-side caching for a connection.
 
 use super::OWN;
+use super::tracking_mode::{TrackingMode, TrackingOptions};
 use engine::connections::tracking::flag;
-use engine::{Args, Command, CommandError, CommandResult, Context};
+use engine::{Args, Command, CommandResult, Context, Session};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
-use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
 pub(super) const TRACKING: Command = Command {
@@ -76,105 +76,11 @@ pub(super) const TRACKINGINFO: Command = Command {
     subcommands: &[],
 };
 
-/// The parsed options of CLIENT TRACKING.
-#[derive(Default)]
-struct Options<'a> {
-    flags: u32,
-    redirect: u64,
-    prefixes: Vec<&'a [u8]>,
-}
-
-fn parse<'a>(cx: &Context<'_>, args: &mut Args<'a>) -> Result<Options<'a>, CommandError> {
-    let mut options = Options::default();
-    while args.left() > 0 {
-        if args.left() > 1 && args.take_token("redirect") {
-            if options.redirect != 0 {
-                let text = "ERR A client can only redirect to a single other client";
-                return Err(CommandError::text(text));
-            }
-            let id = u64::try_from(args.integer()?)
-                .ok()
-                .filter(|&id| cx.node.connections().clients.get(id).is_some());
-            options.redirect = id.ok_or_else(|| {
-                CommandError::text("ERR The client ID you want redirect to does not exist")
-            })?;
-        } else if args.left() > 1 && args.take_token("prefix") {
-            options.prefixes.push(args.bytes()?);
-        } else {
-            let words = [
-                ("bcast", flag::BCAST),
-                ("optin", flag::OPTIN),
-                ("optout", flag::OPTOUT),
-                ("noloop", flag::NOLOOP),
-            ];
-            let found = words.iter().find(|(word, _)| args.take_token(word));
-            options.flags |= found.ok_or(CommandError::Syntax)?.1;
-        }
-    }
-    Ok(options)
-}
-
-/// Rejects options that conflict with each other or with the connection's current mode.
-fn check(cx: &Context<'_>, options: &Options<'_>) -> CommandResult {
-    let before = cx.session.info.tracking.load(Ordering::Relaxed);
-    let has = |flags: u32| options.flags & flags != 0;
-    let had = |flags: u32| before & flags != 0;
-    let text = if !has(flag::BCAST) && !options.prefixes.is_empty() {
-        "ERR PREFIX option requires BCAST mode to be enabled"
-    } else if had(flag::ON) && had(flag::BCAST) != has(flag::BCAST) {
-        "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then \
-         re-enabling it with a different mode."
-    } else if has(flag::BCAST) && has(flag::OPTIN | flag::OPTOUT) {
-        "ERR OPTIN and OPTOUT are not compatible with BCAST"
-    } else if has(flag::OPTIN) && has(flag::OPTOUT) {
-        "ERR You can't specify both OPTIN mode and OPTOUT mode"
-    } else if (has(flag::OPTIN) && had(flag::OPTOUT)) || (has(flag::OPTOUT) && had(flag::OPTIN)) {
-        "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then \
-         re-enabling it with a different mode."
-    } else {
-        return check_prefixes(cx, &options.prefixes);
-    };
-    Err(CommandError::text(text))
-}
-
-/// Checks that no prefix of the connection is a prefix of another. Overlapping prefixes are adjacent when sorted.
-fn check_prefixes(cx: &Context<'_>, prefixes: &[&[u8]]) -> CommandResult {
-    let overlap = |a: &[u8], b: &[u8]| a.starts_with(b) || b.starts_with(a);
-    let refuse = |prefix: &[u8], which: &str, other: &[u8]| {
-        Err(CommandError::Text(format!(
-            "ERR Prefix '{}' overlaps with {which} prefix '{}'. Prefixes for a single client must not \
-             overlap.",
-            String::from_utf8_lossy(prefix),
-            String::from_utf8_lossy(other),
-        )))
-    };
-    let existing = &cx.session.prefixes;
-    for &prefix in prefixes {
-        // The empty prefix overlaps with every prefix, and may be in the set.
-        let before = (Bound::Unbounded, Bound::Excluded(prefix));
-        let after = (Bound::Included(prefix), Bound::Unbounded);
-        let near = [
-            existing.first(),
-            existing.range::<[u8], _>(before).next_back(),
-            existing.range::<[u8], _>(after).next(),
-        ];
-        if let Some(other) = near.into_iter().flatten().find(|other| overlap(prefix, other)) {
-            return refuse(prefix, "an existing", other);
-        }
-    }
-    let mut ordered: Vec<(&[u8], usize)> = prefixes.iter().copied().zip(0..).collect();
-    ordered.sort_unstable();
-    let pairs = ordered.windows(2).filter(|pair| overlap(pair[0].0, pair[1].0));
-    let first = pairs.map(|pair| (pair[0].1.min(pair[1].1), pair[0].1.max(pair[1].1))).min();
-    first.map_or(Ok(()), |(at, other)| refuse(prefixes[at], "another provided", prefixes[other]))
-}
-
 fn tracking(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let status = args.bytes()?;
-    let options = parse(cx, args)?;
-    if status.eq_ignore_ascii_case(b"on") {
-        check(cx, &options)?;
-        let Options { flags, redirect, prefixes } = options;
+    let exists = |id| cx.node.connections().clients.get(id).is_some();
+    if let Some(TrackingOptions { flags, redirect, prefixes }) =
+        mode(cx.session).parse(args, exists)?
+    {
         cx.node.connections().tracking.begin(
             &cx.node.telemetry().access_flags,
             cx.session,
@@ -182,10 +88,8 @@ fn tracking(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             redirect,
             &prefixes,
         );
-    } else if status.eq_ignore_ascii_case(b"off") {
-        cx.node.connections().tracking.end(&cx.node.telemetry().access_flags, cx.session);
     } else {
-        return Err(CommandError::Syntax);
+        cx.node.connections().tracking.end(&cx.node.telemetry().access_flags, cx.session);
     }
     cx.reply.ok();
     Ok(())
@@ -193,76 +97,27 @@ fn tracking(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn caching(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let info = &cx.session.info;
-    if !info.tracks(flag::ON) {
-        return Err(CommandError::text(
-            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
-             OPTOUT mode enabled",
-        ));
-    }
-    let (mode, text) = if args.take_token("yes") {
-        (
-            flag::OPTIN,
-            "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
-        )
-    } else if args.take_token("no") {
-        (
-            flag::OPTOUT,
-            "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
-        )
-    } else {
-        return Err(CommandError::Syntax);
-    };
-    if !info.tracks(mode) {
-        return Err(CommandError::text(text));
-    }
+    mode(cx.session).check_caching(args)?;
     info.tracking.fetch_or(flag::CACHING, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
-/// Returns the ID of the client that receives invalidations: -1 without tracking, 0 for the connection itself.
-fn redirect(cx: &Context<'_>) -> i64 {
-    let info = &cx.session.info;
-    if info.tracks(flag::ON) {
-        i64::try_from(info.redirect.load(Ordering::Relaxed)).unwrap_or(i64::MAX)
-    } else {
-        -1
+fn mode(session: &Session) -> TrackingMode<'_> {
+    TrackingMode {
+        flags: session.info.tracking.load(Ordering::Relaxed),
+        redirect: session.info.redirect.load(Ordering::Relaxed),
+        prefixes: &session.prefixes,
     }
 }
 
 fn get_redirect(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let id = redirect(cx);
-    cx.reply.integer(id);
+    cx.reply.integer(mode(cx.session).redirect_id());
     Ok(())
 }
 
 fn tracking_info(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let flags = cx.session.info.tracking.load(Ordering::Relaxed);
-    let rows = [
-        (flag::BCAST, "bcast"),
-        (flag::OPTIN, "optin"),
-        (flag::OPTIN | flag::CACHING, "caching-yes"),
-        (flag::OPTOUT, "optout"),
-        (flag::OPTOUT | flag::CACHING, "caching-no"),
-        (flag::NOLOOP, "noloop"),
-        (flag::BROKEN, "broken_redirect"),
-    ];
-    let mut names = vec![if flags & flag::ON != 0 { "on" } else { "off" }];
-    names.extend(rows.iter().filter(|(bits, _)| flags & bits == *bits).map(|(_, name)| *name));
-    cx.reply.map(3);
-    cx.reply.bulk("flags");
-    cx.reply.set(names.len());
-    for name in names {
-        cx.reply.bulk(name);
-    }
-    cx.reply.bulk("redirect");
-    let id = redirect(cx);
-    cx.reply.integer(id);
-    cx.reply.bulk("prefixes");
-    cx.reply.array(cx.session.prefixes.len());
-    for prefix in &cx.session.prefixes {
-        cx.reply.bulk(prefix);
-    }
+    mode(cx.session).write(&mut cx.reply);
     Ok(())
 }
 

@@ -1,30 +1,35 @@
 //! COMMAND DOCS: summaries, arguments and history.
 
-use engine::{Args, CommandEntry, CommandResult, Context, Node};
+use super::catalog::Catalog;
+use engine::{Args, CommandEntry, CommandResult};
 use resp::reply::Writer;
 use spec::{Arg, ArgKind, CommandSpec};
 
-pub(super) fn docs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+pub(super) fn docs(
+    catalog: Catalog<'_>,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
     let mut requested: Vec<&CommandEntry> = Vec::new();
     if args.left() == 0 {
-        requested.extend(cx.node.table().commands());
+        requested.extend(catalog.table.commands());
     }
     while let Some(name) = args.next() {
-        requested.extend(cx.node.table().find_full(name));
+        requested.extend(catalog.table.find_full(name));
     }
-    write_all(&mut cx.reply, cx.node, &requested);
+    write_all(reply, catalog, &requested);
     Ok(())
 }
 
-fn write_all(reply: &mut Writer<'_>, node: &Node, commands: &[&CommandEntry]) {
+fn write_all(reply: &mut Writer<'_>, catalog: Catalog<'_>, commands: &[&CommandEntry]) {
     reply.map(commands.len());
     for command in commands {
         reply.bulk(&command.full_name);
-        write(reply, node, command);
+        write(reply, catalog, command);
     }
 }
 
-fn write(reply: &mut Writer<'_>, node: &Node, command: &CommandEntry) {
+fn write(reply: &mut Writer<'_>, catalog: Catalog<'_>, command: &CommandEntry) {
     let spec = &command.command.spec;
     let container = !command.subcommands.is_empty();
     // A container's arguments are its subcommands.
@@ -33,7 +38,7 @@ fn write(reply: &mut Writer<'_>, node: &Node, command: &CommandEntry) {
     let mut len = 4;
     text(reply, "summary", spec.summary);
     text(reply, "since", spec.since);
-    let module = node.data().extensions.owner_of(&command.full_name);
+    let module = catalog.owner_of(&command.full_name);
     text(reply, "group", if module.is_some() { "module" } else { spec.group.name() });
     text(reply, "complexity", spec.complexity);
     if let Some(module) = module {
@@ -71,7 +76,7 @@ fn write(reply: &mut Writer<'_>, node: &Node, command: &CommandEntry) {
     if container {
         len += 1;
         reply.bulk("subcommands");
-        write_all(reply, node, &command.subcommands);
+        write_all(reply, catalog, &command.subcommands);
     }
     reply.finish_map(header, len);
 }

@@ -1,6 +1,7 @@
 //! COMMAND and COMMAND INFO: name, arity, flags, keys, categories, tips, subcommands.
 
-use engine::{Args, CommandEntry, CommandResult, Context};
+use super::catalog::Catalog;
+use engine::{Args, CommandEntry, CommandResult};
 use resp::reply::Writer;
 use spec::{BeginSearch, FindKeys, Flag, KeySpec};
 
@@ -27,24 +28,32 @@ const SHOWN: &[Flag] = &[
     Flag::AllowBusy,
 ];
 
-pub(super) fn all(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let commands = cx.node.table().commands();
-    cx.reply.array(commands.len());
+pub(super) fn all(
+    catalog: Catalog<'_>,
+    reply: &mut Writer<'_>,
+    _args: &mut Args<'_>,
+) -> CommandResult {
+    let commands = catalog.table.commands();
+    reply.array(commands.len());
     for command in commands {
-        describe(&mut cx.reply, command);
+        describe(reply, command);
     }
     Ok(())
 }
 
-pub(super) fn named(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+pub(super) fn named(
+    catalog: Catalog<'_>,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
     if args.left() == 0 {
-        return all(cx, args);
+        return all(catalog, reply, args);
     }
-    cx.reply.array(args.left());
+    reply.array(args.left());
     while let Some(name) = args.next() {
-        match cx.node.table().find_full(name) {
-            Some(command) => describe(&mut cx.reply, command),
-            None => cx.reply.null(),
+        match catalog.table.find_full(name) {
+            Some(command) => describe(reply, command),
+            None => reply.null(),
         }
     }
     Ok(())

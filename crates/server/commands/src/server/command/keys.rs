@@ -1,19 +1,20 @@
 //! COMMAND GETKEYS and GETKEYSANDFLAGS: find the keys among a command's arguments.
 
+use super::catalog::Catalog;
 use engine::args::OwnedRequest;
-use engine::{Args, CommandError, CommandResult, Context};
+use engine::{Args, CommandError, CommandResult};
+use resp::reply::Writer;
 use spec::{Flag, KeyFlag, KeySpec};
 
 /// A key and its access flags.
 type KeyWithFlags = (Vec<u8>, Vec<KeyFlag>);
 
-fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, CommandError> {
+fn find(catalog: Catalog<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, CommandError> {
     let words = std::iter::from_fn(|| args.next());
     let owned = OwnedRequest::from_arguments(words);
     let request = owned.request();
-    let command = cx
-        .node
-        .table()
+    let command = catalog
+        .table
         .resolve(request)
         .ok_or_else(|| CommandError::text("ERR Invalid command specified"))?;
     if command.command.spec.keys.is_empty() {
@@ -31,24 +32,32 @@ fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, Comm
     Ok(found)
 }
 
-pub(super) fn get_keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let found = find(cx, args)?;
-    cx.reply.array(found.len());
+pub(super) fn get_keys(
+    catalog: Catalog<'_>,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
+    let found = find(catalog, args)?;
+    reply.array(found.len());
     for (key, _) in &found {
-        cx.reply.bulk(key);
+        reply.bulk(key);
     }
     Ok(())
 }
 
-pub(super) fn get_keys_and_flags(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let found = find(cx, args)?;
-    cx.reply.array(found.len());
+pub(super) fn get_keys_and_flags(
+    catalog: Catalog<'_>,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
+    let found = find(catalog, args)?;
+    reply.array(found.len());
     for (key, flags) in found {
-        cx.reply.array(2);
-        cx.reply.bulk(key);
-        cx.reply.set(flags.len());
+        reply.array(2);
+        reply.bulk(key);
+        reply.set(flags.len());
         for flag in flags {
-            cx.reply.simple(flag.name());
+            reply.simple(flag.name());
         }
     }
     Ok(())

@@ -1,7 +1,9 @@
 //! COMMAND LIST [FILTERBY (MODULE name | ACLCAT category | PATTERN pattern)].
 
+use super::catalog::Catalog;
 use base::glob;
-use engine::{Args, CommandEntry, CommandError, CommandResult, Context, Node};
+use engine::{Args, CommandEntry, CommandError, CommandResult};
+use resp::reply::Writer;
 
 /// The filter that selects the commands to list.
 enum Filter<'a> {
@@ -12,11 +14,11 @@ enum Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn passes(&self, node: &Node, command: &CommandEntry) -> bool {
+    fn passes(&self, catalog: Catalog<'_>, command: &CommandEntry) -> bool {
         match self {
             Filter::All => true,
             Filter::Module(requested) => {
-                let owner = node.data().extensions.owner_of(&command.full_name);
+                let owner = catalog.owner_of(&command.full_name);
                 owner.is_some_and(|name| name.as_bytes() == *requested)
             }
             Filter::Category(requested) => spec::categories(&command.command.spec)
@@ -27,7 +29,11 @@ impl Filter<'_> {
     }
 }
 
-pub(super) fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+pub(super) fn list(
+    catalog: Catalog<'_>,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
     let filter = if args.left() == 0 {
         Filter::All
     } else if args.left() == 3 && args.take_token("filterby") {
@@ -42,15 +48,15 @@ pub(super) fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::Syntax);
     };
     let mut names = Vec::new();
-    for command in cx.node.table().commands() {
+    for command in catalog.table.commands() {
         let subcommands = command.subcommands.iter().copied();
         let passing =
-            std::iter::once(*command).chain(subcommands).filter(|c| filter.passes(cx.node, c));
+            std::iter::once(*command).chain(subcommands).filter(|c| filter.passes(catalog, c));
         names.extend(passing.map(|command| &command.full_name));
     }
-    cx.reply.array(names.len());
+    reply.array(names.len());
     for name in &names {
-        cx.reply.bulk(name);
+        reply.bulk(name);
     }
     Ok(())
 }

@@ -1,12 +1,15 @@
 //! COMMAND and its subcommands: command introspection, derived from the command rows.
 
+mod catalog;
 mod docs;
 mod info;
 mod keys;
 mod list;
 
 use crate::help;
-use engine::{Args, Command, CommandResult, Context};
+use catalog::Catalog;
+use engine::{Args, Command, CommandResult, CommandTable, Context};
+use resp::reply::Writer;
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 
 const FLAGS: &[Flag] = &[Flag::Loading, Flag::Stale];
@@ -33,7 +36,7 @@ pub const COMMAND: Command = Command {
         args: &[Arg::bytes("subcommand").optional().multiple()],
         ..ROW
     },
-    run: info::all,
+    run,
     subcommands: &[&COUNT, &DOCS, &GETKEYS, &GETKEYSANDFLAGS, &HELP, &INFO, &LIST],
 };
 
@@ -44,7 +47,7 @@ const COUNT: Command = Command {
         reply: &[ReplyShape::Integer("The number of commands, excluding subcommands.")],
         ..ROW
     },
-    run: count,
+    run,
     subcommands: &[],
 };
 
@@ -59,7 +62,7 @@ const DOCS: Command = Command {
         tips: &["nondeterministic_output_order"],
         ..ROW
     },
-    run: docs::docs,
+    run,
     subcommands: &[],
 };
 
@@ -72,7 +75,7 @@ const GETKEYS: Command = Command {
         reply: &[ReplyShape::Array("The keys.")],
         ..ROW
     },
-    run: keys::get_keys,
+    run,
     subcommands: &[],
 };
 
@@ -86,7 +89,7 @@ const GETKEYSANDFLAGS: Command = Command {
         reply: &[ReplyShape::Array("Each key and its flags.")],
         ..ROW
     },
-    run: keys::get_keys_and_flags,
+    run,
     subcommands: &[],
 };
 
@@ -104,7 +107,7 @@ const INFO: Command = Command {
         history: &[("7.0.0", "Without a name it describes all commands.")],
         ..ROW
     },
-    run: info::named,
+    run,
     subcommands: &[],
 };
 
@@ -130,13 +133,46 @@ const LIST: Command = Command {
         tips: &["nondeterministic_output_order"],
         ..ROW
     },
-    run: list::list,
+    run,
     subcommands: &[],
 };
 
-fn count(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.reply.integer(i64::try_from(cx.node.table().commands().len()).unwrap_or(i64::MAX));
-    Ok(())
+fn run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let catalog = Catalog { table: cx.node.table(), extensions: Some(&cx.node.data().extensions) };
+    describe(catalog, cx.command.command.spec.name, &mut cx.reply, args)
+}
+
+/// Runs COMMAND, or its subcommand `name` other than HELP, for a table without extensions.
+///
+/// # Errors
+/// Returns the error reply for invalid arguments.
+pub fn describe_commands(
+    table: &CommandTable,
+    name: &str,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
+    describe(Catalog { table, extensions: None }, name, reply, args)
+}
+
+fn describe(
+    catalog: Catalog<'_>,
+    name: &str,
+    reply: &mut Writer<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult {
+    match name {
+        "count" => {
+            reply.integer(i64::try_from(catalog.table.commands().len()).unwrap_or(i64::MAX));
+            Ok(())
+        }
+        "docs" => docs::docs(catalog, reply, args),
+        "getkeys" => keys::get_keys(catalog, reply, args),
+        "getkeysandflags" => keys::get_keys_and_flags(catalog, reply, args),
+        "info" => info::named(catalog, reply, args),
+        "list" => list::list(catalog, reply, args),
+        _ => info::all(catalog, reply, args),
+    }
 }
 
 #[cfg(test)]

@@ -295,7 +295,7 @@ fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             let head = format!("{} {}", subcommand.name.to_ascii_uppercase(), subcommand.syntax);
             [head.trim_end().to_owned(), format!("    {}", subcommand.summary)]
         });
-        help::write(cx, "debug", &lines.collect::<Vec<_>>());
+        help::write(&mut cx.reply, "debug", &lines.collect::<Vec<_>>());
         return Ok(());
     }
     let found = SUBCOMMANDS.iter().find(|subcommand| {

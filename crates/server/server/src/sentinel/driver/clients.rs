@@ -9,12 +9,15 @@ use crate::sentinel::client::{
 use crate::sentinel::connection::Connection;
 use crate::sentinel::facts::{ProcessInfo, collect};
 use crate::sentinel::session::{Target, Verdict, run, under_usual_name, unknown};
+use crate::sentinel::table::resolve;
 use ::sentinel::ClientId;
-use base::clock;
+use base::{Millis, clock};
+use engine::Args;
+use engine::args::OwnedRequest;
 use engine::connections::accounts::names_in_certificate;
-use resp::{Arguments, Limits, Parser, Progress, Protocol, Writer};
+use engine::role::pause::Extent;
+use resp::{Arguments, Limits, Parser, Progress, Writer};
 use rustix::event::epoll;
-use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use transport::tls::HANDSHAKE_TIMEOUT_MS;
@@ -78,19 +81,10 @@ impl Driver {
             address,
             local,
             is_unix,
-            name: Vec::new(),
-            library: Vec::new(),
-            library_version: Vec::new(),
-            protocol: Protocol::Resp2,
-            authenticated: false,
-            user: Vec::new(),
-            server_user: None,
-            channels: BTreeSet::new(),
-            patterns: BTreeSet::new(),
             created_ms: now,
             active_ms: now,
             last_command: "NULL".to_owned(),
-            closing: false,
+            ..Session::default()
         };
         self.accounts.admit(&mut session);
         let (parser, arguments) = (Parser::new(), Arguments::new());
@@ -109,7 +103,7 @@ impl Driver {
     pub(super) fn close_idle_clients(&mut self) {
         let now = clock::monotonic().0;
         let timeout = self.options.timeout_s.saturating_mul(1_000);
-        if timeout > 0 {
+        if timeout > 0 && self.pause.is_none() {
             let is_idle = |session: &Session| {
                 !session.is_subscribed() && now.saturating_sub(session.active_ms) > timeout
             };
@@ -183,6 +177,12 @@ impl Driver {
         match client.parser.parse(input, &limits, &mut client.arguments) {
             Ok(Progress::Complete { consumed }) => {
                 let args: Vec<Vec<u8>> = client.arguments.iter(input).map(<[u8]>::to_vec).collect();
+                let is_write = || resolve(&args).is_some_and(|entry| entry.full_name == "publish");
+                if self.pause.is_some_and(|(_, extent)| extent == Extent::All || is_write()) {
+                    // The request is parsed again after the pause.
+                    client.session.closing = input.len() > query_bytes_max;
+                    return false;
+                }
                 client.connection.consume(consumed);
                 self.stats.commands.total += 1;
                 self.command(id, &args);
@@ -216,18 +216,22 @@ impl Driver {
 
     pub(super) fn command(&mut self, id: ClientId, args: &[Vec<u8>]) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        client.session.active_ms = clock::monotonic().0;
-        let name = args.first().map(|name| String::from_utf8_lossy(name).to_lowercase());
-        client.session.last_command = name.unwrap_or_default();
+        let usual = under_usual_name(args, &self.options.renamed);
+        let name = usual.as_deref().and_then(resolve).map_or("NULL", |entry| &entry.full_name);
+        client.session.begin_request(clock::monotonic().0, name);
+        let Some(args) = usual.as_deref() else {
+            self.stats.errors += 1;
+            return client.reply(|writer| writer.error(unknown(args)));
+        };
         let out = client.connection.link.output();
         let answered = out.len();
-        let Some(args) = under_usual_name(args, &self.options.renamed) else {
-            self.stats.errors += 1;
-            return Writer::new(out, client.session.protocol).error(unknown(args));
-        };
-        let args = &*args;
         let verdict = run(&mut client.session, out, args, &mut self.accounts);
-        self.stats.errors += u64::from(out.get(answered) == Some(&b'-'));
+        let is_error = out.get(answered) == Some(&b'-');
+        self.stats.errors += u64::from(is_error);
+        // The confirmation of a subscription is a push message, not a reply.
+        if client.session.is_muted() && (is_error || !name.ends_with("subscribe")) {
+            out.truncate(answered);
+        }
         match verdict {
             Verdict::Done => {}
             Verdict::Machine => {
@@ -253,7 +257,13 @@ impl Driver {
                     self.perform();
                 }
             }
-            Verdict::List => self.list_clients(id),
+            Verdict::List(target) => self.list_clients(id, &target),
+            Verdict::Tracking => self.set_tracking(id, args),
+            Verdict::Pause(span, extent) => {
+                let (end, before) = self.pause.unwrap_or((Millis(0), extent));
+                self.pause = Some((end.max(clock::monotonic() + span), extent.max(before)));
+            }
+            Verdict::Unpause => self.pause = Some((Millis(0), Extent::Writes)),
             Verdict::Kill(target) => self.kill(id, &target),
             Verdict::Users => {
                 // The caller receives its reply before it is disconnected.
@@ -265,31 +275,59 @@ impl Driver {
         }
     }
 
-    pub(super) fn list_clients(&mut self, id: ClientId) {
+    /// Runs the delayed requests if a pause has ended.
+    pub(super) fn resume_clients(&mut self) {
+        if self.pause.take_if(|(end, _)| *end <= clock::monotonic()).is_some() {
+            for id in self.clients.keys().copied().collect::<Vec<_>>() {
+                while self.next_command(id) {}
+                self.flush_client(id);
+            }
+        }
+    }
+
+    fn set_tracking(&mut self, id: ClientId, request: &[Vec<u8>]) {
+        let Some(client) = self.clients.get(&id) else { return };
+        let owned = OwnedRequest::from_arguments(request.iter().map(Vec::as_slice));
+        let exists = |other| self.clients.contains_key(&ClientId(other));
+        let options =
+            client.session.tracking.mode().parse(&mut Args::new(owned.request(), 2), exists);
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        let result = options.and_then(|options| client.session.tracking.set(options));
+        self.stats.errors += u64::from(result.is_err());
+        client.reply(|writer| match result {
+            Ok(()) => writer.ok(),
+            Err(error) => writer.error(error.wire()),
+        });
+    }
+
+    fn list_clients(&mut self, id: ClientId, target: &Target) {
         let now = clock::monotonic().0;
-        let lines: String = self.clients.values().map(|client| client.session.line(now)).collect();
+        let sessions = self.clients.values().map(|client| &client.session);
+        let lines: String = sessions
+            .filter(|session| target.matches(session, now))
+            .map(|session| session.line(now))
+            .collect();
         if let Some(client) = self.clients.get_mut(&id) {
-            let protocol = client.session.protocol;
-            Writer::new(client.connection.link.output(), protocol).verbatim(*b"txt", lines);
+            client.reply(|writer| writer.verbatim(*b"txt", lines));
         }
     }
 
     pub(super) fn kill(&mut self, id: ClientId, target: &Target) {
+        let now = clock::monotonic().0;
         let mut killed: Vec<ClientId> = self
             .clients
             .iter()
             .filter(|&(&other, _)| other != id || !target.spares_caller)
-            .filter(|(_, client)| target.means(&client.session))
+            .filter(|(_, client)| target.matches(&client.session, now))
             .map(|(&id, _)| id)
             .collect();
         let count = i64::try_from(killed.len()).unwrap_or(i64::MAX);
         if let Some(client) = self.clients.get_mut(&id) {
-            let mut writer = Writer::new(client.connection.link.output(), client.session.protocol);
-            match (target.is_old, count) {
+            client.reply(|writer| match (target.is_old, count) {
                 (true, 0) => writer.error("ERR No such client"),
                 (true, _) => writer.ok(),
                 (false, _) => writer.integer(count),
-            }
+            });
             client.session.closing |= killed.contains(&id);
         }
         killed.retain(|&other| other != id);

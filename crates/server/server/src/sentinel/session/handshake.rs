@@ -46,7 +46,7 @@ fn agreed(request: &mut Request<'_>) -> Result<(Protocol, Option<Vec<u8>>), Stri
         None => request.session.protocol,
         Some(b"2") => Protocol::Resp2,
         Some(b"3") => Protocol::Resp3,
-        Some(text) if text.iter().all(u8::is_ascii_digit) => {
+        Some(text) if resp::number::parse_i64(text).is_some() => {
             return Err("NOPROTO unsupported protocol version".to_owned());
         }
         Some(_) => {
@@ -112,6 +112,7 @@ pub(super) fn reset(request: &mut Request<'_>) -> Verdict {
     session.channels.clear();
     session.patterns.clear();
     session.name.clear();
+    (session.tracking, session.reply_mode) = Default::default();
     session.protocol = Protocol::Resp2;
     accounts.admit(session);
     out.set_protocol(Protocol::Resp2);

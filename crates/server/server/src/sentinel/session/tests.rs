@@ -2,27 +2,15 @@
 
 use super::*;
 use crate::sentinel::users::UserConfig;
-use std::collections::BTreeSet;
 
 fn session() -> Session {
     Session {
         id: 7,
         address: "127.0.0.1:1".to_owned(),
         local: "127.0.0.1:2".to_owned(),
-        is_unix: false,
-        name: Vec::new(),
-        library: Vec::new(),
-        library_version: Vec::new(),
-        protocol: Protocol::Resp2,
         authenticated: true,
         user: b"default".to_vec(),
-        server_user: None,
-        channels: BTreeSet::new(),
-        patterns: BTreeSet::new(),
-        created_ms: 0,
-        active_ms: 0,
-        last_command: String::new(),
-        closing: false,
+        ..Session::default()
     }
 }
 
@@ -95,22 +83,8 @@ fn requests_get_the_expected_replies() {
         ("CLIENT SETNAME x", Verdict::Done, "+OK\r\n"),
         ("CLIENT GETNAME", Verdict::Done, "$1\r\nx\r\n"),
         ("CLIENT SETINFO LIB-NAME redis-py", Verdict::Done, "+OK\r\n"),
-        ("CLIENT LIST", Verdict::List, ""),
-        (
-            "CLIENT KILL ID 3 USER ann SKIPME no",
-            Verdict::Kill(Target { id: Some(3), user: Some(b"ann".to_vec()), ..Target::default() }),
-            "",
-        ),
+        ("CLIENT LIST", Verdict::List(Target::default()), ""),
         ("CLIENT KILL ID 0", Verdict::Done, "-ERR client-id should be greater than 0\r\n"),
-        (
-            "CLIENT KILL SKIPME",
-            Verdict::Kill(Target {
-                address: Some("SKIPME".into()),
-                is_old: true,
-                ..Target::default()
-            }),
-            "",
-        ),
         ("COMMAND DOCS nope", Verdict::Done, "*0\r\n"),
         ("ECHO hi", Verdict::Done, "$2\r\nhi\r\n"),
         ("ECHO", Verdict::Done, "-ERR wrong number of arguments for 'echo' command\r\n"),
@@ -192,7 +166,7 @@ fn command_lists_the_supported_commands() {
         let (_, docs) = call(&mut session, &format!("COMMAND DOCS {name}"), "");
         assert!(docs.starts_with("*2\r\n") && docs.contains("summary"), "{docs}");
     }
-    for name in ["save", "client|tracking"] {
+    for name in ["save", "client|capa"] {
         assert!(!list.contains(&format!("\r\n{name}\r\n")), "{name}");
     }
     let (_, all) = call(&mut session, "COMMAND DOCS", "");
