@@ -372,12 +372,6 @@ fn add_and_remove_shard(up: &Up) {
 
     let rebalance = || up.run(&format!("cli --cluster rebalance @0 --cluster-weight {}=0", ids[0]));
     wait_until(|| rebalance().0 && !ids.contains(&owner().id), || rebalance().1);
-    // As with redis-cli, del-node fails halfway at a node that has not heard of the deleted one.
-    let ports = (0..9).map(|index| up.port + index).chain(shard.iter().map(|server| server.port));
-    for port in ports {
-        let nodes = || ask(port, "cluster nodes");
-        wait_until(|| ids.iter().all(|id| nodes().contains(id)), nodes);
-    }
     for id in ids.iter().rev() {
         up.wait_for(&format!("cli --cluster del-node @0 {id}"), "CLUSTER RESET SOFT");
     }

@@ -4,6 +4,12 @@ use super::manager::{LogLevel, Manager};
 use super::nodes::{Cluster, NodeIndex};
 use crate::session::CliError;
 use client::lossless::{State, Status};
+use std::thread::sleep;
+use std::time::Duration;
+
+/// How often, and how many times, a voter is queried until LOSSLESS DISABLE has reached it.
+const DISABLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const DISABLE_POLLS: usize = 400;
 
 /// Returns a line for each primary whose voters are incomplete, or that is not in the mode of the others.
 pub(super) fn warnings(cluster: &mut Cluster) -> Vec<String> {
@@ -96,7 +102,8 @@ pub(super) fn leave(
             cluster[primary]
         );
         manager.log(LogLevel::Step, message)?;
-        return manager.query(&mut cluster[primary], &["LOSSLESS", "DISABLE"]).map(drop);
+        manager.query(&mut cluster[primary], &["LOSSLESS", "DISABLE"])?;
+        return await_disabled(manager, cluster, primary);
     }
     if own.is_voter() {
         return Err(manager.fail(format!(
@@ -106,4 +113,25 @@ pub(super) fn leave(
         )));
     }
     manager.query(&mut cluster[removed], &["LOSSLESS", "RESET"]).map(drop)
+}
+
+/// Waits until no node in the shard of `primary` is a voter.
+fn await_disabled(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    primary: NodeIndex,
+) -> Result<(), CliError> {
+    let id = Some(cluster[primary].member.id.clone());
+    let mut voters: Vec<NodeIndex> = cluster
+        .indexes()
+        .filter(|&index| index == primary || cluster[index].member.primary == id)
+        .collect();
+    for _ in 0..DISABLE_POLLS {
+        voters.retain(|&index| cluster[index].lossless().is_some_and(|it| it.is_voter()));
+        if voters.is_empty() {
+            return Ok(());
+        }
+        sleep(DISABLE_POLL_INTERVAL);
+    }
+    Err(manager.fail(format!("[ERR] Node {} is still a voter after LOSSLESS DISABLE. Check its replication link, and try again.", cluster[voters[0]])))
 }

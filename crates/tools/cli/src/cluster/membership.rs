@@ -87,12 +87,13 @@ fn copy_functions(manager: &mut Manager, from: &mut Node, to: &mut Node) -> Resu
 }
 
 /// Implements `del-node EXISTING ID`. The node must not own slots. Its replicas are assigned to other primaries.
+/// After a failure, the command can be repeated as long as any node still lists the ID.
 pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
     let (host, port) = arguments::require_address(manager, &words[..1])?;
     let id = arguments::text(&words[1]);
     manager.log(LogLevel::Step, format!(">>> Removing node {id} from cluster {host}:{port}"))?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    let Some(removed) = cluster.index_of(&id) else {
+    let Some(removed) = cluster.index_of(&id).or_else(|| cluster.discover(manager, &id)) else {
         return Err(manager.fail(format!("[ERR] No such node ID {id}")));
     };
     if !cluster[removed].member.slots.is_empty() {
@@ -103,14 +104,33 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Cli
     lossless::leave(manager, &mut cluster, removed)?;
     manager.log(LogLevel::Step, ">>> Sending CLUSTER FORGET messages to the cluster...")?;
     let id = cluster[removed].member.id.clone();
-    for node_index in cluster.indexes().filter(|node_index| *node_index != removed) {
+    let mut remaining: Vec<NodeIndex> =
+        cluster.indexes().filter(|node_index| *node_index != removed).collect();
+    // The first FORGET spreads through the cluster, so the steps that can be refused come before it.
+    for &node_index in &remaining {
         if cluster[node_index].member.primary.as_ref() == Some(&id) {
             move_replica(manager, &mut cluster, node_index, removed)?;
         }
-        manager.query(&mut cluster[node_index], &["CLUSTER", "FORGET", &id])?;
     }
+    let forget = ["CLUSTER", "FORGET", &id];
+    remaining.retain(|&node_index| cluster[node_index].query(&forget).is_err());
     manager.log(LogLevel::Step, ">>> Sending CLUSTER RESET SOFT to the deleted node.")?;
-    manager.query(&mut cluster[removed], &["CLUSTER", "RESET", "SOFT"]).map(drop)
+    let node = &mut cluster[removed];
+    let mut result = node.query(&["CLUSTER", "RESET", "SOFT"]).map(drop).map_err(|cause| {
+        manager.fail(format!(
+            "[ERR] Failed to reset node {node}: {cause}. Stop it, or run CLUSTER RESET SOFT on it."
+        ))
+    });
+    // A node that did not list the ID may have completed a handshake before the reset.
+    for node_index in remaining {
+        let node = &mut cluster[node_index];
+        if let Err(cause) = node.query(&forget)
+            && !cause.to_string().contains("Unknown node")
+        {
+            result = Err(manager.fail(format!("[ERR] Node {node} failed to forget {id}: {cause}. If it still lists the ID, run del-node again.")));
+        }
+    }
+    result
 }
 
 fn move_replica(

@@ -90,6 +90,15 @@ impl Cluster {
         Ok(node)
     }
 
+    /// Adds the node with this ID, which the first node does not list, if another node does and it is reachable.
+    pub(super) fn discover(&mut self, manager: &mut Manager, id: &str) -> Option<NodeIndex> {
+        let is_match = |member: &Member| member.id.eq_ignore_ascii_case(id);
+        let views = self.nodes.iter_mut().filter_map(|node| query_members(node).ok());
+        let known = views.flatten().find(|member| is_match(member) && member.is_reachable())?;
+        let node = self.join(manager, &known).ok().filter(|node| is_match(&node.member))?;
+        Some(self.add(node))
+    }
+
     fn count_replicas(&mut self, manager: &mut Manager) -> Result<(), CliError> {
         for node_index in self.indexes() {
             let Some(primary) = self[node_index].member.primary.clone() else { continue };
