@@ -22,7 +22,10 @@ impl Cluster {
             && header.marks.has(MessageFlags::MOVES)
             && header.epoch < peer.epoch
             && header.slots.meets(&peer.slots);
-        if peer.role != role && !predates_promotion {
+        // A source that releases its last slot becomes a replica of the target, whose epoch may still be lower.
+        let releases_import = header.primary == Some(self.myself.id)
+            && self.moves.values().any(|one| *one == Move::From(id));
+        if peer.role != role && (releases_import || !predates_promotion) {
             let before = std::mem::replace(&mut peer.role, role);
             let slots = std::mem::take(&mut peer.slots);
             self.reassign_to_new_primary(header.primary, &slots.and(&header.slots));
@@ -31,6 +34,9 @@ impl Cluster {
                     self.succeed(former, id, &header.slots);
                 }
                 (Role::Primary, Role::Replica(Some(new_primary))) => {
+                    if releases_import {
+                        self.take_abandoned(now, id, &slots.and(&header.slots));
+                    }
                     self.redirect_moves(id, new_primary);
                 }
                 _ => {}
@@ -196,7 +202,8 @@ impl Cluster {
         node.slots = node.slots.or(&taken);
         let given_up = node.slots.without(claimed);
         self.unclaimed = unclaimed.without(&taken).or(&given_up);
-        let stranded = self.strand(claimant, &lost);
+        let reopened = self.reopen_imports(now, claimant, &lost);
+        let stranded = self.strand(claimant, &lost.without(&reopened)).or(&reopened);
         self.end_taken_over();
         self.redirect_imports(claimant, &taken);
         self.moves.retain(|&slot, one| matches!(one, Move::From(_)) || !taken.contains(slot));

@@ -32,12 +32,14 @@ mod node;
 mod orphans;
 mod publish;
 mod receive;
+mod recent_imports;
 mod repair;
 mod restart;
 mod routes;
 mod secret;
 mod settings;
 mod slots;
+mod stale_keys;
 mod standby;
 mod successor;
 #[cfg(test)]

@@ -69,6 +69,8 @@ pub struct Cluster {
     pub(crate) unclaimed: SlotSet,
     /// Slots whose local keys must be deleted, because another primary has taken them over.
     pub(crate) lost: SlotSet,
+    /// The lost slots whose keys the server is deleting, oldest request first.
+    pub(crate) deleting: VecDeque<SlotSet>,
     /// Slots that have moved from this node or its primary to other nodes. Any keys in them are stale, whether they
     /// come from an older file or remain because the primary failed before deleting them.
     pub(crate) left: SlotSet,
@@ -155,6 +157,7 @@ impl Cluster {
             forgotten: BTreeMap::new(),
             unclaimed: SlotSet::default(),
             lost: SlotSet::default(),
+            deleting: VecDeque::new(),
             left: saved.left,
             moves: saved.moves,
             repair: Repair::default(),
@@ -218,17 +221,6 @@ impl Cluster {
     /// Returns the slots that this node owns.
     pub fn own_slots(&self) -> SlotSet {
         self.myself.slots.clone()
-    }
-
-    /// Returns the slots that this node has lost since the last call. Their keys must be deleted.
-    pub fn take_lost(&mut self) -> SlotSet {
-        std::mem::take(&mut self.lost)
-    }
-
-    /// Schedules the deletion of the keys in slots that another primary has taken over.
-    pub(crate) fn lose_slots(&mut self, slots: &SlotSet) {
-        self.lost = self.lost.or(slots);
-        self.left = self.left.or(slots);
     }
 
     /// Reconciles the slot map with the loaded data, which has keys in `with_keys`. Keys in slots that this node has

@@ -2,6 +2,7 @@
 
 use crate::slots::SlotSet;
 use base::{Millis, NodeId};
+use std::collections::BTreeMap;
 
 /// The direction of a slot migration, as seen from one of its two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,14 @@ impl Move {
     }
 }
 
+/// A completed import whose source may still claim the slot; see `recent_imports.rs`.
+#[derive(Debug)]
+pub(crate) struct RecentImport {
+    pub(crate) source: NodeId,
+    /// The record expires with the first message from the source after this time.
+    pub(crate) until: Millis,
+}
+
 /// The state of repairs at this node; see `repair.rs`.
 #[derive(Debug, Default)]
 pub(crate) struct Repair {
@@ -39,6 +48,8 @@ pub(crate) struct Repair {
     pub(crate) unassigned: SlotSet,
     /// When `unassigned` is cleared.
     pub(crate) unassigned_until: Millis,
+    /// The recently completed imports, by slot.
+    pub(crate) imports: BTreeMap<u16, RecentImport>,
     /// When the epoch from BUMPEPOCH is broadcast.
     pub(crate) broadcast_at: Option<Millis>,
 }

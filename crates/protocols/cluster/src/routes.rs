@@ -221,6 +221,11 @@ impl Routes {
         }
     }
 
+    /// Returns whether the keys of `slot` belong on this node, because its shard owns or is importing the slot.
+    pub fn retains_keys(&self, slot: u16) -> bool {
+        self.is_in_own_shard(slot) || self.open.contains_key(&slot)
+    }
+
     /// Routes a command. `slots` yields the slot of each of its keys or channels.
     ///
     /// # Errors

@@ -54,6 +54,9 @@ impl Cluster {
         for one in self.moves.values_mut().filter(|one| one.other() == former) {
             *one = one.with(new_primary);
         }
+        for import in self.repair.imports.values_mut().filter(|import| import.source == former) {
+            import.source = new_primary;
+        }
     }
 
     /// Claims those of the `slots` released by `source` that this node is importing from it. This happens when the

@@ -7,6 +7,8 @@ mod dialects;
 mod files;
 mod net;
 mod repair;
+mod stale_epoch;
+mod stale_keys;
 mod transfers;
 
 use net::Net;

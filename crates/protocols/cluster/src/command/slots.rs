@@ -147,11 +147,16 @@ impl Cluster {
             }
             let to = self.other_primary(request.arg(2), "I don't know about node")?;
             self.moves.insert(slot, Move::To(to));
+            self.repair.imports.remove(&slot);
         } else if request.is(1, "importing") && names_node {
             if is_mine {
                 return Err(format!("I'm already the owner of hash slot {slot}"));
             }
             let from = self.other_primary(request.arg(2), "I don't know about node")?;
+            if self.is_deleting(slot) && request.keys.count_all(slot) > 0 {
+                let text = format!("TRYAGAIN Old keys of slot {slot} are being deleted");
+                return Ok(Value::Error(text.into_bytes()));
+            }
             self.moves.insert(slot, Move::From(from));
             // Imported keys are not stale.
             self.left.remove(slot);
@@ -198,9 +203,13 @@ impl Cluster {
         if was_mine && !is_me && self.myself.slots.is_empty() {
             self.leave_last_slot(request.now, owner);
         }
-        let has_come = is_me && matches!(ended, Some(Move::From(_)));
-        // No election is held. If two nodes pick the same epoch, `part_epochs` resolves the collision.
-        if has_come {
+        if was_mine && ended == Some(Move::To(owner)) {
+            // The target's claim has not won yet, so the target may be waiting for this release.
+            self.send_state_to(request.now, |peer| peer.id == owner);
+        }
+        // No election is held. If two nodes pick the same epoch, `fix_epoch_collision` resolves that.
+        if is_me && let Some(Move::From(source)) = ended {
+            self.note_import(request.now, slot, source);
             if self.ensure_highest_epoch() {
                 self.log(Level::Notice, format!("configEpoch updated after importing slot {slot}"));
             }

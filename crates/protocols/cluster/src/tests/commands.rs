@@ -235,12 +235,12 @@ fn loaded_keys_are_reconciled_with_the_slot_map() {
 fn keys_of_lost_slots_are_deleted() {
     let mut net = Net::cluster(3, 0);
     let id = net.id(1);
-    assert!(net.machine(0).take_lost().is_empty());
+    assert!(net.machine(0).take_lost(|_| false).is_empty());
     net.ok(1, &format!("setslot 7 node {id}"));
     assert_eq!(net.answer(1, "bumpepoch"), "BUMPED 4");
     net.run(1_000);
-    assert_eq!(net.machine(0).take_lost().to_string(), "7");
-    assert!(net.machine(0).take_lost().is_empty());
+    assert_eq!(net.machine(0).take_lost(|_| false).to_string(), "7");
+    assert!(net.machine(0).take_lost(|_| false).is_empty());
 }
 
 /// The data predates the migration, or the node crashed before it deleted the keys.
@@ -259,7 +259,7 @@ fn a_node_that_starts_with_keys_of_a_slot_it_has_left_deletes_them() {
     net.kill(0);
     net.start(0);
     net.machine(0).handle_loaded(&[7, 8, 100, 12_000].into_iter().collect());
-    assert_eq!(net.machine(0).take_lost().to_string(), "7");
+    assert_eq!(net.machine(0).take_lost(|_| false).to_string(), "7");
     let (text, other) = (net.answer(0, "nodes"), net.id(2));
     let own = text.lines().find(|line| line.contains("myself")).unwrap();
     let open = format!(" 0-6 9-5460 [8-<-{to}] [12000-<-{other}]");

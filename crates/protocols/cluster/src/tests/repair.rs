@@ -29,7 +29,7 @@ fn claim(net: &mut Net, host: usize) {
 #[track_caller]
 fn assert_keys_retained(net: &mut Net, owner: usize) {
     assert!(net.machine(owner).own_slots().contains(7));
-    assert!(net.machine(0).take_lost().is_empty());
+    assert!(net.machine(0).take_lost(|_| false).is_empty());
     assert!(net.machine(0).followed().is_none());
     assert_eq!(marks(net, 0), format!("[7-<-{}]", net.id(owner)));
 }
@@ -60,7 +60,7 @@ fn the_retained_keys_survive_a_restart_and_a_failover() {
     assert_keys_retained(&mut net, 1);
     net.ok(3, "failover");
     net.wait(2_000, |net| net.machine(3).followed().is_none());
-    assert!(net.machine(3).take_lost().is_empty());
+    assert!(net.machine(3).take_lost(|_| false).is_empty());
     assert_eq!(marks(&mut net, 3), format!("[7-<-{target}]"));
 }
 

@@ -77,7 +77,7 @@ fn slots_migrate_and_all_nodes_agree() {
     net.machine(0).handle_migration_done(now, task.name);
     net.perform(0);
     assert!(held(&mut net, 0).is_empty());
-    assert_eq!(net.machine(0).take_lost(), task.slots);
+    assert_eq!(net.machine(0).take_lost(|_| false), task.slots);
     net.wait(1_000, |net| agree(net, &[0, 1, 2]));
     assert!(net.has(1, &task.slots));
 }
@@ -89,7 +89,7 @@ fn source_without_a_reply_learns_the_outcome_from_the_bus() {
     let take = net.grant(&task);
     net.command_of(1, LINK, &take);
     net.wait(1_000, |net| net.machine(0).is_taken_over(task.name));
-    assert_eq!(net.machine(0).take_lost(), task.slots);
+    assert_eq!(net.machine(0).take_lost(|_| false), task.slots);
     // A retry gets the same reply.
     assert_eq!(net.answer(1, &take), "OK");
     // A refusal that arrives afterwards does not cause a new epoch.
@@ -165,7 +165,7 @@ fn successor_claims_slots_granted_to_its_primary() {
         net.perform(4);
         assert_eq!(net.answer(4, &take) == "OK", !goes_back);
         let lost = if goes_back { found } else { &none };
-        assert_eq!(net.machine(4).take_lost(), *lost);
+        assert_eq!(net.machine(4).take_lost(|_| false), *lost);
         net.run(1_000);
         let owner = if goes_back { 0 } else { 4 };
         assert!(net.has(owner, &task.slots) && agree(&mut net, &[0, 2, 3, 4, 5]));
@@ -184,10 +184,10 @@ fn successor_deletes_keys_that_its_primary_exported() {
     net.machine(0).handle_migration_done(now, task.name);
     net.perform(0);
     net.run(1_000);
-    assert!(net.machine(3).take_lost().is_empty());
+    assert!(net.machine(3).take_lost(|_| false).is_empty());
     net.kill(0);
     net.wait(10_000, |net| net.machine(3).myself.is_primary());
-    assert_eq!(net.machine(3).take_lost(), task.slots);
+    assert_eq!(net.machine(3).take_lost(|_| false), task.slots);
 }
 
 /// Otherwise, if this node crashed before its disk recovered, clients would have written to slots that return to the
@@ -231,8 +231,8 @@ fn a_source_that_takes_a_higher_epoch_does_not_claim_what_it_has_granted() {
         }
         net.run(5_000);
         assert!(net.has(1, &task.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_answered}");
-        assert!(net.machine(1).take_lost().is_empty());
-        assert_eq!(net.machine(0).take_lost(), task.slots);
+        assert!(net.machine(1).take_lost(|_| false).is_empty());
+        assert_eq!(net.machine(0).take_lost(|_| false), task.slots);
     }
 }
 
@@ -270,7 +270,7 @@ fn a_restarted_source_does_not_claim_what_it_has_granted() {
         net.cut.clear();
         net.run(8_000);
         assert!(net.has(1, &task.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_cut_off}");
-        assert!(net.machine(1).take_lost().is_empty());
+        assert!(net.machine(1).take_lost(|_| false).is_empty());
         assert!(!net.machine(0).to_file().contains("granted"));
     }
 }
@@ -435,7 +435,7 @@ fn import_waits_until_old_keys_are_dropped() {
     let receive = format!("receiveslots {} {} 0 9", task.name, task.source);
     let is_refused = |net: &mut Net| net.answer(1, &receive).starts_with("TRYAGAIN ");
     assert!(is_refused(&mut net) && is_refused(&mut net));
-    assert_eq!(net.machine(1).take_lost(), task.slots);
+    assert_eq!(net.machine(1).take_lost(|_| false), task.slots);
     assert_eq!(net.machine(1).take_staged_work().drop, task.slots);
     net.hosts[1].keys.clear();
     assert!(is_refused(&mut net));

@@ -311,6 +311,10 @@ fn keys_are_counted_named_and_dropped_by_slot() {
     );
     assert!(server.line(&format!("cluster getkeysinslot {here} 10")).starts_with("*10\r\n"));
     server.logged();
+    assert_eq!(server.drop_slots(&[Slot(here)]), 0, "the node still serves the slot");
+    let mut without = routes();
+    without.owners[usize::from(here)] = Owner::Other(0);
+    change(&server, without);
     assert_eq!(server.drop_slots(&[Slot(here), Slot(slot("there"))]), 200);
     let logged = server.logged();
     assert!(logged.iter().all(|line| line.starts_with("DEL {here}")), "{logged:?}");

@@ -86,6 +86,10 @@ impl Worker<'_> {
         {
             return Some(0);
         }
+        // The slot may have returned since the deletion was requested, or an import may have started.
+        if operation == Operation::DropLive && node.data().slots.routes().retains_keys(slot.0) {
+            return Some(0);
+        }
         let mut shard = node.data().keyspace.lock(slot.shard());
         if node.data().reservations.holds(slot.shard())
             || node.active_gates() & (PAUSED | PAUSED_WRITES) != 0

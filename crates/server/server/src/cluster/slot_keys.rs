@@ -36,8 +36,10 @@ impl SlotKeys {
 
     /// Queues the operations that the state machine requires.
     pub(super) fn tend(&mut self) {
+        let routes = self.shared.node.data().slots.routes();
         let mut machine = self.shared.machine.lock();
-        let (lost, arrivals) = (machine.take_lost(), machine.take_staged_work());
+        let lost = machine.take_lost(|slot| routes.retains_keys(slot));
+        let arrivals = machine.take_staged_work();
         drop(machine);
         if !lost.is_empty() {
             self.send(SlotTask::Delete(lost));
@@ -91,13 +93,11 @@ fn run(shared: &Shared, tasks: &Receiver<SlotTask>) {
 fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
     let (mut deleted, mut pace) = (0, Pace::begin());
     for slot in lost.iter() {
-        let routes = shared.node.data().slots.routes();
-        // The slot may have returned in the meantime, or an import may be in progress.
-        let is_gone = !routes.is_in_own_shard(slot) && !routes.open.contains_key(&slot);
-        let keys = if is_gone { worker.drop_slots([Slot(slot)]) } else { 0 };
+        let keys = worker.drop_slots([Slot(slot)]);
         deleted += keys;
         pace.after(keys);
     }
+    shared.machine.lock().handle_deleted();
     if deleted > 0 {
         tracing::warn!("Deleted {deleted} keys of {} slots that another node now owns", lost.len());
     }

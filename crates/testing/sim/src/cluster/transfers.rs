@@ -362,7 +362,8 @@ impl World {
             }
             entry.was_primary = is_primary;
             let former = std::mem::replace(&mut entry.follows, followed);
-            let (lost, staged_work) = (machine.take_lost(), machine.take_staged_work());
+            let (lost, staged_work) = (machine.take_lost(|_| false), machine.take_staged_work());
+            machine.handle_deleted();
             let key_tasks = [
                 (!lost.is_empty()).then_some(KeyTask::Delete(lost)),
                 (staged_work != StagedKeyWork::default()).then_some(KeyTask::Arrived(staged_work)),
