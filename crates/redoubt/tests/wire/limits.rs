@@ -149,12 +149,11 @@ fn a_client_beyond_maxclients_is_rejected() {
 
 #[test]
 fn idle_clients_are_closed_but_not_subscribers() {
-    let server = Server::start(&["--timeout", "1"]);
+    let server = Server::start(&[]);
     let mut listener = server.connect();
     listener.call(&["subscribe", "c"]);
     let mut idle = server.connect();
-    idle.send(b"PING\r\n");
-    assert_eq!(idle.rest(), b"+PONG\r\n");
+    assert_eq!(idle.raw(b"CONFIG SET timeout 1\r\n"), b"+OK\r\n");
     server.connect().call(&["publish", "c", "m"]);
     assert!(matches!(listener.reply(), Value::Array(args) if args.len() == 3));
 }

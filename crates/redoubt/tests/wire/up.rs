@@ -43,9 +43,12 @@ impl Up {
         for _ in 0..STARTS_MAX {
             let dir = tempfile::tempdir().unwrap();
             let program = dir.path().join("redoubt");
-            // Copy in a subprocess: otherwise another test's child could inherit the file while it is open for writing.
-            let copied = Command::new("cp").arg(Server::program()).arg(&program).status();
-            assert!(copied.unwrap().success());
+            // A link avoids writing the large binary, which stalls the fsyncs of other tests.
+            if fs::hard_link(Server::program(), &program).is_err() {
+                // Copy in a subprocess: otherwise another test's child could inherit the file while it is open for writing.
+                let copied = Command::new("cp").arg(Server::program()).arg(&program).status();
+                assert!(copied.unwrap().success());
+            }
             prepare(dir.path());
             let port = next_port();
             let supervisor = Up::run(dir.path(), port, options);
@@ -75,14 +78,11 @@ impl Up {
 
     /// Waits until the group is ready. Returns false if the supervisor exits instead.
     fn becomes_ready(&mut self) -> bool {
-        base::poll::value(|| {
-            let output = self.output_text();
-            if output.contains(" ready: primary ") {
-                return Some(true);
-            }
-            assert!(!output.contains("the group is not healthy yet"), "{output}");
-            self.supervisor.0.try_wait().unwrap().map(|_| false)
-        })
+        let path = self.dir.path().join("output");
+        let output = || fs::read_to_string(&path).unwrap();
+        let is_ready = || output().contains(" ready: primary ");
+        wait_until(|| is_ready() || self.supervisor.0.try_wait().unwrap().is_some(), output);
+        is_ready()
     }
 
     /// Kills the supervisor, which leaves its nodes running.

@@ -67,7 +67,7 @@ fn the_wait_of_a_client_that_is_closed_immediately_is_unregistered() {
 
 #[test]
 fn the_idle_timeout_skips_blocked_clients_and_monitors() {
-    let server = Server::start(&["--timeout", "1"]);
+    let server = Server::start(&[]);
     let mut control = server.connect();
     let mut monitor = server.connect();
     assert_eq!(monitor.call(&["monitor"]), Value::Simple(b"OK".to_vec()));
@@ -77,6 +77,7 @@ fn the_idle_timeout_skips_blocked_clients_and_monitors() {
     server.wait_for_info("blocked_clients", 1);
     // This client's timeout expires after those of the others.
     let mut idle = server.connect();
+    idle.set("timeout", "1");
     assert!(idle.rest().is_empty());
     let mut control = server.connect();
     control.call(&["client", "unpause"]);

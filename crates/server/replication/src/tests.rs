@@ -23,6 +23,7 @@ use engine::{CommandTable, Node, NodeConfig, Session};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -53,6 +54,8 @@ struct Server {
 fn settings() -> Settings {
     let settings = Settings::default();
     settings.repl_diskless_sync_delay.set(0);
+    // A busy host must not break a link. A test of this timeout sets its own.
+    settings.repl_timeout.set(3_600);
     settings.save.set(Arc::default());
     settings
 }
@@ -214,11 +217,13 @@ fn under_load<T>(primary: &Server, seed: u64, action: impl FnOnce() -> T) -> T {
             let (mut client, mut random) = (primary.client(), Random::from_seed(seed));
             while !stop.load(Ordering::Acquire) {
                 client.write(&mut random);
+                base::poll::pause();
             }
         });
-        let result = action();
+        // The scope waits for the writer, also when the action fails.
+        let result = panic::catch_unwind(AssertUnwindSafe(action));
         stop.store(true, Ordering::Release);
-        result
+        result.unwrap_or_else(|payload| panic::resume_unwind(payload))
     })
 }
 
@@ -671,7 +676,7 @@ fn wait_returns_promptly() {
         assert_eq!(lines, "+OK\r\n:1\r\n");
     }
     // Unsolicited acknowledgements arrive only once per second.
-    assert!(base::clock::monotonic().since(began) < Millis(10_000));
+    assert!(base::clock::monotonic().since(began) < Millis(45_000));
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Topology {
         Topology { shards: vec![ports.into_iter().collect()], ..Topology::default() }
     }
 
-    /// Describes a cluster with one shard for each port. [`Topology::agree`] accepts any roles in a cluster.
+    /// Describes a cluster with one shard for each port. [`Topology::agree`] accepts any roles in it.
     pub fn cluster(ports: impl IntoIterator<Item = u16>) -> Topology {
         Topology::sharded(ports.into_iter().map(|port| vec![port]).collect())
     }
@@ -85,8 +85,10 @@ impl Topology {
         let (primaries, replicas): (Vec<_>, Vec<_>) =
             infos.iter().partition(|info| info.expect("role", "master").is_ok());
         let first = primaries.first().ok_or_else(|| Failure::new("no server is a primary"))?.port;
-        ensure(self.is_cluster || primaries.len() == 1, || {
-            "several servers are primaries".to_owned()
+        let count = primaries.len();
+        let accepts_any_roles = self.is_cluster && self.shards.iter().all(|shard| shard.len() == 1);
+        ensure(accepts_any_roles || count == self.shards.len(), || {
+            format!("{count} servers are primaries")
         })?;
         for replica in &replicas {
             replica.expect("master_link_status", "up")?;

@@ -74,7 +74,7 @@ fn a_replica_buffers_up_to_its_limit_and_the_primary_buffers_the_rest() {
         let (primary, replica) = (Server::start(two_channels()), Server::start(with));
         copy_slowly(&primary, &replica);
         let peak = || replica.node.role().replication.state().link.kept_bytes.1;
-        let write = format!("SET big {}", "v".repeat(10_000));
+        let write = format!("SET big {}", "v".repeat(500_000));
         until("the replica's buffer is full, and the rest waits at the primary", || {
             primary.client().run(&write);
             peak() >= room && primary.node.role().log.memory() > 16 << 20
@@ -97,7 +97,7 @@ fn a_replica_that_catches_up_reads_faster_than_it_applies() {
     // Slow commands come first, followed by a large amount of data that stays buffered on the primary.
     until("the replica's buffer is full", || {
         let mut client = primary.client();
-        (0..100).for_each(|_| drop(client.run("INCR n")));
+        (0..2_000).for_each(|_| drop(client.run("INCR n")));
         peak() >= 1 << 20
     });
     let write = format!("SET big {}", "v".repeat(1 << 20));
