@@ -29,13 +29,15 @@ const HELP: &str = "\
 cargo xtask check [--base HEAD]  before a commit: formatting, lints, and the tests of the crates that
                                  differ from the base commit and of their dependents
 cargo xtask test                 all tests and a short run of every suite; fetches what they need and
-                                 skips what this host cannot run
+                                 skips what this host cannot run, which is a failure with CI=true
 cargo xtask soak [SUITE...] [--list]
                                  long runs of the named suites, or of all; each takes under 10 minutes
 cargo xtask simulate [--failovers 5000] [--clusters 500] [--regions 5000] [--lossless 5000]
                      [--conversions 250] [--seed 1]
                                  seeded simulations of groups and clusters under faults
 cargo xtask model [--deep]       bounded model check of lossless mode
+cargo xtask doc                  builds the API documentation, with warnings as errors
+cargo xtask miri                 the tests of the unsafe data structures under Miri; requires nightly Rust
 cargo xtask tidy [--lint]        layers, lengths, file headers, banned words, Markdown links, formatting;
                                  --lint adds clippy
 cargo xtask drill [--program PATH] [--kind redoubt|stock] [--runs 20] [--freeze]
@@ -56,7 +58,7 @@ cargo xtask lossless --failovers 50 [--lease MS] [--voters 3|5] [--program PATH]
 cargo xtask workers [--switchovers 20] [--program PATH]
                                  Celery, RQ and BullMQ workers run through switchovers and a rolling
                                  restart: none may exit, and no job may be lost
-cargo xtask regions [--rounds 20] [--only PREFIX] [--program PATH]
+cargo xtask regions [--rounds 20] [--only PREFIX,...] [--program PATH]
                                  replication between regions with 40 ms of latency: lag, switchovers,
                                  failovers and promotions
 cargo xtask console [--program PATH]
@@ -191,6 +193,8 @@ fn perform(task: &str, mut arguments: Arguments, argv: &[String]) -> Outcome {
         "profile" => package::profile::task(arguments),
         "programs" => lua_replies::task(arguments),
         "test" => arguments.finish().and_then(|()| everything::test()),
+        "doc" => arguments.finish().and_then(|()| build::documentation()),
+        "miri" => arguments.finish().and_then(|()| build::miri()),
         "check" => check::task(arguments),
         "soak" => everything::soak(arguments),
         "simulate" => simulate::task(arguments),

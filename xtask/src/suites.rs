@@ -39,6 +39,11 @@ pub const SHORT: &[Suite] = &[
     suite("backups-mocks", "backups --mocks --program SERVER"),
     suite("kills", "drill --runs 10 --program SERVER"),
     suite("kills-frozen", "drill --freeze --runs 2 --program SERVER"),
+    suite("regions-passive", "regions --only passive-switchovers --rounds 2 --program SERVER"),
+    suite(
+        "regions-active",
+        "regions --only active-three,active-differential --rounds 3 --program SERVER",
+    ),
     suite("lossless-histories", "lossless --histories --faults 7 --program SERVER"),
     suite("lossless-control", "lossless --histories --asynchronous --faults 2 --program SERVER"),
     suite("kills-mixed", "drill --mixed --runs 2 --program SERVER"),
@@ -48,6 +53,8 @@ pub const SHORT: &[Suite] = &[
     suite("console", "console --program SERVER"),
     suite("losses", "drill --losses --program SERVER"),
     suite("instructions", "bench --instructions --check --program SERVER"),
+    suite("differential-tiered", "differential --tiered --commands 10000 --program SERVER"),
+    suite("linearizability-tiered", "linearizability --tiered --rounds 100 --program SERVER"),
     suite("lua-replies", "programs"),
 ];
 
@@ -69,6 +76,8 @@ pub const LONG: &[Suite] = &[
         "simulated-lossless",
         "simulate --failovers 0 --clusters 0 --regions 0 --lossless 10000 --conversions 3000",
     ),
+    suite("documentation", "doc"),
+    suite("miri", "miri"),
     suite("model-deep", "model --deep"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),

@@ -20,8 +20,10 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     arguments.finish()?;
     let program = Program::chosen(path.as_deref(), "redoubt")?;
     let mut verdicts = Verdicts::default();
-    passive::execute(&program, rounds, &only, &mut verdicts);
-    active::execute(&program, rounds as u64, &only, &mut verdicts);
-    up::execute(&program, &only, &mut verdicts);
+    for prefix in only.split(',') {
+        passive::execute(&program, rounds, prefix, &mut verdicts);
+        active::execute(&program, rounds as u64, prefix, &mut verdicts);
+        up::execute(&program, prefix, &mut verdicts);
+    }
     verdicts.finish()
 }

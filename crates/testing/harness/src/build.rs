@@ -52,6 +52,30 @@ pub fn tests() -> Outcome<Vec<TestBinary>> {
     Ok(binaries)
 }
 
+/// Builds the API documentation.
+///
+/// # Errors
+/// Returns an error if rustdoc reports a warning, such as a broken link.
+pub fn documentation() -> Outcome {
+    let mut cargo = run::command(
+        "cargo",
+        &["doc", "--workspace", "--no-deps", "--keep-going", "--document-private-items"],
+    );
+    // No crate is published, so the readers of the documentation see the private items too.
+    run::finish(cargo.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
+}
+
+/// Runs the tests of `structures` under Miri.
+///
+/// # Errors
+/// Returns an error if Miri is not installed or a test fails.
+pub fn miri() -> Outcome {
+    let remedy = "Miri is not installed; run `rustup +nightly component add miri rust-src`";
+    run::quietly("rustup", &["run", "nightly", "cargo", "miri", "--version"])
+        .map_err(|_| Failure::new(remedy).missing())?;
+    run::loudly("rustup", &["run", "nightly", "cargo", "miri", "test", "-p", "structures", "--lib"])
+}
+
 impl TestBinary {
     /// Parses one of cargo's JSON messages. Returns `None` unless it announces a test binary.
     fn parse(line: &str) -> Option<TestBinary> {

@@ -1,9 +1,14 @@
 //! Prints passed, failed and skipped checks as they complete, and a summary at the end.
 
-use crate::failure::{Failure, Outcome, ensure};
+use crate::failure::{Outcome, ensure};
 use base::clock;
 use std::fmt;
 use std::ops::AddAssign;
+
+/// Returns whether a missing prerequisite is a failure, which `CI=true` selects.
+pub fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|value| value == "true")
+}
 
 /// Numbers of tests by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -116,7 +121,7 @@ impl Verdicts {
     /// Prints the duration of each step, the skipped and failed checks, and the counts on the last line.
     ///
     /// # Errors
-    /// Returns an error if any check failed.
+    /// Returns an error if any check failed or, with `CI=true`, was skipped.
     pub fn finish(self) -> Outcome {
         if !self.steps.is_empty() {
             let total = ("total".to_owned(), self.steps.iter().map(|(_, seconds)| seconds).sum());
@@ -131,7 +136,14 @@ impl Verdicts {
             }
         }
         println!("{}", self.counts());
-        if self.failed.is_empty() { Ok(()) } else { Err(Failure::new("")) }
+        self.result(is_ci())
+    }
+
+    fn result(&self, is_ci: bool) -> Outcome {
+        ensure(self.failed.is_empty(), String::new)?;
+        ensure(!is_ci || self.skipped.is_empty(), || {
+            "tests were skipped, which CI=true forbids; install their prerequisites".to_owned()
+        })
     }
 
     /// Returns the counts so far.
@@ -143,7 +155,7 @@ impl Verdicts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::During;
+    use crate::failure::{During, Failure};
 
     #[test]
     fn a_missing_prerequisite_counts_as_skipped() {
@@ -168,9 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_failures_succeeds() {
+    fn a_skipped_test_fails_the_run_only_in_ci() {
         let mut verdicts = Verdicts::default();
         verdicts.outcome("one", Err(Failure::new("no apt-get").missing()));
-        assert!(verdicts.finish().is_ok());
+        assert!(verdicts.result(false).is_ok() && verdicts.result(true).is_err());
+        let mut verdicts = Verdicts::default();
+        verdicts.counted("one", Counts { passed: 1, failed: 0, skipped: 0 });
+        assert!(verdicts.result(true).is_ok());
+        verdicts.counted("two", Counts { passed: 1, failed: 0, skipped: 1 });
+        assert!(verdicts.result(true).is_err());
     }
 }

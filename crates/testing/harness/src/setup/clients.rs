@@ -2,6 +2,7 @@
 
 use super::{apt_install, once};
 use crate::failure::{During, Failure, Outcome, ensure};
+use crate::verdicts::is_ci;
 use crate::{run, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,7 +54,9 @@ fn present_of(wanted: &[Client]) -> Outcome<Vec<Client>> {
     for &client in wanted {
         match client.prepare() {
             Ok(()) => present.push(client),
-            Err(failure) if failure.is_missing() => println!("  without {}", client.library()),
+            Err(failure) if failure.is_missing() && !is_ci() => {
+                println!("  without {}", client.library());
+            }
             Err(failure) => return Err(failure),
         }
     }

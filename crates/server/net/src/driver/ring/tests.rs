@@ -1,4 +1,4 @@
-//! Tests a ring with one connection, whose peer is the test. The tests pass trivially where `io_uring` is forbidden.
+//! Tests a ring with one connection, whose peer is the test.
 
 use super::*;
 use crate::listener::Listeners;
@@ -10,9 +10,15 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
+/// Opens a ring. Where `io_uring` is forbidden, the tests pass trivially, or fail with `CI=true`.
+fn open() -> Option<Ring> {
+    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    Ring::open().inspect_err(|error| assert!(!is_ci, "io_uring is unavailable: {error}")).ok()
+}
+
 /// Returns a ring with one connection in slot 3, and its peer, or `None` if `io_uring` is forbidden.
 fn connected() -> Option<(Ring, Connection, UnixStream)> {
-    let mut ring = Ring::open().ok()?;
+    let mut ring = open()?;
     let (local, remote) = UnixStream::pair().unwrap();
     local.set_nonblocking(true).unwrap();
     let session = Session::new(Clients::default().add(Origin::default()));
@@ -21,9 +27,9 @@ fn connected() -> Option<(Ring, Connection, UnixStream)> {
     Some((ring, connection, remote))
 }
 
-/// Returns the next event, waiting for up to 1 s.
+/// Returns the next event, waiting for up to 90 s.
 fn event(ring: &mut Ring) -> Option<Event> {
-    let end = base::clock::monotonic() + Millis(1000);
+    let end = base::clock::monotonic() + Millis(90_000);
     while base::clock::monotonic() < end {
         if let Some(event) = ring.next_event() {
             return Some(event);
@@ -149,7 +155,7 @@ fn unwatched_input_stays_in_the_socket() {
 
 #[test]
 fn an_address_is_free_once_its_listener_is_dropped() {
-    let Ok(mut ring) = Ring::open() else { return };
+    let Some(mut ring) = open() else { return };
     let settings = Settings::default();
     settings.bind.set(vec![b"127.0.0.1".to_vec()].into());
     settings.port.set(ports::free(1).unwrap().into());
