@@ -50,9 +50,10 @@ impl Line<'_> {
         let Line { pid, role, timestamp, level, message, fields } = *self;
         match format {
             Format::Logfmt => {
-                let message = message.replace('"', "'").replace(['\r', '\n'], " ");
+                // Valkey makes these replacements. Parsers also require escaped backslashes and control characters.
+                let message = Value::from(message.replace('"', "'").replace(['\r', '\n'], " "));
                 format!(
-                    "pid={pid} role={role} timestamp=\"{timestamp}\" level={level} message=\"{message}\"{}\n",
+                    "pid={pid} role={role} timestamp=\"{timestamp}\" level={level} message={message}{}\n",
                     pairs(fields)
                 )
             }
@@ -121,14 +122,26 @@ mod tests {
         fields: &[],
     };
 
-    /// The expected lines are those of Valkey 9.1 for the same message.
+    /// The expected lines are those of Valkey 9.1 for the same message, except that it escapes nothing in logfmt.
     #[test]
     fn lines_match_valkey() {
         let json = r#"{"pid":7,"role":"replica","timestamp":"1798326890298","level":"warning","message":"a \"q\" \\ \n\t\u0001é z"}"#;
         assert_eq!(LINE.render(Format::Json), format!("{json}\n"));
         let logfmt = "pid=7 role=replica timestamp=\"1798326890298\" level=warning \
-                      message=\"a 'q' \\  \t\u{1}é z\"\n";
+                      message=\"a 'q' \\\\  \\t\\u0001é z\"\n";
         assert_eq!(LINE.render(Format::Logfmt), logfmt);
+    }
+
+    #[test]
+    fn a_message_is_always_one_complete_string() {
+        for message in ["end\\", "end\\\\", "\\\" level=x", "\\n\\x", "a\0\x1b\r\n"] {
+            let line = Line { message, ..LINE }.render(Format::Logfmt);
+            let parsed: String =
+                serde_json::from_str(line.split_once("message=").unwrap().1).unwrap();
+            assert_eq!(parsed, message.replace('"', "'").replace(['\r', '\n'], " "));
+            let line = Line { message, ..LINE }.render(Format::Json);
+            assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["message"], message);
+        }
     }
 
     #[test]

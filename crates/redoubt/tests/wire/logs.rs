@@ -194,3 +194,16 @@ fn startup_errors_have_the_configured_format() {
         assert!(lines[0]["message"].as_str().unwrap().contains(expected), "{}", lines[0]);
     }
 }
+
+#[test]
+fn a_message_cannot_forge_a_line_in_any_format() {
+    let server = Server::start(&["--logfile", "log", "--enable-debug-command", "yes"]);
+    let mut client = server.connect();
+    for format in ["legacy", "logfmt", "json"] {
+        client.set("log-format", format);
+        client.call(&["debug", "log", "first\r\n\x1bforged\\"]);
+    }
+    let log = fs::read_to_string(server.dir.path().join("log")).unwrap();
+    let complete = log.lines().filter(|line| line.contains("first") && line.contains("forged"));
+    assert!(complete.count() == 3 && !log.contains('\x1b'), "{log}");
+}

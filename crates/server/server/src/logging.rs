@@ -164,9 +164,11 @@ struct Message {
 }
 
 impl Message {
-    /// Returns the text, followed by the fields as `key=value` pairs.
+    /// Returns the text, followed by the fields as `key=value` pairs. The text can contain a client's input, which must
+    /// not forge another line or control a terminal.
     fn plain(&self) -> String {
-        format!("{}{}", self.text, logline::pairs(&self.fields))
+        let text = self.text.replace(|one: char| one.is_control() && one != '\t', " ");
+        format!("{text}{}", logline::pairs(&self.fields))
     }
 }
 
