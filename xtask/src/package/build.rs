@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const PROFILE: &str = "dist";
 /// Prevents the compiler from specializing memory copies for the key and value lengths of the training load.
 const EVEN: &str = "-Cllvm-args=--disable-memop-opt";
-/// The variable that sets the allocator's maximum page size, as a power of two. ARM pages can be up to 64 KB.
+/// The variable that sets the allocator's maximum page size, as a power of two. `.cargo/config.toml` has the default for ARM.
 const PAGE: &str = "JEMALLOC_SYS_WITH_LG_PAGE";
 
 /// Builds the binary of `package` for `target`, with profile-guided optimization if a profile is available.
@@ -65,8 +65,9 @@ fn build(target: &str, package: &str, more: &[&str]) -> Outcome<Artifacts> {
     let variable = target.to_uppercase().replace('-', "_");
     let flags = [&[flags()?.as_str()], more].concat().join(" ");
     cargo.env(format!("CARGO_TARGET_{variable}_RUSTFLAGS"), flags);
-    if target.starts_with("aarch64") && env::var_os(PAGE).is_none() {
-        cargo.env(PAGE, "16");
+    if let Some(size) = env::var_os(PAGE) {
+        // The variable with the target's prefix takes precedence.
+        cargo.env(format!("{variable}_{PAGE}"), size);
     }
     let mut built = Artifacts::default();
     let succeeds = run::lines(&mut cargo, |line| {
