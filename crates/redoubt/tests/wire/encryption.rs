@@ -204,3 +204,29 @@ fn a_full_sync_through_a_temporary_file_reaches_a_replica_without_the_key() {
     let replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
     wait_until(|| count(&replica) == "Integer(2004)", || count(&replica));
 }
+
+#[test]
+fn info_shows_a_rotation_and_files_whose_key_is_removed_are_rewritten() {
+    let file = keys("a");
+    let server = start(populated(Some(&file)), Some(&file), &[]).unwrap();
+    assert_eq!(server.info("encryption_files_to_rotate"), 0);
+    write_keys(&file, "ba");
+    server.wait_for_info("encryption_files_to_rotate", 3);
+    assert_eq!(server.info("encryption_files_without_key"), 0);
+    write_keys(&file, "");
+    let info = || ask(&mut server.connect(), "info persistence");
+    wait_until(|| info().contains("encryption_key_file_status:err"), info);
+    write_keys(&file, "b");
+    server.wait_for_info("encryption_files_to_rotate", 0);
+    assert_eq!(count(&start(server.kill(), Some(&file), &[]).unwrap()), "Integer(4)");
+}
+
+#[test]
+fn a_shutdown_rewrites_the_files_whose_key_was_just_replaced() {
+    let file = keys("a");
+    let mut server = start(populated(Some(&file)), Some(&file), &[]).unwrap();
+    write_keys(&file, "b");
+    server.connect().send(b"SHUTDOWN\r\n");
+    assert_eq!(server.code(), Some(0));
+    assert_eq!(count(&start(server.kill(), Some(&file), &[]).unwrap()), "Integer(4)");
+}

@@ -6,6 +6,7 @@ pub mod snapshot_queues;
 
 use append_only::AppendOnly;
 use base::disk::Disk;
+use base::lock::{Mutex, Rank};
 use saves::Saves;
 use snapshot_queues::SnapshotQueues;
 use std::sync::Arc;
@@ -21,6 +22,21 @@ pub struct Persistence {
     pub snapshot_queues: Arc<SnapshotQueues>,
     /// The append-only file.
     pub append_only: AppendOnly,
+    /// The state of encryption at rest, if there is a key file.
+    pub encryption: Mutex<Option<EncryptionStatus>>,
+}
+
+/// The result of comparing the key file with the data files that a restart would read.
+#[derive(Clone, Debug, Default)]
+pub struct EncryptionStatus {
+    /// The ID of the key that encrypts new files, or `plaintext`.
+    pub key_id: String,
+    /// The key file is unreadable or invalid.
+    pub has_key_file_error: bool,
+    /// The number of files that do not use the key `key_id`.
+    pub files_to_rotate: usize,
+    /// The number of files whose key is not in the key file.
+    pub files_without_key: usize,
 }
 
 impl Persistence {
@@ -30,6 +46,7 @@ impl Persistence {
             saves: Saves::new(),
             snapshot_queues: Arc::default(),
             append_only: AppendOnly::default(),
+            encryption: Mutex::new(Rank::Leaf, None),
         }
     }
 }

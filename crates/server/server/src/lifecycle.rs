@@ -10,6 +10,7 @@ mod banner;
 mod console;
 mod data;
 mod guard;
+mod key_monitor;
 mod leftovers;
 mod metrics;
 mod oom;

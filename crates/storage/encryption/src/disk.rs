@@ -50,26 +50,26 @@ impl EncryptedDisk {
         stored_key_id(self.inner.read(path)?)
     }
 
-    /// Reads the key file again. If that fails, the previous keys stay in use, so that data can still be saved.
-    fn reload(&self) -> Arc<Keyring> {
-        match self.key_file.as_deref().map(Keyring::load) {
-            Some(Ok(keyring)) => {
-                let active = keyring.active_id();
-                let previous = std::mem::replace(&mut *self.keyring.lock(), Arc::new(keyring));
-                match active {
-                    _ if active == previous.active_id() => {}
-                    Some(id) => tracing::info!(
-                        "The key file has changed; encrypting new files with key {id}"
-                    ),
-                    None => tracing::warn!("The key file has changed; new files are not encrypted"),
-                }
+    /// Reads the key file again.
+    ///
+    /// # Errors
+    /// Returns [`KeyFileError`] if the file is unreadable or invalid. The previous keys then stay in use, so that data
+    /// can still be saved.
+    pub fn reload(&self) -> Result<(), KeyFileError> {
+        let Some(path) = &self.key_file else { return Ok(()) };
+        let mut keyring = Keyring::load(path)?;
+        let (active, mut current) = (keyring.active_id(), self.keyring.lock());
+        keyring.retain_removed(&current);
+        let previous = std::mem::replace(&mut *current, Arc::new(keyring));
+        drop(current);
+        match active {
+            _ if active == previous.active_id() => {}
+            Some(id) => {
+                tracing::info!("The key file has changed; encrypting new files with key {id}")
             }
-            Some(Err(error)) => {
-                tracing::warn!("{error}. Continuing with the keys that were read before");
-            }
-            None => {}
+            None => tracing::warn!("The key file has changed; new files are not encrypted"),
         }
-        self.keyring()
+        Ok(())
     }
 
     /// Opens the file at `path` for appending after `length` bytes of plaintext, or after all of them.
@@ -165,7 +165,10 @@ impl DiskFile for ReopenedFile {
 
 impl Disk for EncryptedDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let (keyring, file) = (self.reload(), self.inner.create(path)?);
+        if let Err(error) = self.reload() {
+            tracing::warn!("{error}. Continuing with the keys that were read before");
+        }
+        let (keyring, file) = (self.keyring(), self.inner.create(path)?);
         let Some(key) = keyring.active() else { return Ok(file) };
         Ok(Box::new(Writer::create(file, key)?))
     }

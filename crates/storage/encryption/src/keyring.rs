@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 /// The maximum size of a key file.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
+/// The maximum number of removed keys that stay in memory.
+const REMOVED_KEYS_MAX: usize = 64;
+
 /// The reason why a key file cannot be used. No message contains key material.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
@@ -70,6 +73,8 @@ impl MasterKey {
 #[derive(Clone, Debug, Default)]
 pub struct Keyring {
     keys: Vec<MasterKey>,
+    /// Keys that were removed from the file while the process ran. They only decrypt.
+    removed: Vec<MasterKey>,
     /// The first line is `plaintext`.
     only_decrypts: bool,
 }
@@ -109,12 +114,24 @@ impl Keyring {
         self.active().map(|key| key.id)
     }
 
+    /// Returns whether the key file contains the key `id`.
+    pub fn contains(&self, id: KeyId) -> bool {
+        self.keys.iter().any(|key| key.id == id)
+    }
+
+    /// Retains the keys of `previous` that are no longer in the file, because data files may still use them.
+    pub(crate) fn retain_removed(&mut self, previous: &Keyring) {
+        let removed =
+            previous.keys.iter().chain(&previous.removed).filter(|key| !self.contains(key.id));
+        self.removed = removed.take(REMOVED_KEYS_MAX).cloned().collect();
+    }
+
     pub(crate) fn active(&self) -> Option<&MasterKey> {
         self.keys.first().filter(|_| !self.only_decrypts)
     }
 
     pub(crate) fn find(&self, id: KeyId) -> Option<&MasterKey> {
-        self.keys.iter().find(|key| key.id == id)
+        self.keys.iter().chain(&self.removed).find(|key| key.id == id)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

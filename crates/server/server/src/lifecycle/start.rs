@@ -2,6 +2,7 @@
 
 use super::data::{StartupData, is_small};
 use super::guard;
+use super::key_monitor::KeyMonitor;
 use super::services::{ControlMessage, ServerServices};
 use super::shutdown::{self, ShutdownRequests};
 use super::{
@@ -45,6 +46,7 @@ struct RunningServer {
     cluster: Arc<OnceLock<Arc<cluster::Handle>>>,
     stops: Arc<ShutdownRequests>,
     sentinel: Option<sentinel::Handle>,
+    key_monitor: Option<KeyMonitor>,
     supervisor: Supervisor,
     _pid_file: Option<PidFile>,
 }
@@ -107,6 +109,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
         cluster: Arc::new(OnceLock::new()),
         stops,
         sentinel,
+        key_monitor: None,
         supervisor: ready.supervisor.clone(),
         _pid_file: pid_file,
     };
@@ -121,6 +124,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
         inspected.map_or_else(|| StartupData::inspect(settings, &disk, &ready.start), Ok)?;
     load_and_activate(&mut running, found, identity, primary, (cluster, vote, ready.registry))?;
     at_rest::convert_files(&node, &encrypted);
+    running.key_monitor = KeyMonitor::start(&node, encrypted)?;
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
@@ -417,6 +421,9 @@ fn serve(running: &mut RunningServer) -> i32 {
             ControlMessage::Stop(number, request) => {
                 let is_aborted = || running.stops.is_aborted(number);
                 let busy = running.supervisor.busy("Saving data before shutdown");
+                if let Some(monitor) = running.key_monitor.as_ref().filter(|_| !request.force) {
+                    monitor.prepare_shutdown(&is_aborted);
+                }
                 let cluster = running.cluster.get().map(Arc::as_ref);
                 let may_end =
                     shutdown::release_slots(&running.node, cluster, &request, &is_aborted)

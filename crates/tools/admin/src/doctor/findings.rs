@@ -4,6 +4,7 @@
 //! clear the finding.
 
 mod cluster;
+mod encryption;
 mod lossless;
 mod memory;
 mod migration;
@@ -91,6 +92,7 @@ const RULES: &[Rule] = &[
     |all, found| sentinels::disagreement(&lossless::asynchronous(all), found),
     |all, found| sentinels::too_few(&lossless::asynchronous(all), found),
     |all, found| sentinels::no_promotable_replica(&lossless::asynchronous(all), found),
+    encryption::keys,
     zones::not_redundant,
     migration::apply_errors,
     migration::repeated_full_syncs,

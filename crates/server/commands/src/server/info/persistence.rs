@@ -4,7 +4,7 @@
 use super::Field::{self, Always, Lines, When};
 use super::context::{InfoContext, flag};
 use engine::data::loading::LoadProgress;
-use engine::persistence::append_only;
+use engine::persistence::{EncryptionStatus, append_only};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -96,6 +96,15 @@ pub(super) const FIELDS: &[Field] = &[
     }),
     When("aof_pending_bio_fsync", |info| when_open(info, |file| flag(file.synced < file.written))),
     When("aof_delayed_fsync", |info| when_open(info, |file| file.delayed_syncs.to_string())),
+    Lines(
+        &[
+            "encryption_key_id",
+            "encryption_key_file_status",
+            "encryption_files_to_rotate",
+            "encryption_files_without_key",
+        ],
+        encryption,
+    ),
     When("backup_status", |info| {
         let report = info.node.telemetry().backup.get()?;
         Some(format!(
@@ -120,6 +129,20 @@ pub(super) const FIELDS: &[Field] = &[
         while_loading(info, |load| load.eta_s.map_or_else(|| "-1".into(), |s| s.to_string()))
     }),
 ];
+
+fn encryption(info: &InfoContext<'_>, text: &mut String) {
+    let Some(encryption) = info.node.persistence().encryption.lock().clone() else { return };
+    let EncryptionStatus { key_id, has_key_file_error, files_to_rotate, files_without_key } =
+        encryption;
+    // Writing to a string cannot fail.
+    let _ = write!(
+        text,
+        "encryption_key_id:{key_id}\r\nencryption_key_file_status:{}\r\n\
+         encryption_files_to_rotate:{files_to_rotate}\r\n\
+         encryption_files_without_key:{files_without_key}\r\n",
+        status(!has_key_file_error)
+    );
+}
 
 /// The number of keys with opaque values, and their number by type if there are any.
 fn opaque_keys(info: &InfoContext<'_>, text: &mut String) {
