@@ -24,6 +24,7 @@ pub(crate) mod session_cleanup;
 pub mod tracking;
 pub mod transaction;
 pub mod user_exchange;
+pub mod user_readiness;
 pub mod users;
 
 use accounts::Accounts;

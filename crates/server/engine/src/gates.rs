@@ -7,6 +7,7 @@
 
 pub(crate) mod lossless;
 mod region;
+mod users;
 
 use crate::args::{OwnedRequest, Request};
 use crate::command::{CommandEntry, Scope};
@@ -99,6 +100,9 @@ pub const REGIONS: u32 = 1 << 24;
 /// This primary may lack writes that the other regions have confirmed.
 pub const CATCHING_UP: u32 = 1 << 28;
 
+/// The replicated users have not arrived yet.
+pub const USERS: u32 = 1 << 29;
+
 /// The checks that apply to every write command.
 pub(crate) const WRITES: u32 = FEW_REPLICAS | READ_ONLY | FAILED | DISK | FILE;
 
@@ -164,7 +168,7 @@ fn redirect_to_primary(case: &Admission<'_>) -> Result<(), CommandError> {
 pub fn concerned(spec: &CommandSpec) -> GateSet {
     let flags = spec.flag_set();
     let write = flags.has(Flag::Write);
-    let mut gates = PAUSED;
+    let mut gates = PAUSED | USERS;
     if flags.has(Flag::DenyOom) {
         gates |= MEMORY;
     }
@@ -267,6 +271,11 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     let login = &session.info.login;
     if !login.is_authenticated() && !command.flags.has(Flag::NoAuth) {
         return Verdict::Refuse(CommandError::NoAuth);
+    }
+    if active & USERS != 0
+        && let Err(error) = users::check(&case)
+    {
+        return Verdict::Refuse(error);
     }
     if session.queue.is_some() && command.flags.has(Flag::NoMulti) {
         return Verdict::Refuse(CommandError::NotInTransaction);

@@ -413,6 +413,7 @@ impl Node {
             !replica && !self.role.lossless.is_on() && self.role.fence.extent(now).is_some(),
         );
         set(gates::BUSY, self.scripts.long_scripts.is_late() && settings.busy_reply_to_all.get());
+        set(gates::USERS, !self.connections.accounts.readiness.is_ready());
         set(gates::LOADING, self.is_loading());
         let paused = self.role.pause.current(now);
         set(gates::PAUSED_WRITES, paused == Some(Extent::Writes));

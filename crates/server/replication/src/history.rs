@@ -4,6 +4,7 @@ use crate::settings;
 use base::random::Random;
 use base::{HostPort, Millis, Offset, RunId};
 use engine::Node;
+use engine::connections::user_readiness::Stage;
 use keyspace::{Exclusive, Shard};
 use persist::snapshot::Dataset;
 use psync::replica::Resume;
@@ -47,6 +48,7 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
 
 /// Continues the history after a partial resync, possibly under a new replication ID.
 pub fn resume(node: &Node, _exclusive: &Exclusive<'_>, replid: RunId) {
+    node.advance_users(Stage::Ready);
     let role = node.role();
     let mut state = role.replication.state();
     state.history.continue_as(role.log.end(), replid);
@@ -66,6 +68,7 @@ pub fn replace(
     let (role, keys, stream_db) = (node.role(), dataset.keys, dataset.stream_db);
     let joined = role.identity().joined(machine.syncing_with());
     let old = dataset.install(node, exclusive);
+    node.advance_users(Stage::Ready);
     node.end_failure(exclusive);
     node.connections().invalidate_caches();
     node.data().add_changes(keys.max(1));

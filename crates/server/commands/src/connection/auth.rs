@@ -2,6 +2,7 @@
 
 use cluster::InternalSecret;
 use engine::connections::session::MigrationLink;
+use engine::connections::user_readiness::Stage;
 use engine::context::Outcome;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape, Secrets};
@@ -40,13 +41,7 @@ fn auth(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             args.end()?;
             (first, password)
         }
-        None if cx
-            .node
-            .connections()
-            .accounts
-            .user(acl::DEFAULT)
-            .is_some_and(|user| user.needs_no_password()) =>
-        {
+        None if cx.node.connections().accounts.has_no_default_password() => {
             return Err(CommandError::text(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
@@ -91,6 +86,9 @@ pub(super) fn log_in(
     let accounts = &cx.node.connections().accounts;
     if accounts.log_in(&cx.session.info, (user, password), attempt) {
         Ok(())
+    } else if accounts.readiness.stage() == Stage::Loading {
+        // The data may define the user, and clients do not retry after WRONGPASS.
+        Err(CommandError::Loading)
     } else {
         Err(CommandError::WrongPass)
     }

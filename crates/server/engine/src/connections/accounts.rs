@@ -5,7 +5,9 @@
 
 use crate::connections::client::ClientInfo;
 use crate::connections::client_line::describe;
+use crate::connections::login::Credential;
 use crate::connections::replicated_users::ReplicatedUsers;
+use crate::connections::user_readiness::UserReadiness;
 use crate::error::CommandError;
 use acl::{Commands, Context, Denial, DenialReason, Entry, Log, RuleContext, User, Users};
 use base::disk::Disk;
@@ -32,6 +34,8 @@ pub struct Accounts {
     lines: Mutex<Arc<[UserLine]>>,
     /// The users that are part of the dataset.
     pub replicated: ReplicatedUsers,
+    /// Whether the replicated users have arrived.
+    pub readiness: UserReadiness,
 }
 
 impl Accounts {
@@ -40,6 +44,7 @@ impl Accounts {
         let rule_context = RuleContext { commands: &commands, all_channels: false };
         let users = Users::new(&rule_context, &settings.requirepass.get());
         Accounts {
+            readiness: UserReadiness::new(&settings),
             settings,
             commands,
             users: Mutex::new(Rank::Users, users),
@@ -92,7 +97,13 @@ impl Accounts {
         // The lock ensures that a concurrent user change either precedes this or sees the connection.
         let users = self.users.lock();
         let user = users.default_user();
-        client.login.switch(user, user.is_open(), None);
+        client.login.switch(user, user.is_open(), Credential::None);
+    }
+
+    /// Returns whether AUTH without a user name is an error, because `default` certainly has no password.
+    pub fn has_no_default_password(&self) -> bool {
+        self.readiness.is_ready()
+            && self.user(acl::DEFAULT).is_some_and(|user| user.needs_no_password())
     }
 
     /// Authenticates a connection and returns whether it succeeded. `object` names the command for the ACL log.
@@ -103,9 +114,17 @@ impl Accounts {
         (object, is_queued): (&[u8], bool),
     ) -> bool {
         let user = self.user(name).filter(|user| user.accepts_password(password));
+        let credential = Credential::password(password);
         if let Some(user) = &user {
-            client.login.switch(user, true, Some(password));
+            client.login.switch(user, true, credential);
         } else {
+            // `masteruser` may be a replicated user. A sentinel ignores the error, and continues as `default`.
+            if !self.readiness.is_ready()
+                && self.readiness.is_masterauth(&credential)
+                && let Some(current) = client.login.user().filter(|user| user.is_open())
+            {
+                client.login.switch(&current, true, credential);
+            }
             let context = if is_queued { Context::Multi } else { Context::TopLevel };
             self.note(client, Entry::new(DenialReason::Auth, context, object, name));
         }
@@ -120,10 +139,19 @@ impl Accounts {
         // As in `admit`.
         let users = self.users.lock();
         if let Some(user) = users.first_on(&names) {
-            return client.login.switch(user, true, None);
+            return client.login.switch(user, true, Credential::Certificate);
         }
         drop(users);
         self.note(client, Entry::new(DenialReason::Certificate, Context::TopLevel, b"", last));
+    }
+
+    /// Returns whether a client has logged in as the nodes of the group do, or has all permissions.
+    pub fn is_node_login(&self, client: &ClientInfo) -> bool {
+        client.login.is_free() || {
+            let masteruser = self.settings.masteruser.get();
+            client.login.name()
+                == if masteruser.is_empty() { acl::DEFAULT } else { &masteruser[..] }
+        }
     }
 
     /// Returns the number of denials of this kind since startup.

@@ -4,6 +4,7 @@
 //! must pass for the user and for each restriction, and nothing removes a restriction, so it can only reduce rights.
 
 use acl::{Access, AccessCheck, User};
+use base::Millis;
 use base::lock::{Mutex, Rank};
 use std::cell::RefCell;
 use std::fmt;
@@ -19,16 +20,62 @@ const UNRESTRICTED: u8 = 2;
 
 /// Restrictions per connection. Each forwarding node adds one, so this also limits a chain or cycle of replicas.
 const RESTRICTIONS_MAX: usize = 8;
-/// The longest password that is retained for forwarding.
+/// The longest password that is retained, for forwarding and to check a login again.
 const PASSWORD_BYTES_MAX: usize = 16 << 10;
 
 /// A password, which is never printed.
 #[derive(Clone, PartialEq, Eq)]
-struct Password(Arc<[u8]>);
+pub struct Password(Arc<[u8]>);
 
 impl fmt::Debug for Password {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Password")
+    }
+}
+
+/// The proof of identity that a client has presented.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Credential {
+    /// No proof, or a password that is too long to retain.
+    #[default]
+    None,
+    /// A password.
+    Password(Password),
+    /// A TLS certificate that names the user.
+    Certificate,
+}
+
+impl Credential {
+    /// Returns the credential of a client that has sent `password`.
+    pub fn password(password: &[u8]) -> Credential {
+        if password.len() > PASSWORD_BYTES_MAX {
+            return Credential::None;
+        }
+        Credential::Password(Password(password.into()))
+    }
+
+    /// Returns whether a new client could log in as `user` with this credential.
+    pub fn authenticates(&self, user: &User) -> bool {
+        match self {
+            Credential::None => user.is_open(),
+            Credential::Password(password) => user.accepts_password(&password.0),
+            Credential::Certificate => user.is_on(),
+        }
+    }
+
+    /// Returns whether both are the same password. The time depends only on their lengths.
+    pub(super) fn is_same_password(&self, other: &Credential) -> bool {
+        self.as_password().zip(other.as_password()).is_some_and(|(own, other)| {
+            let differing = own.iter().zip(other).fold(0, |sum, (a, b)| sum | (a ^ b));
+            own.len() == other.len() && std::hint::black_box(differing) == 0
+        })
+    }
+
+    fn as_password(&self) -> Option<&[u8]> {
+        match self {
+            Credential::Password(password) => Some(&password.0),
+            Credential::None | Credential::Certificate => None,
+        }
     }
 }
 
@@ -37,8 +84,7 @@ impl fmt::Debug for Password {
 pub struct Identity {
     /// `None` for the link to the primary, to which no rules apply.
     user: Option<Arc<User>>,
-    /// The password that the client authenticated with.
-    password: Option<Password>,
+    credential: Credential,
     restrictions: Vec<Arc<User>>,
 }
 
@@ -47,7 +93,7 @@ impl Identity {
     /// the client has no password although its user requires one, as after authentication by certificate.
     pub fn credentials(&self) -> Option<(&[u8], &[u8])> {
         let user = self.user.as_ref()?;
-        let password = self.password.as_ref().map(|password| &*password.0);
+        let password = self.credential.as_password();
         Some((user.name(), password.or(user.needs_no_password().then_some(b""))?))
     }
 
@@ -85,6 +131,8 @@ pub struct Login {
     identity: Mutex<Identity>,
     /// The number of updates to `identity`, incremented under its lock.
     changes: AtomicU64,
+    /// The Unix time of the last login, in milliseconds.
+    since: AtomicU64,
 }
 
 /// A session's cached copy of its identity, which avoids a lock per command.
@@ -99,6 +147,7 @@ impl Login {
             access_level: AtomicU8::new(access_level),
             identity: Mutex::new(Rank::Leaf, Identity::default()),
             changes: AtomicU64::new(0),
+            since: AtomicU64::new(0),
         }
     }
 
@@ -124,13 +173,23 @@ impl Login {
         self.change(is_authenticated, |identity| identity.user = Some(Arc::clone(user)));
     }
 
-    /// Switches the connection to `user`, for which the client has sent `password`.
-    pub(crate) fn switch(&self, user: &Arc<User>, is_authenticated: bool, password: Option<&[u8]>) {
-        let password = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX);
+    /// Switches the connection to `user`, for which the client has presented `credential`.
+    pub(crate) fn switch(&self, user: &Arc<User>, is_authenticated: bool, credential: Credential) {
+        self.since.store(base::clock::unix().0, Ordering::Relaxed);
         self.change(is_authenticated, |identity| {
             identity.user = Some(Arc::clone(user));
-            identity.password = password.map(|password| Password(password.into()));
+            identity.credential = credential;
         });
+    }
+
+    /// Returns the credential of the last login.
+    pub(crate) fn credential(&self) -> Credential {
+        self.identity.lock().credential.clone()
+    }
+
+    /// Returns the Unix time of the last login.
+    pub(crate) fn since(&self) -> Millis {
+        Millis(self.since.load(Ordering::Relaxed))
     }
 
     /// Limits the connection to the permissions of `rules` until it closes. Returns false if it has too many restrictions.

@@ -75,6 +75,21 @@ impl Records {
         self.0.contains_key(name)
     }
 
+    /// Returns whether the user `name` was changed before the Unix time `time`.
+    pub(super) fn was_changed_before(&self, name: &[u8], time: base::Millis) -> bool {
+        self.0.get(name).is_some_and(|record| record.version < time.0)
+    }
+
+    /// Returns whether `other` has a different record for the user `name`, or only one of the two has a record.
+    pub(super) fn differs_from(&self, other: &Records, name: &[u8]) -> bool {
+        self.0.get(name) != other.0.get(name)
+    }
+
+    /// Returns the winning record of each user.
+    pub(super) fn merged_with(&self, other: &Records) -> Records {
+        Records(self.0.clone().into_iter().chain(other.newer_than(self).0).collect())
+    }
+
     /// Returns the records that win over those in `other`.
     pub fn newer_than(&self, other: &Records) -> Records {
         let newer = self.0.iter().filter(|(name, record)| Some(*record) > other.0.get(*name));

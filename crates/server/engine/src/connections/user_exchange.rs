@@ -5,6 +5,7 @@
 
 use super::mailbox::Answer;
 use super::replicated_users::{PendingReply, Records};
+use super::user_readiness::Stage;
 use crate::node::Node;
 use crate::pipeline::InternalClient;
 use resp::Value;
@@ -42,6 +43,11 @@ pub fn start(node: &Arc<Node>) -> io::Result<()> {
                     // One unreachable shard must not keep the change from the others.
                     let failures: Vec<String> = results.filter_map(Result::err).collect();
                     reply(&node, pending, failures.first());
+                }
+                Err(RecvTimeoutError::Timeout)
+                    if !node.connections().accounts.readiness.is_ready() =>
+                {
+                    catch_up(&node, &client);
                 }
                 Err(RecvTimeoutError::Timeout) => repair(&node, &client, turn),
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -81,6 +87,25 @@ fn other_shards(node: &Node) -> Vec<u16> {
     node.shard_slots().into_iter().filter(|(_, is_own)| !is_own).map(|(slot, _)| slot).collect()
 }
 
+/// Fetches the users for the first time. It queries all shards, because some may have restarted without theirs.
+fn catch_up(node: &Node, client: &InternalClient) {
+    if node.role().replication.is_replica() {
+        // The users arrive with the full sync.
+        return;
+    }
+    let slots = other_shards(node);
+    let mut is_ready = slots.is_empty() && !node.shard_slots().is_empty();
+    for slot in slots {
+        match exchange(node, client, slot) {
+            Ok(is_applied) => is_ready |= is_applied,
+            Err(cause) => tracing::debug!("Cannot fetch the ACL users: {cause}"),
+        }
+    }
+    if is_ready {
+        node.advance_users(Stage::Ready);
+    }
+}
+
 fn repair(node: &Node, client: &InternalClient, turn: usize) {
     let slots = other_shards(node);
     if !node.role().replication.is_replica()
@@ -91,8 +116,9 @@ fn repair(node: &Node, client: &InternalClient, turn: usize) {
     }
 }
 
-/// Gives this node and the owner of `slot` the newer record of each user.
-fn exchange(node: &Node, client: &InternalClient, slot: u16) -> Result<(), String> {
+/// Gives this node and the owner of `slot` the newer record of each user. Returns false if this node refuses
+/// writes, in which case a later exchange brings the records.
+fn exchange(node: &Node, client: &InternalClient, slot: u16) -> Result<bool, String> {
     let cluster = node.services().cluster().ok_or("the cluster is not running")?;
     let call = |arguments: &[Vec<u8>]| {
         let reply = cluster.call_owner(slot, arguments)?;
@@ -104,14 +130,17 @@ fn exchange(node: &Node, client: &InternalClient, slot: u16) -> Result<(), Strin
     let own = node.connections().accounts.replicated.records();
     let reply = call(&[b"ACL".to_vec(), b"RECORDS".to_vec(), own.digest()])?;
     // The reply is null if the digests are equal.
-    let Some(items) = reply.as_array() else { return Ok(()) };
+    let Some(items) = reply.as_array() else { return Ok(true) };
     let remote = Records::parse(&items.iter().filter_map(Value::as_bytes).collect::<Vec<_>>());
     let remote =
         remote.ok_or_else(|| format!("the owner of slot {slot} sent malformed records"))?;
     let (incoming, outgoing) = (remote.newer_than(&own), own.newer_than(&remote));
-    if !incoming.is_empty() {
-        // If this node refuses writes now, a later exchange brings the records.
-        client.call(node, 0, &incoming.command());
+    let is_applied = incoming.is_empty()
+        || client
+            .call(node, 0, &incoming.command())
+            .is_some_and(|reply| reply.as_error().is_none());
+    if !outgoing.is_empty() {
+        call(&outgoing.command())?;
     }
-    if outgoing.is_empty() { Ok(()) } else { call(&outgoing.command()).map(drop) }
+    Ok(is_applied)
 }

@@ -1,6 +1,9 @@
 //! Applies ACL user changes to open connections.
 //!
 //! Users change only under the exclusive keyspace lock, so no command runs partly with old permissions.
+//!
+//! As in Redis, a client stays logged in when its password changes. A login that this node accepted only because a
+//! replicated change had not arrived yet is checked again.
 
 use crate::connections::accounts::refusal;
 use crate::connections::client::{Class, ClientInfo};
@@ -8,7 +11,7 @@ use crate::connections::mailbox::{Answer, Message};
 use crate::connections::replicated_users::Records;
 use crate::node::Node;
 use acl::{Context, User, Users};
-use base::Offset;
+use base::{Millis, Offset};
 use keyspace::Exclusive;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,19 +45,30 @@ pub fn change<T>(
 }
 
 /// Stores and applies changes of replicated users. Returns the connections that must be closed, as for [`replace`]. The
-/// caller has exclusive access.
-pub fn apply_records(node: &Node, changes: &Records) -> Vec<Arc<ClientInfo>> {
+/// caller has exclusive access. `is_remote` is true if another node has made the changes.
+pub fn apply_records(node: &Node, changes: &Records, is_remote: bool) -> Vec<Arc<ClientInfo>> {
     let accounts = &node.connections().accounts;
     let context = accounts.rule_context();
     accounts.change_users(|users| accounts.replicated.apply(changes, users, &context));
-    update_connections(node, |name| changes.contains(name))
+    let mut to_close = update_connections(node, |name| changes.contains(name));
+    if is_remote {
+        let is_first = !accounts.readiness.is_ready();
+        revoke_logins(node, &mut to_close, |name, since| {
+            is_first && changes.contains(name) || changes.was_changed_before(name, since)
+        });
+    }
+    to_close
 }
 
 /// Replaces the replicated users with those of a loaded dataset, and closes the connections that are no longer
 /// authorized. The caller has exclusive access.
 pub(crate) fn replace_records(node: &Node, records: &Records) {
     let accounts = &node.connections().accounts;
-    if !node.settings().acl_replication.get() || *accounts.replicated.records() == *records {
+    let own = accounts.replicated.records();
+    // The data of another region must not remove the users that protect this one.
+    let merged = node.role().replication.is_standby().then(|| records.merged_with(&own));
+    let records = merged.as_ref().unwrap_or(records);
+    if !node.settings().acl_replication.get() || *own == *records {
         return;
     }
     let context = accounts.rule_context();
@@ -70,8 +84,33 @@ pub(crate) fn replace_records(node: &Node, records: &Records) {
             name.escape_ascii()
         );
     }
-    for client in update_connections(node, |name| records.contains(name) || before.contains(name)) {
+    let mut to_close =
+        update_connections(node, |name| records.contains(name) || before.contains(name));
+    revoke_logins(node, &mut to_close, |name, _| records.differs_from(&before, name));
+    for client in to_close {
         node.close_client(&client);
+    }
+}
+
+/// Logs out the clients whose credentials are no longer valid, and adds them to `to_close`. Checks only the logins whose
+/// user name and Unix time satisfy `is_doubtful`.
+fn revoke_logins(
+    node: &Node,
+    to_close: &mut Vec<Arc<ClientInfo>>,
+    is_doubtful: impl Fn(&[u8], Millis) -> bool,
+) {
+    let closing: BTreeSet<u64> = to_close.iter().map(|client| client.id).collect();
+    for client in node.connections().clients.all() {
+        let login = &client.login;
+        if let Some(user) = login.user()
+            && login.is_authenticated()
+            && is_doubtful(user.name(), login.since())
+            && !login.credential().authenticates(&user)
+        {
+            // Its event loop may run pipelined commands before it closes the connection.
+            login.set(&user, false);
+            to_close.extend((!closing.contains(&client.id)).then_some(client));
+        }
     }
 }
 
@@ -88,7 +127,7 @@ fn update_connections(node: &Node, has_changed: impl Fn(&[u8]) -> bool) -> Vec<A
             to_close.push(client);
             continue;
         };
-        client.login.set(&user, client.login.is_authenticated() || opens);
+        client.login.set(&user, client.login.is_authenticated() || opens && user.is_open());
         if !Arc::ptr_eq(&user, &before) && !user.is_free() {
             limited.insert(client.id, (client, user));
         }

@@ -10,6 +10,7 @@
 use crate::connections::client::{Class, ClientInfo};
 use crate::connections::mailbox::Answer;
 use crate::connections::maintenance::Notice;
+use crate::connections::user_readiness::Stage;
 use crate::gates;
 use crate::node::Node;
 use crate::role::fence::PAUSE_MIN;
@@ -115,6 +116,9 @@ impl Node {
             state.epoch += 1;
             drop(state);
             self.role().log.force_select();
+            if !self.data().slots.is_on() {
+                self.advance_users(Stage::Ready);
+            }
         }
         self.role().log.set_mode(if is_replica { Mode::Proxy } else { Mode::Originate });
         // A voter without a primary has the port 0.

@@ -322,6 +322,7 @@ fn load_and_activate(
     if !follows && running.sentinel.is_some() && !has_own_lease {
         node.role().fence.request_recheck(base::clock::monotonic());
     }
+    node.finish_loading_users(follows);
     node.set_loading(false);
     if let Some(standby) = node.services().standby() {
         standby.wake();

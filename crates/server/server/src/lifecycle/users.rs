@@ -70,6 +70,9 @@ pub(super) fn load(
             String::from_utf8_lossy(user.name())
         );
     }
+    if settings.acl_replication.get() {
+        accounts.readiness.start_loading();
+    }
     Ok(Arc::new(accounts))
 }
 

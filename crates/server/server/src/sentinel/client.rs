@@ -42,7 +42,7 @@ pub(super) struct Session {
     /// The name of the client's user.
     pub(super) user: Vec<u8>,
     /// The user of the embedding server that the client has authenticated as.
-    pub(super) server_user: Option<Vec<u8>>,
+    pub(super) server_user: Option<super::server_users::ServerLogin>,
     pub(super) channels: BTreeSet<Vec<u8>>,
     pub(super) patterns: BTreeSet<Vec<u8>>,
     pub(super) tracking: Tracking,
@@ -57,7 +57,7 @@ pub(super) struct Session {
 impl Session {
     /// Returns the user name that ACL WHOAMI and CLIENT LIST report.
     pub(super) fn user_name(&self) -> &[u8] {
-        self.server_user.as_ref().unwrap_or(&self.user)
+        self.server_user.as_ref().map_or(&self.user, |login| &login.name)
     }
 
     pub(super) fn is_subscribed(&self) -> bool {

@@ -9,6 +9,8 @@ use acl::User;
 use base::HELLO_CHANNEL;
 use conf::Settings;
 use engine::connections::accounts::Accounts;
+use engine::connections::login::Credential;
+use engine::connections::user_readiness::Stage;
 use std::sync::Arc;
 
 /// Commands that change nothing outside the connection and reveal neither secrets nor the servers' INFO.
@@ -23,6 +25,13 @@ const DISCOVERY: &str = "\
 /// The subcommands by which a sentinel requests a vote.
 const VOTES: &str = "sentinel|is-master-down-by-addr sentinel|is-primary-down-by-addr";
 
+/// The login of a sentinel's client as a user of the server.
+#[derive(Debug)]
+pub(super) struct ServerLogin {
+    pub(super) name: Vec<u8>,
+    pub(super) credential: Credential,
+}
+
 /// The users of the server that a sentinel is embedded in.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerUsers {
@@ -36,22 +45,41 @@ impl ServerUsers {
         self.accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open())
     }
 
-    /// Returns whether the user `default` has the rule `nopass`.
+    /// Returns whether AUTH without a user name is an error.
     pub(super) fn needs_no_password(&self) -> bool {
-        self.accounts.user(acl::DEFAULT).is_some_and(|user| user.needs_no_password())
+        self.accounts.has_no_default_password()
     }
 
     /// Returns whether protected mode restricts the server to loopback clients.
     pub(super) fn is_loopback_only(&self) -> bool {
-        self.settings.protected_mode.get() && self.needs_no_password()
+        self.settings.protected_mode.get()
+            && self.accounts.user(acl::DEFAULT).is_some_and(|user| user.needs_no_password())
     }
 
-    /// Returns the user of a connection that has authenticated as `login`, or has not authenticated.
-    pub(super) fn user(&self, login: Option<&[u8]>) -> Option<Arc<User>> {
-        match login {
-            Some(name) => self.accounts.user(name),
-            None => self.accounts.user(acl::DEFAULT).filter(|user| user.is_open()),
-        }
+    /// Returns the user of a connection that has authenticated with `login`, or has not authenticated. The credential
+    /// for a replicated user must still be valid, because the login may have preceded that user's arrival.
+    pub(super) fn user(&self, login: Option<&ServerLogin>) -> Option<Arc<User>> {
+        let Some(ServerLogin { name, credential }) = login else {
+            return self.accounts.user(acl::DEFAULT).filter(|user| user.is_open());
+        };
+        self.accounts.user(name).filter(|user| {
+            !self.accounts.replicated.records().contains(name) || credential.authenticates(user)
+        })
+    }
+
+    /// Returns whether the server is loading data that may contain users.
+    pub(super) fn is_loading(&self) -> bool {
+        self.accounts.readiness.stage() == Stage::Loading
+    }
+
+    /// Like [`ServerUsers::user`], but returns `None` if the login must wait for the replicated users.
+    pub(super) fn trusted_user(&self, login: Option<&ServerLogin>) -> Option<Arc<User>> {
+        let credential = login.map(|login| login.credential.clone()).unwrap_or_default();
+        let readiness = &self.accounts.readiness;
+        // The user is read again, because the replicated one may have arrived in between.
+        self.user(login)
+            .filter(|user| readiness.trusts(user, &credential))
+            .and_then(|_| self.user(login))
     }
 
     /// Returns whether `user` may send `request`, which is not a discovery request, to the sentinel.

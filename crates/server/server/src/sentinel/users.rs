@@ -1,7 +1,7 @@
 //! The users of a sentinel, defined by `user` lines and the ACL file, and the ACL subcommands.
 
 use super::client::Session;
-use super::server_users::{ServerUsers, is_discovery, is_vote};
+use super::server_users::{ServerLogin, ServerUsers, is_discovery, is_vote};
 use super::session::{Verdict, served};
 use super::table::{TABLE, resolve};
 use acl::{
@@ -11,6 +11,7 @@ use acl::{
 use base::clock;
 use base::disk::SystemDisk;
 use engine::connections::accounts::UserLine;
+use engine::connections::login::Credential;
 use resp::Writer;
 use spec::CommandSpec;
 use std::path::Path;
@@ -138,14 +139,16 @@ impl Accounts {
     pub(super) fn admit(&self, session: &mut Session) {
         session.user = acl::DEFAULT.to_vec();
         session.authenticated = self.is_open();
-        session.server_user =
-            self.server().filter(|server| server.is_open()).map(|_| acl::DEFAULT.to_vec());
+        session.server_user = self
+            .server()
+            .filter(|server| server.is_open())
+            .map(|_| ServerLogin { name: acl::DEFAULT.to_vec(), credential: Credential::None });
     }
 
     /// Returns whether the client has authenticated, or needs no password for any command.
     pub(super) fn is_authenticated(&self, session: &Session) -> bool {
         match self.server_of(session) {
-            Some(server) => session.server_user.is_some() || server.is_open(),
+            Some(server) => server.user(session.server_user.as_ref()).is_some() || server.is_open(),
             None => session.authenticated || self.is_open(),
         }
     }
@@ -158,7 +161,9 @@ impl Accounts {
         user: &[u8],
         given: &[u8],
     ) -> bool {
-        let found = self.log_in_if(session, user, |user| user.accepts_password(given));
+        let found = self.log_in_if(session, user, Credential::password(given), |user| {
+            user.accepts_password(given)
+        });
         if !found {
             self.note(session, DenialReason::Auth, object.as_bytes(), user);
         }
@@ -170,16 +175,17 @@ impl Accounts {
         &self,
         session: &mut Session,
         name: &[u8],
+        credential: Credential,
         accepts: impl Fn(&User) -> bool,
     ) -> bool {
         let own = self.users.get(name);
         let server = self.server().filter(|_| name == acl::DEFAULT || own.is_none());
-        let user = server.map_or_else(|| own.cloned(), |server| server.user(Some(name)));
+        let user = server.map_or_else(|| own.cloned(), |server| server.accounts.user(name));
         if !user.is_some_and(|user| accepts(&user)) {
             return false;
         }
         session.user = if server.is_some() { acl::DEFAULT } else { name }.to_vec();
-        session.server_user = server.map(|_| name.to_vec());
+        session.server_user = server.map(|_| ServerLogin { name: name.to_vec(), credential });
         session.authenticated = true;
         true
     }
@@ -187,7 +193,9 @@ impl Accounts {
     /// Authenticates a new session as the first enabled user among `names`, which come from the client's certificate.
     /// If there is none, the session remains `default` and the last name is added to the ACL log.
     pub(super) fn recognise(&mut self, session: &mut Session, names: &[Vec<u8>]) {
-        let found = names.iter().any(|name| self.log_in_if(session, name, User::is_on));
+        let found = names
+            .iter()
+            .any(|name| self.log_in_if(session, name, Credential::Certificate, User::is_on));
         if !found && let Some(last) = names.last() {
             self.note(session, DenialReason::Certificate, b"", last);
         }
@@ -237,7 +245,10 @@ impl Accounts {
         if is_discovery(args) {
             return Ok(());
         }
-        match server.user(session.server_user.as_deref()) {
+        if server.is_loading() {
+            return Err("LOADING The server has not loaded its ACL users yet".to_owned());
+        }
+        match server.trusted_user(session.server_user.as_ref()) {
             Some(user) if server.permits(&user, args) => Ok(()),
             // NOAUTH makes another sentinel authenticate, also if `default` needs no password but is restricted.
             Some(user) if (user.name() != acl::DEFAULT || !user.is_open()) && !is_vote(args) => {

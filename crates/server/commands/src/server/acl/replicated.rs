@@ -80,12 +80,12 @@ fn authorize(cx: &Context<'_>, name: &str) -> CommandResult {
     gates::check_permissions_of(&Admission { node, session: cx.session, command, request })
 }
 
-/// Applies `changes`, and writes them to the replication log.
-fn commit(cx: &mut Context<'_>, changes: &Records) {
+/// Applies `changes`, and writes them to the replication log. `is_remote` is true if another node has made them.
+fn commit(cx: &mut Context<'_>, changes: &Records, is_remote: bool) {
     if changes.is_empty() {
         return;
     }
-    for client in engine::connections::users::apply_records(cx.node, changes) {
+    for client in engine::connections::users::apply_records(cx.node, changes, is_remote) {
         client::close(cx, &client);
     }
     cx.effects.changed_silently();
@@ -126,7 +126,7 @@ pub(super) fn change(
     // Deleting a user that does not exist leaves no record.
     let exists = |name: &&[u8]| users.get(name).is_some() || accounts.user(name).is_some();
     let names: Vec<&[u8]> = names.iter().copied().filter(exists).collect();
-    commit(cx, &accounts.replicated.records().successors(&names, &users));
+    commit(cx, &accounts.replicated.records().successors(&names, &users), false);
     finish(cx, args, &reply);
     Ok(())
 }
@@ -140,7 +140,7 @@ pub(super) fn load(cx: &mut Context<'_>, args: &Args<'_>, configured: Users) -> 
         return Ok(());
     }
     let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
-    commit(cx, &accounts.replicated.records().successors(&names, &configured));
+    commit(cx, &accounts.replicated.records().successors(&names, &configured), false);
     accounts.replicated.set_configured(&configured);
     let mut users = configured;
     accounts.replicated.overlay(&mut users, &accounts.rule_context());
@@ -159,14 +159,14 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cx.session.info.primary {
         // A replica that has not opted in ignores the users of its primary.
         if is_enabled(cx) {
-            commit(cx, &records);
+            commit(cx, &records, true);
         }
     } else {
         authorize(cx, "setuser")?;
         if !admit(cx, args)? {
             return Ok(());
         }
-        commit(cx, &records.newer_than(&cx.node.connections().accounts.replicated.records()));
+        commit(cx, &records.newer_than(&cx.node.connections().accounts.replicated.records()), true);
     }
     cx.reply.ok();
     Ok(())
