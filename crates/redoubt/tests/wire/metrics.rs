@@ -144,3 +144,43 @@ fn the_state_shows_why_a_primary_rejects_writes() {
         assert!(counter.is_some_and(|(_, count)| !count.starts_with('0')), "{state}");
     }
 }
+
+#[test]
+fn the_password_is_sent_only_to_replicas_that_log_in_as_masteruser() {
+    let (server, port) = start(&["--requirepass", "secret", "--masteruser", "node"]);
+    let mut admin = server.connect();
+    ask(&mut admin, "auth secret");
+    let mut replicas = Vec::new();
+    for user in ["node", "backup"] {
+        ask(&mut admin, &format!("acl setuser {user} on >pw +psync +replconf +ping"));
+        let options =
+            format!("--masteruser {user} --masterauth pw --replicaof 127.0.0.1 {}", server.port);
+        replicas.push(Server::start(&options.split(' ').collect::<Vec<_>>()));
+    }
+    let untrusted = replicas[1].port;
+    let mut forger = server.connect();
+    ask(&mut forger, "auth backup pw");
+    let forged = format!("x\r\nslave9:ip=127.0.0.1,port={untrusted}");
+    forger.call(&["replconf", "ip-address", &forged]);
+    forger.send(b"PSYNC ? -1\r\n");
+    ask(&mut admin, "acl setuser guest on >secret ~* &* +@all");
+    crate::server::wait_until(
+        || ask(&mut admin, "info replication").contains("connected_slaves:3"),
+        || "the replicas do not connect".into(),
+    );
+    // The replicas have no user `guest`, so they log every attempt.
+    let has_password = |replica: &Server| {
+        let log = replica.connect().call(&["acl", "log"]);
+        let mut fields = log.as_array().unwrap().iter().flat_map(|entry| entry.as_array().unwrap());
+        fields.any(|field| field.as_bytes() == Some(&b"guest"[..]))
+    };
+    for path in ["/findings", "/state", &format!("/keys?node=127.0.0.1:{untrusted}")] {
+        let body = get(port, path, GUEST).1;
+        assert!(body.contains("the password was not sent"), "{path}: {body}");
+    }
+    crate::server::wait_until(
+        || has_password(&replicas[0]),
+        || "the trusted replica is not queried".into(),
+    );
+    assert!(!has_password(&replicas[1]));
+}

@@ -42,5 +42,6 @@ pub(crate) fn replica_row(port: u16, state: &'static str, offset: Offset) -> Rep
         offset,
         lag_ms: 0,
         lag_bytes: 0,
+        is_trusted: true,
     }
 }

@@ -31,9 +31,16 @@ pub fn link(node: &Node, machine: &Replica, now: Millis) -> Link {
 }
 
 /// Returns the status of a replica of a node whose log ends at `end`.
-pub fn replica(row: primary::ReplicaRow, end: Offset) -> ReplicaRow {
+pub fn replica(row: primary::ReplicaRow, end: Offset, is_trusted: bool) -> ReplicaRow {
+    // The replica chooses this text, which must not add fields or lines to INFO.
+    let is_separator = |character: char| character == ',' || character.is_control();
     ReplicaRow {
-        host: row.ip,
+        host: if row.ip.contains(is_separator) {
+            row.ip.replace(is_separator, "?")
+        } else {
+            row.ip
+        },
+        is_trusted,
         port: row.port,
         state: row.state.as_str(),
         channel: row.channel,

@@ -182,7 +182,7 @@ impl Server {
         let (node, role) = (self.node(), self.node().role());
         role.replication.publish_link(status::link(node, &self.replica, now));
         let rows = self.primary.rows(now).into_iter();
-        let rows = rows.map(|row| status::replica(row, role.log.end())).collect();
+        let rows = rows.map(|row| status::replica(row, role.log.end(), true)).collect();
         role.replication.publish_replicas(rows, Vec::new(), Vec::new(), 0);
     }
 }

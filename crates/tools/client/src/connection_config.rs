@@ -3,6 +3,7 @@
 use crate::{Address, Client, ClientError, OptionError, QueryError, TlsOptions, uri};
 use base::HostPort;
 use resp::Value;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -70,9 +71,14 @@ pub struct ConnectionConfig {
     tls: Option<(Connector, Option<String>)>,
     /// The equivalent command-line options for `redoubt cli`.
     options: String,
+    /// The only addresses that may receive the password, or `None` for all.
+    recipients: Option<BTreeSet<HostPort>>,
 }
 
 impl ConnectionConfig {
+    /// The error for an address that may not receive the password.
+    pub const UNTRUSTED: &str = "the password was not sent, because no primary confirms that this address replicates as its masteruser";
+
     /// Creates the connection settings from `login` and the environment.
     ///
     /// # Errors
@@ -93,6 +99,7 @@ impl ConnectionConfig {
             password_file,
             tls: connector.map(|connector| (connector, secure.name)),
             options,
+            recipients: None,
         })
     }
 
@@ -112,6 +119,19 @@ impl ConnectionConfig {
             password_file: None,
             tls: connector.map(|connector| (connector, None)),
             options,
+            recipients: None,
+        }
+    }
+
+    /// Sends the password only to `recipients`. A connection to another address fails once it is established.
+    pub fn restrict_to(&mut self, recipients: BTreeSet<HostPort>) {
+        self.recipients = Some(recipients);
+    }
+
+    /// Adds to the addresses of [`ConnectionConfig::restrict_to`].
+    pub fn allow(&mut self, addresses: impl IntoIterator<Item = HostPort>) {
+        if let Some(recipients) = &mut self.recipients {
+            recipients.extend(addresses);
         }
     }
 
@@ -137,6 +157,9 @@ impl ConnectionConfig {
         let tls = self.tls.as_ref().map(|(connector, name)| (connector, name.as_deref()));
         let mut client = Client::connect_over(&Address::Tcp(to.clone()), timeout, tls)?;
         if let Some(password) = self.password()? {
+            if self.recipients.as_ref().is_some_and(|recipients| !recipients.contains(to)) {
+                return Err(ClientError::Refused(ConnectionConfig::UNTRUSTED.to_owned()));
+            }
             // Sentinels often have no password even if the servers do.
             client.log_in(self.user.as_deref(), &password)?;
         }

@@ -3,6 +3,9 @@
 //!
 //! Other nodes are discovered as a client would discover them, through the sentinel, the primary, the replicas and
 //! CLUSTER NODES. They are queried concurrently, so an unreachable node costs only one timeout.
+//!
+//! Any client that may replicate can announce any address, and sentinels repeat it. The address of a replica is therefore
+//! *trusted* with credentials only if its primary lists it, and not in `redoubt_untrusted_replicas`.
 
 pub mod activity;
 pub mod browser;
@@ -23,7 +26,7 @@ use base::HostPort;
 use node::Node;
 use resp::Value;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use timeline::Timeline;
 
@@ -51,8 +54,11 @@ const CLIENT_NAME: &str = "metrics";
 /// The maximum number of nodes to query.
 const NODES_MAX: usize = 64;
 
-/// Connects to another node.
-pub type ConnectFn<'a> = dyn Fn(&HostPort) -> Result<Connection, String> + Sync + 'a;
+/// Connects to another node. The second argument is whether its address is trusted.
+pub type ConnectFn<'a> = dyn Fn(&HostPort, bool) -> Result<Connection, String> + Sync + 'a;
+
+/// The discovered addresses, and whether each is trusted.
+pub type Addresses = BTreeMap<HostPort, bool>;
 
 /// The optional parts of the state.
 #[derive(Clone, Debug, Default)]
@@ -119,21 +125,29 @@ pub fn state(
     connect: &ConnectFn<'_>,
     timeline: &Timeline,
     options: &StateOptions,
-) -> Result<(serde_json::Value, BTreeSet<HostPort>), String> {
+) -> Result<(serde_json::Value, Addresses), String> {
     let mut own = Node::query(None, own, options)?;
     let groups = sentinel.as_mut().map(groups).unwrap_or_default();
-    let mut known: BTreeSet<HostPort> =
-        groups.iter().flat_map(|(_, nodes)| nodes.clone()).collect();
-    known.extend(own.others.iter().cloned());
-    let (mut queried, mut nodes) = (BTreeSet::new(), Vec::new());
+    let mut known = Addresses::new();
+    add_addresses(&mut known, groups.iter().flat_map(|(_, nodes)| nodes).chain(&own.others));
+    let (mut queried, mut nodes) = (BTreeSet::<HostPort>::new(), Vec::new());
     loop {
         let remaining = NODES_MAX.saturating_sub(queried.len());
-        let next: Vec<HostPort> = known.difference(&queried).take(remaining).cloned().collect();
+        let pending = known.iter().filter(|(address, _)| !queried.contains(*address));
+        // Trusted nodes go first, because they may confirm the others.
+        let is_trusted = pending.clone().any(|(_, is_trusted)| *is_trusted);
+        let next = pending.filter(|(_, one)| **one == is_trusted).take(remaining);
+        let next: Vec<HostPort> = next.map(|(address, _)| address.clone()).collect();
         if next.is_empty() {
             break;
         }
-        for node in query_all(&next, connect, options) {
-            known.extend(node.others.iter().cloned());
+        for node in query_all(&next, is_trusted, connect, options) {
+            let others: Vec<_> = node
+                .others
+                .iter()
+                .map(|(address, one)| (address.clone(), *one && is_trusted))
+                .collect();
+            add_addresses(&mut known, others.iter());
             if node.run_id == own.run_id && !own.run_id.is_empty() {
                 own.address = node.address;
             } else {
@@ -157,12 +171,23 @@ pub fn state(
         "charts": charts.unwrap_or_default(),
         "events": timeline.json(),
     });
-    Ok((state, queried))
+    Ok((state, known))
 }
 
-fn query_all(nodes: &[HostPort], connect: &ConnectFn<'_>, options: &StateOptions) -> Vec<Node> {
+fn add_addresses<'a>(known: &mut Addresses, more: impl Iterator<Item = &'a (HostPort, bool)>) {
+    for (address, is_trusted) in more {
+        *known.entry(address.clone()).or_default() |= *is_trusted;
+    }
+}
+
+fn query_all(
+    nodes: &[HostPort],
+    is_trusted: bool,
+    connect: &ConnectFn<'_>,
+    options: &StateOptions,
+) -> Vec<Node> {
     let query = |node: &HostPort| {
-        let reply = connect(node)
+        let reply = connect(node, is_trusted)
             .and_then(|mut connection| Node::query(Some(node), &mut connection, options));
         reply.unwrap_or_else(|error| Node::unreachable(node, &error))
     };
@@ -173,14 +198,17 @@ fn query_all(nodes: &[HostPort], connect: &ConnectFn<'_>, options: &StateOptions
 }
 
 /// Returns the groups that a sentinel monitors, with the addresses of their servers.
-fn groups(connection: &mut Connection) -> Vec<(String, Vec<HostPort>)> {
+fn groups(connection: &mut Connection) -> Vec<(String, Vec<(HostPort, bool)>)> {
     let reply = connection.query(&["SENTINEL", "MASTERS"]);
     let reply: Vec<_> = reply.iter().filter_map(Value::as_array).flatten().map(texts).collect();
     let named = reply.iter().filter_map(|group| Some((group, find(group, "name")?)));
     let of_group = named.map(|(group, name)| {
         let replicas = connection.query(&["SENTINEL", "REPLICAS", name]);
         let replicas = replicas.iter().filter_map(Value::as_array).flatten().map(texts);
-        let nodes = address(group).into_iter().chain(replicas.filter_map(|node| address(&node)));
+        let nodes = address(group)
+            .map(|primary| (primary, true))
+            .into_iter()
+            .chain(replicas.filter_map(|node| Some((address(&node)?, false))));
         (name.to_owned(), nodes.collect())
     });
     of_group.collect()
@@ -196,14 +224,17 @@ fn at(host: &str, port: &str) -> Option<HostPort> {
 }
 
 /// Returns the nodes that a server reports: its primary, its replicas and the nodes of its cluster.
-fn others(info: &Info<'_>, cluster: &str) -> Vec<HostPort> {
+fn others(info: &Info<'_>, cluster: &str) -> Vec<(HostPort, bool)> {
     let primary = at(info.get("master_host"), info.get("master_port"));
     let lines = info.section("Replication");
-    let replicas = lines.filter_map(|(field, value)| Replica::read(field, value));
-    let replicas = replicas.filter_map(|replica| at(replica.ip, replica.port));
+    let replicas = lines.filter_map(|(field, value)| {
+        let (replica, number) = (Replica::read(field, value)?, field.strip_prefix("slave")?);
+        let is_trusted = info.get("redoubt_untrusted_replicas").split(',').all(|one| one != number);
+        Some((at(replica.ip, replica.port)?, is_trusted))
+    });
     let nodes = cluster::nodes(cluster, false);
     let nodes = nodes.iter().filter_map(|node| node.rsplit_once(':').and_then(|(a, b)| at(a, b)));
-    primary.into_iter().chain(replicas).chain(nodes).collect()
+    primary.into_iter().chain(nodes).map(|address| (address, true)).chain(replicas).collect()
 }
 
 #[cfg(test)]

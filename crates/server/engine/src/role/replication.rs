@@ -88,6 +88,8 @@ pub struct ReplicaRow {
     pub lag_ms: u64,
     /// The bytes not yet acknowledged.
     pub lag_bytes: u64,
+    /// The replica has logged in as `masteruser` or with all permissions, so its address may receive credentials.
+    pub is_trusted: bool,
 }
 
 impl ReplicaRow {

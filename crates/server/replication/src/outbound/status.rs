@@ -36,7 +36,9 @@ impl Outbound<'_> {
                 acked.push(row.offset);
                 durable.extend(row.durable);
             }
-            status::replica(row, end)
+            let client = self.node.connections().clients.get(row.id.0);
+            let accounts = &self.node.connections().accounts;
+            status::replica(row, end, client.is_some_and(|client| accounts.is_node_login(&client)))
         });
         let rows: Vec<_> = rows.collect();
         for offsets in [&mut acked, &mut durable] {
@@ -54,7 +56,8 @@ impl Outbound<'_> {
             let mut state = self.node.role().replication.state();
             (state.snapshots, state.awaited_replicas) =
                 (self.full_syncs.len(), self.machine.awaited_count());
-            state.standbys = standbys.into_iter().map(|row| status::replica(row, end)).collect();
+            state.standbys =
+                standbys.into_iter().map(|row| status::replica(row, end, false)).collect();
         }
         self.count();
         if good != self.good {

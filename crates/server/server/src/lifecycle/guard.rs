@@ -71,7 +71,7 @@ pub(crate) fn ask(
                 start.handle_reply(question, answer);
             }
             Step::LookUp(address) => {
-                let is_own = OwnAddresses::current(settings).is(&address);
+                let is_own = is_own(settings, &address);
                 start.handle_own(address, is_own);
             }
             Step::Warn(text) => tracing::warn!("{text}"),
@@ -94,6 +94,11 @@ fn answer(settings: &Settings, embedded: &EmbeddedSentinel, question: &Query) ->
         }
     }?;
     client.call(&question.command).ok().map(from_value)
+}
+
+/// Returns whether `address` refers to this node.
+pub(super) fn is_own(settings: &Settings, address: &HostPort) -> bool {
+    OwnAddresses::current(settings).is(address)
 }
 
 /// Returns the address for connecting to a listener that is bound to `address`.

@@ -7,13 +7,13 @@
 //! If the port cannot be opened, the server still starts, because serving data matters more than the pages.
 
 use super::console::{self, Console, VIEWS};
-use super::guard::{EmbeddedSentinel, reachable};
+use super::guard::{EmbeddedSentinel, is_own, reachable};
 use super::{Doctor, addresses, sentinel_mode};
 use crate::sentinel;
 use crate::tls::Tls;
 use base::HostPort;
 use base::lock::{Mutex, Rank};
-use client::{Address, Client, ConnectionConfig};
+use client::{Client, ConnectionConfig};
 use engine::Node;
 use exporter::live::timeline::Timeline;
 use exporter::live::{self, FILES, POLICY};
@@ -25,7 +25,6 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
-use transport::tls::Connector;
 use web::{Encrypt, Request, Response};
 
 const REALM: &str = "redoubt";
@@ -45,8 +44,11 @@ struct Pages {
     timeline: Arc<Timeline>,
     console: Console,
     doctor: Option<Doctor>,
-    /// The nodes that the last state has found. The credentials of a request are sent to no other address that it names.
-    peers: Mutex<BTreeSet<HostPort>>,
+    /// The pages use TLS, because the server had no plaintext port at startup.
+    is_https: bool,
+    /// The nodes that the last state has found. A trusted node remains trusted for as long as it is listed,
+    /// so that replicas are still shown when their primary is down.
+    peers: Mutex<live::Addresses>,
     /// Dropping a listener shuts its socket down, including the duplicate that the HTTP server uses.
     listeners: Vec<Listener>,
 }
@@ -77,14 +79,14 @@ pub(super) fn start(
         timeline: Arc::default(),
         console: Console::new(node),
         doctor,
-        peers: Mutex::new(Rank::Leaf, BTreeSet::new()),
+        is_https: settings.port.get() == 0 && settings.tls_port.get() > 0,
+        peers: Mutex::new(Rank::Leaf, live::Addresses::new()),
         listeners,
     };
     pages.follow_sentinel();
     let sampled = Arc::clone(node);
     spawn("metrics-history", move || console::record_history(&sampled));
-    // A TLS-only server also uses TLS on this port.
-    let encrypt = (settings.port.get() == 0 && settings.tls_port.get() > 0).then(|| {
+    let encrypt = pages.is_https.then(|| {
         let keeper = Arc::clone(tls.keeper());
         Arc::new(move |socket| keeper.accept(socket)) as Arc<Encrypt>
     });
@@ -146,10 +148,20 @@ impl Pages {
     }
 
     fn state(&self, request: &Request, own: &mut Connection) -> Result<String, String> {
-        let (reach, options) =
-            (|node: &HostPort| self.reach(node, request), self.console.state_options(request));
-        let (mut state, peers) =
+        let before = self.peers.lock().clone();
+        let trusts = |node: &HostPort, is_trusted: bool| {
+            is_trusted || before.get(node) == Some(&true) || is_own(self.node.settings(), node)
+        };
+        let reach =
+            |node: &HostPort, is_trusted| self.reach(node, trusts(node, is_trusted), request);
+        let options = self.console.state_options(request);
+        let (mut state, known) =
             live::state(own, self.ask_sentinel(), &reach, &self.timeline, &options)?;
+        let peers = known.into_iter().map(|(node, is_trusted)| {
+            let is_trusted = trusts(&node, is_trusted);
+            (node, is_trusted)
+        });
+        let peers = peers.collect();
         *self.peers.lock() = peers;
         state["token"] = self.console.token.as_str().into();
         Ok(state.to_string())
@@ -159,9 +171,10 @@ impl Pages {
     fn view(&self, request: &Request, own: Connection) -> Result<String, String> {
         let mut connection = own;
         if let Some(name) = request.parameter(&["node"]) {
-            let peer = self.peers.lock().iter().find(|peer| peer.to_string() == name).cloned();
-            connection =
-                self.reach(&peer.ok_or("ERR the node is not a member of this group")?, request)?;
+            let peers = self.peers.lock().clone();
+            let peer = peers.into_iter().find(|(peer, _)| peer.to_string() == name);
+            let (peer, is_trusted) = peer.ok_or("ERR the node is not a member of this group")?;
+            connection = self.reach(&peer, is_trusted, request)?;
         }
         self.console.view(request, &mut connection).map(|view| view.to_string())
     }
@@ -169,11 +182,11 @@ impl Pages {
     /// Returns the report of `redoubt doctor`, which connects with the credentials of the request.
     fn findings(&self, request: &Request, own: &mut Connection) -> Result<String, String> {
         let doctor = self.doctor.ok_or("ERR this program has no doctor")?;
-        // Without this permission, every node would be reported as failed.
-        own.query(&["INFO", "server"])?;
+        // This finds the trusted nodes. It fails without the permission for INFO, instead of reporting all as failed.
+        self.state(request, own)?;
         let settings = self.node.settings();
         let encrypts = settings.tls_port.get() > 0
-            && (settings.tls_replication.get() || settings.port.get() == 0);
+            && (settings.tls_replication.get() || settings.port.get() == 0 || self.is_https);
         let port =
             u16::try_from(if encrypts { settings.tls_port.get() } else { settings.port.get() })
                 .unwrap_or(0);
@@ -182,18 +195,24 @@ impl Pages {
             .map(|address| SocketAddr::new(address.ip(), port))
             .ok_or("ERR this node has no TCP port")?;
         // The address under which other nodes list this one is preferred, because the report names nodes by address.
-        let mut addresses: Vec<HostPort> = self.peers.lock().iter().cloned().collect();
-        addresses.extend(addresses.is_empty().then(|| reachable(server)));
-        let connector =
-            ConnectionConfig::with_credentials(request.login.clone(), self.connector(encrypts)?);
+        let peers = self.peers.lock().clone();
+        let mut addresses: Vec<HostPort> =
+            peers.into_iter().filter_map(|(node, is_trusted)| is_trusted.then_some(node)).collect();
+        if !addresses.iter().any(|node| is_own(settings, node)) {
+            addresses.push(reachable(server));
+        }
+        let mut connector = self.connector(request, encrypts)?;
+        connector.restrict_to(addresses.iter().cloned().collect());
         Ok(doctor(&connector, &addresses))
     }
 
-    fn connector(&self, encrypts: bool) -> Result<Option<Connector>, String> {
-        encrypts
-            .then(|| self.tls.keeper().connector())
-            .transpose()
-            .map_err(|error| error.to_string())
+    /// Returns the settings for connections with the credentials of the request. A password that has arrived over TLS
+    /// never leaves without it.
+    fn connector(&self, request: &Request, encrypts: bool) -> Result<ConnectionConfig, String> {
+        let encrypts = encrypts || self.is_https && request.login.is_some();
+        let tls = encrypts.then(|| self.tls.keeper().connector()).transpose();
+        let tls = tls.map_err(|error| error.to_string())?;
+        Ok(ConnectionConfig::with_credentials(request.login.clone(), tls))
     }
 
     /// Applies protected mode. Rejects requests from other hosts, and requests from a local browser under a foreign
@@ -227,12 +246,18 @@ impl Pages {
     }
 
     /// Connects to another node with the credentials of the request.
-    fn reach(&self, node: &HostPort, request: &Request) -> Result<Connection, String> {
-        let connector = self.connector(self.node.settings().tls_replication.get())?;
-        let tls = connector.as_ref().map(|connector| (connector, None));
-        let address = Address::Tcp(node.clone());
-        let client = Client::connect_over(&address, PEER_TIMEOUT, tls);
-        log_in(client.map_err(|error| exporter::reason(&error))?, request)
+    fn reach(
+        &self,
+        node: &HostPort,
+        is_trusted: bool,
+        request: &Request,
+    ) -> Result<Connection, String> {
+        let mut connector = self.connector(request, self.node.settings().tls_replication.get())?;
+        if !is_trusted {
+            connector.restrict_to(BTreeSet::new());
+        }
+        let client = connector.connect(node, PEER_TIMEOUT);
+        client.map(Connection::new).map_err(|error| exporter::reason(&error))
     }
 
     fn ask_sentinel(&self) -> Option<Connection> {

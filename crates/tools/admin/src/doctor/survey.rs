@@ -36,16 +36,21 @@ fn discover(connector: &ConnectionConfig, from: &[HostPort]) -> Topology {
     let mut known: BTreeSet<HostPort> = BTreeSet::new();
     let mut next: Vec<HostPort> = from.to_vec();
     let mut has_listened = false;
+    let connector = &mut connector.clone();
     while !next.is_empty() && known.len() < ADDRESSES_MAX {
         known.extend(next.iter().cloned());
         for visit in visit_all(connector, &next) {
             add(&mut topology, visit);
         }
+        // A client that can announce a sentinel can already redirect the group.
+        let groups = topology.sentinels.iter().flat_map(|sentinel| &sentinel.groups);
+        connector.allow(groups.flat_map(|group| group.sentinels.iter().cloned()));
         next = listed(&topology, from);
         next.retain(|address| !known.contains(address));
         if next.is_empty() && !has_listened && topology.sentinels.is_empty() {
             has_listened = true;
             next = listen(connector, &topology);
+            connector.allow(next.iter().cloned());
             next.retain(|address| !known.contains(address));
         }
     }

@@ -42,8 +42,8 @@ pub(super) struct Node {
     /// The address of the node, if another node or a sentinel has reported it.
     pub(super) address: Option<HostPort>,
     pub(super) run_id: String,
-    /// The other nodes that this node reports.
-    pub(super) others: Vec<HostPort>,
+    /// The other nodes that this node reports, and whether each is trusted.
+    pub(super) others: Vec<(HostPort, bool)>,
     /// The nodes of its cluster, including itself.
     pub(super) members: Vec<Member>,
     /// The recent samples, if they were requested, or the reason why there are none.
@@ -106,7 +106,7 @@ impl Node {
             run_id: info.get("run_id").to_owned(),
             others: others(&info, &cluster)
                 .into_iter()
-                .chain(lossless.into_iter().flat_map(|it| it.voters).map(|it| it.address))
+                .chain(lossless.into_iter().flat_map(|it| it.voters).map(|it| (it.address, true)))
                 .collect(),
             members,
             history: options.charts.as_ref().map(|charts| history(connection, charts.samples())),

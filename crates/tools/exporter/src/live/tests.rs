@@ -24,9 +24,15 @@ fn unreachable_node_is_shown() {
     let own = server(answers);
     let own = HostPort::new(own.ip().to_string(), own.port());
     let query = |options| {
-        state(&mut connection(&own).unwrap(), None, &connection, &Timeline::default(), &options)
-            .unwrap()
-            .0
+        state(
+            &mut connection(&own).unwrap(),
+            None,
+            &|address, _| connection(address),
+            &Timeline::default(),
+            &options,
+        )
+        .unwrap()
+        .0
     };
     let (state, restricted) = (
         query(StateOptions::default()),
@@ -52,10 +58,40 @@ fn the_totals_count_primaries_only() {
     let replica =
         start("b", &format!("role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{primary}"), 150);
     let mut own = connection(&HostPort::new("127.0.0.1", replica)).unwrap();
-    let (state, _) =
-        state(&mut own, None, &connection, &Timeline::default(), &StateOptions::default()).unwrap();
+    let (state, _) = state(
+        &mut own,
+        None,
+        &|address, _| connection(address),
+        &Timeline::default(),
+        &StateOptions::default(),
+    )
+    .unwrap();
     assert_eq!(state["nodes"].as_array().unwrap().len(), 2);
     for field in ["ops", "memory", "keys"] {
         assert_eq!(state["totals"][field], 162.0, "{field}");
     }
+}
+
+#[test]
+fn an_untrusted_node_cannot_confirm_an_address() {
+    let start = |lines: String| {
+        let info = format!("# Replication\r\n{lines}\r\n");
+        server(vec![("INFO".to_owned(), format!("${}\r\n{info}\r\n", info.len()))]).port()
+    };
+    let row =
+        |number, port| format!("slave{number}:ip=127.0.0.1,port={port},state=online,offset=0\r\n");
+    let (trusted, named) = (start(String::new()), start(String::new()));
+    let untrusted = start(row(0, named));
+    let own = start(row(0, trusted) + &row(1, untrusted) + "redoubt_untrusted_replicas:1");
+    let at = |port| HostPort::new("127.0.0.1", port);
+    let mut own = connection(&at(own)).unwrap();
+    let (_, known) = state(
+        &mut own,
+        None,
+        &|address, _| connection(address),
+        &Timeline::default(),
+        &StateOptions::default(),
+    )
+    .unwrap();
+    assert_eq!([trusted, untrusted, named].map(|port| known[&at(port)]), [true, false, false]);
 }

@@ -82,6 +82,7 @@ pub(super) const FIELDS: &[Field] = &[
         of_replica(info, || flag(info.node.settings().replica_announced.get()))
     }),
     Always("connected_slaves", |info| info.replication().replicas.len().to_string()),
+    When("redoubt_untrusted_replicas", untrusted_replicas),
     When("redoubt_lease_ms", |info| {
         let end = info.node.role().fence.lease_end();
         let end = end.filter(|_| info.node.settings().fence_isolated_primary.get())?;
@@ -166,6 +167,14 @@ fn standbys(info: &InfoContext<'_>, text: &mut String) {
             "standby{number}:addr={address},link={state},offset={offset},lag={lag}\r\n"
         );
     }
+}
+
+/// Returns the numbers of the `slave<N>` lines whose addresses must not receive credentials.
+fn untrusted_replicas(info: &InfoContext<'_>) -> Option<String> {
+    let rows = info.replication().replicas.iter().enumerate();
+    let untrusted = rows.filter(|(_, row)| !row.is_trusted && row.port != 0);
+    let numbers: Vec<String> = untrusted.map(|(number, _)| number.to_string()).collect();
+    (!numbers.is_empty()).then(|| numbers.join(","))
 }
 
 /// Writes a line for each replica.

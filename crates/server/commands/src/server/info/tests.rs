@@ -132,6 +132,7 @@ fn a_primary_lists_its_replicas() {
         channel: Channel::Only,
         offset: Offset(14),
         lag_ms,
+        is_trusted: true,
         lag_bytes: 0,
     };
     server.node().role().replication.publish_replicas(

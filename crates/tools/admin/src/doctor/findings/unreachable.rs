@@ -125,6 +125,15 @@ fn closed(failed: &FailedNode, reply: &str, finding: &mut Finding) {
         finding.fix.push(Step::manual("close idle clients, or raise maxclients"));
         return;
     }
+    if reply == client::ConnectionConfig::UNTRUSTED {
+        finding.name = "untrusted-replica";
+        finding.cause = format!("the console has not queried {}", failed.at);
+        finding.evidence = vec![reply.to_owned()];
+        finding.fix.push(Step::manual(
+            "if it belongs to the group, set the same masteruser on all nodes, and check its replication link",
+        ));
+        return;
+    }
     finding.name = "no-access";
     finding.cause = format!("{} denies access", failed.at);
     let description =
