@@ -65,7 +65,7 @@ impl EncryptedDisk {
         match active {
             _ if active == previous.active_id() => {}
             Some(id) => {
-                tracing::info!("The key file has changed; encrypting new files with key {id}")
+                tracing::info!("The key file has changed; encrypting new files with key {id}");
             }
             None => tracing::warn!("The key file has changed; new files are not encrypted"),
         }
