@@ -11,7 +11,7 @@ mod resolver;
 
 pub(crate) use resolver::Resolver;
 
-use crate::search::render;
+use crate::output::render;
 use crate::store::Store;
 use std::collections::BTreeMap;
 use std::io;

@@ -5,7 +5,7 @@
 use crate::archive::{self, Backup, SNAPSHOT};
 use crate::marks::RestoreStep;
 use crate::naming;
-use crate::output;
+use crate::output::{self, render};
 use crate::renames::Renames;
 use crate::segment::Command;
 use crate::selection::Selection;
@@ -86,20 +86,6 @@ impl Pattern {
             "the log has no command that matches `{command}`; search it with `redoubt backup log --grep`"
         )
     }
-}
-
-/// Formats a command on one line, quoting arguments as `redis-cli` reads them and shortening them to `limit` bytes.
-pub(crate) fn render(arguments: &[Vec<u8>], limit: usize) -> String {
-    let argument = |bytes: &Vec<u8>| {
-        let shown = bytes.get(..limit).unwrap_or(bytes);
-        let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b"\"'\\".contains(byte);
-        let mut text = shown.escape_ascii().to_string();
-        if shown.is_empty() || !shown.iter().all(is_plain) {
-            text = format!("\"{text}\"");
-        }
-        if shown.len() < bytes.len() { format!("{text}...({} bytes)", bytes.len()) } else { text }
-    };
-    arguments.iter().map(argument).collect::<Vec<_>>().join(" ")
 }
 
 impl Entry<'_> {
@@ -189,7 +175,7 @@ pub(crate) fn last(
                         Some(_) => skipped = Some(line),
                         None => {
                             (found, skipped) =
-                                (Some((entry.command.boundary, entry.time, line)), None)
+                                (Some((entry.command.boundary, entry.time, line)), None);
                         }
                     }
                 }

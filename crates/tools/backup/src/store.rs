@@ -4,6 +4,7 @@
 //! Invariants: an object is visible only once it is complete and durable. At most one process holds the [`Lease`].
 
 mod aws;
+mod backend;
 mod cloud;
 mod directory;
 mod encryption;
@@ -12,6 +13,8 @@ mod http;
 mod lease;
 mod legacy;
 mod upload;
+
+pub(crate) use backend::{Backend, Lease, Listing, Upload};
 
 use crate::naming;
 use crate::renames::Renames;
@@ -23,53 +26,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The object that identifies the process that writes to the store.
-const LEASE: &str = "lease";
 /// The size limit of an object that is read as text.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
-
-/// Storage for objects. Names are relative paths; directories exist implicitly.
-pub(crate) trait Backend: Send + Sync {
-    /// Lists the immediate children of `directory`, in any order. A directory that does not exist is empty.
-    fn list(&self, directory: &str) -> io::Result<Listing>;
-
-    /// Starts writing an object of an estimated `size_hint` bytes, which replaces any object of that name.
-    fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>>;
-
-    /// Opens an object. Fails with `NotFound` if it does not exist.
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>>;
-
-    /// Removes objects, ignoring those that do not exist.
-    fn remove(&self, names: Vec<String>) -> io::Result<()>;
-
-    /// Removes everything below `directory`, including the remains of interrupted writes.
-    fn clear(&self, directory: &str) -> io::Result<()>;
-
-    /// Acquires the lease. Fails with `ResourceBusy` if another process holds it.
-    fn lock(&self) -> io::Result<Box<dyn Lease>>;
-
-    /// Whether each request costs money.
-    fn is_metered(&self) -> bool;
-}
-
-/// An object that is being written. Dropping it before [`Upload::finish`] discards it.
-pub(crate) trait Upload: Write + Send {
-    /// Makes the object durable and visible.
-    fn finish(self: Box<Self>) -> io::Result<()>;
-}
-
-/// The exclusive right to add and remove backups. Dropping it releases it.
-pub(crate) trait Lease: Send + Sync {
-    /// Describes the process that has taken the lease over, if one has.
-    fn successor(&self) -> Option<String>;
-}
-
-/// The children of a directory.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Listing {
-    pub(crate) directories: Vec<String>,
-    pub(crate) objects: Vec<String>,
-}
 
 /// A store, or a directory in it.
 #[derive(Clone)]

@@ -3,11 +3,12 @@
 //! Endpoints and credentials come from the environment, as `object_store` reads it. Requests run on a small Tokio runtime;
 //! callers block. Large objects are transferred in parts, several at a time.
 
+use super::aws;
+use super::backend::{Backend, LEASE, Lease, Listing, Upload};
 use super::fallback::{self, Fallback};
 use super::http::Connector;
 use super::lease::ObjectLease;
 use super::upload::NewObject;
-use super::{Backend, LEASE, Lease, Listing, Upload, aws};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::Checksum;

@@ -1,6 +1,6 @@
 //! A store in a local or mounted directory. Files and directories are accessible to their owner only.
 
-use super::{Backend, LEASE, Lease, Listing, Upload};
+use super::backend::{Backend, LEASE, Lease, Listing, Upload};
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};

@@ -5,7 +5,7 @@
 //! the expiry notices its successor at the next renewal. Until then both write, which does no harm: log segments are ranges
 //! of one stream and may overlap.
 
-use super::Lease;
+use super::backend::Lease;
 use super::cloud::Cloud;
 use super::fallback::is_unsupported;
 use crate::fields::field;

@@ -1,5 +1,6 @@
 //! Every kind of store behaves alike; encryption and the lease protect it.
 
+use super::backend::LEASE;
 use super::cloud::PART_BYTES;
 use super::lease::ObjectLease;
 use super::*;

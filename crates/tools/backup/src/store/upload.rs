@@ -3,7 +3,7 @@
 //! S3 allows 10,000 parts, and Cloudflare R2 requires equal ones. Parts are therefore equal as far as the expected size, and
 //! grow if the object turns out to be much larger.
 
-use super::Upload;
+use super::backend::Upload;
 use super::cloud::{CONCURRENCY, Cloud, PART_BYTES};
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectStoreExt, PutMode, PutPayloadMut};
