@@ -74,6 +74,9 @@ impl Run {
                 1 if has_replicas => self.fail_over(victim)?,
                 _ => self.restart(victim)?,
             }
+            // A new primary must accept writes although it is partitioned.
+            let primary = self.deployment.primary(victim);
+            primary.query(&["CONFIG", "SET", "region-catch-up-timeout", "0"])?;
             (0..self.deployment.regions.len()).try_for_each(|region| self.write(region, true))?;
             self.healing_ms.push(self.deployment.heal()?);
             self.check()?;
