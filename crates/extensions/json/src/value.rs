@@ -94,7 +94,7 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the approximate memory usage in bytes. O(1).
-    pub(crate) fn size(self) -> usize {
+    pub fn size(self) -> usize {
         match self {
             Value::Null | Value::Bool(_) => 1,
             Value::Number(_) => 9,

@@ -42,10 +42,20 @@ fn cell(row: &[Value], column: usize) -> &Value {
 
 impl Order {
     /// Retains the rows up to the end of the window, in order. Equal rows retain their order.
-    pub(crate) fn keep_first(&self, rows: &mut Vec<Row>) {
+    pub(crate) fn keep_first(&self, rows: &mut Vec<Row>, clock: &Clock<'_>) -> Result<()> {
         if self.keys.is_empty() {
-            return rows.truncate(self.window.end());
+            rows.truncate(self.window.end());
+            return Ok(());
         }
+        // A sort cannot be interrupted, so the size of its keys must fit the budget.
+        let mut bytes = 0;
+        for row in &*rows {
+            clock.spend(self.keys.len())?;
+            for (column, _) in &self.keys {
+                bytes += cell(row, *column).measure(clock)?;
+            }
+        }
+        clock.reserve(bytes)?;
         let compare = |one: &Row, other: &Row| {
             let mut orders = self.keys.iter().map(|&(column, descends)| {
                 cell(one, column).compare_keys(cell(other, column), descends)
@@ -57,19 +67,22 @@ impl Order {
             compare(&one.1, &other.1).then(one.0.cmp(&other.0))
         });
         rows.extend(numbered.into_iter().map(|(_, row)| row));
+        Ok(())
     }
 
     /// Appends a row, and occasionally drops those that can no longer be in the window.
-    fn push(&self, rows: &mut Vec<Row>, row: Row) {
+    fn push(&self, rows: &mut Vec<Row>, row: Row, clock: &Clock<'_>) -> Result<()> {
         rows.push(row);
         if rows.len() / 2 > self.window.end().max(32) {
-            self.keep_first(rows);
+            self.keep_first(rows, clock)?;
         }
+        Ok(())
     }
 
-    pub(crate) fn apply(&self, rows: &mut Vec<Row>) {
-        self.keep_first(rows);
+    pub(crate) fn apply(&self, rows: &mut Vec<Row>, clock: &Clock<'_>) -> Result<()> {
+        self.keep_first(rows, clock)?;
         self.window.apply(rows);
+        Ok(())
     }
 }
 
@@ -113,33 +126,34 @@ impl Pipeline {
                 self.sources.get(*column).is_none_or(|source| !source.needs_document())
             })
         {
-            order.keep_first(&mut rows);
+            order.keep_first(&mut rows, clock)?;
         }
         let (mut kept, mut groups) = (Vec::new(), Groups::default());
         for mut row in rows {
             reader.load(&mut row, &self.sources)?;
             clock.spend(STEP_WORK * (1 + own.len()))?;
             match rest.first() {
-                _ if !run_on_row(own, &mut row)? => total -= 1,
+                _ if !run_on_row(own, &mut row, clock)? => total -= 1,
                 Some(Step::Group(grouping)) => groups.add(grouping, &row, clock)?,
-                Some(Step::Arrange(order)) => order.push(&mut kept, row),
+                Some(Step::Arrange(order)) => order.push(&mut kept, row, clock)?,
                 _ => kept.push(row),
             }
         }
         match rest.first() {
-            Some(Step::Group(grouping)) => kept = groups.into_partial_rows(grouping),
-            Some(Step::Arrange(order)) => order.keep_first(&mut kept),
+            Some(Step::Group(grouping)) => kept = groups.into_partial_rows(grouping, clock)?,
+            Some(Step::Arrange(order)) => order.keep_first(&mut kept, clock)?,
             _ => {}
         }
         Ok(Table { total, rows: kept, ..Table::default() })
     }
 
     /// Runs the remaining steps on the results of [`Pipeline::reduce`].
-    pub(crate) fn combine(&self, table: &mut Table, clock: &Clock) -> Result<()> {
+    pub(crate) fn combine(&self, table: &mut Table, clock: &Clock<'_>) -> Result<()> {
         match self.split().1 {
             [Step::Group(grouping), rest @ ..] => {
                 clock.spend(STEP_WORK * table.rows.len())?;
-                table.rows = Groups::merge(grouping, &table.rows).into_rows(grouping);
+                table.rows =
+                    Groups::merge(grouping, &table.rows, clock)?.into_rows(grouping, clock)?;
                 table.total = table.rows.len();
                 run(rest, table, clock)
             }
@@ -148,42 +162,44 @@ impl Pipeline {
     }
 
     /// Runs all steps on loaded rows.
-    pub(crate) fn run(&self, table: &mut Table, clock: &Clock) -> Result<()> {
+    pub(crate) fn run(&self, table: &mut Table, clock: &Clock<'_>) -> Result<()> {
         table.total = table.rows.len();
         run(&self.steps, table, clock)
     }
 }
 
 /// Returns whether the row passes all filters.
-fn run_on_row(steps: &[Step], row: &mut Row) -> Result<bool> {
+fn run_on_row(steps: &[Step], row: &mut Row, clock: &Clock<'_>) -> Result<bool> {
     for step in steps {
         match step {
             Step::Apply(expression, column) => {
-                let value = expression.evaluate(row)?;
+                let value = expression.evaluate(row, clock)?;
                 row.resize(row.len().max(column + 1), Value::Missing);
                 row[*column] = value;
             }
-            Step::Filter(expression) if !expression.evaluate(row)?.is_true() => return Ok(false),
+            Step::Filter(expression) if !expression.evaluate(row, clock)?.is_true() => {
+                return Ok(false);
+            }
             _ => {}
         }
     }
     Ok(true)
 }
 
-fn run(steps: &[Step], table: &mut Table, clock: &Clock) -> Result<()> {
+fn run(steps: &[Step], table: &mut Table, clock: &Clock<'_>) -> Result<()> {
     for step in steps {
         clock.spend(STEP_WORK * table.rows.len())?;
         match step {
-            Step::Arrange(order) => order.apply(&mut table.rows),
+            Step::Arrange(order) => order.apply(&mut table.rows, clock)?,
             Step::Group(grouping) => {
                 let mut groups = Groups::default();
                 table.rows.iter().try_for_each(|row| groups.add(grouping, row, clock))?;
-                table.rows = groups.into_rows(grouping);
+                table.rows = groups.into_rows(grouping, clock)?;
                 table.total = table.rows.len();
             }
             Step::Apply(..) | Step::Filter(_) => {
                 for mut row in std::mem::take(&mut table.rows) {
-                    if run_on_row(std::slice::from_ref(step), &mut row)? {
+                    if run_on_row(std::slice::from_ref(step), &mut row, clock)? {
                         table.rows.push(row);
                     } else {
                         table.total = table.total.saturating_sub(1);

@@ -48,7 +48,7 @@ impl Catalog {
         self.definitions.get(&(db, name.to_vec())).or_else(|| self.with_alias(db, name))
     }
 
-    fn with_alias(&self, db: u32, alias: &[u8]) -> Option<&Arc<Definition>> {
+    pub(crate) fn with_alias(&self, db: u32, alias: &[u8]) -> Option<&Arc<Definition>> {
         self.definitions
             .iter()
             .find(|((own, _), one)| *own == db && one.aliases.contains(alias))

@@ -1,10 +1,11 @@
-//! The time limit of a query.
+//! The time limit of a query, and its link to the budget of the request.
 //!
-//! Loops report their work in units of about 10 ns, so that the time is read only occasionally. On an event loop the
-//! limit is short, and a query that reaches it starts again on a worker thread.
+//! Loops report their work in units of about 10 ns, so that the time and the memory are read only occasionally. On an event
+//! loop the limit is short, and a query that reaches it starts again on a worker thread.
 
 use crate::error::{Error, Result};
 use base::clock::monotonic_us;
+use engine::budget::Budget;
 use std::cell::Cell;
 
 /// The work between two readings of the time.
@@ -13,13 +14,19 @@ const WORK_PER_READING: usize = 4_096;
 const EVENT_LOOP_US: u64 = 500;
 /// The work of one step above which a query leaves the event loop without trying.
 const EVENT_LOOP_WORK: usize = 50_000;
+/// The number of bytes that one unit of work copies, compares or hashes.
+pub(crate) const BYTES_PER_WORK: usize = 32;
+/// The size from which an allocation is checked in advance. The next reading covers smaller ones.
+const RESERVED_BYTES_MIN: usize = 64 << 10;
+/// The work of the FILTER of an index for one key. Each allocated byte counts as one unit.
+const FILTER_WORK_MAX: usize = 128 << 20;
 
 /// The context in which a query runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Thread {
     /// An event loop, which must not wait.
     EventLoop,
-    /// A request batch that has no worker thread to turn to.
+    /// A thread that other clients wait for, and that has no worker thread to turn to.
     Batch,
     /// A transaction or script, which excludes all other commands and must see its own writes.
     Transaction,
@@ -27,8 +34,16 @@ pub(crate) enum Thread {
     Worker,
 }
 
-#[derive(Debug)]
-pub(crate) struct Clock {
+/// The limit that applies in addition to the time.
+enum Allowance<'a> {
+    Unlimited,
+    Request(&'a Budget<'a>),
+    /// The remaining work.
+    Fixed(Cell<usize>),
+}
+
+pub(crate) struct Clock<'a> {
+    allowance: Allowance<'a>,
     pub(crate) thread: Thread,
     /// The time limit of the query, or 0.
     timeout_us: u64,
@@ -38,18 +53,47 @@ pub(crate) struct Clock {
     work: Cell<usize>,
 }
 
-impl Clock {
-    pub(crate) fn new(thread: Thread, timeout_ms: u64, began_us: u64) -> Clock {
-        let timeout_us = timeout_ms.saturating_mul(1000);
-        let clock =
-            Clock { thread, timeout_us, began_us, deadline_us: Cell::new(0), work: Cell::new(0) };
+impl<'a> Clock<'a> {
+    pub(crate) fn new(
+        thread: Thread,
+        timeout_ms: u64,
+        began_us: u64,
+        budget: &'a Budget<'a>,
+    ) -> Clock<'a> {
+        let (allowance, timeout_us) = (Allowance::Request(budget), timeout_ms.saturating_mul(1000));
+        let clock = Clock { allowance, timeout_us, began_us, ..Clock::unlimited(thread) };
         clock.restart();
         clock
     }
 
     /// Returns a clock without a limit.
-    pub(crate) fn unlimited(thread: Thread) -> Clock {
-        Clock::new(thread, 0, monotonic_us())
+    pub(crate) fn unlimited(thread: Thread) -> Clock<'a> {
+        Clock {
+            allowance: Allowance::Unlimited,
+            thread,
+            timeout_us: 0,
+            began_us: 0,
+            deadline_us: Cell::new(u64::MAX),
+            work: Cell::new(0),
+        }
+    }
+
+    /// Returns a clock for work that TIMEOUT does not cover, such as parsing.
+    pub(crate) fn untimed(budget: &'a Budget<'a>) -> Clock<'a> {
+        Clock { allowance: Allowance::Request(budget), ..Clock::unlimited(Thread::Batch) }
+    }
+
+    /// Returns a clock for the FILTER of an index. All nodes must index the same keys, so its limit depends neither on
+    /// settings nor on the request that wrote the key.
+    pub(crate) fn for_filter() -> Clock<'a> {
+        Clock {
+            allowance: Allowance::Fixed(Cell::new(FILTER_WORK_MAX)),
+            ..Clock::unlimited(Thread::Batch)
+        }
+    }
+
+    pub(crate) fn budget(&self) -> Option<&'a Budget<'a>> {
+        if let Allowance::Request(budget) = self.allowance { Some(budget) } else { None }
     }
 
     /// Grants the full time again. The wait for an index to catch up does not count as the query's time.
@@ -79,9 +123,39 @@ impl Clock {
         if total < WORK_PER_READING { Ok(()) } else { self.check() }
     }
 
+    /// Fails unless the request may use `bytes` more memory.
+    #[inline]
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
+        self.budget()
+            .filter(|_| bytes >= RESERVED_BYTES_MIN)
+            .map_or(Ok(()), |budget| Ok(budget.reserve(bytes)?))
+    }
+
+    /// Accounts for `bytes` that are about to be allocated and filled.
+    pub(crate) fn allocate(&self, bytes: usize) -> Result<()> {
+        self.reserve(bytes)?;
+        self.spend(if let Allowance::Fixed(_) = self.allowance {
+            bytes
+        } else {
+            bytes / BYTES_PER_WORK
+        })
+    }
+
     #[cold]
     fn check(&self) -> Result<()> {
         let (work, is_over) = (self.work.replace(0), self.is_over());
+        match (&self.allowance, self.thread) {
+            (Allowance::Unlimited, _) => {}
+            (Allowance::Fixed(left), _) => {
+                left.set(left.get().checked_sub(work).ok_or(Error::TimedOut)?);
+            }
+            (Allowance::Request(budget), Thread::EventLoop | Thread::Worker) => budget.check()?,
+            // The client chooses TIMEOUT, so that alone would not protect the clients that wait.
+            (Allowance::Request(budget), Thread::Batch | Thread::Transaction) => {
+                budget.spend(work)?;
+                budget.check()?;
+            }
+        }
         match self.thread {
             Thread::EventLoop if work > EVENT_LOOP_WORK || is_over => Err(Error::Busy),
             _ if is_over => Err(Error::TimedOut),
@@ -108,6 +182,7 @@ mod tests {
     fn a_query_on_an_event_loop_is_moved_and_never_times_out() {
         for _ in 0..200 {
             let clock = Clock::unlimited(Thread::EventLoop);
+            clock.restart();
             let error = std::iter::repeat_with(|| clock.check()).find_map(Result::err);
             assert_eq!(error, Some(Error::Busy));
         }

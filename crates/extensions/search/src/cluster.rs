@@ -7,7 +7,8 @@
 //! A node with indexes also reconciles with one other shard per second, which repairs nodes that were down, and a node
 //! that is asked for an unknown index reconciles at once, which covers new nodes.
 
-use crate::arguments::Bytes;
+use crate::arguments::{Bytes, borrowed};
+use crate::authorization::Permissions;
 use crate::catalog::Catalog;
 use crate::error::{Code, Error, Result};
 use crate::state::State;
@@ -38,8 +39,8 @@ const FLUSH_GRACE: Millis = Millis(2_000);
 const FRESH: Millis = Millis(100);
 
 enum Job {
-    /// A client's command, and whether the documents of its index are deleted first.
-    Change(Arc<Waiter>, bool),
+    /// A client's command, which is authorized once this node has the definitions of all shards.
+    Change(Arc<Waiter>, Permissions),
     Refresh,
 }
 
@@ -87,7 +88,7 @@ impl Coordinator {
                     let Ok(state) = State::of(&node) else { return };
                     let shards = Shards { node: &node, state, client: &client };
                     match job {
-                        Ok(Job::Change(waiter, purges)) => shards.change(waiter, purges),
+                        Ok(Job::Change(waiter, permissions)) => shards.change(waiter, &permissions),
                         Ok(Job::Refresh) => shards.refresh(),
                         Err(RecvTimeoutError::Timeout) => shards.repair(turn),
                         Err(RecvTimeoutError::Disconnected) => return,
@@ -107,9 +108,9 @@ impl Coordinator {
     }
 
     /// Applies the command of `waiter` to all shards, and replies.
-    pub(crate) fn change(&self, node: &Node, waiter: Arc<Waiter>, purges: bool) {
-        if !self.send(node, Job::Change(Arc::clone(&waiter), purges)) {
-            workers::answer(node, waiter, |_| Err(engine::CommandError::Internal));
+    pub(crate) fn change(&self, node: &Node, waiter: Arc<Waiter>, permissions: Permissions) {
+        if !self.send(node, Job::Change(Arc::clone(&waiter), permissions)) {
+            workers::answer(node, waiter, |_, _| Err(engine::CommandError::Internal));
         }
     }
 
@@ -205,9 +206,9 @@ impl Shards<'_> {
         result
     }
 
-    fn change(&self, waiter: Arc<Waiter>, purges: bool) {
+    fn change(&self, waiter: Arc<Waiter>, permissions: &Permissions) {
         let (db, words) = (
-            waiter.db.to_string().into_bytes(),
+            waiter.db,
             waiter
                 .request
                 .request()
@@ -216,14 +217,25 @@ impl Shards<'_> {
                 .map(|word| word.to_vec())
                 .collect::<Vec<_>>(),
         );
-        workers::answer(self.node, waiter, |out| {
+        workers::answer(self.node, waiter, |_, out| {
             let (owners, all) = (self.owners(), self.all());
             self.reconcile(&all, None)?;
-            for &shard in owners.iter().filter(|_| purges) {
-                self.expect(
-                    shard,
-                    &[&[PURGE.into(), db.clone()], words.get(1..2).unwrap_or_default()].concat(),
-                )?;
+            let (mut catalog, command) = (self.state.catalog.lock().clone(), borrowed(&words));
+            permissions.check_change(self.node, &catalog, db, &command)?;
+            let purged = catalog.purged_by(db, &command)?;
+            // The owner does not check the user, so it must not receive a command for an index that is only being created.
+            if permissions.is_restricted() {
+                let change = catalog.apply(db, &command)?;
+                if change.replicated.is_none() {
+                    change.write_reply(out);
+                    return Ok(());
+                }
+            }
+            drop(catalog);
+            let db = db.to_string().into_bytes();
+            if let Some(name) = purged {
+                let request = [PURGE.into(), db.clone(), name];
+                owners.iter().try_for_each(|&shard| self.expect(shard, &request).map(drop))?;
             }
             let reply = self.call(
                 owners.first().copied().flatten(),

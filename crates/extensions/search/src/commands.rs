@@ -13,6 +13,8 @@ mod table;
 mod terms;
 
 use crate::arguments::Arguments;
+use crate::authorization::Permissions;
+use crate::clock::Clock;
 use crate::cluster;
 use crate::cursors::{CursorOptions, Cursors};
 use crate::error::{Error, Result};
@@ -21,6 +23,7 @@ use crate::index::Index;
 use crate::selection::Common;
 use crate::state::State;
 use conf::Settings;
+use engine::args::Request;
 use engine::connections::client::ClientInfo;
 use engine::{Args, CommandResult, Context};
 use std::sync::Arc;
@@ -33,6 +36,7 @@ struct Target<'a> {
     settings: &'a Settings,
     is_resp3: bool,
     client: Arc<ClientInfo>,
+    clock: Clock<'a>,
 }
 
 /// Parks the request while this node asks the other shards for their indexes. Returns whether it did.
@@ -47,17 +51,34 @@ fn awaits_refresh(cx: &mut Context<'_>, state: &State) -> bool {
     waits
 }
 
+/// Looks up an index by its name or by an alias. Fails if the user may not read it.
+fn readable_index(
+    cx: &Context<'_>,
+    request: Request<'_>,
+    name: &[u8],
+) -> Result<Option<Arc<Index>>> {
+    let (index, permissions) =
+        (State::of(cx.node)?.index(cx.keys.db, name), Permissions::of(cx, request));
+    if let Some(index) = index.as_ref().filter(|_| permissions.is_restricted()) {
+        permissions.check_read(cx.node, &index.definition())?;
+    }
+    Ok(index)
+}
+
 impl<'a> Target<'a> {
-    /// Returns `None` if the request is parked.
-    fn find(cx: &mut Context<'a>, name: &[u8]) -> Result<Option<Target<'a>>> {
-        let state = State::of(cx.node)?;
-        match state.index(cx.keys.db, name) {
+    /// Looks up the index that the next argument names. Returns `None` if the request is parked.
+    fn find(cx: &mut Context<'a>, args: &mut Args<'_>) -> Result<Option<Target<'a>>> {
+        // This starts the measurement of the request's memory.
+        cx.budget.check()?;
+        let (state, name) = (State::of(cx.node)?, args.bytes()?);
+        match readable_index(cx, args.request(), name)? {
             Some(index) => Ok(Some(Target {
                 index,
                 state,
                 settings: cx.node.settings(),
                 is_resp3: cx.reply.is_resp3(),
                 client: Arc::clone(&cx.session.info),
+                clock: Clock::untimed(cx.budget),
             })),
             None if awaits_refresh(cx, state) => Ok(None),
             None => Err(Error::no_index(name)),
@@ -84,7 +105,7 @@ fn query<Q: Query + 'static>(
     parse: fn(&Target<'_>, Arguments<'_>) -> Result<Q>,
 ) -> CommandResult {
     let (request, words) = (args.request(), args.request().arguments());
-    let Some(target) = Target::find(cx, args.bytes()?)? else { return Ok(()) };
+    let Some(target) = Target::find(cx, args)? else { return Ok(()) };
     let query = parse(&target, Arguments(&words[2..]))?;
     execute(cx, request, target.index, Arc::new(query))
 }

@@ -1,6 +1,7 @@
 //! The open cursors of a node. A cursor holds the complete result of its query, so later writes do not affect it.
 
 use crate::arguments::{Arguments, Bytes};
+use crate::clock::{Clock, Thread};
 use crate::error::{Code, Error, Result};
 use crate::index::Index;
 use crate::schema::locator::JsonFormat;
@@ -10,13 +11,14 @@ use ahash::AHashMap;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use conf::Settings;
+use engine::budget::{Budget, Uncounted};
 use resp::reply::Writer;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 /// The number of rows per read, unless COUNT is given.
 const COUNT_DEFAULT: usize = 1_000;
-/// Cursors may use 1 in this many bytes of `maxmemory`. Evicting keys for more would not free them.
+/// Cursors may use 1 in this many bytes of `maxmemory`. No keys are evicted for them, so that is in addition to it.
 const MEMORY_RATIO: usize = 4;
 
 /// Rows in the format of FT.AGGREGATE.
@@ -71,6 +73,10 @@ impl Page {
         });
     }
 
+    fn measure(&self, clock: &Clock<'_>) -> Result<usize> {
+        self.rows.iter().map(|row| row.measure(clock)).sum()
+    }
+
     fn split_off(&mut self, count: usize) -> Page {
         let rows = self.rows.drain(..count.min(self.rows.len())).collect();
         Page { total: self.total, rows, warnings: self.warnings.clone(), format: self.format }
@@ -81,8 +87,10 @@ struct Cursor {
     rest: Page,
     options: CursorOptions,
     expires_at: Millis,
-    /// The size of the rows when the cursor was opened.
+    /// The size of the remaining rows.
     bytes: usize,
+    /// Exempts these bytes from eviction.
+    uncounted: Option<Uncounted>,
 }
 
 /// The options of WITHCURSOR.
@@ -144,24 +152,34 @@ impl Cursors {
         &self,
         mut page: Page,
         options: &CursorOptions,
+        clock: &Clock<'_>,
         out: &mut Writer<'_>,
     ) -> Result<()> {
         let first = page.split_off(options.count);
-        let id = if page.rows.is_empty() { 0 } else { self.open(page, options)? };
+        let [id] = if page.rows.is_empty() { [0] } else { self.open([page], options, clock)? };
         write_page(&first, id, out);
         Ok(())
     }
 
-    /// Returns the ID of a new cursor.
-    pub(crate) fn open(&self, rest: Page, options: &CursorOptions) -> Result<u64> {
+    /// Opens a cursor for each page, or for none. Returns their IDs.
+    pub(crate) fn open<const N: usize>(
+        &self,
+        pages: [Page; N],
+        options: &CursorOptions,
+        clock: &Clock<'_>,
+    ) -> Result<[u64; N]> {
         self.remove_idle();
-        let bytes = rest.rows.iter().map(Value::size).sum();
+        let (mut new, expires_at) = (Vec::new(), base::clock::monotonic() + options.idle);
+        for rest in pages {
+            let bytes = rest.measure(clock)?;
+            new.push(Cursor { rest, options: options.clone(), expires_at, bytes, uncounted: None });
+        }
         let mut all = self.0.lock();
-        if all.values().map(|one| one.bytes).sum::<usize>() + bytes > options.bytes_max {
+        if all.values().chain(&new).map(|one| one.bytes).sum::<usize>() > options.bytes_max {
             return Code::Limit.fail("Cursors would use more than a quarter of maxmemory. Delete other cursors, or load fewer rows or fields");
         }
-        if all.values().filter(|one| one.options.index.ptr_eq(&options.index)).count()
-            >= options.open_max
+        if all.values().filter(|one| one.options.index.ptr_eq(&options.index)).count() + N
+            > options.open_max
         {
             return Code::Limit.fail(format_args!(
                 "INDEX_CURSOR_LIMIT of {} has been reached for an index",
@@ -169,40 +187,45 @@ impl Cursors {
             ));
         }
         // JavaScript clients represent integers exactly up to 53 bits.
-        let id = base::random::system_u64() >> 11 | 1;
-        all.insert(
-            id,
-            Cursor {
-                rest,
-                bytes,
-                options: options.clone(),
-                expires_at: base::clock::monotonic() + options.idle,
-            },
-        );
-        Ok(id)
+        let ids = [(); N].map(|()| base::random::system_u64() >> 11 | 1);
+        for (id, mut cursor) in ids.into_iter().zip(new) {
+            cursor.uncounted =
+                clock.budget().map(|budget| Uncounted::new(budget.node(), cursor.bytes));
+            all.insert(id, cursor);
+        }
+        Ok(ids)
     }
 
+    /// Writes the next rows of a cursor. An error closes it.
     pub(crate) fn read(
         &self,
         id: u64,
         user: &[u8],
         count: Option<usize>,
+        authorize: impl FnOnce(&Index) -> Result<()>,
+        budget: &Budget<'_>,
         out: &mut Writer<'_>,
     ) -> Result<()> {
         let now = base::clock::monotonic();
         let mut cursor = self
             .take(id, user)
             .filter(|one| one.expires_at > now)
-            .ok_or_else(|| Error::Reply(format!("Cursor not found, id: {id}")))?;
+            .ok_or_else(|| Error::no_cursor(id))?;
         let index = cursor.options.index.upgrade().ok_or_else(|| {
             Code::Dropped.error("The index was dropped while the cursor was idle")
         })?;
+        authorize(&index)?;
         index.touch();
         cursor.options.count = count.unwrap_or(cursor.options.count);
         cursor.expires_at = now + cursor.options.idle;
         let page = cursor.rest.split_off(cursor.options.count);
         let is_open = !cursor.rest.rows.is_empty();
         write_page(&page, if is_open { id } else { 0 }, out);
+        // If the reply is discarded, the next read must not continue after its rows.
+        budget.check()?;
+        cursor.bytes -= page.measure(&Clock::unlimited(Thread::Batch))?;
+        drop(page);
+        cursor.uncounted = Some(Uncounted::new(budget.node(), cursor.bytes));
         self.0.lock().extend(is_open.then_some((id, cursor)));
         Ok(())
     }
@@ -211,7 +234,7 @@ impl Cursors {
         self.take(id, user).is_some()
     }
 
-    /// The rows of a cursor reflect the permissions of its user, so it does not exist for others.
+    /// A cursor exists only for the user that opened it.
     fn take(&self, id: u64, user: &[u8]) -> Option<Cursor> {
         let mut all = self.0.lock();
         all.get(&id).filter(|cursor| cursor.options.user == user)?;

@@ -1,6 +1,7 @@
 //! The errors of search commands. Client libraries match on the codes and texts, which are those of Redis 8.8.
 
 use engine::CommandError;
+use engine::budget::Exceeded;
 use std::borrow::Cow;
 use std::fmt::Display;
 
@@ -20,6 +21,8 @@ pub(crate) enum Error {
     Restart,
     /// The query ran out of time.
     TimedOut,
+    /// The request has exceeded its budget.
+    Exceeded(Exceeded),
 }
 
 /// The first word of an error reply.
@@ -98,6 +101,10 @@ impl Error {
         Code::NoIndex.error(format_args!("Index not found: {}", show(name)))
     }
 
+    pub(crate) fn no_cursor(id: u64) -> Error {
+        Error::Reply(format!("Cursor not found, id: {id}"))
+    }
+
     pub(crate) fn unknown_argument(word: &[u8]) -> Error {
         Code::Unrecognized.error(format_args!("Unknown argument `{}`", show(word)))
     }
@@ -107,6 +114,7 @@ impl Error {
         match self {
             Error::Reply(text) => text.clone(),
             Error::TimedOut => Code::Timeout.error(TIMEOUT).text(),
+            Error::Exceeded(exceeded) => CommandError::from(*exceeded).wire(),
             Error::Busy | Error::Restart => CommandError::Internal.wire(),
         }
     }
@@ -115,6 +123,12 @@ impl Error {
 impl From<Error> for CommandError {
     fn from(error: Error) -> CommandError {
         CommandError::Text(error.text())
+    }
+}
+
+impl From<Exceeded> for Error {
+    fn from(exceeded: Exceeded) -> Error {
+        Error::Exceeded(exceeded)
     }
 }
 

@@ -5,7 +5,8 @@ mod parser;
 mod time;
 
 use crate::arguments::Bytes;
-use crate::error::{Code, Result, show};
+use crate::clock::Clock;
+use crate::error::{Code, Error, Result, show};
 use crate::value::Value;
 use functions::Function;
 pub(crate) use parser::parse;
@@ -20,7 +21,8 @@ pub(crate) enum Expression {
     /// A property, with its position in a row.
     Property(Bytes, usize),
     Not(Box<Expression>),
-    Binary(Operator, Box<[Expression; 2]>),
+    /// An operand, and the operations that are applied to it from left to right. A list of any length is one level.
+    Chain(Box<Expression>, Vec<(Operator, Expression)>),
     Call(&'static Function, Vec<Expression>),
     Exists(Box<Expression>),
     /// A condition and the two alternatives.
@@ -37,10 +39,15 @@ pub(crate) enum Operator {
     Arithmetic(fn(f64, f64) -> f64),
 }
 
+/// Estimates the memory of the expression `text`, in which every second byte can be an operand.
+pub(crate) fn parsed_bytes(text: &[u8]) -> usize {
+    text.len() / 2 * size_of::<(Operator, Expression)>()
+}
+
 impl Expression {
     /// Computes the value for one row.
-    pub(crate) fn evaluate(&self, row: &[Value]) -> Result<Value> {
-        Ok(match self {
+    pub(crate) fn evaluate(&self, row: &[Value], clock: &Clock<'_>) -> Result<Value> {
+        let value = match self {
             Expression::Literal(value) => value.clone(),
             Expression::Property(name, column) => match row.get(*column) {
                 Some(value) if !value.is_missing() => value.clone(),
@@ -51,32 +58,52 @@ impl Expression {
                     ));
                 }
             },
-            Expression::Not(operand) => (!operand.evaluate(row)?.is_true()).into(),
-            Expression::Exists(operand) => {
-                operand.evaluate(row).is_ok_and(|value| !value.is_absent()).into()
-            }
-            Expression::Case(parts) => {
-                parts[if parts[0].evaluate(row)?.is_true() { 1 } else { 2 }].evaluate(row)?
-            }
+            Expression::Not(operand) => (!operand.evaluate(row, clock)?.is_true()).into(),
+            Expression::Exists(operand) => match operand.evaluate(row, clock) {
+                Err(Error::Reply(_)) => false.into(),
+                other => (!other?.is_absent()).into(),
+            },
+            Expression::Case(parts) => parts
+                [if parts[0].evaluate(row, clock)?.is_true() { 1 } else { 2 }]
+            .evaluate(row, clock)?,
             Expression::Call(function, arguments) => {
-                let values = arguments.iter().map(|argument| argument.evaluate(row));
-                (function.run)(&values.collect::<Result<smallvec::SmallVec<[Value; 3]>>>()?)?
-            }
-            Expression::Binary(operator, operands) => {
-                let (left, right) = (operands[0].evaluate(row)?, || operands[1].evaluate(row));
-                match operator {
-                    Operator::And => (left.is_true() && right()?.is_true()).into(),
-                    Operator::Or => (left.is_true() || right()?.is_true()).into(),
-                    Operator::Equal => order(&left, &right()?).is_ok_and(Ordering::is_eq).into(),
-                    Operator::Unequal => {
-                        (!order(&left, &right()?).is_ok_and(Ordering::is_eq)).into()
-                    }
-                    Operator::Order(holds) => holds(order(&left, &right()?)?).into(),
-                    Operator::Arithmetic(compute) => {
-                        Value::Number(compute(number(&left)?, number(&right()?)?))
-                    }
+                let mut values = smallvec::SmallVec::<[Value; 3]>::new();
+                for argument in arguments {
+                    values.push(argument.evaluate(row, clock)?);
                 }
+                let result = (function.run)(&values, clock)?;
+                clock.allocate(result.as_text().map_or(0, <[u8]>::len))?;
+                result
             }
+            Expression::Chain(first, operations) => {
+                clock.spend(operations.len())?;
+                let mut value = first.evaluate(row, clock)?;
+                for (operator, operand) in operations {
+                    value = match operator {
+                        Operator::And if !value.is_true() => false.into(),
+                        Operator::Or if value.is_true() => true.into(),
+                        _ => operator.apply(&value, &operand.evaluate(row, clock)?)?,
+                    };
+                }
+                value
+            }
+        };
+        // This covers the operator or function that receives the value.
+        clock.spend(2)?;
+        value.measure(clock)?;
+        Ok(value)
+    }
+}
+
+impl Operator {
+    fn apply(self, left: &Value, right: &Value) -> Result<Value> {
+        Ok(match self {
+            Operator::And => (left.is_true() && right.is_true()).into(),
+            Operator::Or => (left.is_true() || right.is_true()).into(),
+            Operator::Equal => order(left, right).is_ok_and(Ordering::is_eq).into(),
+            Operator::Unequal => (!order(left, right).is_ok_and(Ordering::is_eq)).into(),
+            Operator::Order(holds) => holds(order(left, right)?).into(),
+            Operator::Arithmetic(compute) => Value::Number(compute(number(left)?, number(right)?)),
         })
     }
 }

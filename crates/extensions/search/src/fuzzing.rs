@@ -2,6 +2,7 @@
 
 use crate::arguments::Arguments;
 use crate::catalog::Catalog;
+use crate::clock::Clock;
 use crate::query::expansion::Expander;
 use crate::query::explain::explain;
 use crate::query::parser::{Parameters, Syntax, parse_query};
@@ -23,12 +24,15 @@ pub fn query(input: &[u8]) -> bool {
     let Some(definition) = &*DEFINITION else { return false };
     let (text, parameter) = split(input);
     let parameters = &Parameters::from([(b"x".to_vec(), parameter.to_vec())]);
+    let clock = &Clock::for_filter();
     let is_valid = |dialect| {
-        let syntax = Syntax { definition, parameters, dialect, keeps_stop_words: false };
+        let syntax = Syntax { definition, parameters, dialect, keeps_stop_words: false, clock };
         let language = definition.language;
-        let expander = Expander { definition, language, is_verbatim: false, phonetic: None };
+        let expander = Expander { definition, language, is_verbatim: false, phonetic: None, clock };
         parse_query(text, syntax)
-            .and_then(|mut root| expander.expand(&mut root).map(|()| explain(&root, definition)))
+            .and_then(|mut root| {
+                expander.expand(&mut root).and_then(|()| explain(&root, definition, clock))
+            })
             .is_ok()
     };
     [1, 2].map(is_valid).contains(&true)
@@ -42,7 +46,9 @@ pub fn expression(input: &[u8]) -> bool {
     let row = [property.into(), Value::Number(-1.5), list, Value::Missing];
     let mut column_of =
         |name: &[u8]| Ok([b"x", b"n", b"l"].iter().position(|one| name == *one).unwrap_or(3));
-    expression::parse(text, &mut column_of).and_then(|parsed| parsed.evaluate(&row)).is_ok()
+    expression::parse(text, &mut column_of)
+        .and_then(|parsed| parsed.evaluate(&row, &Clock::for_filter()))
+        .is_ok()
 }
 
 /// Decodes a catalog that another node sent, and a definition in the RDB format, whose version is the first byte.

@@ -3,6 +3,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `schema`, `catalog` | Index definitions, as plain values |
+//! | `authorization` | The key permissions that reading and changing an index require |
 //! | `index` | The contents of an index, and how they follow the keyspace |
 //! | `text`, `query`, `expression` | Words, the query language, and the expressions of APPLY and FILTER |
 //! | `selection`, `rows`, `aggregate` | From a request to the rows of its result |
@@ -20,6 +21,7 @@
 
 mod aggregate;
 mod arguments;
+mod authorization;
 mod catalog;
 mod clock;
 mod cluster;

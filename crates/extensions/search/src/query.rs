@@ -128,16 +128,18 @@ impl Node {
         self.children.iter_mut().for_each(|child| child.restrict(mask));
     }
 
-    /// Adds a condition. It applies before the search for the nearest vectors.
-    pub(crate) fn require(&mut self, condition: Node) {
-        if self.nearest().is_some() {
-            match self.children.first_mut() {
-                Some(child) => child.require(condition),
-                None => self.children.push(condition),
-            }
+    /// Adds conditions, as one level of the tree. They apply before the search for the nearest vectors.
+    pub(crate) fn require(&mut self, conditions: &[Node]) {
+        let [first, others @ ..] = conditions else { return };
+        if self.nearest().is_none() {
+            let mut children = vec![std::mem::replace(self, Kind::Nothing.into())];
+            children.extend_from_slice(conditions);
+            *self = Node::new(Kind::And, children);
+        } else if let Some(child) = self.children.first_mut() {
+            child.require(conditions);
         } else {
-            let own = std::mem::replace(self, Kind::Nothing.into());
-            *self = Node::new(Kind::And, vec![own, condition]);
+            self.children.push(first.clone());
+            self.require(others);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Builds the rows of a result, in two phases: values from the index under its lock, and then values from the documents.
 
 use crate::arguments::Bytes;
+use crate::clock::Clock;
 use crate::error::Result;
 use crate::execution::Run;
 use crate::index::view::Loader;
@@ -76,11 +77,14 @@ pub(crate) fn read(
     hits: &[Hit],
     sources: &[Source],
 ) -> Result<Vec<Row>> {
-    matcher.clock.spend(hits.len() * (8 + sources.len()))?;
-    let mut rows: Vec<Row> = hits
-        .iter()
-        .map(|&hit| sources.iter().map(|source| indexed(matcher, source, hit)).collect())
-        .collect();
+    let (clock, work) = (matcher.clock, 8 + sources.len());
+    clock.expect(hits.len() * work)?;
+    clock.reserve(hits.len() * (size_of::<Row>() + sources.len() * size_of::<Value>()))?;
+    let mut rows: Vec<Row> = Vec::with_capacity(hits.len());
+    for &hit in hits {
+        clock.spend(work)?;
+        rows.push(sources.iter().map(|source| indexed(matcher, source, hit)).collect());
+    }
     for (column, source) in sources
         .iter()
         .enumerate()
@@ -89,6 +93,7 @@ pub(crate) fn read(
         let mut terms = term_scores(matcher, root, hits)?;
         for (row, hit) in rows.iter_mut().zip(hits) {
             let own = terms.remove(&hit.position).unwrap_or_default().into_iter();
+            clock.spend(16 * (1 + own.len()))?;
             row[column] = if let Source::Explanation = source {
                 let total = format!("Final {} : {:.2}", matcher.options.scorer.name(), hit.score);
                 let parts = own.map(|(term, score)| format!("{term}: {score:.2}").as_str().into());
@@ -113,6 +118,7 @@ fn term_scores(
         for term in matcher.expand(None, word)? {
             let mut found = Vec::new();
             matcher.term(None, term, word.mask, Some(&ordered), &mut found)?;
+            matcher.clock.allocate(found.len() * (size_of::<(String, f64)>() + term.len()))?;
             for hit in found {
                 terms
                     .entry(hit.position)
@@ -144,20 +150,19 @@ impl Reader<'_> {
                 row.iter_mut().zip(sources).filter(|(_, source)| source.needs_document())
             {
                 *cell = self.value(document, source)?;
+                self.run.clock.spend(4)?;
+                cell.measure(&self.run.clock)?;
             }
             Ok(())
         })?;
-        let items = row.iter().flat_map(|value| value.items().iter().chain([value]));
-        self.run.clock.spend(
-            LOAD_WORK
-                + items.map(|item| 4 + item.as_text().map_or(0, <[u8]>::len) / 32).sum::<usize>(),
-        )
+        self.run.clock.spend(LOAD_WORK)
     }
 
     fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
+        let Run { now, clock, .. } = self.run;
         Ok(match source {
-            Source::Text(locator) => locator.load(document, self.run.now, self.format)?,
-            Source::Number(locator) => match locator.load(document, self.run.now, self.format)? {
+            Source::Text(locator) => locator.load(document, *now, self.format, clock)?,
+            Source::Number(locator) => match locator.load(document, *now, self.format, clock)? {
                 text @ Value::Text(_) => text.to_number().map_or(text, Value::Number),
                 other => other,
             },
@@ -169,7 +174,7 @@ impl Reader<'_> {
                 };
                 Value::Map(
                     document
-                        .all(self.run.now, self.format)
+                        .all(*now, self.format, clock)?
                         .as_chunks()
                         .0
                         .iter()
@@ -186,15 +191,17 @@ impl Reader<'_> {
 /// A column that a reply shows: its name, or `None` for all fields of the document, and its position in a row.
 pub(crate) type Output = (Option<Bytes>, usize);
 
-/// Returns the names and values that a reply shows for `row`.
-pub(crate) fn shown(row: &[Value], outputs: &[Output]) -> Value {
+/// Returns the names and values that a reply shows for `row`, and accounts for writing them.
+pub(crate) fn shown(row: &[Value], outputs: &[Output], clock: &Clock<'_>) -> Result<Value> {
+    clock.spend(outputs.len())?;
     let mut items = Vec::with_capacity(2 * outputs.len());
     for (name, column) in outputs {
         match (name, row.get(*column).unwrap_or(&Value::Missing)) {
             (_, Value::Missing) => {}
             (Some(name), value) => items.extend([name[..].into(), value.clone()]),
-            (None, all) if outputs.len() == 1 => return all.clone(),
+            (None, all) if outputs.len() == 1 => return all.measure(clock).map(|_| all.clone()),
             (None, all) => {
+                clock.spend(all.items().len() / 2 * outputs.len())?;
                 let is_new = |[name, _]: &&[Value; 2]| {
                     outputs.iter().all(|(other, _)| other.as_deref() != name.as_text())
                 };
@@ -202,5 +209,6 @@ pub(crate) fn shown(row: &[Value], outputs: &[Output]) -> Value {
             }
         }
     }
-    Value::Map(items.into())
+    Value::measure_all(&items, clock)?;
+    Ok(Value::Map(items.into()))
 }

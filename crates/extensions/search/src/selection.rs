@@ -1,6 +1,7 @@
 //! The options that FT.SEARCH, FT.AGGREGATE and FT.HYBRID share, and the parsed query that results from them.
 
 use crate::arguments::{Arguments, Bytes, parse};
+use crate::clock::Clock;
 use crate::error::{Code, Result, show};
 use crate::query::expansion::Expander;
 use crate::query::matcher::Options;
@@ -191,7 +192,7 @@ impl Common {
     }
 
     /// Parses and expands a query.
-    pub(crate) fn select(&self, text: &[u8]) -> Result<Selection> {
+    pub(crate) fn select(&self, text: &[u8], clock: &Clock<'_>) -> Result<Selection> {
         let (definition, keeps_stop_words) = (&*self.definition, self.keeps_stop_words);
         let mut root = parse_query(
             text,
@@ -200,6 +201,7 @@ impl Common {
                 parameters: &self.parameters,
                 dialect: self.dialect,
                 keeps_stop_words,
+                clock,
             },
         )?;
         if (self.options.slop.is_some() || self.options.in_order)
@@ -214,9 +216,10 @@ impl Common {
             language: self.language,
             is_verbatim: self.is_verbatim,
             phonetic: None,
+            clock,
         }
         .expand(&mut root)?;
-        self.conditions.iter().for_each(|condition| root.require(condition.clone()));
+        root.require(&self.conditions);
         Ok(self.selection(root))
     }
 
@@ -233,14 +236,14 @@ impl Common {
 impl Selection {
     /// Returns the names of the properties that receive vector distances.
     pub(crate) fn distance_names(&self) -> Result<Vec<Bytes>> {
-        let mut names = Vec::new();
+        let (mut names, mut seen) = (Vec::new(), ahash::AHashSet::new());
         for name in self.root.vector_queries().into_iter().filter_map(|query| query.yields.as_ref())
         {
             if self.definition.field(name).is_some() {
                 return Code::IndexExists
                     .fail(format_args!("Property `{}` already exists in schema", show(name)));
             }
-            if names.contains(name) {
+            if !seen.insert(name) {
                 return Code::DuplicateField
                     .fail(format_args!("Property `{}` specified more than once", show(name)));
             }

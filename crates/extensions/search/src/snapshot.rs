@@ -24,9 +24,11 @@ use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
 const GRAPH: &[u8] = b"graph";
 /// The oldest format, that of Search 2.2.
 const VERSION_MIN: u16 = 17;
+/// The format that is written, which Redis 8.8 can load.
+const WRITTEN_ID: ModuleTypeId = ModuleTypeId::new("ft_index0", 26);
 
 pub(crate) const INDEXES_TYPE: DataType = DataType {
-    id: ModuleTypeId::new("ft_index0", 26),
+    id: ModuleTypeId::new("ft_index0", 27),
     load: |input, version| {
         Ok(ExtensionRef::new(SavedIndexes(list(input, |input| load_definition(input, version))?)))
     },
@@ -70,7 +72,7 @@ struct SavedIndexes(Vec<Arc<Definition>>);
 
 impl ExtensionValue for SavedIndexes {
     fn module_type(&self) -> ModuleTypeId {
-        INDEXES_TYPE.id
+        WRITTEN_ID
     }
 
     fn save(&self, write: &mut dyn FnMut(Field<'_>)) {
@@ -164,7 +166,8 @@ pub(crate) fn save(mut catalog: Catalog, indexes: &Indexes) -> ExtensionAux {
 
 pub(crate) fn load(data: &ExtensionAux) -> (Catalog, BTreeMap<IndexName, SavedGraphs>) {
     let (mut catalog, mut graphs) = (Catalog::default(), BTreeMap::<_, SavedGraphs>::new());
-    for record in &data.records {
+    // A server that cannot read a record saves it after its own. The first record is therefore the current one.
+    for record in data.records.iter().rev() {
         let definitions = record.get::<SavedIndexes>().into_iter().flat_map(|saved| &saved.0);
         catalog.definitions.extend(definitions.map(|one| ((0, one.name.clone()), Arc::clone(one))));
         catalog.dictionaries.extend(

@@ -1,6 +1,9 @@
 //! Tests that run commands on a node without sockets or background threads.
 
 mod catalog;
+mod limits;
+mod nesting;
+mod permissions;
 mod queries;
 mod random;
 mod vectors;

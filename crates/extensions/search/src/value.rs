@@ -1,6 +1,8 @@
 //! The values in the rows of a result.
 
 use crate::arguments::parse_float;
+use crate::clock::{BYTES_PER_WORK, Clock};
+use crate::error::Result;
 use resp::reply::Writer;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -115,14 +117,32 @@ impl Value {
         }
     }
 
-    /// Estimates the memory of the value.
-    pub(crate) fn size(&self) -> usize {
+    /// Accounts for one pass over the value, and returns its estimated size in bytes.
+    ///
+    /// Values share their parts, so a pass can take far longer than their memory suggests. Each occurrence of a part
+    /// therefore counts, and the size of a list must fit the budget.
+    #[inline]
+    pub(crate) fn measure(&self, clock: &Clock<'_>) -> Result<usize> {
         let parts = match self {
-            Value::Text(text) => text.len(),
-            Value::Shown(pair) => pair.iter().map(Value::size).sum(),
-            other => other.items().iter().map(Value::size).sum(),
+            Value::Text(text) => {
+                clock.spend(1 + text.len() / BYTES_PER_WORK).map(|()| text.len())?
+            }
+            Value::Shown(pair) => Value::measure_all(&pair[..], clock)?,
+            Value::List(items) | Value::Map(items) => Value::measure_all(items, clock)?,
+            _ => 0,
         };
-        2 * size_of::<Value>() + parts
+        Ok(2 * size_of::<Value>() + parts)
+    }
+
+    /// Like [`Value::measure`], for the items of a list or a row.
+    pub(crate) fn measure_all(items: &[Value], clock: &Clock<'_>) -> Result<usize> {
+        clock.spend(items.len())?;
+        let mut bytes = 0;
+        for item in items {
+            bytes += item.measure(clock)?;
+        }
+        clock.reserve(bytes)?;
+        Ok(bytes)
     }
 
     pub(crate) fn is_true(&self) -> bool {

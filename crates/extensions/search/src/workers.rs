@@ -3,12 +3,12 @@
 use crate::settings;
 use base::clock::monotonic_us;
 use base::lock::{Mutex, Rank};
+use engine::budget::{Budget, reply_later};
 use engine::connections::blocking::Waiter;
 use engine::connections::mailbox::Answer;
 use engine::{CommandError, CommandResult, Node};
 use resp::reply::Writer;
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{self, Thread};
 use std::time::Duration;
@@ -37,14 +37,9 @@ impl Default for Workers {
 pub(crate) fn answer(
     node: &Node,
     waiter: Arc<Waiter>,
-    write: impl FnOnce(&mut Writer<'_>) -> CommandResult,
+    write: impl FnOnce(&Budget<'_>, &mut Writer<'_>) -> CommandResult,
 ) {
-    let mut reply = Vec::new();
-    let attempt = AssertUnwindSafe(|| write(&mut Writer::new(&mut reply, waiter.protocol)));
-    // As in a handler, a panic fails only this command.
-    if let Err(error) = catch_unwind(attempt).unwrap_or(Err(CommandError::Internal)) {
-        reply = error.reply();
-    }
+    let reply = reply_later(node, &waiter, write);
     if waiter.claim() {
         node.answer(waiter, Answer::Served(reply), base::Offset(0));
     }
@@ -56,21 +51,21 @@ impl Workers {
         &self,
         node: &Node,
         waiter: Arc<Waiter>,
-        write: impl FnOnce(&Node, &mut Writer<'_>) -> CommandResult + Send + 'static,
+        write: impl FnOnce(&Budget<'_>, &mut Writer<'_>) -> CommandResult + Send + 'static,
     ) {
         let (shared, client) = (node.shared(), Arc::clone(&waiter));
         let is_accepted = self.submit(node, move || {
             if let Some(node) = shared.filter(|_| client.is_waiting()) {
                 let (start_us, waiter) = (monotonic_us(), Arc::clone(&client));
-                answer(&node, client, |out| {
-                    let result = write(&node, out);
+                answer(&node, client, |budget, out| {
+                    let result = write(budget, out);
                     node.log_if_slow(&waiter, monotonic_us().saturating_sub(start_us));
                     result
                 });
             }
         });
         if !is_accepted {
-            answer(node, waiter, |_| {
+            answer(node, waiter, |_, _| {
                 Err(CommandError::text(
                     "ERR Cannot start a thread for the query. Check the process limits",
                 ))

@@ -12,6 +12,8 @@ use value::Value;
 
 /// The maximum length of an expression.
 const EXPRESSION_BYTES_MAX: usize = 1 << 20;
+/// The number of bytes that one step of the request's budget scans.
+const BYTES_PER_STEP: usize = 16;
 
 /// The reason why an expression is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +31,9 @@ pub enum FilterError {
 pub struct Filter<'a> {
     /// The tokens in postfix order, without parentheses.
     steps: Vec<Token<'a>>,
+    /// The number of selectors among the steps.
+    selectors: usize,
+    text_bytes: usize,
 }
 
 impl<'a> Filter<'a> {
@@ -47,7 +52,14 @@ impl<'a> Filter<'a> {
         let mut lexer = Lexer { rest: text };
         let tokens = lexer.tokens().ok_or_else(|| near(lexer.rest))?;
         let steps = to_postfix(tokens).filter(|steps| has_one_result(steps));
-        Ok(Filter { steps: steps.ok_or_else(|| near(text))? })
+        let steps = steps.ok_or_else(|| near(text))?;
+        let selectors = steps.iter().filter(|step| matches!(step, Token::Selector(_))).count();
+        Ok(Filter { steps, selectors, text_bytes: text.len() })
+    }
+
+    /// Estimates the work of [`Filter::matches`], in steps of the request's budget. Each selector scans the attributes.
+    pub(crate) fn work(&self, attributes: &[u8]) -> usize {
+        self.steps.len() + (self.text_bytes + self.selectors * attributes.len()) / BYTES_PER_STEP
     }
 
     /// Returns whether the JSON object in `attributes` satisfies the expression.
@@ -162,6 +174,15 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn nesting_needs_no_recursion() {
+        for (open, close) in [("(", "+1)"), ("!!", ""), ("1**", ""), ("0 or ", "")] {
+            let text = format!("{}1{}", open.repeat(20_000), close.repeat(20_000));
+            assert!(Filter::compile(text.as_bytes()).unwrap().matches(MOVIE), "{open}");
+        }
+        assert!(Filter::compile("[".repeat(20_000).as_bytes()).is_err());
     }
 
     #[test]

@@ -16,13 +16,14 @@ struct CommandInfo {
     name: String,
     categories: Vec<Category>,
     subcommands: Vec<usize>,
+    variants: Vec<usize>,
 }
 
 impl Commands {
     /// Builds the index from a command table, in table order. Each row has its full name, such as `get` or
     /// `config|set`.
     pub fn new<'a>(rows: impl IntoIterator<Item = (&'a str, &'a CommandSpec)>) -> Commands {
-        let mut commands = Commands::default();
+        let (mut commands, mut variants) = (Commands::default(), Vec::new());
         for (name, spec) in rows {
             let categories = spec::categories(spec);
             for category in categories.iter().filter(|one| matches!(one, Category::Extension(_))) {
@@ -30,17 +31,26 @@ impl Commands {
                     commands.extension_categories.push(*category);
                 }
             }
+            variants.extend(spec.variant_of.map(|original| (original, commands.all.len())));
             commands.indices.insert(name.to_owned(), commands.all.len());
             commands.all.push(CommandInfo {
                 name: name.to_owned(),
                 categories,
                 subcommands: Vec::new(),
+                variants: Vec::new(),
             });
         }
         for at in 0..commands.all.len() {
             let container = commands.container(at).and_then(|name| commands.indices.get(name));
             if let Some(info) = container.copied().and_then(|index| commands.all.get_mut(index)) {
                 info.subcommands.push(at);
+            }
+        }
+        for (original, at) in variants {
+            if let Some(info) =
+                commands.indices.get(original).and_then(|index| commands.all.get_mut(*index))
+            {
+                info.variants.push(at);
             }
         }
         commands
@@ -69,6 +79,10 @@ impl Commands {
 
     pub(crate) fn subcommands(&self, at: usize) -> &[usize] {
         self.all.get(at).map_or(&[], |info| &info.subcommands)
+    }
+
+    pub(crate) fn variants(&self, at: usize) -> &[usize] {
+        self.all.get(at).map_or(&[], |info| &info.variants)
     }
 
     /// Returns the indices of the commands in a category.

@@ -164,6 +164,11 @@ impl KeyPattern {
         self.access.covers(required) && self.pattern.text() == b"*"
     }
 
+    /// Returns whether the pattern grants the given access to every key that starts with `prefix`.
+    pub(crate) fn allows_prefix(&self, prefix: &[u8], required: Access) -> bool {
+        self.access.covers(required) && glob::covers_prefix(self.pattern.text(), prefix)
+    }
+
     /// Formats the pattern as an ACL rule.
     pub(crate) fn rule(&self) -> Vec<u8> {
         let sign: &[u8] = match (self.access.reads, self.access.writes) {

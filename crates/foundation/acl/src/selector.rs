@@ -114,12 +114,15 @@ impl Selector {
         self.first_arguments.clear();
     }
 
-    /// Allows or denies a command and its subcommands.
+    /// Allows or denies a command, its subcommands and its variants.
     fn set(&mut self, at: usize, allows: bool, commands: &Commands) {
         self.allowed.set(at, allows);
         self.first_arguments.retain(|(command, _)| *command != at);
         for sub in commands.subcommands(at) {
             self.allowed.set(*sub, allows);
+        }
+        for variant in commands.variants(at) {
+            self.set(*variant, allows, commands);
         }
     }
 
@@ -253,6 +256,12 @@ impl Selector {
     pub(crate) fn allows_all_keys(&self, access: Access) -> bool {
         let keys = self.keys.as_ref();
         keys.is_none_or(|patterns| patterns.iter().any(|pattern| pattern.allows_all(access)))
+    }
+
+    /// Returns whether the selector grants `access` to every key that starts with `prefix`.
+    pub(crate) fn allows_prefix(&self, prefix: &[u8], access: Access) -> bool {
+        let keys = self.keys.as_ref();
+        keys.is_none_or(|patterns| patterns.iter().any(|one| one.allows_prefix(prefix, access)))
     }
 
     /// Returns whether the selector allows a channel. A channel pattern is allowed only if it equals a rule byte for

@@ -168,6 +168,16 @@ impl User {
         self.selectors().any(allows)
     }
 
+    /// Returns whether a selector allows the request and also grants `access` to every key that starts with `prefix`.
+    pub fn may_access_prefix<'a>(
+        &self,
+        request: impl AccessCheck<'a>,
+        prefix: &[u8],
+        access: Access,
+    ) -> bool {
+        self.selectors().any(|one| one.allows_prefix(prefix, access) && one.check(request).is_ok())
+    }
+
     /// Returns whether the user may subscribe to a channel or pattern.
     pub fn may_subscribe(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(name, is_pattern))

@@ -75,6 +75,21 @@ pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
     }
 }
 
+/// Returns whether `pattern` matches every non-empty text that starts with `prefix`, because it matches the prefix and its
+/// last element is a star.
+pub fn covers_prefix(pattern: &[u8], prefix: &[u8]) -> bool {
+    let mut rest = pattern;
+    loop {
+        rest = match rest {
+            [] => return false,
+            [b'*'] if prefix.is_empty() => return pattern.iter().all(|byte| *byte == b'*'),
+            [b'*'] => return matches(pattern, prefix, false),
+            [b'[', class @ ..] => take_class(class, 0, false).1,
+            [b'\\', _, rest @ ..] | [_, rest @ ..] => rest,
+        };
+    }
+}
+
 /// Matches `byte` against the first element of `pattern`, which is not `*`. Returns the rest of the pattern on a match.
 fn take_one(pattern: &[u8], byte: u8, nocase: bool) -> Option<&[u8]> {
     match pattern {

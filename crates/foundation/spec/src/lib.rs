@@ -149,6 +149,8 @@ pub struct CommandSpec {
     pub deprecated: Option<(&'static str, &'static str)>,
     /// Whether the command is for internal use and not for applications.
     pub internal: bool,
+    /// The name of the command that this row is an internal variant of. ACL rules for that command also apply to this row.
+    pub variant_of: Option<&'static str>,
 }
 
 impl CommandSpec {
@@ -171,6 +173,7 @@ impl CommandSpec {
         history: &[],
         deprecated: None,
         internal: false,
+        variant_of: None,
     };
 
     /// Returns the arity as Redis reports it: the number of arguments including the name, negated if it is a minimum.

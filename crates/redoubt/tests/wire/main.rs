@@ -52,6 +52,7 @@ mod replicated_users;
 mod requests;
 mod scripts;
 mod search;
+mod search_limits;
 mod server;
 mod settings;
 mod standby;

@@ -13,7 +13,7 @@
 //! - A replayed command is not limited, because a replica must apply what its primary has accepted.
 
 mod limits;
-mod uncounted;
+pub(crate) mod uncounted;
 
 use crate::command::CommandEntry;
 use crate::connections::blocking::Waiter;
@@ -95,6 +95,25 @@ impl<'a> Budget<'a> {
     /// Creates a budget for work that must not fail.
     pub fn unlimited(node: &'a Node) -> Budget<'a> {
         Budget { node, command: None, has_output_limit: false, meter: OnceCell::new() }
+    }
+
+    /// Returns the node.
+    pub fn node(&self) -> &'a Node {
+        self.node
+    }
+
+    /// Returns the size of the command's intermediate results.
+    pub fn used_bytes(&self) -> usize {
+        self.meter().working_bytes()
+    }
+
+    /// Runs `work` that the command does for the node, such as updating an index. What it allocates or frees is not the
+    /// command's memory. It must not use the budget.
+    pub fn unmetered<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (meter, before) = (self.meter(), balance());
+        let result = work();
+        meter.baseline.update(|baseline| baseline + (balance() - before));
+        result
     }
 
     /// Extends the budget for a value of `bytes` that the command reads, so that a value of any size can be read.
@@ -281,6 +300,13 @@ impl fmt::Debug for Budget<'_> {
     }
 }
 
+impl Uncounted {
+    /// Exempts `bytes`.
+    pub fn new(node: &Node, bytes: usize) -> Uncounted {
+        Uncounted::add_to(std::sync::Arc::clone(&node.memory().usage.request_bytes), bytes)
+    }
+}
+
 impl Meter {
     /// Returns the size of the intermediate results.
     fn working_bytes(&self) -> usize {
@@ -307,7 +333,13 @@ pub fn reply_later(
     let attempt = || write(&budget, &mut Writer::limited(&mut reply, waiter.protocol, &budget));
     let result = catch_unwind(AssertUnwindSafe(attempt)).unwrap_or(Err(CommandError::Internal));
     match budget.status().map_err(CommandError::from).and(result) {
-        Ok(()) => reply,
+        Ok(()) => {
+            if reply.len() > UNMEASURED_BYTES_MAX {
+                // The event loop copies the reply, and the allocator rounds both sizes up.
+                waiter.uncounted.get_or_init(|| Uncounted::new(node, 3 * reply.capacity()));
+            }
+            reply
+        }
         Err(error) => error.reply(),
     }
 }

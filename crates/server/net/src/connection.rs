@@ -6,6 +6,7 @@ use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
 use engine::Session;
 use engine::args::Request;
+use engine::budget::Uncounted;
 use engine::connections::client::Clients;
 use engine::connections::client_line::REPLY_BUFFER_BYTES;
 use engine::large_values::{SHARED_BYTES_MIN, SharedBytes};
@@ -83,6 +84,8 @@ pub(crate) struct Connection {
     pub(crate) sent: usize,
     /// Bytes passed to the driver or the TLS layer that are not yet known to have reached the socket.
     pub(crate) in_flight: usize,
+    /// Exempts the last large reply of a query from eviction until the output has been sent.
+    pub(crate) uncounted: Option<Uncounted>,
     pub(crate) hold: Suspension,
     /// Whether parsing is suspended until the parsed requests have executed (AUTH, HELLO, RESET).
     pub(crate) parse_held: bool,
@@ -136,6 +139,7 @@ impl Connection {
             output: Vec::new(),
             sent: 0,
             in_flight: 0,
+            uncounted: None,
             hold: Suspension::None,
             parse_held: false,
             closing: false,
@@ -431,6 +435,11 @@ impl Connection {
 
     /// Releases buffer capacity that was not needed recently. Called every 100 ms.
     pub(crate) fn tidy(&mut self, pool: &mut Pool, now: Millis) {
+        if let Some(mut uncounted) = self.uncounted.take().filter(|_| self.unsent() > 0) {
+            // The allocator rounds a size up by at most a quarter.
+            uncounted.lower(self.memory() / 4 * 5);
+            self.uncounted = Some(uncounted);
+        }
         if self.input.capacity() == 0 {
             return;
         }

@@ -33,19 +33,27 @@ impl Groups {
         &mut self.all[number].1
     }
 
-    pub(super) fn add(&mut self, grouping: &Grouping, row: &[Value], clock: &Clock) -> Result<()> {
+    pub(super) fn add(
+        &mut self,
+        grouping: &Grouping,
+        row: &[Value],
+        clock: &Clock<'_>,
+    ) -> Result<()> {
         let choices = |&column: &usize| match cell(row, column).plain() {
             Value::List(items) if !items.is_empty() => &items[..],
             Value::Missing | Value::List(_) => &[Value::Null],
             other => std::slice::from_ref(other),
         };
+        for column in &grouping.keys {
+            cell(row, *column).measure(clock)?;
+        }
         // The common case does not copy the key.
         if let [column] = &grouping.keys[..]
             && let key @ [_] = choices(column)
             && let Some(&number) = self.numbers.get(key)
         {
-            let states = self.all[number].1.iter_mut().zip(&grouping.reducers);
-            states.for_each(|(state, reducer)| reducer.add(state, row));
+            let mut states = self.all[number].1.iter_mut().zip(&grouping.reducers);
+            states.try_for_each(|(state, reducer)| reducer.add(state, row, clock))?;
             return clock.spend(4 * (1 + grouping.reducers.len()));
         }
         let combinations =
@@ -57,42 +65,58 @@ impl Groups {
                 self.key.push(items[combination % items.len()].clone());
                 combination /= items.len();
             }
+            Value::measure_all(&self.key, clock)?;
             self.accumulators(grouping)
                 .iter_mut()
                 .zip(&grouping.reducers)
-                .for_each(|(state, reducer)| reducer.add(state, row));
+                .try_for_each(|(state, reducer)| reducer.add(state, row, clock))?;
         }
         Ok(())
     }
 
     /// Combines the results of [`Groups::into_partial_rows`].
-    pub(super) fn merge(grouping: &Grouping, rows: &[Row]) -> Groups {
+    pub(super) fn merge(grouping: &Grouping, rows: &[Row], clock: &Clock<'_>) -> Result<Groups> {
         let mut groups = Groups::default();
         for (key, states) in rows.iter().filter_map(|row| row.split_at_checked(grouping.keys.len()))
         {
+            clock.spend(8)?;
+            Value::measure_all(key, clock)?;
             key.clone_into(&mut groups.key);
             let own = groups.accumulators(grouping).iter_mut().zip(&grouping.reducers);
-            own.zip(states).for_each(|((state, reducer), other)| reducer.merge(state, other));
+            own.zip(states)
+                .try_for_each(|((state, reducer), other)| reducer.merge(state, other, clock))?;
         }
-        groups
+        Ok(groups)
     }
 
     /// Returns each group's key, followed by the states of its reducers.
-    pub(super) fn into_partial_rows(self, grouping: &Grouping) -> Vec<Row> {
-        self.rows(grouping, Reducer::export)
+    pub(super) fn into_partial_rows(
+        self,
+        grouping: &Grouping,
+        clock: &Clock<'_>,
+    ) -> Result<Vec<Row>> {
+        self.rows(grouping, clock, Reducer::export)
     }
 
     /// Returns each group's key, followed by the results of its reducers.
-    pub(super) fn into_rows(self, grouping: &Grouping) -> Vec<Row> {
-        self.rows(grouping, Reducer::finish)
+    pub(super) fn into_rows(self, grouping: &Grouping, clock: &Clock<'_>) -> Result<Vec<Row>> {
+        self.rows(grouping, clock, Reducer::finish)
     }
 
-    fn rows(self, grouping: &Grouping, value: fn(&Reducer, Accumulator) -> Value) -> Vec<Row> {
+    fn rows(
+        self,
+        grouping: &Grouping,
+        clock: &Clock<'_>,
+        value: fn(&Reducer, Accumulator, &Clock<'_>) -> Result<Value>,
+    ) -> Result<Vec<Row>> {
         let row = |(mut row, states): (Row, Vec<Accumulator>)| {
-            row.extend(
-                grouping.reducers.iter().zip(states).map(|(reducer, state)| value(reducer, state)),
-            );
-            row
+            row.reserve_exact(states.len());
+            for (reducer, state) in grouping.reducers.iter().zip(states) {
+                let result = value(reducer, state, clock)?;
+                clock.spend(8 + result.items().len())?;
+                row.push(result);
+            }
+            Ok(row)
         };
         self.all.into_iter().map(row).collect()
     }

@@ -5,8 +5,9 @@ use super::group::Grouping;
 use super::reducer::{Columns, Reducer, sort_keys};
 use super::{Order, Pipeline, Step};
 use crate::arguments::{Arguments, Bytes};
+use crate::clock::Clock;
 use crate::error::{Code, Result, show};
-use crate::expression::{self, MATCHED_TERMS};
+use crate::expression::{self, Expression, MATCHED_TERMS};
 use crate::rows::{Output, Source};
 use crate::schema::definition::{Definition, KEY_PROPERTY};
 use crate::schema::field::{FieldType, option};
@@ -15,6 +16,8 @@ use crate::selection::Window;
 
 /// The maximum number of columns and of steps.
 const PARTS_MAX: usize = 4_096;
+/// The maximum number of steps that nest values in others, which bounds every recursion over a value.
+const NESTING_STEPS_MAX: usize = 32;
 
 /// The name, the arguments and the alias of a reducer.
 type Reduce<'a> = (&'a [u8], Arguments<'a>, Option<&'a [u8]>);
@@ -116,6 +119,7 @@ impl<'a> Clauses<'a> {
 /// Resolves clauses to steps.
 pub(crate) struct Planner<'a> {
     definition: &'a Definition,
+    clock: &'a Clock<'a>,
     sources: Vec<Source>,
     /// The names of the current columns, each with whether a reply shows it. `None` stands for all fields.
     columns: Vec<(Option<Bytes>, bool)>,
@@ -123,9 +127,10 @@ pub(crate) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(crate) fn new(definition: &'a Definition) -> Planner<'a> {
+    pub(crate) fn new(definition: &'a Definition, clock: &'a Clock<'a>) -> Planner<'a> {
         Planner {
             definition,
+            clock,
             sources: vec![Source::Key],
             columns: vec![(Some(KEY_PROPERTY.to_vec()), false)],
             is_grouped: false,
@@ -190,7 +195,14 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn check_width(&self) -> Result<()> {
+    fn expression(&mut self, text: &[u8]) -> Result<Expression> {
+        self.clock.allocate(expression::parsed_bytes(text))?;
+        expression::parse(text, &mut |name| self.column(name))
+    }
+
+    /// Checks the number of columns, and accounts for a lookup among them.
+    pub(crate) fn check_width(&self) -> Result<()> {
+        self.clock.spend(self.columns.len() + self.definition.fields.len())?;
         if self.columns.len() > PARTS_MAX {
             return Code::Limit.fail(format_args!("A row is limited to {PARTS_MAX} properties"));
         }
@@ -243,11 +255,9 @@ impl<'a> Planner<'a> {
                     self.load(list)?;
                     continue;
                 }
-                Clause::Filter(text) => {
-                    Step::Filter(expression::parse(text, &mut |name| self.column(name))?)
-                }
+                Clause::Filter(text) => Step::Filter(self.expression(text)?),
                 Clause::Apply(text, name) => {
-                    let expression = expression::parse(text, &mut |name| self.column(name))?;
+                    let expression = self.expression(text)?;
                     Step::Apply(expression, self.provide(name, Source::Computed, true))
                 }
                 Clause::Group(keys, reduces) => self.group(keys, reduces)?,
@@ -260,7 +270,13 @@ impl<'a> Planner<'a> {
                 }
             });
         }
-        Ok(Pipeline { outputs: self.outputs(), sources: self.sources, steps })
+        let nests = |step: &&Step| matches!(step, Step::Group(grouping) if grouping.reducers.iter().any(Reducer::nests));
+        if steps.iter().filter(nests).count() > NESTING_STEPS_MAX {
+            return Code::Limit.fail(format_args!(
+                "A pipeline is limited to {NESTING_STEPS_MAX} GROUPBY steps with COLLECT or RANDOM_SAMPLE"
+    ));
+        }
+        Ok(Pipeline { outputs: self.outputs()?, sources: self.sources, steps })
     }
 }
 
@@ -287,12 +303,15 @@ impl Columns for Planner<'_> {
         }
     }
 
-    fn outputs(&self) -> Vec<Output> {
-        self.columns
+    fn outputs(&self) -> Result<Vec<Output>> {
+        let names = self.columns.iter().filter_map(|column| column.0.as_ref());
+        self.clock.allocate(names.map(|name| size_of::<Output>() + name.len()).sum())?;
+        Ok(self
+            .columns
             .iter()
             .enumerate()
             .filter(|(_, column)| column.1)
             .map(|(at, column)| (column.0.clone(), at))
-            .collect()
+            .collect())
     }
 }

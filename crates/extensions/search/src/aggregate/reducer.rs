@@ -2,6 +2,7 @@
 
 use super::{Order, cell};
 use crate::arguments::{Arguments, Bytes, named};
+use crate::clock::Clock;
 use crate::error::{Code, Result, show};
 use crate::rows::{Output, Row, shown};
 use crate::selection::Window;
@@ -81,7 +82,7 @@ fn items(value: &Value) -> &[Value] {
 pub(super) trait Columns {
     fn column(&mut self, name: &[u8]) -> Result<usize>;
     /// Returns the columns that a reply would show at this point.
-    fn outputs(&self) -> Vec<Output>;
+    fn outputs(&self) -> Result<Vec<Output>>;
 }
 
 /// Parses properties, each with an optional direction.
@@ -156,7 +157,7 @@ impl Reducer {
         loop {
             if list.take("FIELDS") {
                 outputs = Some(if list.take("*") {
-                    columns.outputs()
+                    columns.outputs()?
                 } else {
                     let output = |name: &&[u8]| {
                         Ok((
@@ -186,6 +187,11 @@ impl Reducer {
         }
     }
 
+    /// Returns whether each use of the reducer makes a list deeper. TOLIST does not, because it unpacks its input.
+    pub(super) fn nests(&self) -> bool {
+        matches!(self, Reducer::Sample(..) | Reducer::Collect(..))
+    }
+
     /// Returns the order of the candidates, whose keys follow their results.
     fn order(&self) -> Option<Order> {
         let (Reducer::First(_, order) | Reducer::Sample(_, order) | Reducer::Collect(_, order)) =
@@ -212,9 +218,12 @@ impl Reducer {
         }
     }
 
-    pub(super) fn add(&self, state: &mut Accumulator, row: &[Value]) {
-        let numbers =
-            |column: &usize| items(cell(row, *column)).iter().filter_map(Value::to_number);
+    pub(super) fn add(
+        &self,
+        state: &mut Accumulator,
+        row: &[Value],
+        clock: &Clock<'_>,
+    ) -> Result<()> {
         let candidate = |result: Value, order: &Order| {
             [result]
                 .into_iter()
@@ -223,10 +232,12 @@ impl Reducer {
         };
         let candidate: Row = match (self, &mut *state) {
             (Reducer::Statistic(Statistic::Count, _), Accumulator::Moments(moments)) => {
-                return moments.count += 1.0;
+                moments.count += 1.0;
+                return Ok(());
             }
             (Reducer::Statistic(_, column), Accumulator::Moments(moments)) => {
-                return numbers(column).for_each(|one| {
+                let input = cell(row, *column);
+                for one in items(input).iter().filter_map(Value::to_number) {
                     moments.merge(Moments {
                         count: 1.0,
                         sum: one,
@@ -234,44 +245,61 @@ impl Reducer {
                         min: one,
                         max: one,
                     });
-                });
+                }
+                return input.measure(clock).map(drop);
             }
-            (Reducer::CountDistinct(column) | Reducer::ToList(column), _) => {
-                return self.merge_items(state, items(cell(row, *column)));
-            }
-            (Reducer::Quantile(column, _), Accumulator::Numbers(all)) => {
-                return all.extend(numbers(column));
+            (
+                Reducer::CountDistinct(column)
+                | Reducer::ToList(column)
+                | Reducer::Quantile(column, _),
+                _,
+            ) => {
+                return self.merge_items(state, items(cell(row, *column)), clock);
             }
             (Reducer::First(column, order), _) => candidate(cell(row, *column).clone(), order),
-            (Reducer::Collect(outputs, order), _) => candidate(shown(row, outputs), order),
+            (Reducer::Collect(outputs, order), _) => candidate(shown(row, outputs, clock)?, order),
             // The rows with the lowest random numbers are a uniform sample, on one shard or on several.
             (Reducer::Sample(column, _), _) if !cell(row, *column).is_absent() => {
                 vec![cell(row, *column).clone(), Value::Number(base::random::system_u64() as f64)]
             }
-            _ => return,
+            _ => return Ok(()),
         };
-        self.push(state, candidate);
+        self.push(state, candidate, clock)
     }
 
-    fn push(&self, state: &mut Accumulator, candidate: Row) {
+    fn push(&self, state: &mut Accumulator, candidate: Row, clock: &Clock<'_>) -> Result<()> {
+        clock.spend(4 * candidate.len())?;
         if let (Accumulator::Rows(rows), Some(order)) = (state, self.order()) {
-            order.push(rows, candidate);
+            order.push(rows, candidate, clock)?;
         }
+        Ok(())
     }
 
-    fn merge_items(&self, state: &mut Accumulator, items: &[Value]) {
+    fn merge_items(
+        &self,
+        state: &mut Accumulator,
+        items: &[Value],
+        clock: &Clock<'_>,
+    ) -> Result<()> {
+        clock.spend(items.len())?;
         match state {
             Accumulator::Distinct(seen) => {
                 for item in items {
+                    item.measure(clock)?;
                     if !seen.contains_key(item) {
                         seen.insert(item.clone(), seen.len());
                     }
                 }
             }
-            Accumulator::Numbers(all) => all.extend(items.iter().filter_map(Value::to_number)),
+            Accumulator::Numbers(all) => {
+                for item in items {
+                    item.measure(clock)?;
+                    all.extend(item.to_number());
+                }
+            }
             Accumulator::Rows(_) => {
                 for row in items {
-                    self.push(state, row.items().to_vec());
+                    self.push(state, row.items().to_vec(), clock)?;
                 }
             }
             Accumulator::Moments(moments) => {
@@ -280,15 +308,21 @@ impl Reducer {
                 moments.merge(Moments { count, sum, squares, min, max });
             }
         }
+        Ok(())
     }
 
     /// Adds the result of [`Reducer::export`].
-    pub(super) fn merge(&self, state: &mut Accumulator, exported: &Value) {
-        self.merge_items(state, exported.items());
+    pub(super) fn merge(
+        &self,
+        state: &mut Accumulator,
+        exported: &Value,
+        clock: &Clock<'_>,
+    ) -> Result<()> {
+        self.merge_items(state, exported.items(), clock)
     }
 
-    pub(super) fn export(&self, state: Accumulator) -> Value {
-        match state {
+    pub(super) fn export(&self, state: Accumulator, clock: &Clock<'_>) -> Result<Value> {
+        Ok(match state {
             Accumulator::Moments(Moments { count, sum, squares, min, max }) => {
                 [count, sum, squares, min, max].map(Value::Number).into_iter().collect()
             }
@@ -299,14 +333,14 @@ impl Reducer {
                 all.into_iter().map(|one| one.0).collect()
             }
             Accumulator::Rows(mut rows) => {
-                self.order().inspect(|order| order.keep_first(&mut rows));
+                self.order().map_or(Ok(()), |order| order.keep_first(&mut rows, clock))?;
                 rows.into_iter().map(Value::from_iter).collect()
             }
-        }
+        })
     }
 
-    pub(super) fn finish(&self, state: Accumulator) -> Value {
-        match (self, state) {
+    pub(super) fn finish(&self, state: Accumulator, clock: &Clock<'_>) -> Result<Value> {
+        Ok(match (self, state) {
             (Reducer::Statistic(statistic, _), Accumulator::Moments(moments)) => {
                 Value::Number(match statistic {
                     Statistic::Count => moments.count,
@@ -324,12 +358,13 @@ impl Reducer {
                 Value::Number(seen.len() as f64)
             }
             (Reducer::Quantile(_, fraction), Accumulator::Numbers(mut all)) => {
+                clock.spend(all.len())?;
                 all.sort_unstable_by(f64::total_cmp);
                 let rank = (fraction * all.len() as f64).ceil() as usize;
                 Value::Number(all.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN))
             }
             (_, Accumulator::Rows(mut rows)) => {
-                self.order().inspect(|order| order.apply(&mut rows));
+                self.order().map_or(Ok(()), |order| order.apply(&mut rows, clock))?;
                 let mut results = rows.iter().map(|row| cell(row, 0).clone());
                 match self {
                     Reducer::First(..) => {
@@ -338,7 +373,7 @@ impl Reducer {
                     _ => results.collect(),
                 }
             }
-            (_, state) => self.export(state),
-        }
+            (_, state) => self.export(state, clock)?,
+        })
     }
 }

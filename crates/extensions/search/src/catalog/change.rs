@@ -6,6 +6,8 @@ use crate::error::{Code, Error, Result, show};
 use crate::schema::definition::{Definition, flag};
 use crate::schema::field::Field;
 use crate::text::tokenizer::folded;
+use crate::value::Value;
+use resp::reply::Writer;
 use std::sync::Arc;
 
 /// The commands that change a catalog, under the names that Redis 8.8 replicates.
@@ -26,11 +28,20 @@ pub(crate) const KEEP_DOCUMENTS: &str = "_FORCEKEEPDOCS";
 #[derive(Debug, Default)]
 pub(crate) struct Change {
     /// The reply, if it is not OK.
-    pub(crate) count: Option<usize>,
+    count: Option<usize>,
     /// The command for replicas, unless nothing has changed.
     pub(crate) replicated: Option<Vec<Bytes>>,
     /// Existing keys are not indexed according to the change.
     pub(crate) skips_scan: bool,
+}
+
+impl Change {
+    pub(crate) fn write_reply(&self, out: &mut Writer<'_>) {
+        match self.count {
+            Some(count) => Value::from(count).write(out),
+            None => out.ok(),
+        }
+    }
 }
 
 /// Returns the name of a command without its prefixes and suffixes, and whether it succeeds if there is nothing to do.
@@ -42,11 +53,7 @@ pub(crate) fn verb(name: &[u8]) -> (String, bool) {
 }
 
 /// Returns whether FT.DROPINDEX or FT.DROP with these options deletes the documents.
-pub(crate) fn deletes_documents(
-    verb: &str,
-    options: &[&[u8]],
-    definition: &Definition,
-) -> Result<bool> {
+fn deletes_documents(verb: &str, options: &[&[u8]], definition: &Definition) -> Result<bool> {
     match options {
         [] | [b""] => Ok(verb == "DROP" || definition.temporary_s.is_some()),
         [option] if is(option, KEEP_DOCUMENTS) || verb == "DROP" && is(option, "KEEPDOCS") => {
@@ -63,6 +70,16 @@ fn changed(name: &str, arguments: &[&[u8]], skips_scan: bool) -> Change {
 }
 
 impl Catalog {
+    /// Returns the name of the index whose documents must be deleted before the command `words` is applied.
+    pub(crate) fn purged_by(&self, db: u32, words: &[&[u8]]) -> Result<Option<Bytes>> {
+        let [command, name, options @ ..] = words else { return Ok(None) };
+        let verb = verb(command).0;
+        Ok(match self.find(db, name).filter(|_| verb == "DROP" || verb == "DROPINDEX") {
+            Some(one) if deletes_documents(&verb, options, one)? => Some(one.name.clone()),
+            _ => None,
+        })
+    }
+
     /// Applies the command `words` in database `db`.
     pub(crate) fn apply(&mut self, db: u32, words: &[&[u8]]) -> Result<Change> {
         let [command, arguments @ ..] = words else {

@@ -42,13 +42,13 @@ impl Aggregate {
                 _ => return Err(Error::unknown_argument(word)),
             }
         }
-        let selection = common.select(text)?;
-        let mut planner = Planner::new(&selection.definition);
-        let distances = selection
-            .distance_names()?
-            .into_iter()
-            .map(|name| planner.provide(&name, Source::Distance(name.clone()), true));
-        let keys: Vec<_> = distances.map(|column| (column, false)).collect();
+        let selection = common.select(text, &target.clock)?;
+        let mut planner = Planner::new(&selection.definition, &target.clock);
+        let mut keys = Vec::new();
+        for name in selection.distance_names()? {
+            keys.push((planner.provide(&name, Source::Distance(name.clone()), true), false));
+            planner.check_width()?;
+        }
         let nearest = selection
             .root
             .nearest()
@@ -88,18 +88,20 @@ impl Query for Aggregate {
         Ok(Table { total, rows, ..Table::default() })
     }
 
-    fn reply(&self, mut table: Table, clock: &Clock, out: &mut Writer<'_>) -> Result<()> {
+    fn reply(&self, mut table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         if let Some(nearest) = &self.nearest {
-            nearest.apply(&mut table.rows);
+            nearest.apply(&mut table.rows, clock)?;
             self.pipeline.run(&mut table, clock)?;
         } else {
             self.pipeline.combine(&mut table, clock)?;
         }
         clock.spend(16 * table.rows.len())?;
-        let rows = table.rows.iter().map(|row| rows::shown(row, &self.pipeline.outputs)).collect();
+        let rows =
+            table.rows.into_iter().map(|row| rows::shown(&row, &self.pipeline.outputs, clock));
+        let rows = rows.collect::<Result<_>>()?;
         let page = Page { total: table.total, rows, warnings: table.warnings, format: self.format };
         match &self.cursor {
-            Some((cursors, options)) => cursors.start(page, options, out)?,
+            Some((cursors, options)) => cursors.start(page, options, clock, out)?,
             None => page.write(out),
         }
         Ok(())

@@ -1,7 +1,9 @@
 //! FT.CURSOR.
 
 use crate::arguments::parse;
+use crate::authorization::Permissions;
 use crate::error::Error;
+use crate::index::Index;
 use crate::state::State;
 use crate::value::Value;
 use engine::{Args, CommandError, CommandResult, Context};
@@ -20,7 +22,22 @@ pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     args.end()?;
     state.index(cx.keys.db, name).ok_or_else(|| Error::no_index(name))?;
-    Ok(state.cursors.read(id, &cx.session.info.login.name(), count, &mut cx.reply)?)
+    // The rows are those of the cursor's index, whichever index the request names.
+    let (node, db, permissions) = (cx.node, cx.keys.db, Permissions::of(cx, args.request()));
+    let authorize = |index: &Index| {
+        if index.db != db {
+            return Err(Error::no_cursor(id));
+        }
+        permissions.check_read(node, &index.definition())
+    };
+    Ok(state.cursors.read(
+        id,
+        &cx.session.info.login.name(),
+        count,
+        authorize,
+        cx.budget,
+        &mut cx.reply,
+    )?)
 }
 
 pub(super) fn delete(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -1,88 +1,56 @@
 //! The commands that change the catalog, from clients and from other nodes. They have exclusive access to the keyspace.
 
 use crate::arguments::{Arguments, Bytes, borrowed, is, parse};
+use crate::authorization::Permissions;
 use crate::catalog::Catalog;
-use crate::catalog::change::{deletes_documents, verb};
+use crate::catalog::change::verb;
 use crate::clock::{Clock, Thread};
 use crate::cluster::{self, PERIODIC};
 use crate::error::{Code, Error, Result};
 use crate::schema::definition::Definition;
 use crate::snapshot;
 use crate::state::State;
-use crate::value::Value;
 use engine::args::Request;
 use engine::{Args, CommandError, CommandResult, Context};
 
 /// The size of a database up to which a command indexes the existing keys itself.
 const INLINE_SCAN_KEYS_MAX: usize = 1_000;
 
-/// Fails unless the user may modify all keys with these prefixes.
-fn check_deletion(cx: &Context<'_>, request: Request<'_>, prefixes: &[Bytes]) -> CommandResult {
-    let Some(permissions) = cx.key_permissions(request) else { return Ok(()) };
-    // Only a pattern that ends with a star within the prefix matches both the prefix and an unpredictable key.
-    let allows = |prefix: &Bytes| {
-        let other = [&prefix[..], &base::random::system_u64().to_le_bytes()].concat();
-        permissions.allow(cx.node, prefix, true) && permissions.allow(cx.node, &other, true)
-    };
-    if prefixes.iter().all(allows) {
-        return Ok(());
-    }
-    Err(CommandError::text(
-        "NOPERM This command can delete documents, so it requires write access to all keys with the prefixes of the index",
-    ))
-}
-
-/// The commands between nodes bypass the checks of the others.
-fn check_internal(cx: &Context<'_>, request: Request<'_>) -> CommandResult {
-    check_deletion(cx, request, &[Vec::new()])
+fn check_internal(cx: &Context<'_>, request: Request<'_>) -> Result<()> {
+    Permissions::of(cx, request).check_internal(cx.node)
 }
 
 /// Runs FT.CREATE and the like.
 pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (request, state, db) = (args.request(), State::of(cx.node)?, cx.keys.db);
     let words = request.arguments();
-    let (verb, is_replayed) =
-        (verb(words[0]).0, cx.session.is_replaying || cx.session.info.primary);
+    let is_replayed = cx.session.is_replaying || cx.session.info.primary;
     let is_distributed = !is_replayed && cluster::has_peers(cx.node);
     if is_distributed && !cx.may_block() {
         return Err(CommandError::text(
             "ERR Can not run multi sharded command inside a multi exec, lua, or when blocking is not allowed",
         ));
     }
-    if words[0].starts_with(b"_") && !is_replayed {
-        check_internal(cx, request)?;
+    for pair in words.windows(2).filter(|pair| !is_replayed && is(pair[0], "FILTER")) {
+        cx.budget.reserve(crate::expression::parsed_bytes(pair[1]))?;
     }
-    let mut purges = false;
-    match (verb.as_str(), &words[1..]) {
-        ("DROP" | "DROPINDEX", [name, options @ ..]) => {
-            match state.index(db, name).map(|index| index.definition()) {
-                Some(definition) if deletes_documents(&verb, options, &definition)? => {
-                    check_deletion(cx, request, &definition.prefixes)?;
-                    purges = true;
-                }
-                None if super::awaits_refresh(cx, state) => return Ok(()),
-                _ => {}
-            }
-        }
-        ("CREATE", arguments) if !is_replayed => {
-            if let Ok(Definition { temporary_s: Some(_), prefixes, .. }) =
-                Definition::parse(Arguments(arguments))
-            {
-                if is_distributed {
-                    return Err(Code::Option.error("TEMPORARY is not supported in a cluster, whose shards cannot tell when an index is idle").into());
-                }
-                check_deletion(cx, request, &prefixes)?;
-            }
-        }
-        _ => {}
-    }
+    let permissions = Permissions::of(cx, request);
     if is_distributed {
-        state.coordinator.change(cx.node, cx.answer_later(request), purges);
+        if verb(words[0]).0 == "CREATE"
+            && Definition::parse(Arguments(&words[1..])).is_ok_and(|one| one.temporary_s.is_some())
+        {
+            return Err(Code::Option.error("TEMPORARY is not supported in a cluster, whose shards cannot tell when an index is idle").into());
+        }
+        state.coordinator.change(cx.node, cx.answer_later(request), permissions);
         return Ok(());
     }
-    if purges {
-        delete_documents(cx, db, words[1])?;
+    let catalog = state.catalog.lock().clone();
+    permissions.check_change(cx.node, &catalog, db, &words)?;
+    if let Some(name) = catalog.purged_by(db, &words)? {
+        delete_documents(cx, db, &name)?;
     }
+    // A dictionary that this copy shares would be copied by the change.
+    drop(catalog);
     apply(cx, db, &words, !is_replayed)
 }
 
@@ -90,19 +58,16 @@ pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
 fn apply(cx: &mut Context<'_>, db: u32, words: &[&[u8]], is_original: bool) -> CommandResult {
     let state = State::of(cx.node)?;
     let mut catalog = state.catalog.lock();
-    let change = catalog.apply(db, words)?;
+    let mut change = catalog.apply(db, words)?;
     let is_versioned = is_original && change.replicated.is_some() && cx.node.data().slots.is_on();
     let version =
         is_versioned.then(|| catalog.version.next()).inspect(|version| catalog.version = *version);
     drop(catalog);
-    if let Some(command) = change.replicated {
+    if let Some(command) = change.replicated.take() {
         let steps = [command].into_iter().chain(version.map(crate::catalog::Version::command));
         install(cx, steps.map(|words| (db, words)).collect(), change.skips_scan)?;
     }
-    match change.count {
-        Some(count) => Value::from(count).write(&mut cx.reply),
-        None => cx.reply.ok(),
-    }
+    change.write_reply(&mut cx.reply);
     Ok(())
 }
 
@@ -174,6 +139,7 @@ pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
 
 /// Runs `FT._CATALOG digest`, which returns null if the catalog has that digest.
 pub(super) fn catalog(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    check_internal(cx, args.request())?;
     let catalog = State::of(cx.node)?.catalog.lock().clone();
     let encoded = catalog.encode();
     if cluster::digest(&encoded) == args.bytes()? {

@@ -165,9 +165,9 @@ impl<'a> Head<'a> {
         Ok(())
     }
 
-    fn selections(&self, common: &Common) -> Result<([Selection; 2], Metric)> {
+    fn selections(&self, common: &Common, clock: &Clock<'_>) -> Result<([Selection; 2], Metric)> {
         let select = |text| {
-            let selection = common.select(text)?;
+            let selection = common.select(text, clock)?;
             if selection.root.vector_queries().is_empty() {
                 return Ok(selection);
             }
@@ -216,9 +216,9 @@ impl Hybrid {
                 _ => return Err(Error::unknown_argument(word)),
             }
         }
-        let (selections, metric) = head.selections(&common)?;
+        let (selections, metric) = head.selections(&common, &target.clock)?;
         let ([text, vector, combined], is_plain) = (head.aliases, !clauses.has_load());
-        let mut planner = Planner::new(&common.definition);
+        let mut planner = Planner::new(&common.definition, &target.clock);
         planner.provide(KEY_PROPERTY, Source::Key, is_plain);
         let columns = [
             planner.provide(text.unwrap_or(HIDDEN_TEXT_SCORE), Source::Score, text.is_some()),
@@ -255,7 +255,7 @@ impl Hybrid {
     }
 
     /// Returns the best rows of the text query and of the vector query, with distances converted to similarities.
-    fn rank(&self, mut rows: Vec<Row>) -> [Vec<Row>; 2] {
+    fn rank(&self, mut rows: Vec<Row>, clock: &Clock<'_>) -> Result<[Vec<Row>; 2]> {
         rows.retain(|row| row.len() > SCORE);
         let (mut texts, mut vectors): (Vec<Row>, Vec<Row>) =
             rows.into_iter().partition(|row| row[VECTOR_SCORE].is_missing());
@@ -263,12 +263,12 @@ impl Hybrid {
             keys: vec![(TEXT_SCORE, true)],
             window: Window { offset: 0, count: self.counts[0] },
         }
-        .apply(&mut texts);
+        .apply(&mut texts, clock)?;
         Order {
             keys: vec![(VECTOR_SCORE, false)],
             window: Window { offset: 0, count: self.counts[1] },
         }
-        .apply(&mut vectors);
+        .apply(&mut vectors, clock)?;
         for row in &mut vectors {
             let distance = row[VECTOR_SCORE].to_number().unwrap_or(f64::INFINITY);
             let similarity = if self.metric == Metric::L2 {
@@ -278,7 +278,7 @@ impl Hybrid {
             };
             (row[TEXT_SCORE], row[VECTOR_SCORE]) = (Value::Missing, Value::Number(similarity));
         }
-        [texts, vectors]
+        Ok([texts, vectors])
     }
 
     fn fuse(&self, lists: [Vec<Row>; 2]) -> Vec<Row> {
@@ -343,21 +343,23 @@ impl Query for Hybrid {
         Ok(Table { rows, ..Table::default() })
     }
 
-    fn reply(&self, mut table: Table, clock: &Clock, out: &mut Writer<'_>) -> Result<()> {
+    fn reply(&self, mut table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         clock.spend(32 * table.rows.len())?;
-        let lists = self.rank(std::mem::take(&mut table.rows));
+        let lists = self.rank(std::mem::take(&mut table.rows), clock)?;
         let shown = |rows: &[Row]| {
-            rows.iter().map(|row| rows::shown(row, &self.pipeline.outputs)).collect::<Vec<_>>()
+            rows.iter()
+                .map(|row| rows::shown(row, &self.pipeline.outputs, clock))
+                .collect::<Result<Vec<_>>>()
         };
         if let Some((cursors, options)) = &self.cursor {
-            let page = |rows: &[Row]| Page {
+            let page = |rows: Vec<Value>| Page {
                 total: rows.len(),
-                rows: shown(rows).into(),
+                rows: rows.into(),
                 warnings: table.warnings.clone(),
                 format: self.format,
             };
             let ids =
-                [cursors.open(page(&lists[0]), options)?, cursors.open(page(&lists[1]), options)?];
+                cursors.open([page(shown(&lists[0])?), page(shown(&lists[1])?)], options, clock)?;
             Value::map(
                 ["SEARCH", "VSIM"].into_iter().zip(ids.map(|id| Value::Integer(id.cast_signed()))),
             )
@@ -376,7 +378,7 @@ impl Query for Hybrid {
         out.map(4);
         for (name, value) in [
             ("total_results", table.total.into()),
-            ("results", Value::from_iter(shown(&table.rows))),
+            ("results", Value::from_iter(shown(&table.rows)?)),
             ("warnings", warnings.collect()),
         ] {
             out.simple(name);

@@ -212,7 +212,7 @@ fn write_field(field: &Field, out: &mut Writer<'_>) {
 
 impl Query for Info {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let (view, _) = run.index.view(run.node, &run.clock, 0)?;
+        let (view, _) = run.view(0)?;
         let last = view.failures.last.as_ref().filter(|(key, _)| run.admits(key));
         let failure = last
             .into_iter()
@@ -223,7 +223,7 @@ impl Query for Info {
         })
     }
 
-    fn reply(&self, table: Table, _: &Clock, out: &mut Writer<'_>) -> Result<()> {
+    fn reply(&self, table: Table, _: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         let sum = |figure: Figure| {
             table
                 .rows

@@ -2,6 +2,7 @@
 
 use super::Target;
 use crate::arguments::{Arguments, is, named};
+use crate::clock::Clock;
 use crate::error::{Code, Error, Result, show};
 use crate::query::explain::explain;
 use crate::schema::definition::Definition;
@@ -32,7 +33,7 @@ pub(super) fn dictionary(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandRe
 }
 
 pub(super) fn synonyms(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let Some(target) = Target::find(cx, args.bytes()?)? else { return Ok(()) };
+    let Some(target) = Target::find(cx, args)? else { return Ok(()) };
     let definition = target.index.definition();
     let pairs = definition.synonyms.iter().flat_map(|(word, groups)| {
         [word[..].into(), groups.iter().map(|group| group[..].into()).collect()]
@@ -43,14 +44,15 @@ pub(super) fn synonyms(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
 
 /// Runs FT.EXPLAIN and FT.EXPLAINCLI, which accept the options of the other queries.
 pub(super) fn plan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let Some(target) = Target::find(cx, args.bytes()?)? else { return Ok(()) };
+    let Some(target) = Target::find(cx, args)? else { return Ok(()) };
     let (text, mut common, words) =
         (args.bytes()?, target.common(), args.arguments().collect::<Vec<_>>());
     let mut arguments = Arguments(&words);
     while let Some(word) = arguments.next() {
         common.parse_option(&word.to_ascii_uppercase(), &mut arguments)?;
     }
-    let mut lines = explain(&common.select(text)?.root, &common.definition);
+    let mut lines =
+        explain(&common.select(text, &target.clock)?.root, &common.definition, &target.clock)?;
     lines.push(String::new());
     if is(args.request().argument(0), "FT.EXPLAIN") {
         cx.reply.bulk(lines.join("\n"));
@@ -93,35 +95,37 @@ pub(super) fn get_setting(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandR
     Ok(())
 }
 
-fn definition(cx: &Context<'_>, name: &[u8]) -> Result<std::sync::Arc<Definition>> {
-    State::of(cx.node)?
-        .index(cx.keys.db, name)
+fn definition(cx: &Context<'_>, args: &mut Args<'_>) -> Result<std::sync::Arc<Definition>> {
+    let name = args.bytes()?;
+    super::readable_index(cx, args.request(), name)?
         .map(|index| index.definition())
         .ok_or_else(|| Error::no_index(name))
 }
 
 /// Runs FT.GET and FT.MGET.
 pub(super) fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (definition, now) = (definition(cx, args.bytes()?)?, cx.now);
+    let (definition, now) = (definition(cx, args)?, cx.now);
     if is(args.request().argument(0), "FT.MGET") {
         cx.reply.array(args.left());
     }
+    let clock = Clock::untimed(cx.budget);
     while let Some(key) = args.next() {
         let document = cx
             .keys
             .find(key)
             .and_then(Document::of)
             .filter(|one| one.key_type() == definition.key_type && definition.covers(key));
-        document
-            .map_or(Value::Null, |one| Value::from_iter(one.all(now, JsonFormat::First)))
-            .write(&mut cx.reply);
+        let fields = document.map(|one| one.all(now, JsonFormat::First, &clock)).transpose()?;
+        let fields = fields.map_or(Value::Null, Value::from_iter);
+        fields.measure(&clock)?;
+        fields.write(&mut cx.reply);
     }
     Ok(())
 }
 
 /// Runs FT.DEL.
 pub(super) fn delete(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    definition(cx, args.bytes()?)?;
+    definition(cx, args)?;
     let key = args.key()?;
     let existed = cx.delete(key);
     if existed {

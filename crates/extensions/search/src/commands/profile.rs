@@ -70,7 +70,7 @@ impl Profile {
         let detail = match node.children.len() {
             _ if is_leaf => (
                 "Term",
-                explain(node, matcher.definition)
+                explain(node, matcher.definition, matcher.clock)?
                     .iter()
                     .map(|line| line.trim())
                     .collect::<Vec<_>>()
@@ -126,7 +126,7 @@ impl Query for Profile {
         Ok(table)
     }
 
-    fn reply(&self, mut table: Table, clock: &Clock, out: &mut Writer<'_>) -> Result<()> {
+    fn reply(&self, mut table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         let shards = Value::from_iter(std::mem::take(&mut table.profiles));
         if out.is_resp3() {
             out.map(2);

@@ -122,7 +122,11 @@ impl<'a> Options<'a> {
     }
 
     /// Returns the columns of a row, and those that the reply shows as its content.
-    fn columns(&self, selection: &Selection) -> Result<(Vec<Source>, Vec<Output>)> {
+    fn columns(
+        &self,
+        selection: &Selection,
+        clock: &Clock<'_>,
+    ) -> Result<(Vec<Source>, Vec<Output>)> {
         let [omits_content, _, has_payloads, _, explains] = self.flags;
         let (definition, distances) = (&selection.definition, selection.distance_names()?);
         let source = |name: &[u8]| match distances.iter().find(|one| *one == name) {
@@ -155,18 +159,19 @@ impl<'a> Options<'a> {
                 outputs.push((name.map(Bytes::from), sources.len()));
                 sources.push(source);
             }
+            clock.spend(outputs.len() + distances.len() + definition.fields.len())
         };
         if let Some(mut list) = self.returned {
             while let Some(name) = list.next() {
-                add(Some(list.alias()?.unwrap_or(name)), source(name));
+                add(Some(list.alias()?.unwrap_or(name)), source(name))?;
             }
         } else {
             distances
                 .iter()
                 .map(Vec::as_slice)
                 .chain(self.sort.map(|sort| sort.0))
-                .for_each(|name| add(Some(name), source(name)));
-            add(None, Source::Document);
+                .try_for_each(|name| add(Some(name), source(name)))?;
+            add(None, Source::Document)?;
         }
         Ok((sources, outputs))
     }
@@ -192,8 +197,8 @@ impl Search {
                 "Cannot use HIGHLIGHT/SUMMARIZE because NOOFSETS was specified at index level",
             );
         }
-        let selection = common.select(text)?;
-        let (sources, outputs) = options.columns(&selection)?;
+        let selection = common.select(text, &target.clock)?;
+        let (sources, outputs) = options.columns(&selection, &target.clock)?;
         let Options { flags, window, sort, highlight, summary, .. } = options;
         let (timeout_ms, format, window) =
             (common.timeout_ms, common.json_format(), window.unwrap_or(Window::DEFAULT));
@@ -255,7 +260,7 @@ impl Search {
     }
 
     /// Applies HIGHLIGHT and SUMMARIZE to the names and values of a row.
-    fn decorate(&self, content: Value, clock: &Clock) -> Result<Value> {
+    fn decorate(&self, content: Value, clock: &Clock<'_>) -> Result<Value> {
         fn applies<'a, T>(decoration: Option<&'a (Vec<Bytes>, T)>, name: &[u8]) -> Option<&'a T> {
             decoration
                 .filter(|(names, _)| names.is_empty() || names.iter().any(|one| one == name))
@@ -274,12 +279,16 @@ impl Search {
             let Some(text) = value.as_text().filter(|_| is_text) else { continue };
             clock.spend(8 * text.len())?;
             let matches = highlight::find(text, *language, &definition.stop_words, |word| {
-                matches_word(&words, word, definition, *language)
-            });
-            *value = match (
-                applies(self.summary.as_ref(), &name),
-                applies(self.highlight.as_ref(), &name),
-            ) {
+                clock.spend(32 + words.len())?;
+                Ok(matches_word(&words, word, definition, *language))
+            })?;
+            let (summary, tags) =
+                (applies(self.summary.as_ref(), &name), applies(self.highlight.as_ref(), &name));
+            let added = matches.len() * tags.map_or(0, |tags| tags.open.len() + tags.close.len())
+                + summary.map_or(0, |one| one.fragments.min(matches.len()) * one.separator.len());
+            // The text is built, and then copied into the value.
+            clock.allocate(2 * (text.len() + added))?;
+            *value = match (summary, tags) {
                 (Some(summary), tags) => {
                     highlight::summarize(text, &matches, summary, tags.unwrap_or(&Tags::default()))
                 }
@@ -345,7 +354,8 @@ impl Query for Search {
                 row,
                 &self.sources[..if at < skipped { CONTENT } else { self.sources.len() }],
             )?;
-            let content = self.decorate(rows::shown(row, &self.outputs), &run.clock)?;
+            let content =
+                self.decorate(rows::shown(row, &self.outputs, &run.clock)?, &run.clock)?;
             row.splice(CONTENT.., [content]);
         }
         Ok(Table { total, rows, ..Table::default() })
@@ -354,21 +364,21 @@ impl Query for Search {
     fn reply(
         &self,
         Table { mut total, mut rows, warnings, .. }: Table,
-        clock: &Clock,
+        clock: &Clock<'_>,
         out: &mut Writer<'_>,
     ) -> Result<()> {
         clock.spend(16 * rows.len())?;
         rows.retain(|row: &Row| row.len() > CONTENT);
         if let Some(count) = self.selection.root.nearest().filter(|&count| total > count) {
             Order { keys: vec![(DISTANCE, false)], window: Window { offset: 0, count } }
-                .apply(&mut rows);
+                .apply(&mut rows, clock)?;
             total = count;
         }
         let keys = self.descends.map_or_else(
             || vec![(SCORE, true), (DISTANCE, false)],
             |descends| vec![(SORT_KEY, descends)],
         );
-        Order { keys, window: self.window }.apply(&mut rows);
+        Order { keys, window: self.window }.apply(&mut rows, clock)?;
         let width =
             1 + usize::from(!self.flags[0]) + self.flags[1..4].iter().filter(|&&flag| flag).count();
         if out.is_resp3() {

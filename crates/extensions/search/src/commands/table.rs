@@ -110,7 +110,11 @@ const fn container(spec: CommandSpec, subcommands: &'static [&'static Command]) 
 /// Returns a command under a name that Redis uses in its replication stream. With the suffix IFNX or IFX, it succeeds if
 /// there is nothing to do.
 const fn replicated(original: &Command, name: &'static str) -> Command {
-    command(CommandSpec { name, internal: true, deprecated: None, ..original.spec }, original.run)
+    let variant_of = Some(original.spec.name);
+    command(
+        CommandSpec { name, variant_of, internal: true, deprecated: None, ..original.spec },
+        original.run,
+    )
 }
 
 const CREATE: Command = command(

@@ -1,4 +1,4 @@
-//! FT.SPELLCHECK and FT.TAGVALS, which list terms. They list only those of documents that the client may see.
+//! FT.SPELLCHECK and FT.TAGVALS, which list the terms of the documents that have not expired.
 
 use super::Target;
 use crate::arguments::{Arguments, Bytes};
@@ -62,7 +62,7 @@ impl Query for TagValues {
         Ok(Table { rows, ..Table::default() })
     }
 
-    fn reply(&self, table: Table, _: &Clock, out: &mut Writer<'_>) -> Result<()> {
+    fn reply(&self, table: Table, _: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         let tags: BTreeSet<_> = table.rows.iter().flatten().map(Value::to_text).collect();
         out.set(tags.len());
         for tag in &tags {
@@ -108,8 +108,10 @@ impl SpellCheck {
             }
         }
         common.is_verbatim = true;
-        let (selection, [included, excluded]) = (common.select(text)?, dictionaries);
-        let words = selection.root.words().into_iter().filter_map(|node| match &node.kind {
+        let (selection, [included, excluded]) = (common.select(text, &target.clock)?, dictionaries);
+        let words = selection.root.words();
+        target.clock.spend(words.len() * excluded.len())?;
+        let words = words.into_iter().filter_map(|node| match &node.kind {
             Kind::Term(word)
                 if word.len() <= BYTES_MAX && !excluded.iter().any(|list| list.contains(word)) =>
             {
@@ -135,8 +137,9 @@ impl SpellCheck {
         &self,
         word: &[u8],
         table: &Table,
-        clock: &Clock,
+        clock: &Clock<'_>,
     ) -> Result<Option<Vec<(Bytes, f64)>>> {
+        clock.spend(table.rows.len())?;
         let mut scores = BTreeMap::<Bytes, f64>::new();
         for row in &table.rows {
             if let [own, term, count] = &row[..]
@@ -184,7 +187,7 @@ impl Query for SpellCheck {
         Ok(Table { total: view.len(), rows, ..Table::default() })
     }
 
-    fn reply(&self, table: Table, clock: &Clock, out: &mut Writer<'_>) -> Result<()> {
+    fn reply(&self, table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         let mut misspelled = Vec::new();
         for word in self.words.keys() {
             misspelled.extend(self.suggestions(word, &table, clock)?.map(|all| (word, all)));

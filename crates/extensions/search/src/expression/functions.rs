@@ -1,6 +1,7 @@
 //! The functions of expressions.
 
 use super::time;
+use crate::clock::{BYTES_PER_WORK, Clock};
 use crate::error::{Code, Result};
 use crate::shape::parse_position;
 use crate::text::tokenizer::folded;
@@ -11,69 +12,78 @@ use values::geo::Position;
 
 /// The maximum length of a text that `format` builds.
 const TEXT_BYTES_MAX: usize = 16 << 20;
+/// The maximum number of bytes that `timefmt` writes for one byte of its template.
+const TIME_FORMAT_GROWTH: usize = 16;
 const MATCHED_TERMS_DEFAULT: usize = 100;
 
 #[derive(Debug)]
 pub(crate) struct Function {
     pub(super) name: &'static str,
     pub(super) arity: RangeInclusive<usize>,
-    pub(super) run: fn(&[Value]) -> Result<Value>,
+    pub(super) run: fn(&[Value], &Clock<'_>) -> Result<Value>,
 }
 
 const fn function(
     name: &'static str,
     arity: RangeInclusive<usize>,
-    run: fn(&[Value]) -> Result<Value>,
+    run: fn(&[Value], &Clock<'_>) -> Result<Value>,
 ) -> Function {
     Function { name, arity, run }
 }
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    function("abs", 1..=1, |values| Ok(math(values, f64::abs))),
-    function("ceil", 1..=1, |values| Ok(math(values, f64::ceil))),
-    function("floor", 1..=1, |values| Ok(math(values, f64::floor))),
-    function("exp", 1..=1, |values| Ok(math(values, f64::exp))),
-    function("log", 1..=1, |values| Ok(math(values, f64::ln))),
-    function("log2", 1..=1, |values| Ok(math(values, f64::log2))),
-    function("sqrt", 1..=1, |values| Ok(math(values, f64::sqrt))),
-    function("lower", 1..=1, |values| {
+    function("abs", 1..=1, |values, _| Ok(math(values, f64::abs))),
+    function("ceil", 1..=1, |values, _| Ok(math(values, f64::ceil))),
+    function("floor", 1..=1, |values, _| Ok(math(values, f64::floor))),
+    function("exp", 1..=1, |values, _| Ok(math(values, f64::exp))),
+    function("log", 1..=1, |values, _| Ok(math(values, f64::ln))),
+    function("log2", 1..=1, |values, _| Ok(math(values, f64::log2))),
+    function("sqrt", 1..=1, |values, _| Ok(math(values, f64::sqrt))),
+    function("lower", 1..=1, |values, _| {
         Ok(values[0].as_text().map_or(Value::Null, |text| folded(text)[..].into()))
     }),
-    function("upper", 1..=1, |values| Ok(values[0].as_text().map_or(Value::Null, upper))),
-    function("strlen", 1..=1, |values| Ok(Value::Number(text(values, 0, "strlen")?.len() as f64))),
-    function("startswith", 2..=2, |values| {
+    function("upper", 1..=1, |values, _| Ok(values[0].as_text().map_or(Value::Null, upper))),
+    function("strlen", 1..=1, |values, _| {
+        Ok(Value::Number(text(values, 0, "strlen")?.len() as f64))
+    }),
+    function("startswith", 2..=2, |values, _| {
         Ok(text(values, 0, "startswith")?.starts_with(text(values, 1, "startswith")?).into())
     }),
     function("contains", 2..=2, contains),
     function("substr", 3..=3, substring),
     function("format", 1..=usize::MAX, format),
     function("split", 1..=3, split),
-    function("to_number", 1..=1, |values| super::number(&values[0]).map(Value::Number)),
-    function("to_str", 1..=1, |values| Ok(values[0].to_text()[..].into())),
-    function("matched_terms", 0..=1, |values| {
+    function("to_number", 1..=1, |values, _| super::number(&values[0]).map(Value::Number)),
+    function("to_str", 1..=1, |values, _| Ok(values[0].to_text()[..].into())),
+    function("matched_terms", 0..=1, |values, _| {
         let count = values.get(1).map_or(MATCHED_TERMS_DEFAULT, Value::to_count);
         Ok(values[0].items().iter().take(count).cloned().collect())
     }),
-    function("geodistance", 2..=4, |values| {
+    function("geodistance", 2..=4, |values, _| {
         Ok(Value::Number(distance(values).unwrap_or(f64::NAN)))
     }),
-    function("timefmt", 1..=2, |values| Ok(time::format(values).unwrap_or(Value::Null))),
-    function("parsetime", 2..=2, |values| {
+    function("timefmt", 1..=2, |values, clock| {
+        clock.allocate(
+            TIME_FORMAT_GROWTH * values.get(1).and_then(Value::as_text).map_or(0, <[u8]>::len),
+        )?;
+        Ok(time::format(values).unwrap_or(Value::Null))
+    }),
+    function("parsetime", 2..=2, |values, _| {
         Ok(time::parse(text(values, 0, "parsetime")?, text(values, 1, "parsetime")?))
     }),
-    function("minute", 1..=1, |values| Ok(time::part(values, |at| time::floor(at, 60)))),
-    function("hour", 1..=1, |values| Ok(time::part(values, |at| time::floor(at, 3600)))),
-    function("day", 1..=1, |values| Ok(time::part(values, |at| time::floor(at, time::DAY)))),
-    function("month", 1..=1, |values| {
+    function("minute", 1..=1, |values, _| Ok(time::part(values, |at| time::floor(at, 60)))),
+    function("hour", 1..=1, |values, _| Ok(time::part(values, |at| time::floor(at, 3600)))),
+    function("day", 1..=1, |values, _| Ok(time::part(values, |at| time::floor(at, time::DAY)))),
+    function("month", 1..=1, |values, _| {
         Ok(time::part(values, |at| time::floor(at, time::DAY) - i64::from(at.day0()) * time::DAY))
     }),
-    function("year", 1..=1, |values| Ok(time::part(values, |at| at.year().into()))),
-    function("monthofyear", 1..=1, |values| Ok(time::part(values, |at| at.month0().into()))),
-    function("dayofmonth", 1..=1, |values| Ok(time::part(values, |at| at.day().into()))),
-    function("dayofweek", 1..=1, |values| {
+    function("year", 1..=1, |values, _| Ok(time::part(values, |at| at.year().into()))),
+    function("monthofyear", 1..=1, |values, _| Ok(time::part(values, |at| at.month0().into()))),
+    function("dayofmonth", 1..=1, |values, _| Ok(time::part(values, |at| at.day().into()))),
+    function("dayofweek", 1..=1, |values, _| {
         Ok(time::part(values, |at| at.weekday().num_days_from_sunday().into()))
     }),
-    function("dayofyear", 1..=1, |values| Ok(time::part(values, |at| at.ordinal0().into()))),
+    function("dayofyear", 1..=1, |values, _| Ok(time::part(values, |at| at.ordinal0().into()))),
 ];
 
 fn math(values: &[Value], compute: fn(f64) -> f64) -> Value {
@@ -96,18 +106,19 @@ fn upper(text: &[u8]) -> Value {
 }
 
 /// Counts the occurrences of a text, including overlapping ones.
-fn contains(values: &[Value]) -> Result<Value> {
+fn contains(values: &[Value], clock: &Clock<'_>) -> Result<Value> {
     let (text, part) = (text(values, 0, "contains")?, text(values, 1, "contains")?);
-    let count = if part.is_empty() {
-        text.len() + 1
-    } else {
-        text.windows(part.len()).filter(|one| *one == part).count()
-    };
-    Ok(Value::Number(count as f64))
+    let Some(first) = part.first() else { return Ok(Value::Number((text.len() + 1) as f64)) };
+    let mut count = 0_u32;
+    for window in text.windows(part.len()).filter(|window| window[0] == *first) {
+        clock.spend(1 + part.len() / BYTES_PER_WORK)?;
+        count += u32::from(window == part);
+    }
+    Ok(Value::Number(count.into()))
 }
 
 /// A negative offset counts from the end, and a negative length excludes that many bytes at the end.
-fn substring(values: &[Value]) -> Result<Value> {
+fn substring(values: &[Value], _: &Clock<'_>) -> Result<Value> {
     let text = text(values, 0, "substr")?;
     let from_end = |len: usize, number: f64| {
         if number.trunc() < 0.0 {
@@ -120,7 +131,7 @@ fn substring(values: &[Value]) -> Result<Value> {
     Ok(rest[..from_end(rest.len(), super::number(&values[2])?)].into())
 }
 
-fn format(values: &[Value]) -> Result<Value> {
+fn format(values: &[Value], _: &Clock<'_>) -> Result<Value> {
     let (mut template, mut arguments, mut out) =
         (text(values, 0, "format")?.iter(), values[1..].iter(), Vec::new());
     while let Some(&byte) = template.next() {
@@ -145,19 +156,25 @@ fn format(values: &[Value]) -> Result<Value> {
     Ok(out[..].into())
 }
 
-fn split(values: &[Value]) -> Result<Value> {
-    let option = |at: usize, default| {
-        if at < values.len() { text(values, at, "split") } else { Ok(default) }
+fn split(values: &[Value], clock: &Clock<'_>) -> Result<Value> {
+    let byte_set = |at: usize, default: &[u8]| -> Result<[bool; 256]> {
+        let mut set = [false; 256];
+        for &byte in if at < values.len() { text(values, at, "split")? } else { default } {
+            set[usize::from(byte)] = true;
+        }
+        Ok(set)
     };
-    let (separators, padding) = (option(1, &b","[..])?, option(2, &b" "[..])?);
-    let strip = |part: &[u8]| {
-        let is_content = |byte: &u8| !padding.contains(byte);
-        Some(part[part.iter().position(is_content)?..=part.iter().rposition(is_content)?].into())
-    };
-    Ok(text(values, 0, "split")?
-        .split(|byte| separators.contains(byte))
-        .filter_map(strip)
-        .collect())
+    let (separators, padding) = (byte_set(1, b",")?, byte_set(2, b" ")?);
+    let (is_content, mut items) = (|byte: &u8| !padding[usize::from(*byte)], Vec::new());
+    for part in text(values, 0, "split")?.split(|byte| separators[usize::from(*byte)]) {
+        if let Some((first, last)) =
+            part.iter().position(is_content).zip(part.iter().rposition(is_content))
+        {
+            clock.allocate(2 * size_of::<Value>() + part.len())?;
+            items.push(Value::from(&part[first..=last]));
+        }
+    }
+    Ok(Value::List(items.into()))
 }
 
 /// Returns the distance in meters between two points, each of which is a text or two numbers.

@@ -7,7 +7,8 @@ use crate::error::{Code, Error, Result, show};
 use crate::value::Value;
 use std::cmp::Ordering;
 
-/// The maximum height of an expression, which bounds every recursion over it.
+/// The maximum depth of the parser. Each of its levels adds at most one level to the tree, so this also bounds every
+/// recursion over an expression. Stored index definitions depend on this limit, so it must not decrease.
 const DEPTH_MAX: usize = 256;
 /// The precedence of the operand of `!`, and of a sign.
 const NOT: u8 = 3;
@@ -66,21 +67,25 @@ impl<'a> Parser<'a> {
         Code::Expression.error(format_args!("Syntax error at offset {} near '{near}'", self.at))
     }
 
-    fn expression(&mut self, precedence_min: u8, mut depth: usize) -> Result<Expression> {
-        let mut left = self.operand(depth + 1)?;
+    fn expression(&mut self, precedence_min: u8, depth: usize) -> Result<Expression> {
+        let (first, mut operations) = (self.operand(depth + 1)?, Vec::new());
         loop {
             let rest = self.rest();
             let next = OPERATORS.iter().find(|(symbol, ..)| rest.starts_with(symbol.as_bytes()));
             let Some(&(symbol, precedence, operator)) = next.filter(|one| one.1 >= precedence_min)
             else {
-                return Ok(left);
+                break;
             };
             self.at += symbol.len();
-            depth += 1;
             // Only `^` groups from the right.
-            let right = self.expression(precedence + u8::from(symbol != "^"), depth)?;
-            left = Expression::Binary(operator, Box::new([left, right]));
+            let right = self.expression(precedence + u8::from(symbol != "^"), depth + 1)?;
+            operations.push((operator, right));
         }
+        Ok(if operations.is_empty() {
+            first
+        } else {
+            Expression::Chain(Box::new(first), operations)
+        })
     }
 
     fn operand(&mut self, depth: usize) -> Result<Expression> {
@@ -99,12 +104,9 @@ impl<'a> Parser<'a> {
             }
             b'!' => Ok(Expression::Not(Box::new(self.expression(NOT, depth + 1)?))),
             b'-' => {
-                let operands =
-                    [Expression::Literal(Value::Number(0.0)), self.expression(SIGN, depth + 1)?];
-                Ok(Expression::Binary(
-                    Operator::Arithmetic(|zero, operand| zero - operand),
-                    Box::new(operands),
-                ))
+                let zero = Box::new(Expression::Literal(Value::Number(0.0)));
+                let minus = Operator::Arithmetic(|zero, operand| zero - operand);
+                Ok(Expression::Chain(zero, vec![(minus, self.expression(SIGN, depth + 1)?)]))
             }
             b'@' => {
                 let name = self.name()?;

@@ -1,8 +1,9 @@
 //! The indexed values of one key, copied while its shard is locked. They are analyzed later, without that lock.
 
 use crate::arguments::{Bytes, parse_float};
+use crate::clock::Clock;
 use crate::error::{Code, Error, Result, show};
-use crate::schema::definition::Definition;
+use crate::schema::definition::{Definition, Filter};
 use crate::schema::field::{Field, FieldType};
 use crate::schema::locator::{Document, JsonFormat, KeyType, Locator};
 use crate::schema::vector::VectorOptions;
@@ -19,6 +20,11 @@ const NEVER_EXPIRED: Millis = Millis(0);
 const HEADER_BYTES: usize = 6;
 /// The length of a JSON field that is present without a value.
 const NO_VALUE: u32 = u32::MAX;
+
+/// A schema can select a value any number of times. A record is limited to this size, plus this many copies of its JSON
+/// document or of its largest hash field.
+const RECORD_BYTES: usize = 128 << 20;
+const COPIES_MAX: usize = 8;
 
 /// The time at which a field, or with `None` the key, expires.
 pub(super) type Expiry = (Millis, Option<u16>);
@@ -46,16 +52,17 @@ impl Record {
         generation: u64,
     ) -> Option<Record> {
         let document = Document::of(entry).filter(|one| one.key_type() == definition.key_type)?;
-        let load = |locator: &Locator| {
-            locator.load(document, NEVER_EXPIRED, JsonFormat::First).unwrap_or_default()
-        };
-        if let Some(filter) = &definition.filter {
-            let property = |locator: &Option<Locator>| {
-                locator.as_ref().map_or_else(|| entry.key().into(), load)
+        let failure =
+            match definition.filter.as_ref().map(|filter| passes(filter, entry.key(), document)) {
+                None | Some(Ok(true)) => None,
+                Some(Err(Error::TimedOut)) => Some(
+                    Code::Limit
+                        .error("The FILTER of the index is too expensive to evaluate for this key"),
+                ),
+                // As in Redis, a key for which the expression fails is not a document.
+                Some(Ok(false) | Err(_)) => return None,
             };
-            let row: Vec<Value> = filter.properties.iter().map(property).collect();
-            filter.expression.evaluate(&row).ok().filter(Value::is_true)?;
-        }
+        let load = |locator: &Locator| first_value(locator, document);
         let optional = |locator: &Option<Locator>| locator.as_ref().map(load).unwrap_or_default();
         let language = optional(&definition.language_field).as_text().and_then(Language::parse);
         let mut record = Record {
@@ -68,19 +75,33 @@ impl Record {
             expiries: entry.expire_at().map(|at| (at, None)).into_iter().collect(),
             failure: None,
         };
-        let mut fields = (0..).zip(&definition.fields);
-        record.failure =
-            fields.try_for_each(|(number, field)| record.copy(document, number, field)).err();
+        let (mut fields, mut largest_bytes) = ((0..).zip(&definition.fields), 0);
+        record.failure = failure.or_else(|| {
+            fields
+                .try_for_each(|(number, field)| {
+                    record.copy(document, number, field, &mut largest_bytes)
+                })
+                .err()
+        });
         Some(record)
     }
 
-    fn copy(&mut self, document: Document<'_>, number: u16, field: &Field) -> Result<()> {
+    fn copy(
+        &mut self,
+        document: Document<'_>,
+        number: u16,
+        field: &Field,
+        largest_bytes: &mut usize,
+    ) -> Result<()> {
         match document {
             Document::Hash(hash) => {
                 let Some(item) = hash.get(&field.locator.text, NEVER_EXPIRED) else {
                     return Ok(());
                 };
+                let start = self.values.len();
                 self.push(number, Some(item.bytes(&mut itoa::Buffer::new())));
+                *largest_bytes = (self.values.len() - start).max(*largest_bytes);
+                self.check_size(*largest_bytes)?;
                 if let Some(Some(at)) =
                     hash.soonest().and_then(|_| hash.expire_at(&field.locator.text, NEVER_EXPIRED))
                 {
@@ -89,6 +110,7 @@ impl Record {
             }
             Document::Json(root) => {
                 for value in field.locator.select(root)? {
+                    self.check_size(root.size())?;
                     self.push(number, None);
                     match value.array() {
                         Some(array) if !is_vector(field, array) => {
@@ -102,6 +124,14 @@ impl Record {
             }
         }
         Ok(())
+    }
+
+    fn check_size(&mut self, input_bytes: usize) -> Result<()> {
+        if self.values.len() <= RECORD_BYTES + COPIES_MAX * input_bytes {
+            return Ok(());
+        }
+        self.values = Vec::new();
+        Code::Limit.fail("The fields of the index select more than 128 MB of this key")
     }
 
     fn copy_json(&mut self, value: json::Value<'_>, number: u16, field: &Field) -> Result<()> {
@@ -172,6 +202,22 @@ impl Record {
     pub(super) fn heap_bytes(&self) -> usize {
         self.values.capacity()
     }
+}
+
+fn first_value(locator: &Locator, document: Document<'_>) -> Value {
+    locator
+        .load(document, NEVER_EXPIRED, JsonFormat::First, &Clock::for_filter())
+        .unwrap_or_default()
+}
+
+fn passes(filter: &Filter, key: &[u8], document: Document<'_>) -> Result<bool> {
+    let (clock, mut row) = (Clock::for_filter(), Vec::with_capacity(filter.properties.len()));
+    for locator in &filter.properties {
+        let value = locator.as_ref().map_or_else(|| key.into(), |one| first_value(one, document));
+        clock.allocate(value.measure(&clock)?)?;
+        row.push(value);
+    }
+    Ok(filter.expression.evaluate(&row, &clock)?.is_true())
 }
 
 /// Returns whether `array` is one vector, and not a list of values.

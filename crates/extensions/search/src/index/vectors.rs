@@ -222,7 +222,7 @@ impl Vectors {
     }
 
     /// Returns the distances and owners of the vectors that are not in the graph.
-    pub(crate) fn scan(&self, query: View<'_>, clock: &Clock) -> Result<Vec<(f64, Slot)>> {
+    pub(crate) fn scan(&self, query: View<'_>, clock: &Clock<'_>) -> Result<Vec<(f64, Slot)>> {
         clock.expect(self.flat_owners.len() * self.distance_work())?;
         let measure = |(row, &owner): (u32, &Slot)| {
             clock.spend(self.distance_work())?;

@@ -51,7 +51,7 @@ impl Loader<'_> {
     pub(crate) fn with<T>(
         &self,
         key: &[u8],
-        clock: &Clock,
+        clock: &Clock<'_>,
         read: impl FnOnce(Document<'_>) -> Result<T>,
     ) -> Result<T> {
         let number = Keyspace::shard_of(key);
@@ -112,7 +112,7 @@ impl Index {
     pub(crate) fn view<'a>(
         &'a self,
         node: &'a Node,
-        clock: &Clock,
+        clock: &Clock<'_>,
         patience_ms: u64,
     ) -> Result<(View<'a>, Loader<'a>)> {
         let keyspace = &node.data().keyspace;
@@ -205,7 +205,7 @@ impl Index {
     }
 
     /// Applies the changes before `cut`.
-    pub(super) fn apply(&self, node: &Node, cut: u64, clock: &Clock) -> Result<()> {
+    pub(super) fn apply(&self, node: &Node, cut: u64, clock: &Clock<'_>) -> Result<()> {
         let mut applied = match clock.thread {
             Thread::EventLoop => self.applied.try_write().ok_or(Error::Busy)?,
             _ => self.applied.write(),

@@ -1,6 +1,7 @@
 //! Expands each word of a query to its synonyms, its sound and its stem.
 
 use super::{Kind, Node};
+use crate::clock::Clock;
 use crate::error::{Code, Result};
 use crate::schema::definition::Definition;
 use crate::schema::field::option;
@@ -11,6 +12,7 @@ use crate::text::tokenizer::Words;
 pub(crate) struct Expander<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) language: Language,
+    pub(crate) clock: &'a Clock<'a>,
     /// Words are only split, in languages that need it.
     pub(crate) is_verbatim: bool,
     /// The `$phonetic` attribute in effect.
@@ -29,6 +31,7 @@ impl Expander<'_> {
                     None if self.is_verbatim || word.is_empty() => return Ok(()),
                     None => (Kind::Or, self.alternatives(node, word)?),
                 };
+                self.clock.spend(32 * children.len() + self.definition.fields.len())?;
                 if children.len() > 1 {
                     (node.kind, node.children) = (kind, children);
                     node.restrict(node.mask);

@@ -1,13 +1,18 @@
 //! The text of FT.EXPLAIN, in Redis's notation.
 
 use super::{Kind, Node, Reach, VectorQuery};
-use crate::error::show;
+use crate::clock::Clock;
+use crate::error::{Result, show};
 use crate::schema::definition::Definition;
 use crate::text::language::display;
 use crate::text::pattern::{Form, Pattern};
 
 /// Returns the lines that describe `node`.
-pub(crate) fn explain(node: &Node, definition: &Definition) -> Vec<String> {
+pub(crate) fn explain(
+    node: &Node,
+    definition: &Definition,
+    clock: &Clock<'_>,
+) -> Result<Vec<String>> {
     let name = |field: &usize| show(&definition.fields[*field].name);
     let leaf = |text: String| (text, None);
     let branch = |text: &str| (text.to_owned(), Some("}".to_owned()));
@@ -57,15 +62,15 @@ pub(crate) fn explain(node: &Node, definition: &Definition) -> Vec<String> {
         ),
     };
     let mut lines = vec![fields(node, definition) + &head];
-    lines.extend(
-        node.children
-            .iter()
-            .flat_map(|child| explain(child, definition))
-            .map(|line| format!("  {line}")),
-    );
+    for child in &node.children {
+        for line in explain(child, definition, clock)? {
+            clock.allocate(2 * size_of::<String>() + line.len())?;
+            lines.push(format!("  {line}"));
+        }
+    }
     lines.extend(tail);
     lines.last_mut().into_iter().for_each(|last| *last += &attributes(node));
-    lines
+    Ok(lines)
 }
 
 fn fields(node: &Node, definition: &Definition) -> String {

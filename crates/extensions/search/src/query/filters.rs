@@ -138,6 +138,7 @@ impl<'a> Parser<'a> {
         };
         let text = self.value(parameter)?;
         let shape = Shape::parse(text, field.kind == FieldType::Shape { is_spherical: true })?;
+        self.syntax.clock.spend(16 * shape.len())?;
         Ok(Kind::Shape(number, relation, Arc::new(shape), text.to_vec()).into())
     }
 

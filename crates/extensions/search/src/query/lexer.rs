@@ -1,6 +1,8 @@
 //! Splits a query into tokens. The longest token wins, and punctuation without a meaning separates words.
 
 use crate::arguments::{Bytes, is};
+use crate::clock::Clock;
+use crate::error::Result;
 use crate::text::pattern::Form;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,9 +73,14 @@ struct Lexer<'a> {
 }
 
 /// Returns the tokens of `text`. The last one is [`Class::End`].
-pub(super) fn tokens(text: &[u8], is_modern: bool) -> Vec<Token<'_>> {
+pub(super) fn tokens<'a>(
+    text: &'a [u8],
+    is_modern: bool,
+    clock: &Clock<'_>,
+) -> Result<Vec<Token<'a>>> {
     let (lexer, mut tokens, mut offset) = (Lexer { text, is_modern }, Vec::<Token<'_>>::new(), 0);
     while offset < text.len() {
+        clock.spend(16)?;
         let follows_field = tokens.last().is_some_and(|token| token.class == Class::Field);
         let found = lexer.token(offset, follows_field);
         tokens.extend(found.map(|(class, text, _)| Token { class, text, offset }));
@@ -84,7 +91,7 @@ pub(super) fn tokens(text: &[u8], is_modern: bool) -> Vec<Token<'_>> {
         text: tokens.last().map_or(&[], |last| last.text),
         offset: tokens.last().map_or(0, |last| last.offset),
     });
-    tokens
+    Ok(tokens)
 }
 
 /// A class, a text and a length in the query.

@@ -30,7 +30,7 @@ pub(crate) struct Hit {
 /// The documents that a node is limited to, or `None` for all.
 pub(super) type Within<'a> = Option<&'a [Hit]>;
 
-/// Returns whether a client may see a key.
+/// Returns whether a key is in the slots that a query covers.
 pub(crate) type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 /// The options of a request that affect matches and scores.
@@ -51,10 +51,10 @@ pub(crate) struct Matcher<'a> {
     pub(crate) contents: &'a Contents,
     pub(crate) definition: &'a Definition,
     pub(crate) options: &'a Options,
-    pub(crate) clock: &'a Clock,
+    pub(crate) clock: &'a Clock<'a>,
     /// The result of [`Contents::expired`].
     pub(crate) expired: Vec<(u32, Option<u16>)>,
-    /// `None` if the client may see all keys.
+    /// `None` if the query covers all slots.
     pub(crate) admits: Option<KeyFilter<'a>>,
     /// The distances of the vector queries that yield one, by name and position.
     pub(crate) distances: RefCell<AHashMap<Bytes, AHashMap<u32, f64>>>,

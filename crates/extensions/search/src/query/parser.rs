@@ -6,6 +6,7 @@
 use super::lexer::{Class, Token, tokens, unescape};
 use super::{Kind, Node};
 use crate::arguments::{Bytes, is, named, parse, parse_float};
+use crate::clock::Clock;
 use crate::error::{Code, Error, Result, show};
 use crate::schema::definition::{Definition, flag};
 use crate::schema::field::{Field, option};
@@ -19,13 +20,14 @@ const DEPTH_MAX: usize = 128;
 /// The values of `$name`.
 pub(crate) type Parameters = std::collections::BTreeMap<Bytes, Bytes>;
 
-/// What the meaning of a query depends on.
+/// What the meaning of a query depends on, and the limits of the parser.
 #[derive(Clone, Copy)]
 pub(crate) struct Syntax<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) parameters: &'a Parameters,
     pub(crate) dialect: usize,
     pub(crate) keeps_stop_words: bool,
+    pub(crate) clock: &'a Clock<'a>,
 }
 
 /// The operator whose operand is being parsed.
@@ -50,7 +52,8 @@ pub(super) struct Parser<'a> {
 
 /// Parses `text`. Words are in lower case, but not yet expanded.
 pub(crate) fn parse_query(text: &[u8], syntax: Syntax<'_>) -> Result<Node> {
-    let tokens = tokens(text, syntax.dialect >= 2);
+    let tokens = tokens(text, syntax.dialect >= 2, syntax.clock)?;
+    syntax.clock.reserve(tokens.len() * size_of::<Node>())?;
     let mut parser = Parser { syntax, tokens, at: 0, depth: 0, is_in_field: false };
     let root = match parser.peek().class {
         Class::End => None,
@@ -128,6 +131,7 @@ impl<'a> Parser<'a> {
     fn expression(&mut self, operator: Operator) -> Result<Option<Node>> {
         self.depth += 1;
         check_depth(self.depth)?;
+        self.syntax.clock.spend(16 + self.syntax.definition.fields.len())?;
         let mut left = self.operand()?;
         while self.continues(operator) {
             if self.take(Class::Arrow) {
@@ -210,7 +214,10 @@ impl<'a> Parser<'a> {
                     Code::NoParameter
                         .error(format_args!("Parameter not found `{}`", show(token.text)))
                 };
-                self.syntax.parameters.get(token.text).map(Vec::as_slice).ok_or_else(missing)
+                let value = self.syntax.parameters.get(token.text).ok_or_else(missing)?;
+                // Each use copies the value.
+                self.syntax.clock.allocate(value.len())?;
+                Ok(value)
             }
             Class::Word | Class::Number | Class::Quoted | Class::Pattern(_, false) => {
                 Ok(token.text)
@@ -250,6 +257,7 @@ impl<'a> Parser<'a> {
         if token.text.is_empty() {
             return self.term(token, Vec::new()).map(Some);
         }
+        self.syntax.clock.allocate(token.text.len() / 2 * size_of::<Node>())?;
         let words = Words::new(token.text, Language::default()).collect().into_iter();
         let words: Vec<Node> = words
             .filter(|word| !self.is_stop_word(word))

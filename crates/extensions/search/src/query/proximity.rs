@@ -2,6 +2,7 @@
 
 use super::matcher::{Hit, Matcher, member};
 use super::{Kind, Node};
+use crate::clock::Clock;
 use crate::error::Result;
 use crate::index::postings::Occurrences;
 use crate::schema::definition::flag;
@@ -22,15 +23,14 @@ impl Matcher<'_> {
             && !self.definition.has(flag::NO_OFFSETS)
         {
             let (places, slop) = (self.places(node, &hits)?, slop.unwrap_or(u32::MAX));
-            hits.retain(|hit| {
+            let is_close = if in_order { has_sequence } else { has_window };
+            for hit in std::mem::take(&mut hits) {
+                self.clock.spend(places.len())?;
                 let mut lists = lists_of(&places, hit.position);
-                lists.len() < 2
-                    || if in_order {
-                        has_sequence(&mut lists, slop)
-                    } else {
-                        has_window(&mut lists, slop)
-                    }
-            });
+                if lists.len() < 2 || is_close(&mut lists, slop, self.clock)? {
+                    hits.push(hit);
+                }
+            }
         }
         Ok(hits)
     }
@@ -39,6 +39,7 @@ impl Matcher<'_> {
     pub(super) fn divide_by_distance(&self, root: &Node, hits: &mut [Hit]) -> Result<()> {
         let places = self.places(root, hits)?;
         for hit in hits {
+            self.clock.spend(places.len())?;
             let lists = lists_of(&places, hit.position);
             let squares: f64 = lists
                 .windows(2)
@@ -94,34 +95,36 @@ fn lists_of(places: &[Vec<Place>], document: u32) -> SmallVec<[&[Place]; 4]> {
 }
 
 /// Returns whether the lists have ascending positions with at most `slop` other words between them.
-fn has_sequence(lists: &mut [&[Place]], slop: u32) -> bool {
-    let Some((first, others)) = lists.split_first_mut() else { return true };
+fn has_sequence(lists: &mut [&[Place]], slop: u32, clock: &Clock<'_>) -> Result<bool> {
+    let Some((first, others)) = lists.split_first_mut() else { return Ok(true) };
     for &(_, start) in *first {
+        clock.spend(others.len())?;
         let mut last = start;
         for list in others.iter_mut() {
             *list = &list[list.partition_point(|place| place.1 <= last)..];
-            let Some(next) = list.first() else { return false };
+            let Some(next) = list.first() else { return Ok(false) };
             last = next.1;
         }
         if last - start - others.len() as u32 <= slop {
-            return true;
+            return Ok(true);
         }
     }
-    false
+    Ok(false)
 }
 
 /// Returns whether the lists have positions with at most `slop` other words between them, in any order.
-fn has_window(lists: &mut [&[Place]], slop: u32) -> bool {
+fn has_window(lists: &mut [&[Place]], slop: u32, clock: &Clock<'_>) -> Result<bool> {
     let gaps = lists.len() as u32 - 1;
     loop {
+        clock.spend(lists.len())?;
         let highest = lists.iter().map(|list| list[0].1).max().unwrap_or(0);
-        let Some(lowest) = lists.iter_mut().min_by_key(|list| list[0].1) else { return true };
+        let Some(lowest) = lists.iter_mut().min_by_key(|list| list[0].1) else { return Ok(true) };
         if highest > lowest[0].1 && (highest - lowest[0].1).saturating_sub(gaps) <= slop {
-            return true;
+            return Ok(true);
         }
         *lowest = &lowest[1..];
         if lowest.is_empty() {
-            return false;
+            return Ok(false);
         }
     }
 }

@@ -147,10 +147,12 @@ impl Definition {
             self.flags |= flag::NO_HIGHLIGHT;
         }
         let Some(text) = filter else { return Ok(()) };
-        let mut properties = Vec::new();
+        let (mut properties, mut columns) = (Vec::new(), BTreeMap::new());
         let expression = expression::parse(text, &mut |name| {
-            properties.push((name != KEY_PROPERTY).then(|| self.locator(name)));
-            Ok(properties.len() - 1)
+            Ok(*columns.entry(name.to_vec()).or_insert_with(|| {
+                properties.push((name != KEY_PROPERTY).then(|| self.locator(name)));
+                properties.len() - 1
+            }))
         });
         let expression = expression.map_err(|_| Code::AddArguments.error("Invalid expression"))?;
         self.filter = Some(Filter { text: text.to_vec(), expression, properties });

@@ -1,4 +1,4 @@
-//! Index definitions in the RDB format of Redis's search module (`ft_index0`), versions 17 to 26.
+//! Index definitions in the RDB format of Redis's search module (`ft_index0`), versions 17 to 27. Version 26 is written.
 //!
 //! ```text
 //! indexes   count, index*
@@ -298,7 +298,8 @@ fn load_vector(input: &mut FieldReader<'_>, version: u16) -> Result<VectorOption
     // The size of a vector.
     skip(input, version >= 20)?;
     let mut number = input.unsigned()?;
-    if number == TIERED {
+    let is_tiered = number == TIERED;
+    if is_tiered {
         number = input.unsigned()?;
         // A threshold of the background jobs.
         skip(input, true)?;
@@ -326,6 +327,9 @@ fn load_vector(input: &mut FieldReader<'_>, version: u16) -> Result<VectorOption
         }
         _ => return Err(INVALID),
     };
+    let epsilon = if version >= 25 { input.double()?.max(0.0) } else { 0.0 };
+    // RERANK, which applies only to indexes on disk.
+    skip(input, version >= 27 && is_tiered && number == HNSW)?;
     let default = VectorOptions::new(algorithm, space);
     let or = |number: usize, default: usize, max: usize| {
         if number == 0 { default } else { number.min(max) }
@@ -334,7 +338,7 @@ fn load_vector(input: &mut FieldReader<'_>, version: u16) -> Result<VectorOption
         m: or(m, default.m, M_MAX),
         ef_construction: or(ef_construction, default.ef_construction, EF_MAX),
         ef_runtime: or(ef_runtime, default.ef_runtime, EF_MAX),
-        epsilon: if version >= 25 { input.double()?.max(0.0) } else { 0.0 },
+        epsilon,
         ..default
     })
 }

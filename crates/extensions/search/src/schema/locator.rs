@@ -1,6 +1,7 @@
 //! Finds values in a hash or a JSON document.
 
 use crate::arguments::Bytes;
+use crate::clock::Clock;
 use crate::error::{Code, Result, show};
 use crate::value::Value;
 use base::Millis;
@@ -9,6 +10,9 @@ use keyspace::Entry;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use values::{Hash, HashRef};
+
+/// The nominal work of a path that can have several matches, for a [`Clock`].
+const PATH_WORK: usize = 256;
 
 /// The type of the keys of an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,8 +81,13 @@ impl<'a> Document<'a> {
     }
 
     /// Returns the names and values of all fields, alternating. A JSON document has the single field `$`.
-    pub(crate) fn all(self, now: Millis, format: JsonFormat) -> Vec<Value> {
-        match self {
+    pub(crate) fn all(
+        self,
+        now: Millis,
+        format: JsonFormat,
+        clock: &Clock<'_>,
+    ) -> Result<Vec<Value>> {
+        Ok(match self {
             Document::Hash(hash) => {
                 let items = hash.iter(now).flat_map(|(name, value)| [name, value]);
                 items.map(|item| item.bytes(&mut itoa::Buffer::new()).into()).collect()
@@ -86,8 +95,8 @@ impl<'a> Document<'a> {
             Document::Json(root) if format == JsonFormat::First => {
                 vec!["$".into(), root.to_json()[..].into()]
             }
-            Document::Json(root) => vec!["$".into(), of_matches(&[root], format)],
-        }
+            Document::Json(root) => vec!["$".into(), of_matches(&[root], format, clock)?],
+        })
     }
 }
 
@@ -135,34 +144,49 @@ impl Locator {
         document: Document<'_>,
         now: Millis,
         format: JsonFormat,
+        clock: &Clock<'_>,
     ) -> Result<Value> {
         Ok(match document {
             Document::Hash(hash) => hash
                 .get(&self.text, now)
                 .map_or(Value::Missing, |item| item.bytes(&mut itoa::Buffer::new()).into()),
-            Document::Json(root) => of_matches(&self.select(root)?, format),
+            Document::Json(root) => {
+                clock.spend(if self.is_multiple() { PATH_WORK } else { 0 })?;
+                of_matches(&self.select(root)?, format, clock)?
+            }
         })
     }
 }
 
-fn of_matches(matches: &[json::Value<'_>], format: JsonFormat) -> Value {
-    let Some(&first) = matches.first() else { return Value::Missing };
+fn of_matches(matches: &[json::Value<'_>], format: JsonFormat, clock: &Clock<'_>) -> Result<Value> {
+    let Some(&first) = matches.first() else { return Ok(Value::Missing) };
     let shown = match format {
         // A number is shown with all its digits.
         JsonFormat::First if matches!(first, json::Value::Number(_)) => first.to_json()[..].into(),
-        JsonFormat::First => return scalar(first),
+        JsonFormat::First => return Ok(scalar(first)),
         JsonFormat::Array => {
-            let texts: Vec<_> = matches.iter().map(|one| one.to_json()).collect();
-            [&b"["[..], &texts.join(&b','), b"]"].concat()[..].into()
+            let mut text = Vec::new();
+            for one in matches {
+                let part = one.to_json();
+                clock.allocate(part.len())?;
+                text.push(if text.is_empty() { b'[' } else { b',' });
+                text.extend_from_slice(&part);
+            }
+            text.push(b']');
+            clock.allocate(text.len())?;
+            text[..].into()
         }
-        JsonFormat::Expanded => matches.iter().map(|&one| expanded(one)).collect(),
+        JsonFormat::Expanded => {
+            let values = matches.iter().map(|&one| expanded(one));
+            values.map(|value| value.measure(clock).map(|_| value)).collect::<Result<_>>()?
+        }
     };
     let first = first
         .array()
         .filter(|_| format != JsonFormat::First)
         .and_then(|array| array.get(0))
         .unwrap_or(first);
-    Value::Shown(Arc::new([scalar(first), shown]))
+    Ok(Value::Shown(Arc::new([scalar(first), shown])))
 }
 
 fn scalar(value: json::Value<'_>) -> Value {

@@ -99,19 +99,43 @@ fn a_later_version_wins_and_unrelated_catalogs_are_united() {
     }
 }
 
-#[test]
-fn a_definition_can_be_restored_from_its_module_fields() {
-    let original = catalog(0, 0, &["ft.create i prefix 1 p: schema t text weight 2 g tag"]);
+/// Returns the module fields of the index `i`. `after_epsilon` is inserted after the number 0.25.
+fn module_fields(original: &Catalog, after_epsilon: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     // Each field has the opcode of its type. 0x81 announces a 64-bit length.
     let mut write = |field: Field<'_>| match field {
         Field::Unsigned(number) => bytes.extend([&[2, 0x81], &number.to_be_bytes()[..]].concat()),
+        Field::Double(number @ 0.25) => {
+            bytes.extend([&[4], &number.to_le_bytes()[..], after_epsilon].concat())
+        }
         Field::Double(number) => bytes.extend([&[4], &number.to_le_bytes()[..]].concat()),
         Field::Bytes(text) => bytes.extend([&[5, text.len() as u8], text].concat()),
         _ => panic!("an unexpected type"),
     };
     save(original.find(0, b"i").unwrap(), &mut Output(&mut write));
     bytes.push(0);
+    bytes
+}
+
+#[test]
+fn version_27_is_loaded_and_version_26_is_saved() {
+    let space = "type float32 dim 2 distance_metric l2";
+    let line = format!(
+        "ft.create i schema f vector flat 6 {space} h vector hnsw 8 {space} epsilon 0.25 s vector svs-vamana 6 {space} t text"
+    );
+    let original = catalog(0, 0, &[&line]);
+    let with_rerank = module_fields(&original, &[2, 1]);
+    let loaded = decode_definition(27, &with_rerank).unwrap();
+    assert!(loaded.extends(original.find(0, b"i").unwrap()));
+    assert!([26, 28].iter().all(|&version| decode_definition(version, &with_rerank).is_none()));
+    let saved = crate::snapshot::save(original, &crate::state::Indexes::default());
+    assert_eq!(saved.records[0].module_type().version(), 26);
+}
+
+#[test]
+fn a_definition_can_be_restored_from_its_module_fields() {
+    let original = catalog(0, 0, &["ft.create i prefix 1 p: schema t text weight 2 g tag"]);
+    let bytes = module_fields(&original, &[]);
     assert!(decode_definition(26, &bytes[1..]).is_none());
     let mut node = node_with(&["hset p:1 g x", "hset q:1 g x"]);
     assert!(node.value(&[b"_ft._restoreifnx", b"SCHEMA", b"26", &bytes]).is_status("OK"));

@@ -126,30 +126,15 @@ fn an_incomplete_result_has_a_warning() {
 }
 
 #[test]
-fn users_see_and_delete_only_their_keys() {
-    let mut node = library();
-    run(&mut node, "acl setuser app on nopass ~a ~b +@all");
-    run(&mut node, "auth app x");
-    assert_eq!(search(&mut node, "fox", ""), ["a"]);
-    node.table(&[("ft.aggregate i * groupby 0 reduce count 0 as c", r#"[1, ["c", "2"]]"#)]);
-    for line in [
-        "ft.dropindex i dd",
-        "ft.create j temporary 1 schema t text",
-        "ft._purge 0 i",
-        "ft._apply 0 ft.dropindex i",
-    ] {
-        assert!(node.show(line).starts_with("-NOPERM"), "{line}");
-    }
-}
-
-#[test]
 fn a_running_query_loads_documents_as_they_were() {
     let mut node = library();
     let (index, server, clock) = (index(&node), node.node(), Clock::unlimited(Thread::Worker));
     let (_, loader) = index.view(server, &clock, 0).unwrap();
     let locator = index.definition().locator(b"n");
     let load = |key: &[u8]| {
-        loader.with(key, &clock, |document| locator.load(document, Millis(0), JsonFormat::First))
+        loader.with(key, &clock, |document| {
+            locator.load(document, Millis(0), JsonFormat::First, &clock)
+        })
     };
     for line in ["hset a n 5", "ft.search i *", "hset a n 6", "del b"] {
         run(&mut node, line);

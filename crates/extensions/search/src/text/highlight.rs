@@ -1,6 +1,7 @@
 //! HIGHLIGHT and SUMMARIZE. The text is split into words again, so the index stores no byte offsets.
 
 use crate::arguments::Bytes;
+use crate::error::Result;
 use crate::text::language::Language;
 use crate::text::tokenizer::{StopWords, Words, is_separator};
 use std::ops::Range;
@@ -37,19 +38,19 @@ pub(crate) fn find(
     text: &[u8],
     language: Language,
     stop_words: &StopWords,
-    is_match: impl Fn(&[u8]) -> bool,
-) -> Vec<Match> {
+    is_match: impl Fn(&[u8]) -> Result<bool>,
+) -> Result<Vec<Match>> {
     let (mut words, mut word, mut position, mut matches) =
         (Words::new(text, language), Vec::new(), 0, Vec::new());
     while let Some(bytes) = words.next(&mut word) {
         if !stop_words.contains(&word) {
             position += 1;
-            if is_match(&word) {
+            if is_match(&word)? {
                 matches.push(Match { bytes, position, word: word.clone() });
             }
         }
     }
-    matches
+    Ok(matches)
 }
 
 /// Returns the part `range` of `text`, with tags around the `matches` in it.

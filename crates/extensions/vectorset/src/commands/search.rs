@@ -7,6 +7,7 @@ use super::vector::{self, dimension_mismatch, invalid_vector};
 use super::{EF_MAX, KEY, READ, invalid, is_single_threaded, positive, score, take_option};
 use crate::Filter;
 use crate::set::VectorSet;
+use engine::budget::{Budget, Exceeded};
 use engine::keys::extension_value;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use hnsw::Neighbor;
@@ -118,16 +119,21 @@ fn parse_options<'a>(args: &mut Args<'a>) -> Result<Options<'a>, CommandError> {
     Ok(options)
 }
 
-fn search(set: &VectorSet, values: &[f32], options: &Options<'_>) -> Vec<Neighbor> {
+fn search(
+    set: &VectorSet,
+    values: &[f32],
+    options: &Options<'_>,
+    budget: &Budget<'_>,
+) -> Result<Vec<Neighbor>, Exceeded> {
     let query = set.space.encode(values);
     let count = options.count.unwrap_or(COUNT_DEFAULT);
     let ef = options.ef.unwrap_or(EF_DEFAULT).max(count);
+    let mut spent = Ok(());
     let mut passes = |node| {
-        let attributes = || set.names.get(node).attributes.as_deref();
-        options
-            .filter
-            .as_ref()
-            .is_none_or(|filter| attributes().is_some_and(|json| filter.matches(json)))
+        let Some(filter) = &options.filter else { return true };
+        let Some(json) = set.names.get(node).attributes.as_deref() else { return false };
+        spent = spent.and_then(|()| budget.spend(filter.work(json)));
+        spent.is_ok() && filter.matches(json)
     };
     let mut hits = if options.is_exact {
         set.graph.scan(query.view(), count, &mut passes)
@@ -141,7 +147,7 @@ fn search(set: &VectorSet, values: &[f32], options: &Options<'_>) -> Vec<Neighbo
     if let Some(epsilon) = options.epsilon {
         hits.retain(|hit| f64::from(hit.distance()) / 2.0 <= epsilon);
     }
-    hits
+    spent.map(|()| hits)
 }
 
 fn write_hits(reply: &mut Writer<'_>, set: &VectorSet, hits: &[Neighbor], options: &Options<'_>) {
@@ -179,6 +185,7 @@ fn vsim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !options.holds_lock && !is_single_threaded(cx) {
         cx.unlock_key();
     }
-    write_hits(&mut cx.reply, set, &search(set, &values, &options), &options);
+    let hits = search(set, &values, &options, cx.budget)?;
+    write_hits(&mut cx.reply, set, &hits, &options);
     Ok(())
 }

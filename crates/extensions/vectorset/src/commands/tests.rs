@@ -141,3 +141,16 @@ fn malformed_requests_cause_no_panic() {
     };
     malformed.check(&mut TestNode::new(&commands::all(), &[&EXTENSION]), EXTENSION.commands);
 }
+
+#[test]
+fn a_filter_counts_toward_the_work_limit() {
+    let mut node = TestNode::new(&commands::all(), &[&EXTENSION]);
+    let add = format!(r#"vadd v values 1 1 a setattr '{{"t":"{}","n":1}}'"#, "x".repeat(10_000));
+    node.table(&[
+        (&add, "1"),
+        ("config set request-work-limit 100000", "OK"),
+        ("vsim v ele a filter .n", r#"["a"]"#),
+    ]);
+    let reply = node.show(&format!("vsim v ele a filter .n{}", "+.n".repeat(10_000)));
+    assert!(reply.contains("request-work-limit"), "{reply}");
+}

@@ -64,9 +64,7 @@ impl Value<'_> {
     pub(super) fn contains(&self, part: &Value<'_>) -> bool {
         match (self, part) {
             (Value::Tuple(items), _) => items.iter().any(|item| item.equals(part)),
-            (Value::Text(text), Value::Text(part)) => {
-                part.is_empty() || text.windows(part.len()).any(|window| window == &**part)
-            }
+            (Value::Text(text), Value::Text(part)) => memchr::memmem::find(text, part).is_some(),
             _ => false,
         }
     }

@@ -1,6 +1,5 @@
 //! Exempts the temporary memory of requests from eviction, so that no key is evicted to pay for a query.
 
-use crate::node::Node;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -12,15 +11,21 @@ pub struct Uncounted {
 }
 
 impl Uncounted {
-    /// Exempts `bytes`.
-    pub fn new(node: &Node, bytes: usize) -> Uncounted {
-        let total = Arc::clone(&node.memory().usage.request_bytes);
+    /// Adds `bytes` to the exempted `total`.
+    pub(super) fn add_to(total: Arc<AtomicUsize>, bytes: usize) -> Uncounted {
         total.fetch_add(bytes, Relaxed);
         Uncounted { total, bytes: bytes.into() }
     }
 
+    /// Lowers the exemption to at most `bytes`.
+    pub fn lower(&mut self, bytes: usize) {
+        let removed = self.bytes.get_mut().saturating_sub(bytes);
+        *self.bytes.get_mut() -= removed;
+        self.total.fetch_sub(removed, Relaxed);
+    }
+
     /// Raises the exemption to at least `bytes`. It adds a margin, so that the shared counter rarely changes.
-    pub(super) fn raise(&self, bytes: usize) {
+    pub fn raise(&self, bytes: usize) {
         let before = self.bytes.load(Relaxed);
         if bytes > before {
             let added = (bytes - before).max(before / 8);

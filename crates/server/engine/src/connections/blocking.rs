@@ -10,6 +10,7 @@
 //! closed in the meantime.
 
 use crate::args::{OwnedRequest, Request};
+use crate::budget::uncounted::Uncounted;
 use crate::connections::client::ClientInfo;
 use base::Millis;
 use base::lock::{Mutex, Rank};
@@ -17,6 +18,7 @@ use resp::reply::{Protocol, Writer};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use values::Kind;
 
@@ -63,6 +65,8 @@ pub struct Waiter {
     again_at: AtomicU64,
     /// The command has already run, and only its reply is pending.
     pub(crate) has_run: bool,
+    /// Exempts the large reply of a query from eviction until it is in the output buffer.
+    pub uncounted: OnceLock<Uncounted>,
 }
 
 /// The waiter is claimed: a thread is producing its reply.
@@ -99,6 +103,7 @@ impl Waiter {
             wakes_on_delete: wait.wakes_on_delete,
             again_at: AtomicU64::new(again_at(wait.again_in)),
             has_run: false,
+            uncounted: OnceLock::new(),
         }
     }
 

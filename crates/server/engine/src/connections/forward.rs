@@ -16,7 +16,7 @@
 //! - Commands that concern the connection or this node are never forwarded. The exception is SELECT in a transaction, which is
 //!   applied to the client's session afterwards.
 
-use crate::budget::reply_later;
+use crate::budget::{Uncounted, reply_later};
 use crate::connections::blocking::Waiter;
 use crate::connections::fan_out::Merger;
 use crate::connections::login::Identity;
@@ -75,6 +75,8 @@ pub struct Reply {
     pub value: Value,
     /// The reply as it was received.
     pub bytes: Vec<u8>,
+    /// Exempts a large reply from eviction.
+    pub uncounted: Option<Arc<Uncounted>>,
 }
 
 /// The reason why a forwarded request has no reply.
@@ -115,7 +117,7 @@ impl Reply {
     pub fn error(text: &str) -> Reply {
         let mut bytes = Vec::new();
         Writer::new(&mut bytes, Protocol::Resp2).error(text);
-        Reply { value: Value::Error(text.as_bytes().to_vec()), bytes }
+        Reply { value: Value::Error(text.as_bytes().to_vec()), bytes, uncounted: None }
     }
 }
 
@@ -159,7 +161,8 @@ impl Join {
         match self {
             Join::Any => return replies.pop().map(|reply| reply.bytes).unwrap_or_default(),
             Join::Merge(Merger(merge)) => {
-                let partials = replies.into_iter().map(|reply| reply.value).collect();
+                let (partials, _uncounted): (_, Vec<_>) =
+                    replies.into_iter().map(|reply| (reply.value, reply.uncounted)).unzip();
                 return reply_later(node, waiting, |budget, out| {
                     merge(partials, waiting.request.request(), budget, out)
                 });

@@ -1,22 +1,21 @@
-//! The ACL check for a key that a command finds through an index, instead of in its arguments.
+//! The ACL checks for keys that a command finds through an index, instead of in its arguments.
 
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
 use crate::connections::acl_request::AclRequest;
+use crate::connections::client::ClientInfo;
 use crate::connections::login::Identity;
 use crate::context::Context;
 use crate::node::Node;
-use acl::{Access, AccessCheck, Database};
+use acl::{Access, AccessCheck, Database, Denial};
+use std::sync::Arc;
 
 impl Context<'_> {
     /// Returns whether the user may read `key`, which the request does not name.
     pub fn may_read(&self, request: Request<'_>, key: &[u8]) -> bool {
         let request = self.command.acl_request(request, self.node, self.session.db);
         self.session.info.login.is_free()
-            || self
-                .session
-                .ask_user(|user| user.check(KeyRead { request, key, writes: false }))
-                .is_ok()
+            || self.session.ask_user(|user| user.check(KeyRead { request, key })).is_ok()
     }
 
     /// Returns the user's current key permissions for `request`, or `None` if the user has all permissions.
@@ -27,6 +26,12 @@ impl Context<'_> {
             command: self.command,
             request: OwnedRequest::copy_of(request),
             db: self.session.db,
+            client: Arc::clone(&self.session.info),
+            context: match self.session.script_us {
+                Some(_) => acl::Context::Lua,
+                None if self.session.executing => acl::Context::Multi,
+                None => acl::Context::TopLevel,
+            },
         })
     }
 }
@@ -38,13 +43,24 @@ pub struct KeyPermissions {
     command: &'static CommandEntry,
     request: OwnedRequest,
     db: u32,
+    client: Arc<ClientInfo>,
+    context: acl::Context,
 }
 
 impl KeyPermissions {
-    /// Returns whether the user may read `key` and, if `writes` is set, also modify it.
-    pub fn allow(&self, node: &Node, key: &[u8], writes: bool) -> bool {
+    /// Returns whether the user may read all keys that start with `prefix` and, if `writes` is set, also modify them. Adds a
+    /// denial to the ACL log.
+    pub fn permit_prefix(&self, node: &Node, prefix: &[u8], writes: bool) -> bool {
         let request = self.command.acl_request(self.request.request(), node, self.db);
-        self.identity.check(|user| user.check(KeyRead { request, key, writes })).is_ok()
+        let access = Access { reads: true, writes };
+        let checked = self
+            .identity
+            .check(|user| user.may_access_prefix(request, prefix, access).then_some(()).ok_or(()));
+        if checked.is_err() {
+            let (accounts, keys) = (&node.connections().accounts, [prefix, b"*"].concat());
+            accounts.note_denial(&self.client, request, Denial::Key(&keys), self.context);
+        }
+        checked.is_ok()
     }
 }
 
@@ -53,8 +69,6 @@ impl KeyPermissions {
 struct KeyRead<'a> {
     request: AclRequest<'a>,
     key: &'a [u8],
-    /// The request also modifies the key.
-    writes: bool,
 }
 
 impl<'a> AccessCheck<'a> for KeyRead<'a> {
@@ -71,7 +85,7 @@ impl<'a> AccessCheck<'a> for KeyRead<'a> {
     }
 
     fn keys(self) -> impl Iterator<Item = (&'a [u8], Access)> {
-        std::iter::once((self.key, Access { reads: true, writes: self.writes }))
+        std::iter::once((self.key, Access { reads: true, writes: false }))
     }
 
     fn channels(self) -> impl Iterator<Item = (&'a [u8], bool)> {

@@ -131,10 +131,21 @@ impl Node {
         self.scripts().functions.replace(Arc::unwrap_or_clone(data.libraries));
         crate::connections::users::replace_records(self, &data.users);
         self.role().lossless.set_records(data.lossless);
-        *self.data().unknown_modules.lock() = data.unknown;
+        *self.data().unknown_modules.lock() = Arc::clone(&data.unknown);
         for (extension, state) in self.data().extensions.iter() {
+            for id in extension.aux_types.iter().map(|one| one.id) {
+                if data.unknown.iter().any(|record| record.module == id.name()) {
+                    tracing::warn!(
+                        "Cannot load the {} definitions of type {} from the snapshot: their format is newer than \
+                         version {}. They are retained, but have no effect. Create them again, or upgrade Redoubt",
+                        extension.name,
+                        id.name(),
+                        id.version()
+                    );
+                }
+            }
             let is_own = |record: &&ExtensionRef| {
-                extension.aux_types.iter().any(|one| one.id == record.module_type())
+                extension.aux_types.iter().any(|one| one.id.reads(record.module_type()))
             };
             let field = [PRIVATE_FIELD_PREFIX, extension.name.as_bytes()].concat();
             let private = data.private.iter().filter(|(name, _)| *name == field);

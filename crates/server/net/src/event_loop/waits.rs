@@ -3,6 +3,7 @@
 use super::LoopState;
 use crate::connection::Suspension;
 use base::{Millis, Offset};
+use engine::budget::Uncounted;
 use engine::connections::blocking::Waiter;
 use engine::connections::copies::NO_FILE;
 use engine::connections::mailbox::Answer;
@@ -284,6 +285,10 @@ impl LoopState<'_> {
         };
         if session.wants_late_reply() {
             connection.output.extend_from_slice(&reply);
+        }
+        if waiting.uncounted.get().is_some() {
+            // The next reply can move the buffer into one of twice the size.
+            connection.uncounted = Some(Uncounted::new(self.node, 4 * reply.len()));
         }
         session.last_write = session.last_write.max(tag);
         // Replies that are already held must also wait for this reply's write.

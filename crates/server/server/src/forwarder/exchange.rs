@@ -93,7 +93,7 @@ impl Exchange {
         let Connection { link, profile, .. } = &mut self.connection;
         let is_complete = match self.stage {
             Stage::Connecting => link.connect(node, ready.writable),
-            _ if ready.readable || ready.writable => link.flush().and_then(|()| link.receive()),
+            _ if ready.readable || ready.writable => link.flush().and_then(|()| link.receive(node)),
             _ => Ok(false),
         };
         let replies = match is_complete {

@@ -2,6 +2,7 @@
 
 use base::{HostPort, Millis, clock};
 use engine::Node;
+use engine::budget::Uncounted;
 use engine::connections::forward::Reply;
 use net::peer::Peer;
 use net::wake::Watch;
@@ -11,10 +12,13 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use transport::Read;
 
 /// Bytes per read.
 const READ_BYTES_MAX: usize = 64 << 10;
+/// The estimated memory for each received byte: the input buffer, a copy of the reply, and its decoded form.
+const MEMORY_PER_BYTE: usize = 8;
 /// Time allowed for connecting to one address.
 const CONNECT_TIMEOUT: Millis = Millis(2_000);
 
@@ -30,6 +34,8 @@ pub(super) struct Link {
     decoder: Decoder,
     replies: Vec<Reply>,
     expected: usize,
+    /// Exempts a large reply in `input` from eviction, such as the rows that a shard returns for a query.
+    uncounted: Option<Arc<Uncounted>>,
 }
 
 impl Link {
@@ -59,6 +65,7 @@ impl Link {
             decoder: Decoder::new(),
             replies: Vec::new(),
             expected: 0,
+            uncounted: None,
         })
     }
 
@@ -102,8 +109,12 @@ impl Link {
     }
 
     /// Reads replies. Returns whether the batch is complete.
-    pub(super) fn receive(&mut self) -> io::Result<bool> {
+    pub(super) fn receive(&mut self, node: &Node) -> io::Result<bool> {
         let read = self.stream.read(&mut self.input, READ_BYTES_MAX)?;
+        if self.input.len() > READ_BYTES_MAX {
+            let uncounted = self.uncounted.get_or_insert_with(|| Arc::new(Uncounted::new(node, 0)));
+            uncounted.raise(MEMORY_PER_BYTE * self.input.len());
+        }
         let mut used = 0;
         while self.replies.len() < self.expected {
             let rest = self.input.get(used..).unwrap_or_default();
@@ -113,12 +124,13 @@ impl Link {
             used += len;
             if !matches!(value.plain(), Value::Push(_)) {
                 let bytes = rest.get(..len).unwrap_or_default().to_vec();
-                self.replies.push(Reply { value, bytes });
+                self.replies.push(Reply { value, bytes, uncounted: self.uncounted.clone() });
             }
         }
         self.input.drain(..used);
         if self.input.is_empty() {
             self.input = Vec::new();
+            self.uncounted = None;
         }
         let is_complete = self.replies.len() == self.expected;
         if read == Read::End && !is_complete {
