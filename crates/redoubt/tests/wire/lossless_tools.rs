@@ -83,7 +83,12 @@ impl Up {
         self.supervisor = Some(Process(
             command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap(),
         ));
-        wait_until(|| self.output().contains(" ready: "), || self.output());
+        // Starting 9 nodes and bootstrapping their shards each take long on a busy host, so each gets its own timeout.
+        for stage in ["lossless mode is on", " ready: "] {
+            let has_reached =
+                || [stage, " ready: "].iter().any(|text| self.output().contains(text));
+            wait_until(has_reached, || self.output());
+        }
     }
 
     fn stop(&mut self) {

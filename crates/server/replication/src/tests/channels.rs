@@ -14,7 +14,7 @@ fn copy_slowly(primary: &Server, replica: &Server) {
     for number in 0..1000 {
         client.check(&format!("SET k{number} v"), "+OK\r\n");
     }
-    primary.node.settings().rdb_key_save_delay.set(100_000);
+    primary.node.settings().rdb_key_save_delay.set(1_000_000);
     replica.follow(Some(primary.port));
 }
 
@@ -95,9 +95,13 @@ fn a_replica_that_catches_up_reads_faster_than_it_applies() {
     copy_slowly(&primary, &replica);
     let peak = || replica.node.role().replication.state().link.kept_bytes.1;
     // Slow commands come first, followed by a large amount of data that stays buffered on the primary.
+    until("the full sync has begun", || primary.node.data().keyspace.scans() == 1);
+    let (mut client, end) = (primary.client(), primary.node.role().log.end() + (1 << 20));
+    while primary.node.role().log.end() < end {
+        client.run("INCR n");
+    }
     until("the replica's buffer is full", || {
-        let mut client = primary.client();
-        (0..2_000).for_each(|_| drop(client.run("INCR n")));
+        primary.client().run("INCR n");
         peak() >= 1 << 20
     });
     let write = format!("SET big {}", "v".repeat(1 << 20));
