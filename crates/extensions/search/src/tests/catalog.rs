@@ -106,7 +106,7 @@ fn module_fields(original: &Catalog, after_epsilon: &[u8]) -> Vec<u8> {
     let mut write = |field: Field<'_>| match field {
         Field::Unsigned(number) => bytes.extend([&[2, 0x81], &number.to_be_bytes()[..]].concat()),
         Field::Double(number @ 0.25) => {
-            bytes.extend([&[4], &number.to_le_bytes()[..], after_epsilon].concat())
+            bytes.extend([&[4], &number.to_le_bytes()[..], after_epsilon].concat());
         }
         Field::Double(number) => bytes.extend([&[4], &number.to_le_bytes()[..]].concat()),
         Field::Bytes(text) => bytes.extend([&[5, text.len() as u8], text].concat()),
