@@ -21,6 +21,9 @@ const FRAMING_BYTES_MAX: usize = 32;
 pub trait Limit: std::fmt::Debug {
     /// Reserves `bytes` more bytes in `buffer`, or returns false.
     fn grow(&self, buffer: &mut Vec<u8>, bytes: usize) -> bool;
+
+    /// Returns whether the reply will be discarded.
+    fn is_exceeded(&self) -> bool;
 }
 
 /// The protocol version of a session.
@@ -78,6 +81,11 @@ impl<'a> Writer<'a> {
     /// Returns the length of the buffer, including bytes written before this writer was created.
     pub fn position(&self) -> usize {
         self.out.len()
+    }
+
+    /// Returns whether the reply has exceeded its limit, so that writing more is useless.
+    pub fn is_over_limit(&self) -> bool {
+        self.limit.is_some_and(Limit::is_exceeded)
     }
 
     /// Discards everything written after `position`.
@@ -222,10 +230,11 @@ impl<'a> Writer<'a> {
     /// Writes a verbatim string of human-readable text. `kind` is `txt` or `mkd`.
     pub fn verbatim(&mut self, kind: [u8; 3], text: impl AsRef<[u8]>) {
         let text = text.as_ref();
-        let protocol = self.protocol;
-        match protocol {
+        if !self.has_room(text.len() + FRAMING_BYTES_MAX) {
+            return;
+        }
+        match self.protocol {
             Protocol::Resp2 => self.bulk(text),
-            Protocol::Resp3 if !self.has_room(text.len() + FRAMING_BYTES_MAX) => {}
             Protocol::Resp3 => {
                 self.header(b'=', text.len().saturating_add(4));
                 self.out.extend_from_slice(&kind);
@@ -371,6 +380,10 @@ mod tests {
     impl Limit for NoGrowth {
         fn grow(&self, _: &mut Vec<u8>, _: usize) -> bool {
             false
+        }
+
+        fn is_exceeded(&self) -> bool {
+            true
         }
     }
 

@@ -84,6 +84,21 @@ fn the_output_buffer_limit_applies_only_to_replies_that_are_sent() {
 }
 
 #[test]
+fn the_return_value_of_a_script_is_limited() {
+    let server = Server::start(&["--maxmemory-request", "2mb"]);
+    for growth in ["t[i] = s", "t = {s, t, t}"] {
+        let script =
+            format!("local s, t = ('x'):rep(2^16), {{}} for i = 1, 60 do {growth} end return t");
+        let reply =
+            server.connect().raw(&[request(&["eval", &script, "0"]), request(&["quit"])].concat());
+        assert!(
+            reply.starts_with(b"-ERR") && reply.ends_with(b"maxmemory-request\r\n+OK\r\n"),
+            "{growth}"
+        );
+    }
+}
+
+#[test]
 fn a_projection_matrix_must_fit_in_maxmemory() {
     let server = Server::start(&["--maxmemory", "100mb"]);
     let line = format!("vadd k reduce 8192 values 8192 {}e", "1 ".repeat(8192));

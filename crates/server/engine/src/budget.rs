@@ -92,6 +92,11 @@ impl<'a> Budget<'a> {
         }
     }
 
+    /// Creates the budget for the return value of a script. The event loop applies the output buffer limit to it.
+    pub(crate) fn for_script(node: &'a Node, command: &'static CommandEntry) -> Budget<'a> {
+        Budget { command: Some(command), ..Budget::unlimited(node) }
+    }
+
     /// Creates a budget for work that must not fail.
     pub fn unlimited(node: &'a Node) -> Budget<'a> {
         Budget { node, command: None, has_output_limit: false, meter: OnceCell::new() }
@@ -266,6 +271,10 @@ impl<'a> Budget<'a> {
 }
 
 impl Limit for Budget<'_> {
+    fn is_exceeded(&self) -> bool {
+        self.status().is_err()
+    }
+
     fn grow(&self, buffer: &mut Vec<u8>, bytes: usize) -> bool {
         let len = buffer.len().saturating_add(bytes);
         if len <= UNMEASURED_BYTES_MAX {

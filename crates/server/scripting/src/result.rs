@@ -88,7 +88,7 @@ impl<'a, 'w> Results<'a, 'w> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        if self.out.position() > self.end {
+        if self.out.position() > self.end || self.out.is_over_limit() {
             return Err(mlua::Error::runtime(FULL));
         }
         self.tables += 1;

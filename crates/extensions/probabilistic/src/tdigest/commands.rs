@@ -5,6 +5,7 @@ use super::value::{COMPRESSION_MAX, Digest};
 use crate::arguments::{after, arity_error, double, integer};
 use crate::filter::peek;
 use crate::row::{self, KEY, READ_FAST, WRITE_FAST, command};
+use engine::budget::{Budget, Exceeded};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, ReplyShape};
 
@@ -323,6 +324,12 @@ fn extreme<const IS_MAX: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
     Ok(())
 }
 
+/// Accounts for `count` lookups, each of which scans the centroids.
+fn spend_on_scans(budget: &Budget<'_>, digest: &Digest, count: usize) -> Result<(), Exceeded> {
+    let centroids = u32::try_from(digest.weight()).unwrap_or(u32::MAX).min(digest.compression);
+    budget.spend(count.saturating_mul(centroids as usize / 8))
+}
+
 fn quantile(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     if cx.session.is_replaying {
@@ -335,6 +342,7 @@ fn quantile(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(_) => Err(DigestError::QuantileRange),
         None => Err(DigestError::Parse("quantile")),
     })?;
+    spend_on_scans(cx.budget, digest, fractions.len())?;
     cx.reply.array(fractions.len());
     for fraction in fractions {
         cx.reply.double(digest.distribution().quantile(fraction));
@@ -345,6 +353,7 @@ fn quantile(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn cumulative(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let digest: &Digest = cx.keys.read_extension(args.key()?)?.ok_or(DigestError::NotFound)?;
     let values = parse_all(args, |args| double(args).ok_or(DigestError::Parse("cdf")))?;
+    spend_on_scans(cx.budget, digest, values.len())?;
     cx.reply.array(values.len());
     for value in values {
         cx.reply.double(digest.distribution().fraction_below(value));
@@ -360,6 +369,7 @@ fn rank<const IS_REVERSE: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) -> Co
     let digest: &Digest = cx.keys.read_extension(args.key()?)?.ok_or(DigestError::NotFound)?;
     let values = parse_all(args, |args| double(args).ok_or(DigestError::Parse("value")))?;
     let total = digest.weight() as f64;
+    spend_on_scans(cx.budget, digest, values.len())?;
     cx.reply.array(values.len());
     for value in values {
         let rank = if total == 0.0 {
@@ -385,6 +395,7 @@ fn by_rank<const IS_REVERSE: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) ->
     let total = digest.weight();
     let (first, beyond) =
         if IS_REVERSE { (digest.max, f64::NEG_INFINITY) } else { (digest.min, f64::INFINITY) };
+    spend_on_scans(cx.budget, digest, ranks.len())?;
     cx.reply.array(ranks.len());
     for rank in ranks {
         cx.reply.double(match rank {

@@ -15,6 +15,7 @@ use super::caller::{AbortReason, Caller, KILLED};
 use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
 use crate::args::{Args, Request};
+use crate::budget::Budget;
 use crate::command::CommandEntry;
 use crate::connections::session::Session;
 use crate::connections::tracking;
@@ -230,7 +231,14 @@ impl Call<'_, '_> {
         let mut interpreter = std::mem::take(&mut self.worker.interpreter);
         let reach = SlotScope::of(flags, keys);
         let script = (&**program, request, first);
-        let ran = self.interpret(&mut interpreter, script, (only_reads, reach), (keys, args));
+        let (start, budget) = (self.reply.len(), Budget::for_script(node, command));
+        let ran =
+            self.interpret(&mut interpreter, script, (only_reads, reach), (keys, args), &budget);
+        if let (Ok(_), Err(limit)) = (&ran, budget.status()) {
+            // Like any other error of a script, this one does not undo its writes.
+            self.discard_reply(start, limit, false);
+            Writer::new(self.reply, self.session.protocol).error(limit.to_string());
+        }
         self.worker.interpreter = interpreter;
         self.worker.count_lua();
         ran
@@ -242,6 +250,7 @@ impl Call<'_, '_> {
         (program, request, first): (&ScriptHandle, Request<'_>, Option<(&[u8], KeyLocation)>),
         (only_reads, reach): (bool, SlotScope),
         words: (&[&[u8]], &[&[u8]]),
+        budget: &Budget<'_>,
     ) -> Result<Option<Slot>, Halt> {
         self.worker.effects.begin_transaction();
         let (node, start) = (self.worker.node, self.reply.len());
@@ -273,7 +282,7 @@ impl Call<'_, '_> {
             shown: None,
             end: None,
         };
-        let mut out = Writer::new(self.reply, self.session.protocol);
+        let mut out = Writer::limited(self.reply, self.session.protocol, budget);
         let ending = interpreter.run(program, words, &mut host, &mut out);
         let slot = host.reach.slot();
         host.call.worker.effects.reset_targets();
