@@ -33,6 +33,8 @@ const STOP_PERCENT: u64 = 89;
 const SAMPLE_VALUES: usize = 128;
 /// The size of the random sample with which a sample of the sweep is compared.
 const REFERENCE_VALUES: usize = 30;
+/// The number of comparisons for which one random sample is used.
+const REFERENCE_USES: u32 = 8;
 /// The number of buckets that one step scans at most.
 const SAMPLE_BUCKETS_MAX: usize = 1024;
 /// The number of buckets that are scanned under one lock.
@@ -198,6 +200,9 @@ pub struct Offloader<'a> {
     /// The last status that this offloader has set is [`Status::Drained`], which a writer can end.
     is_drained: bool,
     median_rank: u64,
+    /// The estimated lowest rank in the least-used quarter of all values, or 0 if it is unknown.
+    reference_rank: u64,
+    reference_uses_left: u32,
     steps_since_sample: u32,
     warned_at: Option<Millis>,
 }
@@ -215,6 +220,8 @@ impl<'a> Offloader<'a> {
             is_active: false,
             is_drained: false,
             median_rank: 0,
+            reference_rank: 0,
+            reference_uses_left: 0,
             steps_since_sample: STEPS_PER_SAMPLE_MAX,
             warned_at: None,
         }
@@ -327,9 +334,15 @@ impl<'a> Offloader<'a> {
         clock: AccessClock,
     ) -> bool {
         let Some((rank, _)) = sample.get(sample.len() / 8) else { return false };
-        let reference = self.random_sample(REFERENCE_VALUES, eligibility, clock);
-        // Where few values are eligible, only the sweep finds enough of them.
-        reference.len() >= REFERENCE_VALUES / 4 && reference[reference.len() / 4].0 > *rank
+        if self.reference_uses_left == 0 {
+            let reference = self.random_sample(REFERENCE_VALUES, eligibility, clock);
+            // Where few values are eligible, only the sweep finds enough of them.
+            let is_usable = reference.len() >= REFERENCE_VALUES / 4;
+            self.reference_rank = if is_usable { reference[reference.len() / 4].0 } else { 0 };
+            self.reference_uses_left = REFERENCE_USES;
+        }
+        self.reference_uses_left -= 1;
+        self.reference_rank > *rank
     }
 
     /// Returns the eligible keys among `size` random values in memory, highest rank first.
