@@ -15,6 +15,8 @@ use tempfile::TempDir;
 const STARTS_MAX: usize = 20;
 /// The default number of nodes in these tests.
 const NODES: u16 = 2;
+/// A `--down-after` within which a primary starts on a busy host too.
+const NO_FAILOVER_MS: &str = "30000";
 /// The offset of the first sentinel port from the first server port.
 const SENTINEL_OFFSET: u16 = 4;
 
@@ -379,7 +381,7 @@ fn the_error_for_an_unusable_directory_names_the_option() {
 
 #[test]
 fn a_group_can_move_to_another_directory_and_other_ports() {
-    let mut up = Up::start();
+    let mut up = Up::start_with(&["--nodes", "2", "--down-after", NO_FAILOVER_MS], |_| ());
     up.ask(0, &["set", "k", "v"]);
     // This writes the node's absolute directory, as the rewrite after each failover does.
     assert!(up.ask(1, &["config", "rewrite"]).is_status("OK"));
@@ -417,7 +419,7 @@ impl Up {
 /// `group-with-paths` was written by an earlier version in `/srv/group`, after a failover.
 #[test]
 fn a_moved_group_with_absolute_paths_restarts_intact() {
-    let up = Up::start_with(&[], |dir| {
+    let up = Up::start_with(&["--down-after", NO_FAILOVER_MS], |dir| {
         let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire/group-with-paths");
         let copied = Command::new("cp").args(["-r", sample]).arg(dir.join("group")).status();
         assert!(copied.unwrap().success());
