@@ -4,7 +4,7 @@
 //! unsubscribed and notified. A watched or tracked key that has moved counts as changed, because this node no longer
 //! sees its changes.
 
-use super::asker_of;
+use super::routing::asker_of;
 use crate::connections::mailbox::{Answer, Message};
 use crate::node::Node;
 use base::Offset;
