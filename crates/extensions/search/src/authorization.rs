@@ -1,13 +1,14 @@
 //! The key permissions that commands on an index require.
 //!
-//! Statistics, scores and term lists depend on all documents of an index, so omitting forbidden keys from a result would not
-//! hide their values. A user therefore needs access to all keys with the prefixes of the index: read access to create or
-//! query it, and also write access to change or drop it. The prefixes of an index never change.
+//! The statistics of an index reveal the values that its definition selects. A user therefore needs access to all keys with
+//! its prefixes: read access to create it, and also write access to change or drop it. The prefixes of an index never change.
+//! A query needs no such access, because it omits the keys that the user may not read.
 
 use crate::arguments::{Arguments, Bytes};
 use crate::catalog::Catalog;
 use crate::catalog::change::verb;
 use crate::error::{Error, Result};
+use crate::index::Index;
 use crate::schema::definition::Definition;
 use engine::args::Request;
 use engine::connections::key_read::KeyPermissions;
@@ -32,7 +33,14 @@ impl Permissions {
         self.0.is_some()
     }
 
-    /// Authorizes a command that reads an index or its definition.
+    /// Returns the permissions that a query must check for each key, or `None` if the user may read all documents.
+    pub(crate) fn into_filter(self, node: &Node, index: &Index) -> Option<KeyPermissions> {
+        self.0.filter(|own| {
+            !index.definition().prefixes.iter().all(|prefix| own.covers_prefix(node, prefix, false))
+        })
+    }
+
+    /// Authorizes reading all documents of an index.
     pub(crate) fn check_read(&self, node: &Node, definition: &Definition) -> Result<()> {
         self.check(node, &definition.prefixes, false, READ_DENIED)
     }
@@ -78,9 +86,11 @@ impl Permissions {
     }
 
     fn check(&self, node: &Node, prefixes: &[Bytes], writes: bool, denial: &str) -> Result<()> {
-        let permits = |own: &KeyPermissions| {
-            prefixes.iter().all(|prefix| own.permit_prefix(node, prefix, writes))
-        };
-        if self.0.as_ref().is_none_or(permits) { Ok(()) } else { Err(Error::Reply(denial.into())) }
+        let Some(own) = &self.0 else { return Ok(()) };
+        let denied = prefixes.iter().find(|prefix| !own.covers_prefix(node, prefix, writes));
+        denied.map_or(Ok(()), |prefix| {
+            own.log_denial(node, prefix);
+            Err(Error::Reply(denial.into()))
+        })
     }
 }

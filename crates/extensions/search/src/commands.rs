@@ -13,7 +13,6 @@ mod table;
 mod terms;
 
 use crate::arguments::Arguments;
-use crate::authorization::Permissions;
 use crate::clock::Clock;
 use crate::cluster;
 use crate::cursors::{CursorOptions, Cursors};
@@ -23,7 +22,6 @@ use crate::index::Index;
 use crate::selection::Common;
 use crate::state::State;
 use conf::Settings;
-use engine::args::Request;
 use engine::connections::client::ClientInfo;
 use engine::{Args, CommandResult, Context};
 use std::sync::Arc;
@@ -51,27 +49,13 @@ fn awaits_refresh(cx: &mut Context<'_>, state: &State) -> bool {
     waits
 }
 
-/// Looks up an index by its name or by an alias. Fails if the user may not read it.
-fn readable_index(
-    cx: &Context<'_>,
-    request: Request<'_>,
-    name: &[u8],
-) -> Result<Option<Arc<Index>>> {
-    let (index, permissions) =
-        (State::of(cx.node)?.index(cx.keys.db, name), Permissions::of(cx, request));
-    if let Some(index) = index.as_ref().filter(|_| permissions.is_restricted()) {
-        permissions.check_read(cx.node, &index.definition())?;
-    }
-    Ok(index)
-}
-
 impl<'a> Target<'a> {
     /// Looks up the index that the next argument names. Returns `None` if the request is parked.
     fn find(cx: &mut Context<'a>, args: &mut Args<'_>) -> Result<Option<Target<'a>>> {
         // This starts the measurement of the request's memory.
         cx.budget.check()?;
         let (state, name) = (State::of(cx.node)?, args.bytes()?);
-        match readable_index(cx, args.request(), name)? {
+        match state.index(cx.keys.db, name) {
             Some(index) => Ok(Some(Target {
                 index,
                 state,
@@ -93,7 +77,7 @@ impl<'a> Target<'a> {
     fn cursor(&self, arguments: &mut Arguments<'_>) -> Result<(Arc<Cursors>, CursorOptions)> {
         Ok((
             Arc::clone(&self.state.cursors),
-            CursorOptions::parse(arguments, &self.index, self.settings, self.client.login.name())?,
+            CursorOptions::parse(arguments, &self.index, self.settings, &self.client.login)?,
         ))
     }
 }

@@ -12,6 +12,7 @@ use base::Millis;
 use base::lock::{Mutex, Rank};
 use conf::Settings;
 use engine::budget::{Budget, Uncounted};
+use engine::connections::login::{Identity, Login};
 use resp::reply::Writer;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -103,6 +104,8 @@ pub(crate) struct CursorOptions {
     /// The limit for the rows of all cursors.
     bytes_max: usize,
     user: Bytes,
+    /// The rules under which the rows were selected.
+    identity: Identity,
 }
 
 impl CursorOptions {
@@ -110,7 +113,7 @@ impl CursorOptions {
         arguments: &mut Arguments<'_>,
         index: &Arc<Index>,
         settings: &Settings,
-        user: Bytes,
+        login: &Login,
     ) -> Result<CursorOptions> {
         let memory = usize::try_from(settings.maxmemory.get()).ok().filter(|&bytes| bytes > 0);
         let bytes_max = memory.map_or(usize::MAX, |bytes| bytes / MEMORY_RATIO);
@@ -124,7 +127,8 @@ impl CursorOptions {
             idle: Millis(idle_max),
             open_max,
             bytes_max,
-            user,
+            user: login.name(),
+            identity: login.identity(),
         };
         loop {
             if arguments.take("COUNT") {
@@ -202,7 +206,7 @@ impl Cursors {
         id: u64,
         user: &[u8],
         count: Option<usize>,
-        authorize: impl FnOnce(&Index) -> Result<()>,
+        authorize: impl FnOnce(&Index, &Identity) -> Result<()>,
         budget: &Budget<'_>,
         out: &mut Writer<'_>,
     ) -> Result<()> {
@@ -214,7 +218,7 @@ impl Cursors {
         let index = cursor.options.index.upgrade().ok_or_else(|| {
             Code::Dropped.error("The index was dropped while the cursor was idle")
         })?;
-        authorize(&index)?;
+        authorize(&index, &cursor.options.identity)?;
         index.touch();
         cursor.options.count = count.unwrap_or(cursor.options.count);
         cursor.expires_at = now + cursor.options.idle;

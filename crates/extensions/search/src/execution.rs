@@ -2,6 +2,7 @@
 //!
 //! Each shard reduces its documents to a [`Table`], and one node combines the tables. A single node does both.
 
+use crate::authorization::Permissions;
 use crate::clock::{Clock, Thread};
 use crate::error::{Code, Error, Result, TIMEOUT};
 use crate::index::Index;
@@ -17,6 +18,7 @@ use base::clock::monotonic_us;
 use engine::args::Request;
 use engine::budget::{Budget, Uncounted};
 use engine::connections::fan_out::Coverage;
+use engine::connections::key_read::KeyPermissions;
 use engine::{CommandError, CommandResult, Context, Node};
 use resp::reply::Writer;
 use std::cell::RefCell;
@@ -118,6 +120,7 @@ pub(crate) struct Run<'a> {
     /// Other shards contribute to the reply.
     pub(crate) is_distributed: bool,
     admits: Option<KeyFilter<'a>>,
+    has_forbidden_keys: bool,
     budget: &'a Budget<'a>,
     warnings: RefCell<Vec<&'static str>>,
 }
@@ -156,6 +159,7 @@ impl<'a> Run<'a> {
             clock: &self.clock,
             expired: view.expired(self.now),
             admits: self.admits,
+            has_forbidden_keys: self.has_forbidden_keys,
             distances: RefCell::default(),
             is_truncated: false.into(),
         };
@@ -167,7 +171,7 @@ impl<'a> Run<'a> {
         Ok(result)
     }
 
-    /// Returns whether `key` is in the slots that this node replies for.
+    /// Returns whether `key` is in the slots that this node replies for, and the user may read it.
     pub(crate) fn admits(&self, key: &[u8]) -> bool {
         self.admits.is_none_or(|admits| admits(key))
     }
@@ -185,6 +189,7 @@ struct Job {
     query: Arc<dyn Query>,
     index: Arc<Index>,
     coverage: Coverage,
+    permissions: Option<KeyPermissions>,
     began_us: u64,
 }
 
@@ -211,7 +216,8 @@ pub(crate) fn execute(
     cx.fan_out(request, merge, |cx, coverage| {
         index.uses.fetch_add(1, Ordering::Relaxed);
         index.touch();
-        let job = Job { query, index, coverage: coverage.clone(), began_us };
+        let permissions = Permissions::of(cx, request).into_filter(cx.node, &index);
+        let job = Job { query, index, coverage: coverage.clone(), permissions, began_us };
         let (thread, start) = (state.thread_of(cx), cx.reply.position());
         cx.unlock_shards();
         let result = job.run(cx.budget, thread, Some(cx.now), &mut cx.reply);
@@ -274,7 +280,11 @@ impl Job {
     ) -> Result<()> {
         budget.check()?;
         let (node, start) = (budget.node(), out.position());
-        let admits = |key: &[u8]| self.coverage.contains(key);
+        let admits = |key: &[u8]| {
+            self.coverage.contains(key)
+                && self.permissions.as_ref().is_none_or(|own| own.may_read(node, key))
+        };
+        let has_forbidden_keys = self.permissions.is_some();
         let is_distributed = self.coverage.is_partial();
         let has_warnings = self.query.has_warnings(out.is_resp3());
         let clock = |timeout_ms| Clock::new(thread, timeout_ms, self.began_us, budget);
@@ -285,7 +295,8 @@ impl Job {
                 clock: clock(self.query.timeout_ms()),
                 now: now.unwrap_or_else(base::clock::unix),
                 is_distributed,
-                admits: is_distributed.then_some(&admits as _),
+                has_forbidden_keys,
+                admits: (is_distributed || has_forbidden_keys).then_some(&admits as _),
                 budget,
                 warnings: RefCell::default(),
             };

@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::index::Index;
 use crate::state::State;
 use crate::value::Value;
+use engine::connections::login::Identity;
 use engine::{Args, CommandError, CommandResult, Context};
 
 /// Reads the name of an index and the ID of a cursor.
@@ -24,10 +25,14 @@ pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     state.index(cx.keys.db, name).ok_or_else(|| Error::no_index(name))?;
     // The rows are those of the cursor's index, whichever index the request names.
     let (node, db, permissions) = (cx.node, cx.keys.db, Permissions::of(cx, args.request()));
-    let authorize = |index: &Index| {
+    let authorize = |index: &Index, opened_as: &Identity| {
         if index.db != db {
             return Err(Error::no_cursor(id));
         }
+        if opened_as.rule_lists().eq(cx.session.info.login.identity().rule_lists()) {
+            return Ok(());
+        }
+        // A row can combine many keys, so it cannot be filtered again under other rules.
         permissions.check_read(node, &index.definition())
     };
     Ok(state.cursors.read(

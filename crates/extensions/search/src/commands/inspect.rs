@@ -97,7 +97,8 @@ pub(super) fn get_setting(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandR
 
 fn definition(cx: &Context<'_>, args: &mut Args<'_>) -> Result<std::sync::Arc<Definition>> {
     let name = args.bytes()?;
-    super::readable_index(cx, args.request(), name)?
+    State::of(cx.node)?
+        .index(cx.keys.db, name)
         .map(|index| index.definition())
         .ok_or_else(|| Error::no_index(name))
 }

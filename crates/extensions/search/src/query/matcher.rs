@@ -56,6 +56,8 @@ pub(crate) struct Matcher<'a> {
     pub(crate) expired: Vec<(u32, Option<u16>)>,
     /// `None` if the query covers all slots.
     pub(crate) admits: Option<KeyFilter<'a>>,
+    /// The user may not read some documents, so a score must not reveal whether they contain a term.
+    pub(crate) has_forbidden_keys: bool,
     /// The distances of the vector queries that yield one, by name and position.
     pub(crate) distances: RefCell<AHashMap<Bytes, AHashMap<u32, f64>>>,
     /// A pattern matched more terms than the limit.
@@ -360,6 +362,12 @@ impl<'a> Matcher<'a> {
     ) -> Result<()> {
         let (scorer, corpus) = (self.options.scorer, self.corpus());
         let live = |(part, list): (&Part, Postings<'_>)| match list.len {
+            _ if self.has_forbidden_keys => list
+                .iter()
+                .filter(|&(document, _)| {
+                    part.is_live(document) && self.is_visible(part.base + document)
+                })
+                .count() as f64,
             len if len > EXACT_COUNT_MAX || part.live() == part.len() => {
                 (len * part.live()) as f64 / part.len() as f64
             }

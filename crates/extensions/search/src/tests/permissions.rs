@@ -19,6 +19,9 @@ const READS: &[&str] = &[
     "ft.get staff app:1",
     "ft.mget staff app:1",
     "ft.del staff app:9",
+];
+
+const CREATIONS: &[&str] = &[
     "ft.create new prefix 2 app: hr: filter @salary>1 schema t text",
     "ft._createifnx new prefix 1 hr: schema t text",
 ];
@@ -62,10 +65,10 @@ fn check_denied(node: &mut TestNode, line: &str) {
 }
 
 #[test]
-fn an_index_requires_access_to_its_prefixes_also_in_transactions_and_scripts() {
+fn a_definition_requires_access_to_its_prefixes_also_in_transactions_and_scripts() {
     let mut node = node_for("~hr:1");
     node.logged();
-    for line in READS.iter().chain(CHANGES) {
+    for line in CREATIONS.iter().chain(CHANGES) {
         check_denied(&mut node, line);
         check_denied(&mut node, &format!("eval return(redis.call(unpack(ARGV))) 0 {line}"));
         node.table(&[("multi", "OK"), (line, "QUEUED")]);
@@ -76,13 +79,41 @@ fn an_index_requires_access_to_its_prefixes_also_in_transactions_and_scripts() {
 }
 
 #[test]
+fn a_query_with_partial_access_covers_only_the_permitted_keys() {
+    let mut node = node_for("~hr:1 %W~hr:2");
+    for line in READS {
+        assert!(!node.show(line).contains("bob"), "{line}");
+        run(&mut node, line);
+    }
+    node.table(&[
+        ("ft.search staff * nocontent", r#"[1, "hr:1"]"#),
+        ("ft.aggregate staff * groupby 0 reduce count 0 as c", r#"[1, ["c", "1"]]"#),
+    ]);
+    let scored = node.show("ft.search staff alice withscores");
+    run(&mut node, "hset hr:2 t alice");
+    assert_eq!(node.show("ft.search staff alice withscores"), scored);
+}
+
+#[test]
+fn a_cursor_with_partial_access_works_until_the_rules_change() {
+    let mut node = node_for("~hr:?");
+    run(&mut node, "hset hr:3 t carol");
+    let first = node.show("ft.aggregate staff * load * withcursor count 1");
+    let read =
+        format!("ft.cursor read staff {}", first.rsplit_once(' ').unwrap().1.trim_end_matches(']'));
+    run(&mut node, &read);
+    run(&mut node, "acl setuser app resetkeys ~hr:1");
+    check_denied(&mut node, &read);
+}
+
+#[test]
 fn only_changes_require_write_access() {
     let mut node = node_for("%R~hr:*");
     for line in CHANGES {
         check_denied(&mut node, line);
         run(&mut node_for("~hr:*"), line);
     }
-    for line in READS {
+    for line in READS.iter().chain(CREATIONS) {
         run(&mut node, line);
     }
 }
@@ -94,9 +125,9 @@ fn a_pattern_must_cover_every_key_with_the_prefix() {
         let words: [&[u8]; 6] =
             [b"acl", b"setuser", b"app", b"resetkeys", b"clearselectors", rule.as_bytes()];
         assert!(node.value(&words).is_status("OK"));
-        !node.show("ft.info staff").starts_with("-NOPERM")
+        !node.show("ft.create new prefix 1 hr: schema t text").starts_with("-NOPERM")
     };
-    for rule in ["~hr:*", "~h*", "%R~*", "~?[a-z]:*", "~*:*", "(+ft.info ~hr:*)"] {
+    for rule in ["~hr:*", "~h*", "%R~*", "~?[a-z]:*", "~*:*", "(+ft.create ~hr:*)"] {
         assert!(is_allowed(rule), "{rule}");
     }
     for rule in

@@ -48,19 +48,33 @@ pub struct KeyPermissions {
 }
 
 impl KeyPermissions {
-    /// Returns whether the user may read all keys that start with `prefix` and, if `writes` is set, also modify them. Adds a
-    /// denial to the ACL log.
-    pub fn permit_prefix(&self, node: &Node, prefix: &[u8], writes: bool) -> bool {
-        let request = self.command.acl_request(self.request.request(), node, self.db);
-        let access = Access { reads: true, writes };
-        let checked = self
-            .identity
-            .check(|user| user.may_access_prefix(request, prefix, access).then_some(()).ok_or(()));
-        if checked.is_err() {
-            let (accounts, keys) = (&node.connections().accounts, [prefix, b"*"].concat());
-            accounts.note_denial(&self.client, request, Denial::Key(&keys), self.context);
-        }
-        checked.is_ok()
+    /// Returns whether the user may read `key`.
+    pub fn may_read(&self, node: &Node, key: &[u8]) -> bool {
+        let request = self.acl_request(node);
+        self.identity.check(|user| user.check(KeyRead { request, key })).is_ok()
+    }
+
+    /// Returns whether the user may read all keys that start with `prefix` and, if `writes` is set, also modify them.
+    pub fn covers_prefix(&self, node: &Node, prefix: &[u8], writes: bool) -> bool {
+        let (request, access) = (self.acl_request(node), Access { reads: true, writes });
+        self.identity
+            .check(|user| user.may_access_prefix(request, prefix, access).then_some(()).ok_or(()))
+            .is_ok()
+    }
+
+    /// Adds a denial of the keys that start with `prefix` to the ACL log.
+    pub fn log_denial(&self, node: &Node, prefix: &[u8]) {
+        let (accounts, keys) = (&node.connections().accounts, [prefix, b"*"].concat());
+        accounts.note_denial(
+            &self.client,
+            self.acl_request(node),
+            Denial::Key(&keys),
+            self.context,
+        );
+    }
+
+    fn acl_request<'a>(&'a self, node: &'a Node) -> AclRequest<'a> {
+        self.command.acl_request(self.request.request(), node, self.db)
     }
 }
 

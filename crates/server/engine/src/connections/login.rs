@@ -226,7 +226,7 @@ impl Login {
     }
 
     /// Returns the current credentials and rights.
-    pub(crate) fn identity(&self) -> Identity {
+    pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
     }
 
