@@ -64,8 +64,11 @@ fn an_executed_write_never_gets_an_error_for_its_reply() {
     let (mut client, element) = (server.connect(), "x".repeat(MEGABYTE));
     client.call(&["rpush", "k", &element, &element, &element, "last"]);
     assert!(ask(&mut client, "lrange k 0 -1").contains("more than 2 MB"));
-    assert_eq!(client.raw(b"LPOP k 3\r\n"), b"");
-    assert_eq!(server.connect().call(&["llen", "k"]), Value::Integer(1));
+    assert_eq!(client.call(&["lpop", "k", "3"]).as_array().map(<[_]>::len), Some(3));
+    client.call(&["xadd", "s", "1", "f", &element]);
+    ask(&mut client, "xgroup create s g 0");
+    let claim = format!("XCLAIM s g c 0 {}FORCE\r\n", "1 ".repeat(1_000));
+    assert!(client.raw(claim.as_bytes()).is_empty());
     assert_eq!(server.info("client_output_buffer_limit_disconnections"), 1);
 }
 

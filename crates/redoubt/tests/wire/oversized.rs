@@ -39,7 +39,7 @@ const NESTINGS: [[&str; 5]; 9] = [
 /// The commands that create the key `k` for each group. `LARGE` stands for a large string.
 const DATA: &[(&str, &str)] = &[
     ("array", "arset k 1 LARGE"),
-    ("bitmap", "set k LARGE"),
+    ("bitmap", "setbit k 1000 1"),
     ("generic", "rpush k 1 2; set 1 LARGE"),
     ("geo", "geoadd k 1 1 1 1 1 LARGE"),
     ("hash", "hset k 1 LARGE"),

@@ -35,6 +35,8 @@ const UNCHECKED_BYTES_MAX: usize = 1 << 20;
 const UNMEASURED_BYTES_MAX: usize = 64 << 10;
 /// The memory from which a command is checked against what the process has left. That check takes about 50 µs.
 const LARGE_BYTES_MIN: usize = 8 << 20;
+/// The size of a reply relative to the stored form of its data, which is highest for small integers.
+const REPLY_BYTES_PER_BYTE: usize = 4;
 /// The steps between two checks.
 const STEPS_PER_CHECK: usize = 4_096;
 
@@ -239,6 +241,11 @@ impl<'a> Budget<'a> {
             meter.other_bytes(),
             meter.input_bytes_max.get(),
         );
+        // A write that is replying may have removed the data that it returns, so refusing the reply would lose that data.
+        let is_replying = command.flags.has(Flag::Write) && meter.reply_start.get().is_some();
+        let removable_bytes =
+            if is_replying { REPLY_BYTES_PER_BYTE * meter.other_bytes() } else { 0 };
+        let limit = limit.saturating_add(removable_bytes);
         let left = limit.checked_sub(bytes).ok_or_else(|| self.exceed(Exceeded::memory(limit)))?;
         if bytes > meter.confirmed_bytes.get().max(LARGE_BYTES_MIN) {
             // A buffer that grows is copied, so there must be room for as much again.

@@ -167,10 +167,12 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.array(results.all.len());
         results.all.iter().map(|element| element.as_ref()?.as_ref()).collect()
     };
+    // The elements have been removed, so their text must be complete.
+    let unlimited = engine::budget::Budget::unlimited(cx.node);
     for element in elements {
         match element.map(Document::root) {
             Some(value) => {
-                reply::value(&mut cx.reply, cx.budget, value, format, Style::default());
+                reply::value(&mut cx.reply, &unlimited, value, format, Style::default());
             }
             None => cx.reply.null(),
         }

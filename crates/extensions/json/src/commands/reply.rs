@@ -55,7 +55,7 @@ pub(super) fn value(
     match (format, value) {
         (Format::Expand, _)
         | (Format::ExpandScalars, Value::Null | Value::Bool(_) | Value::Number(_)) => {
-            expand(reply, value)
+            expand(reply, value);
         }
         _ => text(reply, budget, style, |printer| printer.value(value)),
     }
