@@ -195,6 +195,26 @@ fn del_node_completes_although_a_node_does_not_list_the_deleted_one() {
 }
 
 #[test]
+fn del_node_refuses_the_target_of_an_interrupted_migration() {
+    let [source, target] = [(); 2].map(|()| start(&[]));
+    let [source_id, target_id] = [&source, &target].map(|node| node.ask("cluster myid"));
+    source.ok("cluster addslotsrange 0 16383");
+    source.meet(&target);
+    source.wait("cluster nodes", |text| text.contains(&target_id));
+    target.wait("get hello", |text| text.starts_with("MOVED"));
+    source.wait("set hello world", |text| text == "OK");
+    target.ok(&format!("cluster setslot 866 importing {source_id}"));
+    source.ok(&format!("cluster setslot 866 migrating {target_id}"));
+    source.ok(&format!("migrate 127.0.0.1 {} hello 0 600000", target.server.port));
+    let arguments = ["cli", "--cluster", "del-node", &address(&source), &target_id];
+    let output = Command::new(Server::program()).args(arguments).output().unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(!output.status.success() && text.contains("importing slot 866"), "{text}");
+    cli(&format!("--cluster fix {}", address(&source)));
+    assert_eq!(target.ask("get hello"), "world");
+}
+
+#[test]
 fn a_stale_key_does_not_reappear_when_its_slot_returns() {
     for event in ["unpause", "restart", "failover"] {
         let mut nodes = cluster();

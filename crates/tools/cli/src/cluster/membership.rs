@@ -86,7 +86,7 @@ fn copy_functions(manager: &mut Manager, from: &mut Node, to: &mut Node) -> Resu
     manager.query(to, &request).map(drop)
 }
 
-/// Implements `del-node EXISTING ID`. The node must not own slots. Its replicas are assigned to other primaries.
+/// Implements `del-node EXISTING ID`. The node must not own or import slots. Its replicas are assigned to other primaries.
 /// After a failure, the command can be repeated as long as any node still lists the ID.
 pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
     let (host, port) = arguments::require_address(manager, &words[..1])?;
@@ -100,6 +100,13 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Cli
         let node = &cluster[removed];
         return Err(manager
             .fail(format!("[ERR] Node {node} is not empty! Reshard data away and try again.")));
+    }
+    // The keys that were already migrated exist only on this node.
+    if let Some((slot, _)) = cluster[removed].member.importing.first() {
+        let node = &cluster[removed];
+        return Err(manager.fail(format!(
+            "[ERR] Cannot remove node {node}: it is importing slot {slot}. Run --cluster fix, reshard data away and try again."
+        )));
     }
     lossless::leave(manager, &mut cluster, removed)?;
     manager.log(LogLevel::Step, ">>> Sending CLUSTER FORGET messages to the cluster...")?;
