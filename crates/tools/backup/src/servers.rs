@@ -136,7 +136,9 @@ impl Servers {
                 let name = [&key[..], marks::PROBE_SUFFIX].concat();
                 let owner = servers.owner(&name);
                 let primary = &mut servers.primaries[owner];
-                let reply = primary.client.call(&[&b"RESTORE"[..], &name, PROBE_TTL_MS, payload]);
+                // An interrupted restore may have left its probe.
+                let request = [&b"RESTORE"[..], &name, PROBE_TTL_MS, payload, b"REPLACE"];
+                let reply = primary.client.call(&request);
                 match reply.map_err(|error| primary.lost(&error))?.as_error() {
                     None => primary.execute(&[b"DEL", &name]),
                     // The flush will free memory.

@@ -40,6 +40,15 @@ fn a_repeated_undo_restores_the_same_state() {
 }
 
 #[test]
+fn the_probe_of_an_interrupted_restore_does_not_fail_the_next_one() {
+    let site = Site::new();
+    let _run = site.run();
+    site.write(&["set k paid", "flushall", "set k:redoubt-restore-probe paid"]);
+    site.backup(&["restore", &site.address, "--before", "FLUSHALL", "--flush"]);
+    assert_eq!(ask(&mut site.server.connect(), "get k"), "paid");
+}
+
+#[test]
 fn the_result_of_an_interrupted_restore_is_not_restored_as_the_latest_state() {
     let site = Site::new();
     let _run = site.run();
