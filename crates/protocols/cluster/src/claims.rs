@@ -68,6 +68,7 @@ impl Cluster {
     fn succeed(&mut self, former: NodeId, new_primary: NodeId, claimed: &SlotSet) {
         if self.node(former).is_some_and(|former| former.slots.meets(claimed)) {
             self.redirect_moves(former, new_primary);
+            self.inherit_shard(former, new_primary);
         }
     }
 
@@ -179,6 +180,7 @@ impl Cluster {
     /// Applies the claim of another node, `claimant`, to exactly the slots in `claimed`.
     fn apply_claims(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
         self.reclaim_imported(now, claimant, claimed);
+        self.override_stale_claim(now, claimant, claimed);
         let Some(epoch) = self.node(claimant).map(|node| node.epoch) else { return };
         let mine = self.my_primary().map(|primary| primary.id);
         let unclaimed = std::mem::take(&mut self.unclaimed);

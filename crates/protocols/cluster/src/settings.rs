@@ -62,6 +62,8 @@ pub struct Settings {
     pub migration_barrier: usize,
     /// Whether replicas may migrate to primaries that have no replica.
     pub replicas_may_move: bool,
+    /// Whether the cluster is an active or a passive region, which rules out key-by-key slot migration.
+    pub is_regional: bool,
     /// Whether the cluster is down while any slot has no healthy owner.
     pub needs_all_slots: bool,
     /// The send buffer size, in bytes, above which a link is closed. 0 means no limit.
@@ -94,6 +96,7 @@ impl Default for Settings {
             no_failover: false,
             migration_barrier: 1,
             replicas_may_move: true,
+            is_regional: false,
             needs_all_slots: true,
             link_bytes_max: 0,
             transfers_known_max: 1_000,

@@ -56,6 +56,43 @@ impl Cluster {
         true
     }
 
+    /// Retains this node's slots, under a new epoch, if a primary that has been replaced claims them.
+    ///
+    /// A standby primary that fails between saving and announcing a claim announces it after its restart, possibly
+    /// without data and after the region's promotion. This node still has all keys of a slot that it has not granted.
+    /// That is not certain outside of regions, where the claimant may have received the only copy key by key.
+    pub(crate) fn override_stale_claim(&mut self, now: Millis, id: NodeId, claimed: &SlotSet) {
+        if !self.settings.is_regional || self.shard_role.is_some() || !self.moves.is_empty() {
+            return;
+        }
+        let Some(claimant) = self.peers.get(&id).filter(|peer| peer.knows_moves) else { return };
+        let slots = claimed.and(&self.myself.slots).without(&self.granted_up_to(u64::MAX));
+        if slots.is_empty() || claimant.epoch <= self.myself.epoch || self.may_be_replaced(now) {
+            return;
+        }
+        let shard = self.shard_of(claimant);
+        let is_successor = |peer: &&Node| {
+            peer.is_voter() && peer.epoch > claimant.epoch && self.shard_of(peer) == shard
+        };
+        let Some(successor) = self.peers.values().find(is_successor) else { return };
+        let text = format!(
+            "Node {id} claims slots {slots}, but node {} has replaced it. Retaining the slots under a new configEpoch",
+            successor.id
+        );
+        self.current_epoch = self.current_epoch.max(successor.epoch);
+        self.log(Level::Warning, text);
+        self.raise_epoch(now);
+    }
+
+    /// Records that `successor` is in the shard of `former`, because an UPDATE message has no shard ID. A replaced
+    /// standby primary needs it to rejoin its shard if it loses its last slots to another one.
+    pub(crate) fn inherit_shard(&mut self, former: NodeId, successor: NodeId) {
+        let shard = self.node(former).map(|former| self.shard_of(former));
+        if let Some(peer) = self.peers.get_mut(&successor).filter(|_| self.settings.is_regional) {
+            peer.shard = peer.shard.or(shard);
+        }
+    }
+
     /// Reconciles slots and keys after the region was promoted, like [`Cluster::handle_promoted`]. Keys in the slots
     /// of other shards are deleted, because their owners have complete copies.
     pub fn handle_region_promoted(&mut self, now: Millis, found: &SlotSet, staged: &SlotSet) {

@@ -9,6 +9,7 @@ mod net;
 mod repair;
 mod stale_epoch;
 mod stale_keys;
+mod standby;
 mod transfers;
 
 use net::Net;

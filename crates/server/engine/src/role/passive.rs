@@ -70,7 +70,7 @@ impl Node {
         } else if changes_source {
             self.link_standby(exclusive, None);
         }
-        if changes_mode {
+        if changes_mode || before.is_regional() != role.standby.is_regional() {
             self.services().settings_changed(Some(exclusive));
         }
         if let Some(cluster) = self.services().cluster().filter(|_| is_promotion) {

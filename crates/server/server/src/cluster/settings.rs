@@ -50,6 +50,7 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
         no_failover: settings.cluster_replica_no_failover.get(),
         migration_barrier: count(&settings.cluster_migration_barrier),
         replicas_may_move: settings.cluster_allow_replica_migration.get(),
+        is_regional: false,
         needs_all_slots: settings.cluster_require_full_coverage.get(),
         link_bytes_max: count(&settings.cluster_link_sendbuf_limit),
         transfers_known_max: count(&settings.cluster_slot_migration_log_max_len),

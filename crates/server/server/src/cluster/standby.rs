@@ -10,6 +10,7 @@ use oplog::{Batch, Framing};
 /// Returns the settings of the state machine. A passive shard keeps its source, even while it has no slots.
 pub(super) fn machine_settings(node: &Node) -> ::cluster::Settings {
     let mut settings = settings::of_machine(node.settings());
+    settings.is_regional = node.role().standby.is_regional();
     let lossless = &node.role().lossless;
     settings.replicas_may_move &= !node.role().standby.is_passive() && !lossless.is_on();
     // A server that is waiting to be added to a lossless shard would take its slots and serve none of them.
