@@ -84,6 +84,17 @@ impl Samples {
         })
     }
 
+    /// Returns the steps that storing a sample at `at` counts toward the work limit. Rewriting a chunk of the default size is
+    /// free, so that a batch of late samples can have any length.
+    pub(crate) fn rewrite_steps(&self, at: Timestamp) -> usize {
+        const FREE_SAMPLES: usize = 20_000;
+        const STEPS_PER_SAMPLE: usize = 6;
+        if self.last().is_none_or(|last| last.at < at) {
+            return 0;
+        }
+        STEPS_PER_SAMPLE * self.chunk(self.locate(at)).len.saturating_sub(FREE_SAMPLES)
+    }
+
     /// Returns the value at `at`.
     pub(crate) fn get(&self, at: Timestamp) -> Option<f64> {
         let last = self.last().filter(|last| at <= last.at)?;

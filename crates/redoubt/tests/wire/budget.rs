@@ -107,3 +107,13 @@ fn a_projection_matrix_must_fit_in_maxmemory() {
     let line = format!("vadd k reduce 8192 values 8192 {}e", "1 ".repeat(8192));
     assert!(ask(&mut server.connect(), &line).contains("OOM"));
 }
+
+#[test]
+fn late_samples_for_a_huge_chunk_stop_at_the_work_limit() {
+    let server = Server::start(&["--request-work-limit", "1000"]);
+    let mut client = server.connect();
+    ask(&mut client, "ts.create t chunk_size 1048576 duplicate_policy last");
+    client.call(&["eval", "for i = 1, 21000 do redis.call('ts.add', 't', i, 1) end", "0"]);
+    let reply = client.call(&["ts.madd", "t", "5", "2", "t", "6", "2"]);
+    assert!(matches!(reply.as_array(), Some([Value::Integer(5), Value::Error(_)])), "{reply:?}");
+}

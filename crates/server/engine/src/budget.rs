@@ -19,7 +19,7 @@ use crate::command::CommandEntry;
 use crate::connections::blocking::Waiter;
 use crate::connections::session::{ReplyMode, Session};
 use crate::error::{CommandError, CommandResult};
-use crate::memory::usage::{balance, used_memory};
+use crate::memory::usage::{balance, purge, used_memory};
 use crate::node::Node;
 pub use limits::{Exceeded, REPLY_BYTES};
 use resp::reply::{Limit, Writer};
@@ -37,6 +37,8 @@ const UNMEASURED_BYTES_MAX: usize = 64 << 10;
 const LARGE_BYTES_MIN: usize = 8 << 20;
 /// The size of a reply relative to the stored form of its data, which is highest for small integers.
 const REPLY_BYTES_PER_BYTE: usize = 4;
+/// The size from which an outgrown reply buffer is returned to the operating system at once.
+const PURGED_BYTES_MIN: usize = 64 << 20;
 /// The steps between two checks.
 const STEPS_PER_CHECK: usize = 4_096;
 
@@ -296,7 +298,9 @@ impl Limit for Budget<'_> {
         let Ok(left) = self.admit_reply(reply_bytes, working_bytes) else { return false };
         // The earlier replies of a transaction count too, so that its buffer grows geometrically.
         let spare_bytes = left.max((len - reply_bytes) / 2);
-        let capacity = (2 * buffer.capacity()).clamp(len, len.saturating_add(spare_bytes));
+        let (old, most) = (buffer.capacity(), len.saturating_add(spare_bytes));
+        // A buffer near the limit would be copied again, which takes twice the limit.
+        let capacity = if 3 * old > most { most } else { len.max(2 * old) };
         meter.reply_bytes.set(reply_bytes);
         meter.buffer_bytes.set(capacity);
         self.exempt(working_bytes);
@@ -306,6 +310,9 @@ impl Limit for Budget<'_> {
             return false;
         }
         meter.baseline.update(|baseline| baseline + (balance() - before));
+        if old >= PURGED_BYTES_MIN {
+            purge();
+        }
         true
     }
 }

@@ -14,6 +14,9 @@ use std::sync::Arc;
 
 const FINGERPRINT_SEED: u32 = 1919;
 
+/// The work of one attempt to decay a count, which computes a power if it succeeds.
+const STEPS_PER_DRAW: usize = 6;
+
 /// The number of different random numbers.
 const DRAW_RANGE: f64 = 4_294_967_296.0;
 
@@ -88,8 +91,9 @@ impl TopK {
         self.spend_on_items(budget, increments.iter().map(|(item, _)| *item))?;
         let total: usize = increments.iter().map(|(_, increment)| *increment as usize).sum();
         // The worst case is rare, so a request that might exceed the budget is tried on a copy.
-        let mut copy = (!budget.can_spend(total.saturating_mul(self.shape.depth as usize)))
-            .then(|| self.clone());
+        let mut copy = (!budget
+            .can_spend(total.saturating_mul(STEPS_PER_DRAW * self.shape.depth as usize)))
+        .then(|| self.clone());
         let budget = copy.is_some().then_some(budget);
         let sketch = copy.as_mut().unwrap_or(self);
         let expelled = increments
@@ -113,7 +117,7 @@ impl TopK {
             let draws = self.draws;
             count = count.max(self.add_to_bucket(at, fingerprint, increment));
             if let Some(budget) = budget {
-                budget.spend(self.draws.wrapping_sub(draws) as usize)?;
+                budget.spend(STEPS_PER_DRAW * self.draws.wrapping_sub(draws) as usize)?;
             }
         }
         Ok(self.heap.offer(item, fingerprint, count))

@@ -13,6 +13,7 @@ use crate::links::{self, series_of};
 use crate::number::{parse_timestamp, parse_value};
 use crate::sample::{DuplicatePolicy, Sample, Timestamp};
 use crate::{options, settings};
+use engine::budget::Exceeded;
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, KeyFlag, KeySpec, ReplyShape};
@@ -114,13 +115,19 @@ fn parse_sample(cx: &Context<'_>, timestamp: &[u8], value: &[u8]) -> Result<Samp
 }
 
 /// Writes `sample` to the series at `key`. Fails with `NoKey` if that does not exist.
+/// `steps` accumulates the work of the command.
 fn write(
     cx: &mut Context<'_>,
     key: &[u8],
     sample: Sample,
     policy: Result<Option<DuplicatePolicy>, Error>,
+    steps: &mut usize,
 ) -> Result<Written, Error> {
     let series = series_of(cx.keys.peek(key).ok_or(Error::NoKey)?).ok_or(Error::NotSeries)?;
+    if *steps > 0 && !cx.budget.can_spend(*steps) {
+        return Err(Exceeded::Work.into());
+    }
+    *steps += series.samples.rewrite_steps(sample.at);
     let policy = policy?.or(series.parameters.duplicate_policy);
     let policy = policy.unwrap_or_else(|| settings::duplicate_policy(cx.node.settings()));
     let Some(sample) = series.admit(sample, policy)? else {
@@ -149,11 +156,11 @@ fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         0 => Ok(None),
         _ => options::duplicate_policy(&Keywords::new(cx, args), "ON_DUPLICATE"),
     };
-    let mut written = write(cx, key, sample, policy);
+    let mut written = write(cx, key, sample, policy, &mut 0);
     let is_new = matches!(written, Err(Error::NoKey));
     if is_new {
         create_implicitly(cx, key, &Keywords::new(cx, args))?;
-        written = write(cx, key, sample, Ok(None));
+        written = write(cx, key, sample, Ok(None), &mut 0);
     }
     let Written { at, is_stored } = written?;
     declare(cx, key, ADDED, is_stored);
@@ -177,9 +184,10 @@ fn add_many(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut logged: Vec<&[u8]> = Vec::with_capacity(args.left() + 1);
     logged.push(b"TS.MADD");
     cx.reply.array(args.left() / 3);
+    let mut steps = 0;
     while let (Some(key), Some(timestamp), Some(value)) = (args.next(), args.next(), args.next()) {
-        let written =
-            parse_sample(cx, timestamp, value).and_then(|sample| write(cx, key, sample, Ok(None)));
+        let written = parse_sample(cx, timestamp, value)
+            .and_then(|sample| write(cx, key, sample, Ok(None), &mut steps));
         match written {
             Ok(written) => cx.reply.integer(written.at),
             Err(Error::NoKey) => cx.reply.error(Error::NotSeries.to_string()),
@@ -228,7 +236,8 @@ fn increment(
         create_implicitly(cx, key, &keywords)?;
     }
     let sample = Sample { at, value: previous.value + sign * change };
-    let Written { at, is_stored } = write(cx, key, sample, Ok(Some(DuplicatePolicy::Last)))?;
+    let Written { at, is_stored } =
+        write(cx, key, sample, Ok(Some(DuplicatePolicy::Last)), &mut 0)?;
     declare(cx, key, Event::ExtensionGeneric(name), is_stored);
     if is_stored {
         let mut digits = itoa::Buffer::new();

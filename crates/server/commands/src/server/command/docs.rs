@@ -24,6 +24,9 @@ pub(super) fn docs(
 fn write_all(reply: &mut Writer<'_>, catalog: Catalog<'_>, commands: &[&CommandEntry]) {
     reply.map(commands.len());
     for command in commands {
+        if reply.is_over_limit() {
+            break;
+        }
         reply.bulk(&command.full_name);
         write(reply, catalog, command);
     }
