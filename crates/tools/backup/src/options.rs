@@ -14,6 +14,7 @@ use base::{HostPort, Millis};
 use clap::{Command, CommandFactory, Error, FromArgMatches, Parser, ValueEnum};
 use client::Login;
 use std::ffi::{OsStr, OsString};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 const DESCRIPTION: &str = "\
@@ -291,6 +292,11 @@ impl CommandLine {
                 flush: self.flush,
             })),
             Some(Err(error)) if is_url => Err(invalid(error)),
+            Some(Err(_)) if resembles_address(&text) && !Path::new(argument).exists() => {
+                Err(invalid(format!(
+                    "cannot restore into '{text}': it is not a valid address; use HOST:PORT for a server, or ./{text} for a new directory"
+                )))
+            }
             _ => Ok(Target::Path(argument.into())),
         }
     }
@@ -315,6 +321,25 @@ impl CommandLine {
             }
         }
     }
+}
+
+/// Returns whether `text` looks like an address with a missing or mistyped part. Names with timestamps do not.
+fn resembles_address(text: &str) -> bool {
+    let is_host = |host: &str| {
+        host.eq_ignore_ascii_case("localhost")
+            || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    };
+    is_host(text)
+        || text.rsplit_once(':').is_some_and(|(host, port)| {
+            let is_short_word =
+                port.len() <= 6 && port.bytes().all(|byte| byte.is_ascii_alphanumeric());
+            // Minutes and seconds have 2 digits, and a date has at least 6.
+            let digits = port.bytes().filter(u8::is_ascii_digit).count();
+            is_short_word
+                && (is_host(host)
+                    || port.is_empty()
+                    || (3..=5).contains(&digits) && !host.contains(':'))
+        })
 }
 
 /// Parses the value of `option`, if it has one.

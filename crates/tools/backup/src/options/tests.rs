@@ -88,3 +88,26 @@ fn an_error_names_the_argument() {
         assert!(error.contains(expected), "{line}: {error}");
     }
 }
+
+#[test]
+fn a_mistyped_address_is_not_a_new_directory() {
+    for name in
+        ["127.0.0.1", "127.0.0.1:6379x", "localhost", "[::1]", "h:", "h:637o", "h:70000", ":6379"]
+    {
+        let error = request(&format!("restore f {name}")).unwrap_err();
+        assert!(error.contains(&format!("./{name}")), "{error}");
+    }
+    for name in [
+        "./127.0.0.1",
+        "2026-12-29T22:40:00Z",
+        "at-22:40Z",
+        "2026.12.29.22",
+        "db:20261229",
+        "db:2026-12-29",
+        "127.0.0.1:6379-20261229",
+        "127.0.0.1:6379.rdb",
+    ] {
+        let expected = Task::Restore(Target::Path(name.into()), Goal::default());
+        assert_eq!(task(&format!("restore f {name}")), expected);
+    }
+}
