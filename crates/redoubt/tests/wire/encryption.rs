@@ -230,3 +230,19 @@ fn a_shutdown_rewrites_the_files_whose_key_was_just_replaced() {
     assert_eq!(server.code(), Some(0));
     assert_eq!(count(&start(server.kill(), Some(&file), &[]).unwrap()), "Integer(4)");
 }
+
+#[test]
+fn a_disabled_aof_is_rewritten_only_if_the_server_has_used_it() {
+    for (appendonly, aof_key) in [("yes", "b"), ("no", "ba")] {
+        let file = keys("a");
+        let mut server =
+            start(populated(Some(&file)), Some(&file), &["--appendonly", appendonly]).unwrap();
+        server.connect().set("appendonly", "no");
+        write_keys(&file, "b");
+        server.connect().send(b"SHUTDOWN\r\n");
+        assert_eq!(server.code(), Some(0));
+        write_keys(&file, aof_key);
+        fs::remove_file(server.dir.path().join("dump.rdb")).unwrap();
+        assert_eq!(count(&start(server.kill(), Some(&file), &[]).unwrap()), "Integer(4)");
+    }
+}

@@ -4,6 +4,7 @@
 //! with the active key. It leaves the timing of an orderly rotation, which retains the old key, to the administrator.
 
 use base::disk::Disk;
+use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
 use encryption::{EncryptedDisk, KeyId};
 use engine::Node;
@@ -26,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct KeyMonitor {
     node: Arc<Node>,
     disk: EncryptedDisk,
+    /// The manifest of the AOF that this process last had enabled.
+    own_manifest: Arc<Mutex<PathBuf>>,
 }
 
 impl KeyMonitor {
@@ -40,7 +43,8 @@ impl KeyMonitor {
         if node.settings().encryption_key_file.get().is_empty() {
             return Ok(None);
         }
-        let monitor = KeyMonitor { node: Arc::clone(node), disk };
+        let own_manifest = Arc::new(Mutex::new(Rank::Leaf, PathBuf::new()));
+        let monitor = KeyMonitor { node: Arc::clone(node), disk, own_manifest };
         monitor.check();
         let running = monitor.clone();
         let thread = thread::Builder::new().name("key-monitor".into()).spawn(move || running.run());
@@ -123,9 +127,12 @@ impl KeyMonitor {
         let mut files = vec![inventory::snapshot(settings)];
         let directory = append_only::directory(settings, &self.node.persistence().disk);
         let path = directory.file(&format!("{}{}", directory.name(), aof::manifest::SUFFIX));
-        if settings.appendonly.get()
-            && let Some(manifest) = self.read_manifest(&path)
-        {
+        if settings.appendonly.get() {
+            self.own_manifest.lock().clone_from(&path);
+        }
+        // A restart undoes `CONFIG SET appendonly no`. A leftover AOF must not be rewritten: its data was never loaded.
+        let is_own = *self.own_manifest.lock() == path;
+        if is_own && let Some(manifest) = self.read_manifest(&path) {
             files.extend(manifest.pieces().map(|piece| directory.file(&piece.name)));
         }
         files

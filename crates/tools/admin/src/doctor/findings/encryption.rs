@@ -10,6 +10,10 @@ pub(super) fn keys(topology: &Topology, findings: &mut Vec<Finding>) {
         let mut rewrite = vec![Step::run("write a new snapshot", at, "BGSAVE SCHEDULE")];
         if server.number("aof_enabled") == 1 {
             rewrite.push(Step::run("rewrite the append-only file", at, "BGREWRITEAOF"));
+        } else {
+            rewrite.push(Step::manual(
+                "if appendonly was turned off since the start, also run BGREWRITEAOF",
+            ));
         }
         let (name, cause, field, fix) = if server.text("encryption_key_file_status") == "err" {
             (
