@@ -300,7 +300,7 @@ impl Chain {
             }
         }
         self.needs_connection = false;
-        match self.source.connect(&self.connector) {
+        match self.source.connect_for_stream(&self.connector) {
             Ok(connection) => {
                 self.connection = Some(connection);
                 self.machine.handle_connected(clock::monotonic());

@@ -7,6 +7,7 @@ mod roster;
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis, clock};
 use client::{Client, ConnectionConfig, Group, QueryError, info};
+use resp::value::Value;
 use roster::Roster;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -88,13 +89,35 @@ impl Source {
         }
     }
 
-    /// An address for log messages.
+    /// The last known address of the primary.
     pub(crate) fn address(&self) -> HostPort {
         let last = match self {
             Source::Group { roster, .. } => Some(roster.lock().primary()),
             Source::Shard(shard) => shard.members.lock().servers.last().cloned(),
         };
         last.unwrap_or(HostPort::new("", 0))
+    }
+
+    /// Connects to a server whose data can be backed up. A region that is catching up may have empty or stale data,
+    /// which must not become the latest state in the store.
+    pub(crate) fn connect_for_stream(
+        &mut self,
+        connector: &ConnectionConfig,
+    ) -> Result<(HostPort, Client), String> {
+        let (server, mut client) = self.connect(connector)?;
+        let is_set = |reply: &Value, name: &str| {
+            reply.as_text().is_some_and(|text| info::field(&text, name) == Some("1"))
+        };
+        let (request, primary) = (["INFO", "region"], self.address());
+        let mut reply = client.call(&request).map_err(|error| format!("{server}: {error}"))?;
+        // Only the primary reports the state, but its replicas have the same data.
+        if server != primary && is_set(&reply, "region_enabled") {
+            reply = connector.query(&primary, &request).unwrap_or(reply);
+        }
+        if is_set(&reply, "region_catching_up") {
+            return Err(format!("{primary} is catching up with the other regions"));
+        }
+        Ok((server, client))
     }
 
     /// Connects to the first suitable server. The error is that of the last one.

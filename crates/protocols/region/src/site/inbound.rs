@@ -301,6 +301,8 @@ impl Site {
             let (sent, wall_us) = (report.sent, report.wall_us);
             progress.update(&report.marks.within(&session.slots), |own, marks| {
                 own.reports[session.peer] = Some(PeerReport { sent, wall_us, marks: *marks });
+                // A write that a full sync has discarded never arrives, but its region waits for the marks to pass it.
+                self.latest = self.latest.max(marks.heard);
             });
         }
         self.set_progress(store, progress)?;

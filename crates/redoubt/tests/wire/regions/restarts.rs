@@ -4,8 +4,9 @@ use super::{
     attempt, connect, expect, partition, regions, run, settle, shown, start, start_in, synchronize,
     wait_for,
 };
-use crate::cluster;
-use crate::server::Server;
+use crate::server::{Process, Server, wait_until};
+use crate::{backup, cluster};
+use std::fs;
 use tempfile::TempDir;
 
 const TIMEOUT: &str = "--region-catch-up-timeout";
@@ -192,4 +193,43 @@ fn an_empty_cluster_node_waits_once_it_has_slots() {
     let servers = [first, second];
     connect(&servers);
     expect(&servers[1], "append key b", "2");
+}
+
+#[test]
+fn discarded_writes_are_confirmed_without_another_write() {
+    let plain = Server::start(&[]);
+    run_all(&plain, "set key old; save");
+    let mut servers = regions(2);
+    run(&servers[0], "set key new");
+    settle(&servers);
+    servers[1] = start_in(plain.kill(), "b", &[]);
+    settle(&servers);
+    expect(&servers[1], "get key", "new");
+}
+
+#[test]
+fn a_backup_waits_until_the_region_has_caught_up() {
+    for has_replica in [false, true] {
+        let first = start("a", &[]);
+        run(&first, "set key value");
+        let second = start_waiting(tempfile::tempdir().unwrap(), "b", &first);
+        let port = second.port.to_string();
+        let replica = has_replica.then(|| start("b", &["--replicaof", "127.0.0.1", &port]));
+        if let Some(replica) = &replica {
+            wait_for(replica, "info replication", "master_link_status:up");
+            wait_for(&second, "info replication", "state=online");
+        }
+        let (store, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let output = || log.as_file().try_clone().unwrap();
+        let mut command =
+            backup::command(&["run", &format!("127.0.0.1:{port}"), "--once"], store.path());
+        let mut process = Process(command.stdout(output()).stderr(output()).spawn().unwrap());
+        let logged = || fs::read_to_string(&log).unwrap();
+        wait_until(|| logged().contains("is catching up"), logged);
+        let servers = [first, second];
+        connect(&servers);
+        assert!(process.0.wait().unwrap().success(), "{}", logged());
+        let verified = backup::backup(&["verify"], store.path());
+        assert!(verified.contains(" 1 key"), "{verified}");
+    }
 }
