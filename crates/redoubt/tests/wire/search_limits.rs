@@ -115,7 +115,7 @@ fn limits_and_permissions_apply_across_shards() {
     nodes[0].ok("acl setuser app on >x ~app:* +@all");
     nodes[1].ok("acl setuser app on >x ~app:* %R~hr:* +@all");
     check(&mut client, "auth app x", "OK");
-    check(&mut client, "ft.info i", "NOPERM");
+    check(&mut client, "ft.create all schema t text", "NOPERM");
     for line in ["ft.alter i schema add list numeric", "ft.dropindex i", "ft.aliasadd a i"] {
         // The node that receives the command no longer has the definition.
         nodes[1].ok("flushall");
