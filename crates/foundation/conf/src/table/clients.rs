@@ -19,10 +19,11 @@ macro_rules! clients_settings {
             .unit(Unit::BytesOrPercent);
         /// Maximum memory for the intermediate results and the reply of one command, in bytes. With 0, the limit depends
         /// on the command and on `maxmemory`. Commands that need at most 1 MB are never limited.
-        maxmemory_request: Number = Row::bytes("maxmemory-request", 0, 0, LONG);
+        maxmemory_request: Number = Row::bytes("maxmemory-request", 0, 0, LONG).hidden();
         /// Maximum work of one module command in addition to reading its values, in steps of about 10 ns. 0 means no
         /// limit.
-        request_work_limit: Number = Row::number("request-work-limit", 100_000_000, 0, LONG);
+        request_work_limit: Number = Row::number("request-work-limit", 100_000_000, 0, LONG)
+            .hidden();
         /// Accepted for compatibility; has no effect. Clients always use RESP2 until they send HELLO.
         client_default_resp: Number =
             Row::number("client-default-resp", 2, 2, 3).immutable().hidden();
