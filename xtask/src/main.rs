@@ -16,7 +16,7 @@ mod tidy;
 
 use blackbox::{
     alerts, backups, console, crash, differential, drill, interop, kubernetes, linearizability,
-    lossless, lua_replies, manual, regions, workers,
+    lossless, lua_replies, manual, memory, regions, workers,
 };
 use clap::Parser;
 use harness::failure::{EXIT_SKIPPED, Outcome};
@@ -79,6 +79,8 @@ enum Task {
     Crash(crash::Arguments),
     /// kill -9 of the server, the store and the backup process; a restore may lose at most 1 s of writes
     Backups(backups::Arguments),
+    /// Workloads that need more than maxmemory, in a cgroup; no server may be killed; requires root
+    Memory(memory::Arguments),
     /// Trigger every alert in deploy/prometheus; none may fire for a healthy group
     Alerts(Binary),
     /// Run the shell examples in README.md and docs/; requires root
@@ -154,6 +156,7 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
         Task::Console(binary) => console::task(&binary),
         Task::Crash(arguments) => crash::task(arguments),
         Task::Backups(arguments) => backups::task(arguments),
+        Task::Memory(arguments) => memory::task(&arguments),
         Task::Alerts(binary) => alerts::task(&binary),
         Task::Manual(arguments) => manual::task(arguments),
         Task::Interop(arguments) => interop::task(arguments),

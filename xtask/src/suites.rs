@@ -35,6 +35,10 @@ pub const SHORT_SERIAL: &[Suite] = &[
 pub const SHORT: &[Suite] = &[
     suite("interop", "interop --program SERVER"),
     suite("manual", "manual --program SERVER"),
+    suite(
+        "memory",
+        "memory --megabytes 256 --servers 8,2t --program SERVER --only growing-values-lfu,full-sync,second-full-sync,hash-restart,hash-reply,stalled-subscribers,unread-replies,collecting-script",
+    ),
     suite("backups", "backups --cycles 1 --program SERVER"),
     suite("backups-mocks", "backups --mocks --program SERVER"),
     suite("kills", "drill --runs 10 --program SERVER"),
@@ -71,6 +75,10 @@ pub const LONG: &[Suite] = &[
     suite("differential-tiered", "differential --tiered --commands 300000 --program SERVER"),
     suite("linearizability-tiered", "linearizability --tiered --rounds 4000 --program SERVER"),
     suite("tier-memory-limit", "bench --tier --only recovery --program SERVER"),
+    suite("memory-2", "memory --servers 2 --program SERVER"),
+    suite("memory-8", "memory --servers 8 --program SERVER"),
+    suite("memory-2-tiered", "memory --servers 2t --program SERVER"),
+    suite("memory-8-tiered", "memory --servers 8t --program SERVER"),
     suite("linearizability", "linearizability --program SERVER"),
     suite("crash", "crash --cycles 200 --seed 2 --program SERVER"),
     suite("crash-encrypted", "crash --cycles 100 --encrypted --program SERVER"),

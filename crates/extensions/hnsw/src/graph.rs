@@ -20,6 +20,7 @@ pub use search::Neighbor;
 use crate::{Geometry, Pages, Vector};
 use std::cmp::Reverse;
 use std::sync::Arc;
+use structures::RelocationStep;
 
 /// The position of a node. It changes only as described for [`Graph::swap_remove`].
 pub type NodeId = u32;
@@ -215,5 +216,13 @@ impl Graph {
         } else if node != last {
             self.offer_entry(node);
         }
+    }
+
+    /// Relocates the pages of `step`, for defragmentation.
+    pub fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.vectors.relocate(step, |_, _| {});
+        self.bottom.relocate(step, |_, _| {});
+        self.upper
+            .relocate(step, |links, mover| links.iter_mut().for_each(|links| mover.shared(links)));
     }
 }

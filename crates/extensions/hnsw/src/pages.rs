@@ -4,6 +4,7 @@
 //! write to a row afterwards copies one group's references and one page.
 
 use std::sync::Arc;
+use structures::{Mover, RelocationStep};
 
 /// The number of pages in a group.
 const GROUP_PAGES: usize = 128;
@@ -104,6 +105,18 @@ impl<T: Clone + Default> Pages<T> {
             Arc::make_mut(&mut self.groups[group]).truncate(page);
             self.groups.truncate(group + usize::from(page > 0));
             self.capacity = last as usize;
+        }
+    }
+
+    /// Relocates the pages of `step`, and calls `each` for their items. Skips the pages that a clone shares.
+    pub fn relocate(&mut self, step: &mut RelocationStep<'_>, each: impl Fn(&mut T, &mut Mover)) {
+        for group in &mut self.groups {
+            let indexes = step.take(group.len());
+            let Some(group) = Arc::get_mut(group) else { continue };
+            for page in &mut group[indexes] {
+                step.mover.shared(page);
+                Arc::get_mut(page).into_iter().flatten().for_each(|item| each(item, step.mover));
+            }
         }
     }
 }

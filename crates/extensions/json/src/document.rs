@@ -13,6 +13,7 @@ use crate::tree::{Item, Tree};
 use crate::value::{Value, split_items};
 use std::ops::Range;
 use std::sync::Arc;
+use values::RelocationStep;
 
 /// The size above which a value is no longer packed.
 pub(crate) const PACKED_BYTES_MAX: usize = 8 << 10;
@@ -196,6 +197,19 @@ impl Document {
     fn pack_if_small(&mut self) {
         if self.size() < PACKED_BYTES_MAX / 2 {
             *self = Document::from(self.root());
+        }
+    }
+
+    /// Passes the allocations that only this document references to the mover of `step`.
+    pub(crate) fn relocate_parts(&mut self, step: &mut RelocationStep<'_>) {
+        match &mut self.0 {
+            Form::Packed(bytes) => step.mover.vec(bytes),
+            Form::String(text) => {
+                if let Some(text) = Arc::get_mut(text) {
+                    step.mover.vec(text);
+                }
+            }
+            Form::Tree(tree) => Arc::get_mut(tree).into_iter().for_each(|tree| tree.relocate(step)),
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::number::Number;
 use crate::packed::{self, Shape};
 use crate::value::{DEPTH_LIMIT, Value};
 use rdb::{DataType, DecodeError, FieldReader, InlineForm, Member, MemberForm, Merging};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 const TEXT: ModuleTypeId = ModuleTypeId::new("ReJSON-RL", 3);
 const BINARY: ModuleTypeId = ModuleTypeId::new("ReJSON-RL", 4);
@@ -43,6 +43,14 @@ impl Document {
 }
 
 impl ExtensionValue for Document {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.relocate_parts(step);
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         if self.root().has_typed_array() { BINARY } else { TEXT }
     }

@@ -16,6 +16,7 @@ use crate::value::{Value, split_items};
 use names::NameIndex;
 use std::ops::Range;
 use std::sync::Arc;
+use values::RelocationStep;
 
 /// A leaf exceeds this size only if it holds a single item.
 const LEAF_BYTES_MAX: usize = 2048;
@@ -196,6 +197,21 @@ impl Tree {
                         run = split_items(self.shape, run, to - from).0;
                     }
                     writer.push_run(run, to - from);
+                }
+            }
+        }
+    }
+
+    /// Relocates the leaves of `step`. O(chunks).
+    pub(crate) fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        for chunk in &mut self.chunks {
+            match &mut chunk.content {
+                Content::Leaf(leaf) if !step.take(1).is_empty() => step.mover.shared(leaf),
+                Content::Leaf(_) => {}
+                Content::Child(child) => {
+                    if let Some(child) = Arc::get_mut(child) {
+                        child.document.relocate_parts(step);
+                    }
                 }
             }
         }

@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use values::Field;
+use values::RelocationStep;
 
 /// The bytes in a chunk. With its two reference counts, a chunk fills an allocation of 4,096 bytes. The length is a
 /// multiple of 8, so no counter spans two chunks.
@@ -103,6 +104,11 @@ impl Chunks {
             chunks if self.len <= CONTIGUOUS_BYTES_MAX => write(Field::Bytes(&chunks.concat())),
             chunks => write(Field::Chunks(chunks)),
         }
+    }
+
+    /// Relocates the last chunk. The allocator does not share pages among full ones.
+    pub(crate) fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.chunks.last_mut().into_iter().for_each(|chunk| step.mover.shared(chunk));
     }
 }
 

@@ -21,7 +21,7 @@ use crate::sample::{DuplicatePolicy, Sample};
 use crate::series::{Ignore, Parameters, Series};
 use rdb::{DataType, DecodeError, FieldReader};
 use values::Field::{Bytes, Double, Signed, Unsigned};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, Relink};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, Relink, RelocationStep};
 
 /// The name of the type, and its decoder.
 pub(crate) const TYPE: DataType =
@@ -36,6 +36,14 @@ const OUT_OF_RANGE: DecodeError = DecodeError("a time series with a number out o
 const BAD_SAMPLES: DecodeError = DecodeError("a time series with truncated or unordered samples");
 
 impl ExtensionValue for Series {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.samples.relocate(step);
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

@@ -8,6 +8,7 @@ use crate::sample::{Direction, Sample, Timestamp};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use values::RelocationStep;
 
 /// The allocation of a shared chunk, without its words.
 const SHARED_CHUNK_BYTES: usize = size_of::<Chunk>() + 2 * size_of::<usize>();
@@ -208,6 +209,18 @@ impl Samples {
             + self.closed_bytes
             + self.open.heap_bytes()
             + self.hint.as_deref().map_or(0, size_of_val)
+    }
+
+    /// Relocates the chunks of `step`.
+    pub(crate) fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        step.mover.vec(&mut self.open.words);
+        for chunk in self.closed.range_mut(step.take(self.closed.len())) {
+            if step.mover.selects(chunk) {
+                *chunk = Arc::new(Chunk::clone(chunk));
+            } else if let Some(chunk) = Arc::get_mut(chunk) {
+                step.mover.vec(&mut chunk.words);
+            }
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::projection::Projection;
 use crate::set::{DIMENSIONS_MAX, M_DEFAULT, M_RANGE, VectorSet};
 use hnsw::{Graph, Loader, NodeId, Quantization, Space};
 use rdb::{DataType, DecodeError, FieldReader};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 /// The name of the type, and its decoder.
 pub(crate) const TYPE: DataType =
@@ -30,6 +30,15 @@ const BAD_NODE: DecodeError = DecodeError("vector set with an invalid element");
 const BAD_LINK: DecodeError = DecodeError("vector set with an invalid link");
 
 impl ExtensionValue for VectorSet {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.graph.relocate(step);
+        self.names.relocate(step);
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

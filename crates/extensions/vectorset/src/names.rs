@@ -4,6 +4,7 @@
 
 use hnsw::{NodeId, Pages};
 use std::sync::Arc;
+use values::RelocationStep;
 
 /// The number of IDs at which a chunk is split.
 const CHUNK_LEN_MAX: usize = 1024;
@@ -122,6 +123,14 @@ impl Names {
         self.text_bytes -= element.heap_bytes();
         self.with_attributes -= usize::from(element.attributes.is_some());
         element
+    }
+
+    /// Relocates the pages of `step`, with their names and attributes.
+    pub(crate) fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.elements.relocate(step, |element, mover| {
+            mover.shared(&mut element.name);
+            element.attributes.iter_mut().for_each(|attributes| mover.shared(attributes));
+        });
     }
 }
 

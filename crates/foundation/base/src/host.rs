@@ -3,7 +3,7 @@
 //! A limit can be on the process's cgroup or on any ancestor, as with systemd's slices, and can change at run time, as
 //! when a pod is resized. Nothing is cached.
 //!
-//! Source: `cgroups(7)` and `proc_meminfo(5)`.
+//! Source: `cgroups(7)`, `proc_pid_statm(5)` and `proc_meminfo(5)`.
 
 use std::fs;
 use std::path::Path;
@@ -16,6 +16,14 @@ pub fn memory_limit_bytes() -> Option<u64> {
 /// Returns the memory that the host has available for a new process, or the cgroup limit if that is lower.
 pub fn memory_available_bytes() -> Option<u64> {
     within_cgroup("MemAvailable:")
+}
+
+/// Returns the resident memory of this process that the kernel cannot reclaim: all but the pages of files.
+pub fn anonymous_bytes() -> Option<u64> {
+    let text = fs::read_to_string("/proc/self/statm").ok()?;
+    let mut pages = text.split_whitespace().skip(1).map(str::parse::<u64>);
+    let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
 }
 
 fn within_cgroup(meminfo_field: &str) -> Option<u64> {

@@ -70,6 +70,8 @@ choices! {
         AllkeysLfu = "allkeys-lfu",
         AllkeysRandom = "allkeys-random",
         Noeviction = "noeviction",
+        VolatileTinylfu = "volatile-tinylfu",
+        AllkeysTinylfu = "allkeys-tinylfu",
     }
     /// The syslog facility (`syslog-facility`).
     SyslogFacility {

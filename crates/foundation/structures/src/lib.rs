@@ -24,7 +24,7 @@ mod table;
 
 pub use entry::{Entry, KEY_BYTES_MAX, NewValue, VALUE_BYTES_MAX, ValueMut, ValueRef};
 pub use hashing::KeyHash;
-pub use mover::{Hints, Mover};
+pub use mover::{Hints, Mover, RelocationStep};
 pub use paged_set::{Member, PageIter, PageWatch, PagedIter, PagedSet};
 pub use prefetch::{Lines, PrefetchStage};
 pub use size_class::size_class;

@@ -12,14 +12,19 @@ mod hints;
 pub use hints::Hints;
 
 use std::collections::VecDeque;
+use std::ffi::c_uint;
 use std::mem::{self, MaybeUninit};
+use std::ops::Range;
 use std::ptr;
+use std::sync::Arc;
 
 /// Relocates allocations in sparse slabs and counts them.
 #[derive(Clone, Debug)]
 pub struct Mover {
     /// If `None`, every allocation is moved.
     hints: Option<Hints>,
+    /// The arena that the thread has last switched to.
+    arena: Option<c_uint>,
     /// The number of allocations that were moved.
     pub moved: u64,
     /// The number of allocations that were checked but not moved.
@@ -31,12 +36,12 @@ impl Mover {
     /// cache, which would hand out the regions that were just freed.
     pub fn new(hints: Hints) -> Mover {
         hints::drop_cache();
-        Mover { hints: Some(hints), moved: 0, kept: 0 }
+        Mover { hints: Some(hints), arena: None, moved: 0, kept: 0 }
     }
 
     /// Creates a mover that moves every allocation, for tests.
     pub fn of_all() -> Mover {
-        Mover { hints: None, moved: 0, kept: 0 }
+        Mover { hints: None, arena: None, moved: 0, kept: 0 }
     }
 
     /// Returns whether the caller should move the allocation at `at`, and counts the decision.
@@ -50,6 +55,10 @@ impl Mover {
             Some(hints) => unsafe { hints.is_sparse(at) },
             None => true,
         };
+        if let Some(hints) = self.hints.as_ref().filter(|_| wanted) {
+            // SAFETY: 1. This function has the same precondition.
+            unsafe { hints.enter_arena(at, &mut self.arena) };
+        }
         self.moved += u64::from(wanted);
         self.kept += u64::from(!wanted);
         wanted
@@ -87,6 +96,22 @@ impl Mover {
         }
     }
 
+    /// Returns whether the caller should replace `shared` by a copy. An allocation with other references never moves.
+    pub fn selects<T: ?Sized>(&mut self, shared: &mut Arc<T>) -> bool {
+        let Some(value) = Arc::get_mut(shared).filter(|value| size_of_val(*value) > 0) else {
+            return false;
+        };
+        // SAFETY: 1. A value of nonzero size is within the allocation of its `Arc`.
+        unsafe { self.wants(ptr::from_ref(value).cast()) }
+    }
+
+    /// Relocates a reference-counted slice, unless it has other references.
+    pub fn shared<T: Clone>(&mut self, shared: &mut Arc<[T]>) {
+        if self.selects(shared) {
+            *shared = Arc::from(&**shared);
+        }
+    }
+
     /// Relocates a box, but not the allocations that its value owns.
     pub fn boxed<T>(&mut self, boxed: &mut Box<T>) {
         // SAFETY: 1. A boxed value of nonzero size has an allocation.
@@ -101,6 +126,36 @@ impl Mover {
             let old = mem::replace(boxed, fresh.assume_init());
             drop(Box::from_raw(Box::into_raw(old).cast::<MaybeUninit<T>>()));
         }
+    }
+}
+
+/// One step of the relocation of a value with many parts. The value numbers its parts by calling [`RelocationStep::take`] for each of its
+/// arrays, in the same order in every step.
+#[derive(Debug)]
+pub struct RelocationStep<'a> {
+    /// The mover.
+    pub mover: &'a mut Mover,
+    window: Range<usize>,
+    numbered: usize,
+}
+
+impl<'a> RelocationStep<'a> {
+    /// Creates a step over at most `count` parts, from the number `start`.
+    pub fn new(mover: &'a mut Mover, start: usize, count: usize) -> RelocationStep<'a> {
+        RelocationStep { mover, window: start..start.saturating_add(count), numbered: 0 }
+    }
+
+    /// Numbers `len` more parts, and returns the indexes of those that belong to this step.
+    pub fn take(&mut self, len: usize) -> Range<usize> {
+        let index = |number: usize| number.saturating_sub(self.numbered).min(len);
+        let indexes = index(self.window.start)..index(self.window.end);
+        self.numbered += len;
+        indexes
+    }
+
+    /// Returns the start of the next step, or 0 if no part is left.
+    pub fn finish(self) -> usize {
+        if self.numbered > self.window.end { self.window.end } else { 0 }
     }
 }
 
@@ -138,6 +193,22 @@ mod tests {
         assert_eq!((&*boxed, mover.moved, mover.kept), (&shared, 4, 0));
         drop((vec, boxed));
         assert_eq!(Rc::strong_count(&shared), 1);
+    }
+
+    #[test]
+    fn steps_visit_every_part_once() {
+        let (mut mover, mut start, mut seen) = (Mover::of_all(), 0, Vec::new());
+        loop {
+            let mut step = RelocationStep::new(&mut mover, start, 4);
+            for (array, len) in [3, 0, 6].into_iter().enumerate() {
+                seen.extend(step.take(len).map(|index| 10 * array + index));
+            }
+            start = step.finish();
+            if start == 0 {
+                break;
+            }
+        }
+        assert_eq!(seen, [0, 1, 2, 20, 21, 22, 23, 24, 25]);
     }
 
     #[test]

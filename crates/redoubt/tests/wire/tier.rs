@@ -11,27 +11,27 @@ use std::path::PathBuf;
 
 const DEBUG: &str = "--enable-debug-command yes --repl-diskless-sync-delay 0 --rdbcompression no";
 /// Every value is on disk between commands.
-const ALL_COLD: &str = "--storage-provider flash tier --tier-offload-all yes";
-const SMALL_MEMORY: &str = "--storage-provider flash tier 1 --maxmemory 16mb";
-const MAXMEMORY: u64 = 16 << 20;
+pub const ALL_COLD: &str = "--storage-provider flash tier --tier-offload-all yes";
+pub const SMALL_MEMORY: &str = "--storage-provider flash tier 1 --maxmemory 16mb";
+pub const MAXMEMORY: u64 = 16 << 20;
 /// The number of keys whose values need about 3 times `maxmemory`.
 const KEYS: usize = 6_000;
 const VALUE_BYTES: usize = 8_000;
 
-fn options(options: &str) -> Vec<&str> {
+pub fn options(options: &str) -> Vec<&str> {
     DEBUG.split(' ').chain(options.split_whitespace()).collect()
 }
 
-fn start(line: &str) -> Server {
+pub fn start(line: &str) -> Server {
     Server::start(&options(line))
 }
 
-fn value(key: usize, version: usize) -> String {
+pub fn value(key: usize, version: usize) -> String {
     format!("{key:09}:{version:09};").repeat(VALUE_BYTES / 20)
 }
 
 /// Sends a request for each key in pipelines, and passes each reply to `check`.
-fn each_key(
+pub fn each_key(
     server: &Server,
     keys: Range<usize>,
     make: impl Fn(usize) -> Vec<u8>,
@@ -68,7 +68,7 @@ fn assert_within_memory(server: &Server) {
 }
 
 /// Sends each line to both servers, and compares the replies.
-fn compare(clients: &mut [Client<TcpStream>; 2], lines: &str) {
+pub fn compare(clients: &mut [Client<TcpStream>; 2], lines: &str) {
     for line in lines.split([';', '\n']).map(str::trim).filter(|line| !line.is_empty()) {
         let [tiered, plain] = clients.each_mut().map(|client| ask(client, line));
         assert_eq!(tiered, plain, "{}", &line[..line.len().min(80)]);
@@ -94,7 +94,7 @@ fn commands_return_the_same_replies_for_cold_values() {
          hset volatile a 1; hpexpireat volatile 9999999999999 fields 1 a"
     );
     compare(&mut clients, &create);
-    assert_eq!(servers[0].info("tier_keys"), 20, "all but the series and the hash with an expiry");
+    assert_eq!(servers[0].info("tier_keys"), 21, "all but the series");
     let keys = "int text long raw hll list biglist ints set bigset hash bighash zset bigzset shrunk widelist array \
                 stream json bigjson series volatile";
     for key in keys.split(' ') {
@@ -432,7 +432,7 @@ fn tier_files(server: &Server) -> Vec<PathBuf> {
 }
 
 /// Flips a bit wherever the server's files contain `text`, and returns how often.
-fn corrupt(server: &Server, text: &[u8]) -> usize {
+pub fn corrupt(server: &Server, text: &[u8]) -> usize {
     let mut flipped = 0;
     for path in tier_files(server) {
         let bytes = fs::read(&path).unwrap();

@@ -19,7 +19,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const HEADROOM_BYTES: u64 = 4 << 20;
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 /// The policies that evict.
-const POLICIES: [MaxmemoryPolicy; 7] = [
+const POLICIES: [MaxmemoryPolicy; 9] = [
+    MaxmemoryPolicy::AllkeysTinylfu,
+    MaxmemoryPolicy::VolatileTinylfu,
     MaxmemoryPolicy::AllkeysLru,
     MaxmemoryPolicy::AllkeysLfu,
     MaxmemoryPolicy::AllkeysRandom,
@@ -88,6 +90,7 @@ fn memory_stays_under_its_limit() {
     soonest_expiring_keys_are_evicted_first(&mut server);
     least_used_keys_are_evicted_first(&mut server);
     every_key_has_the_same_chance(&mut server);
+    tinylfu_resists_scans_and_follows_the_working_set(&mut server);
     what_is_evicted_is_logged(&mut server);
     values_retained_by_a_snapshot_count_as_freed(&mut server);
     a_replica_evicts_nothing(&mut server);
@@ -241,11 +244,14 @@ fn every_key_has_the_same_chance(server: &mut Server<'_>) {
             server.run("select 0");
             for at in 0..KEYS {
                 server.run(&format!("set new{at} {} ex 20000", value(500)));
+                server.run(&format!("touch new{at}"));
             }
             server.limit(policy, 0);
             node.settings().maxmemory.set(node.settings().maxmemory.get() - (500 << 10));
+            node.apply_settings();
             server.run("ping");
             node.settings().maxmemory.set(0);
+            node.apply_settings();
             let missing = (0..KEYS).filter(|at| !server.exists(&format!("new{at}"))).count() as u64;
             let percent = 100 * missing / server.evicted();
             let expected = if policy.as_str().ends_with("random") { 38..62 } else { 0..10 };
@@ -306,6 +312,7 @@ fn values_retained_by_a_snapshot_count_as_freed(server: &mut Server<'_>) {
             let over = not_counted(node) + words.len() as u64 * 10;
             let limit = node.settings().maxmemory.get().saturating_sub_unsigned(over);
             node.settings().maxmemory.set(limit);
+            node.apply_settings();
             assert_eq!(server.run("set new v"), "+OK\r\n", "{command}, {lazy}");
             let evicted = server.evicted();
             assert!((5..20).contains(&evicted), "{command}, {lazy}: {evicted} keys");
@@ -329,4 +336,30 @@ fn a_replica_evicts_nothing(server: &mut Server<'_>) {
     server.0.node.settings().maxmemory.set(1);
     assert!(server.exists("a"));
     assert_eq!(server.evicted(), 0);
+}
+
+/// Reads `keys` as a cache does, and returns the number of misses.
+fn read_through(server: &mut Server<'_>, keys: impl Iterator<Item = u64>) -> usize {
+    let value = value(2_000);
+    let mut misses = |key: &u64| {
+        server.run(&format!("touch {key}")) == ":0\r\n"
+            && server.run(&format!("set {key} {value}")) == "+OK\r\n"
+    };
+    keys.filter(|key| misses(key)).count()
+}
+
+/// The cache holds about 1,600 keys.
+fn tinylfu_resists_scans_and_follows_the_working_set(server: &mut Server<'_>) {
+    server.unlimited();
+    server.limit(MaxmemoryPolicy::AllkeysTinylfu, HEADROOM_BYTES);
+    let mut random = Random::from_seed(1);
+    let mut working_set =
+        |first: u64| (0..10_000).map(|_| first + random.below(1_000)).collect::<Vec<_>>();
+    read_through(server, working_set(0).into_iter());
+    read_through(server, 100_000..105_000);
+    let lost = read_through(server, 0..1_000);
+    assert!(lost < 50, "the scan has evicted {lost} keys of the working set");
+    // Every key of the new set must miss once, and with LFU about half of all reads would.
+    let misses = read_through(server, working_set(200_000).into_iter());
+    assert!(misses < 2_500, "{misses} misses");
 }

@@ -24,7 +24,7 @@ use crate::node::Node;
 pub use limits::{Exceeded, REPLY_BYTES};
 use resp::reply::{Limit, Writer};
 use spec::Flag;
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 pub use uncounted::Uncounted;
@@ -33,8 +33,8 @@ pub use uncounted::Uncounted;
 const UNCHECKED_BYTES_MAX: usize = 1 << 20;
 /// The size up to which a reply buffer grows without a measurement.
 const UNMEASURED_BYTES_MAX: usize = 64 << 10;
-/// The memory from which a command is checked against what the process has left. That check takes about 50 µs.
-const LARGE_BYTES_MIN: usize = 8 << 20;
+/// The memory that a command may use without a reservation from the process, which takes about 50 µs. With a low limit, it is less.
+const UNRESERVED_BYTES_MAX: usize = 8 << 20;
 /// The size of a reply relative to the stored form of its data, which is highest for small integers.
 const REPLY_BYTES_PER_BYTE: usize = 4;
 /// The size from which an outgrown reply buffer is returned to the operating system at once.
@@ -70,6 +70,7 @@ struct Meter {
     unchecked_value_bytes: Cell<usize>,
     /// The memory that the process was last found to have room for.
     confirmed_bytes: Cell<usize>,
+    reservation: RefCell<Option<Uncounted>>,
     /// The memory of the process without this command. It is read on demand.
     other_bytes: OnceCell<usize>,
     steps: Cell<usize>,
@@ -249,11 +250,16 @@ impl<'a> Budget<'a> {
             if is_replying { REPLY_BYTES_PER_BYTE * meter.other_bytes() } else { 0 };
         let limit = limit.saturating_add(removable_bytes);
         let left = limit.checked_sub(bytes).ok_or_else(|| self.exceed(Exceeded::memory(limit)))?;
-        if bytes > meter.confirmed_bytes.get().max(LARGE_BYTES_MIN) {
+        let unreserved_bytes =
+            || limits::length(self.node.levels().unit() / 8).min(UNRESERVED_BYTES_MAX);
+        if bytes > meter.confirmed_bytes.get() && bytes > unreserved_bytes() {
+            meter.reservation.take();
             // A buffer that grows is copied, so there must be room for as much again.
-            if bytes > limits::free_process_bytes(self.node, bytes) {
-                return Err(self.exceed(Exceeded::ProcessMemory));
-            }
+            let reservation = self
+                .node
+                .reserve_memory(bytes)
+                .ok_or_else(|| self.exceed(Exceeded::ProcessMemory))?;
+            meter.reservation.replace(Some(reservation));
             meter.confirmed_bytes.set(bytes + bytes / 8);
         }
         Ok(left)

@@ -23,8 +23,9 @@ pub fn tick(node: &Arc<Node>) {
     }
     let used = node.memory().usage().confirm();
     node.telemetry().stats().record_memory(used.unsigned_abs());
+    node.measure_memory();
     defrag::pass::tick(node);
-    let limit = node.settings().maxmemory.get();
+    let limit = node.memory().process().data_limit_bytes().cast_signed();
     if limit > 0 && used > limit && node.removes_keys() {
         node.memory().usage().set_evicting(true);
     }
@@ -33,7 +34,7 @@ pub fn tick(node: &Arc<Node>) {
 /// Returns whether the node has received nothing recently, and neither eviction nor defragmentation is enabled.
 fn is_idle(node: &Node) -> bool {
     let (settings, stats) = (node.settings(), node.telemetry().stats());
-    settings.maxmemory.get() == 0
+    !node.is_memory_limited()
         && !settings.activedefrag.get()
         && stats.rate(|rates| &rates.bytes_in) == 0
         && stats.rate(|rates| &rates.repl_bytes_in) == 0

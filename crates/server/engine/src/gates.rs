@@ -46,7 +46,7 @@ pub const PAUSED_WRITES: u32 = 1 << 6;
 /// All commands are paused (`CLIENT PAUSE ALL`).
 pub const PAUSED: u32 = 1 << 7;
 
-/// A memory limit is set, so eviction runs before each command. Does not affect replies.
+/// `maxmemory` is set or the process uses much of its limit, so eviction runs before each command. Does not affect replies.
 pub const LIMITED: u32 = 1 << 8;
 
 /// Total client memory is limited. Does not affect replies.

@@ -27,7 +27,7 @@ pub(crate) use string::new_value as new_text;
 pub use string::{INLINE_BYTES_MAX, StringChange, Text};
 
 use crate::changes::{Recording, WriteAccess};
-use crate::data::access::AccessClock;
+use crate::data::access::{AccessClock, Ticks};
 pub use crate::data::key_location::KeyLocation;
 use crate::error::CommandError;
 use crate::event::Event;
@@ -511,8 +511,8 @@ impl<'a> Keys<'a> {
         // An expired key that is still stored (on a replica, or during a pause) is also recreated.
         if self.shard(db, key).is_none_or(|(shard, hash)| shard.find(db, hash, key).is_none()) {
             let entry = Entry::new(key, NewValue::Bytes(b""), None);
-            entry.set_access(clock.fresh());
             if let Some(shard) = self.locks.shard(location.shard()) {
+                entry.set_access(access_of_new(shard, clock, db, location, key));
                 shard.insert(db, location.hash, entry);
             }
         }
@@ -580,6 +580,12 @@ fn access_of_new(
     location: KeyLocation,
     key: &[u8],
 ) -> u32 {
-    let old = if clock.is_lfu() { shard.find(db, location.hash, key) } else { None };
-    old.map_or_else(|| clock.fresh(), |old| clock.touched(old.access()))
+    if !clock.is_lfu() {
+        return clock.fresh();
+    }
+    if let Some(old) = shard.find(db, location.hash, key) {
+        return clock.touched(old.access());
+    }
+    let revived = |ticks: Ticks| Some(ticks.revived(shard.recall_evicted(db, location.hash)?));
+    clock.ticks().and_then(revived).unwrap_or_else(|| clock.fresh())
 }

@@ -6,20 +6,26 @@ pub mod defrag;
 pub mod evict;
 pub mod lazyfree;
 pub mod pressure;
+pub mod process;
 pub(crate) mod sampler;
+pub(crate) mod tinylfu;
 pub mod usage;
 
 use cold_store::{ColdStore, MemoryUse};
 use conf::Settings;
 use defrag::Defrag;
 use lazyfree::LazyFree;
+use process::ProcessMemory;
 use std::sync::{Arc, OnceLock};
+use tinylfu::TinyLfu;
 use usage::MemoryUsage;
 
 /// The state of memory management.
 #[derive(Debug)]
 pub struct Memory {
     usage: Arc<MemoryUsage>,
+    process: ProcessMemory,
+    tinylfu: TinyLfu,
     lazyfree: LazyFree,
     defrag: Defrag,
     cold_store: OnceLock<Arc<dyn ColdStore>>,
@@ -29,6 +35,8 @@ impl Memory {
     pub(crate) fn new(settings: &Arc<Settings>) -> Memory {
         Memory {
             usage: Arc::default(),
+            process: ProcessMemory::default(),
+            tinylfu: TinyLfu::default(),
             lazyfree: LazyFree::new(settings),
             defrag: Defrag::default(),
             cold_store: OnceLock::new(),
@@ -55,6 +63,18 @@ impl Memory {
     #[inline]
     pub fn usage(&self) -> &MemoryUsage {
         &self.usage
+    }
+
+    /// Returns the state of the budget of the process.
+    #[inline]
+    pub fn process(&self) -> &ProcessMemory {
+        &self.process
+    }
+
+    /// Returns the state of the `tinylfu` policies.
+    #[inline]
+    pub(crate) fn tinylfu(&self) -> &TinyLfu {
+        &self.tinylfu
     }
 
     /// Uses the estimate of another node of this process, which includes the allocations of all threads.

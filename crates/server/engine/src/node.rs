@@ -9,7 +9,7 @@ use crate::connections::Connections;
 use crate::connections::accounts::Accounts;
 use crate::connections::mailbox::Mailbox;
 use crate::data::Data;
-use crate::data::access::{self, AccessClock, Lfu};
+use crate::data::access::{self, AccessClock, Counting, Lfu};
 use crate::debug_switches::DebugSwitches;
 use crate::event::Event;
 use crate::extension_state::Modules;
@@ -27,7 +27,7 @@ use crate::telemetry::{Telemetry, access_flags};
 use base::RunId;
 use base::disk::{Disk, SystemDisk};
 use base::random::Random;
-use conf::{Settings, Text};
+use conf::{MaxmemoryPolicy, Settings, Text};
 use keyspace::{DbId, DbKind};
 use oplog::Mode;
 use std::cell::Cell;
@@ -284,11 +284,16 @@ impl Node {
     pub fn access_clock(&self) -> AccessClock {
         let word = self.clock_s.load(Ordering::Relaxed);
         let number = |value: i64| u32::try_from(value).unwrap_or(0);
-        let lfu = (word >> 31 != 0).then(|| Lfu {
-            log_factor: number(self.settings.lfu_log_factor.get()),
-            decay_minutes: number(self.settings.lfu_decay_time.get()),
+        let counting = (word >> 31 != 0).then(|| match self.settings.maxmemory_policy.get() {
+            MaxmemoryPolicy::AllkeysTinylfu | MaxmemoryPolicy::VolatileTinylfu => {
+                Counting::Tiny(self.memory.tinylfu().ticks())
+            }
+            _ => Counting::Lfu(Lfu {
+                log_factor: number(self.settings.lfu_log_factor.get()),
+                decay_minutes: number(self.settings.lfu_decay_time.get()),
+            }),
         });
-        AccessClock::new(word & 0x7fff_ffff, lfu)
+        AccessClock::new(word & 0x7fff_ffff, counting)
     }
 
     /// Returns the access clock if the eviction policy uses it. Snapshots then include idle times or frequencies.
@@ -304,6 +309,7 @@ impl Node {
         let now_s = access::seconds(base::clock::unix());
         let lfu = settings.maxmemory_policy.get().as_str().ends_with("lfu");
         self.clock_s.store(now_s | u32::from(lfu) << 31, Ordering::Relaxed);
+        self.update_data_limit();
         if settings.maxmemory.get() > 0 {
             self.memory.usage().confirm();
         }
@@ -351,7 +357,7 @@ impl Node {
         let of_origin = when(settings.import_mode.get(), gates::IMPORT_MODE)
             | when(self.services.change_listener().is_some(), gates::RECORDING)
             | when(self.client_access() != ClientAccess::Open, gates::CATCHING_UP)
-            | when(settings.maxmemory.get() > 0, gates::LIMITED);
+            | when(self.is_memory_limited(), gates::LIMITED);
         let is_busy = self.scripts.long_scripts().is_late() && settings.busy_reply_to_all.get();
         of_role
             | when(of_role & gates::MUTE == 0, of_origin)
@@ -383,6 +389,7 @@ impl Node {
         self.scripts.cache().evicted.reset();
         self.memory.lazyfree().reset();
         self.memory.defrag().reset();
+        self.memory.process().reset();
         self.connections.clients().reset_stats();
         self.persistence.reset_stats();
     }

@@ -2,10 +2,12 @@
 //!
 //! The `tier` thread [offloads](offload) values and [compacts](compact) the files. A command whose keys are cold is parked
 //! while the [reader threads](readers) load them. Any other access to a cold value reads it under the shard lock.
+//! Large lists and streams move in [chunks] instead.
 //!
 //! This file holds the state that these threads share. The node knows it only as a [cold store](attachment).
 
 mod attachment;
+mod chunks;
 mod codec;
 mod compact;
 mod load;

@@ -444,6 +444,12 @@ impl Connection {
         self.unsent() > OUTPUT_CHECK_BYTES
     }
 
+    /// Returns whether the input buffer is large enough to matter for the memory of the process.
+    #[inline]
+    pub(crate) fn has_much_input(&self) -> bool {
+        self.input.capacity() > 4 * HELD_INPUT_BYTES
+    }
+
     /// Returns whether [`Connection::exempt_unread`] may have something to update.
     #[inline]
     pub(crate) fn may_have_unread(&self) -> bool {

@@ -187,6 +187,7 @@ impl LoopState<'_> {
                 self.move_busy_connections();
             }
             self.retry_held();
+            self.node.watch_memory();
             self.pool.set_tight(self.node.active_gates() & LIMITED != 0);
             self.run_batches();
             self.limit_clients();

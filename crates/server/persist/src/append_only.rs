@@ -38,6 +38,7 @@ pub use writer::{AofTail, InlineWrite, start};
 use crate::snapshot::{self, SnapshotPoint};
 use base::{Millis, Offset};
 use engine::Node;
+use engine::memory::cold_store::ColdStore;
 use handle::{Handle, Request};
 use keyspace::Exclusive;
 
@@ -129,8 +130,10 @@ fn begin(node: &Node, exclusive: &Exclusive<'_>, opens: bool) -> Result<(), Rewr
         writer.roll_at(point.offset);
     }
     let number = node.persistence().append_only().begin_rewrite(opens);
-    // No command can express module auxiliary data.
-    let is_snapshot = node.settings().aof_use_rdb_preamble.get() || point.has_module_data();
+    // No command can express module auxiliary data, and the conversion to commands holds each value in memory.
+    let is_snapshot = node.settings().aof_use_rdb_preamble.get()
+        || point.has_module_data()
+        || node.memory().cold_store().is_some_and(ColdStore::has_chunks);
     let reader = opens.then_some(reader);
     writer.send(Request::Rewrite { number, point: Box::new(point), reader, is_snapshot });
     Ok(())

@@ -72,7 +72,7 @@ impl SnapshotPoint {
     /// O(shards).
     pub fn take(node: &Node, exclusive: &Exclusive<'_>, dialect: Dialect) -> Option<SnapshotPoint> {
         let compression = node.settings().rdbcompression.get();
-        let ceiling = engine::memory::usage::buffer_bytes_max(node.settings().maxmemory.get());
+        let ceiling = node.buffer_bytes_max();
         let spill_bytes =
             usize::try_from(ceiling).map_or(SPILL_BYTES, |bytes| bytes.min(SPILL_BYTES));
         let limits = Limits { spill_bytes, ..LIMITS };

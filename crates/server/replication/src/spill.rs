@@ -12,9 +12,8 @@ const DISK_SHARE: u64 = 4;
 /// Returns the lag at which spilling starts, or `None` if `size` does not exceed the `hard` memory limit.
 ///
 /// The threshold is well below that limit, because the disk writer must first catch up with the stream.
-/// It is lower if `maxmemory` is small.
-pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit, maxmemory: i64) -> Option<u64> {
-    let ceiling = engine::memory::usage::buffer_bytes_max(maxmemory);
+/// It is at most `ceiling`.
+pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit, ceiling: u64) -> Option<u64> {
     let soft = if limits.soft_bytes == 0 { u64::MAX } else { limits.soft_bytes };
     (size > hard).then(|| (hard / 4).min(soft).max(IN_MEMORY_BYTES).min(ceiling))
 }
@@ -43,7 +42,7 @@ mod tests {
             let limits = ClassLimit { soft_bytes: soft * MB, ..ClassLimit::default() };
             let expected = expected.map(|at| at * MB);
             assert_eq!(
-                begins_at(size * MB, hard * MB, &limits, 0),
+                begins_at(size * MB, hard * MB, &limits, u64::MAX),
                 expected,
                 "{size} {hard} {soft}"
             );
@@ -51,10 +50,10 @@ mod tests {
     }
 
     #[test]
-    fn a_small_maxmemory_lowers_the_threshold() {
-        for (maxmemory, expected) in [(1, 8), (96, 8), (384, 24), (1024, 64), (65536, 64)] {
-            let found = begins_at(8192 * MB, 256 * MB, &ClassLimit::default(), maxmemory << 20);
-            assert_eq!(found, Some(expected * MB), "{maxmemory} MB");
+    fn a_small_memory_budget_lowers_the_threshold() {
+        for (ceiling, expected) in [(8, 8), (24, 24), (4096, 64)] {
+            let found = begins_at(8192 * MB, 256 * MB, &ClassLimit::default(), ceiling * MB);
+            assert_eq!(found, Some(expected * MB), "{ceiling} MB");
         }
     }
 

@@ -57,17 +57,20 @@ pub const CHANGES: &[Change] = &[
         "lstate.h",
         "  lu_mem totalbytes;",
         "  lu_mem limit;  /* of `totalbytes\', for programs */\n  \
+           lu_mem base, granted;  /* `totalbytes\' at the start, and how far it may grow without asking */\n  \
+           _Bool (*reserve) (size_t grown, size_t more);\n  \
            lu_byte islimited;  /* whether it holds now */\n  lu_mem totalbytes;",
     ),
     change(
         "lstate.c",
         "  g->totalbytes = sizeof(LG);",
-        "  g->totalbytes = sizeof(LG);\n  g->limit = 0;\n  g->islimited = 0;",
+        "  g->totalbytes = sizeof(LG);\n  g->limit = 0;\n  g->reserve = NULL;\n  g->islimited = 0;",
     ),
     change(
         "lmem.c",
         "  block = (*g->frealloc)(g->ud, block, osize, nsize);",
-        "  if (g->islimited && nsize > osize && g->totalbytes + (nsize - osize) > g->limit)\n    \
+        "  if (g->islimited && nsize > osize && g->totalbytes + (nsize - osize) > g->granted &&\n      \
+             !redoubt_grant(L, nsize - osize))\n    \
              luaD_throw(L, LUA_ERRMEM);\n  \
            block = (*g->frealloc)(g->ud, block, osize, nsize);",
     ),
@@ -139,7 +142,11 @@ pub const CHANGES: &[Change] = &[
         "  g->limit = 0;\n  memset(g->pool, 0, sizeof(g->pool));\n  g->poolbytes = 0;",
     ),
     change("lstate.c", "  freestack(L, L);\n", "  freestack(L, L);\n  redoubt_drainpool(L);\n"),
-    change("lmem.c", "#include \"lstate.h\"\n", "#include \"lstate.h\"\n#include \"pool.h\"\n"),
+    change(
+        "lmem.c",
+        "#include \"lstate.h\"\n",
+        "#include \"lstate.h\"\n#include \"pool.h\"\n\nint redoubt_grant (lua_State *L, size_t more);\n",
+    ),
     change("lmem.c", "(*g->frealloc)(g->ud, block,", "resizeblock(g, block,"),
     change(
         "lmem.c",

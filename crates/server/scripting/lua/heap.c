@@ -204,8 +204,8 @@ enum { PASS_GLOBALS, PASS_PARAMETERS, PASS_NILS };
 ** Calls the function on top of the stack, with the error handler below it and a memory limit. Replaces the function by
 ** its result or error, and returns whether it is a result. The heap is then pinned until `redoubt_heap_finish'.
 */
-_Bool redoubt_heap_run (lua_State *L, size_t limit, int passing, const RustBytes *words, int keys, int args,
-                        RustValue *result) {
+_Bool redoubt_heap_run (lua_State *L, size_t limit, _Bool (*reserve) (size_t, size_t), int passing,
+                        const RustBytes *words, int keys, int args, RustValue *result) {
   int handler = lua_gettop(L) - 1, status;
   if (passing == PASS_GLOBALS) {
     setlist(L, luaS_newliteral(L, "KEYS"), words, keys);
@@ -218,6 +218,9 @@ _Bool redoubt_heap_run (lua_State *L, size_t limit, int passing, const RustBytes
   }
   G(L)->limit = limit;
   catchup(L);  /* the only finalizers are those of `mlua', which do not fail, and the stack is empty */
+  G(L)->reserve = reserve;
+  G(L)->base = G(L)->totalbytes;
+  G(L)->granted = G(L)->base + UNASKED_BYTES < limit ? G(L)->base + UNASKED_BYTES : limit;
   G(L)->islimited = 1;
   status = lua_pcall(L, lua_gettop(L) - handler - 1, 1, handler);
   G(L)->islimited = 0;

@@ -18,9 +18,20 @@ int redoubt_lock (lua_State *L) {
 
 void redoubt_relimit (lua_State *L, int waslimited) {
   global_State *g = G(L);
-  if (waslimited && g->totalbytes > g->limit) luaC_fullgc(L);
+  int isover = waslimited && g->totalbytes > g->granted && !redoubt_grant(L, 0);
+  if (isover) luaC_fullgc(L);
   g->islimited = (lu_byte)waslimited;
-  if (waslimited && g->totalbytes > g->limit) luaD_throw(L, LUA_ERRMEM);
+  if (isover && g->totalbytes > g->granted) luaD_throw(L, LUA_ERRMEM);
+}
+
+int redoubt_grant (lua_State *L, size_t more) {
+  global_State *g = G(L);
+  lu_mem grown = g->totalbytes > g->base ? g->totalbytes - g->base : 0;
+  if (g->totalbytes + more > g->limit) return 0;
+  more += grown / 8 + UNASKED_BYTES;
+  if (g->reserve != NULL && !g->reserve(grown, more)) return 0;
+  g->granted = g->totalbytes + more < g->limit ? g->totalbytes + more : g->limit;
+  return 1;
 }
 
 /*
@@ -67,7 +78,7 @@ int redoubt_native (lua_State *L) {
 
 int redoubt_limited (lua_State *L) {
   int status;
-  G(L)->limit = (lu_mem)lua_tonumber(L, 1);
+  G(L)->limit = G(L)->granted = (lu_mem)lua_tonumber(L, 1);
   lua_remove(L, 1);
   G(L)->islimited = 1;
   status = lua_pcall(L, lua_gettop(L) - 2, 1, 1);

@@ -37,6 +37,12 @@ int redoubt_locals (lua_State *L);
 */
 void redoubt_relimit (lua_State *L, int waslimited);
 
+/* The memory that a script may allocate before the host is asked for more. */
+#define UNASKED_BYTES (1 << 20)
+
+/* Returns whether the limit and the host allow the state to grow by `more' bytes, and raises `granted' if so. */
+int redoubt_grant (lua_State *L, size_t more);
+
 /* Returns the hash of a string of at least 8 bytes. */
 unsigned int redoubt_hash (const char *text, size_t len);
 

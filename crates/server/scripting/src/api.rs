@@ -140,6 +140,10 @@ impl RequestHandler for Session<'_> {
         }
     }
 
+    fn reserve(&mut self, grown_bytes: usize, bytes: usize) -> bool {
+        self.host.reserve(grown_bytes, bytes)
+    }
+
     fn must_stop(&mut self) -> bool {
         self.host.must_stop()
     }

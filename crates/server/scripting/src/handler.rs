@@ -31,6 +31,11 @@ pub trait RequestHandler {
 
     /// Returns whether the script must stop now.
     fn must_stop(&mut self) -> bool;
+
+    /// See [`crate::Host::reserve`].
+    fn reserve(&mut self, _grown_bytes: usize, _bytes: usize) -> bool {
+        true
+    }
 }
 
 /// Runs `script` while `handler` handles its requests.

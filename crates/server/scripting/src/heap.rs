@@ -50,6 +50,7 @@ unsafe extern "C" {
     fn redoubt_heap_run(
         state: State,
         limit: usize,
+        reserve: extern "C" fn(usize, usize) -> bool,
         passing: Passing,
         words: *const Bytes,
         keys: c_int,
@@ -343,6 +344,12 @@ pub struct Invocation<'a> {
     pub args: &'a [&'a [u8]],
 }
 
+/// Asks the host whether the running script, which has allocated `grown_bytes`, may allocate `bytes` more.
+extern "C" fn reserve(grown_bytes: usize, bytes: usize) -> bool {
+    let ask = || crate::handler::with(|handler| handler.reserve(grown_bytes, bytes));
+    catch_unwind(ask).is_ok_and(|is_granted| is_granted != Some(false))
+}
+
 /// A slice with a defined layout.
 #[repr(C)]
 struct Bytes(*const u8, usize);
@@ -385,7 +392,7 @@ impl Runner {
             raw.push(&self.handler)
                 .and_then(|()| raw.push(function))
                 .expect("pushing a reference cannot fail");
-            redoubt_heap_run(state, limit, passing, words.as_ptr(), keys, args, &mut value)
+            redoubt_heap_run(state, limit, reserve, passing, words.as_ptr(), keys, args, &mut value)
         });
         let result = PinnedResult(Heap(state, PhantomData), value);
         if let Some(panic) = PANIC.take() {

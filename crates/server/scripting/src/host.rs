@@ -62,6 +62,12 @@ pub trait Host {
         true
     }
 
+    /// Returns whether a script that has allocated `grown_bytes` may allocate `bytes` more. The first megabyte needs no
+    /// permission.
+    fn reserve(&mut self, _grown_bytes: usize, _bytes: usize) -> bool {
+        true
+    }
+
     /// Returns whether the script must stop now. It is called several thousand times per second, so the host can also
     /// use it to detect a long-running script.
     fn must_stop(&mut self) -> bool;

@@ -166,9 +166,10 @@ impl Runtime {
         request_handler: &mut dyn RequestHandler,
         stopped: &str,
     ) -> Result<(), Failure> {
+        let start_bytes = self.used_bytes();
         self.reset();
         let ended = handler::set(request_handler, || self.runner.run(invocation).map(drop));
-        self.release_memory();
+        self.release_memory(start_bytes);
         ended.map_err(|error| self.failure(&error, stopped))
     }
 
@@ -179,10 +180,13 @@ impl Runtime {
         self.generator.seed(u32::try_from(self.seeds.next_u64() >> 32).unwrap_or(0));
     }
 
-    fn release_memory(&mut self) {
+    fn release_memory(&mut self, start_bytes: usize) {
+        /// The garbage that may outlive a script, and then counts toward `maxmemory`.
+        const GARBAGE_BYTES_MAX: usize = 2 << 20;
         self.buffers.trim();
         // The garbage of a script that ran out of memory would make the next script fail immediately.
-        if self.used_bytes() > self.options.memory_bytes / 2 {
+        if self.used_bytes() > (self.options.memory_bytes / 2).min(start_bytes + GARBAGE_BYTES_MAX)
+        {
             let _ = self.lua.gc_collect();
         }
     }
@@ -206,6 +210,7 @@ impl Runtime {
         (name, killed): (&dyn fmt::Display, &str),
         out: &mut Writer<'_>,
     ) -> Completion {
+        let start_bytes = self.used_bytes();
         self.reset();
         let Runtime { runner, buffers, debugger, .. } = self;
         let mut session =
@@ -217,7 +222,7 @@ impl Runtime {
                 results.write(value, 0).map(|()| results.has_new_error)
             })
         });
-        self.release_memory();
+        self.release_memory(start_bytes);
         let failure = match ended {
             Ok(Ok(has_new_error)) => return Completion { has_new_error },
             Ok(Err(error)) => {

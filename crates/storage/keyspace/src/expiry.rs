@@ -6,6 +6,7 @@
 use crate::Entry;
 use crate::db::Db;
 use crate::db_id::DbId;
+use crate::offload::load_in_place;
 use crate::shard::{Shard, raise};
 use base::Millis;
 use smallvec::SmallVec;
@@ -97,6 +98,11 @@ impl Shard {
         let mut expire = |entry: &mut Entry| {
             let has_expired = has_passed(entry.expire_at());
             if !has_expired && !has_passed(next_field_expiry(entry)) {
+                return false;
+            }
+            // After a failed read, the node has failed and removes nothing more.
+            if !has_expired && load_in_place(entry, stubs).is_err() {
+                has_swept = true;
                 return false;
             }
             raise(scans, db, entry);

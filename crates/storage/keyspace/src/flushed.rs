@@ -6,8 +6,7 @@
 use crate::db::SaveBeforeFree;
 use crate::db_id::DbId;
 use crate::shard::raise;
-use crate::snapshot_scan::SnapshotScan;
-use std::sync::Arc;
+use crate::snapshot_scan::Registration;
 use std::sync::atomic::Ordering;
 use structures::Table;
 use values::Object;
@@ -16,13 +15,13 @@ use values::Object;
 #[derive(Debug)]
 pub(crate) struct WaitingScans {
     db: DbId,
-    scans: Vec<Arc<SnapshotScan>>,
+    scans: Vec<Registration>,
     is_saved: bool,
 }
 
 impl WaitingScans {
     /// Makes `scans` wait for the entries of `db`. The caller holds the lock of the shard.
-    pub(crate) fn new(db: DbId, scans: &[Arc<SnapshotScan>]) -> WaitingScans {
+    pub(crate) fn new(db: DbId, scans: &[Registration]) -> WaitingScans {
         for scan in scans {
             scan.flushed_dbs.fetch_add(1, Ordering::Relaxed);
         }

@@ -7,8 +7,10 @@ use crate::Entry;
 use crate::db_id::DbId;
 use crate::shard::Shard;
 use crate::stored::StoredEntry;
-use structures::{KeyHash, ValueRef};
+use crate::stub::StubCounts;
+use structures::{KeyHash, ValueMut, ValueRef};
 use tier::ReadError;
+use values::chunks::Chunked;
 
 impl Shard {
     /// Replaces the entry that has the key of `new` with `new`, another form of the same value. Preserves the expiry,
@@ -29,6 +31,14 @@ impl Shard {
         old
     }
 
+    /// Returns the list or stream at `key`, so that its chunks can move to disk.
+    pub fn chunks_mut(&mut self, db: DbId, hash: u64, key: &[u8]) -> Option<&mut dyn Chunked> {
+        match self.dbs.get_mut(db)?.table.find_mut(hash, key)?.value_mut() {
+            ValueMut::Boxed(object) => object.chunked_mut(),
+            _ => None,
+        }
+    }
+
     /// Moves the value of `key` into memory if it is on disk. Blocks for the read while the shard is locked.
     ///
     /// # Errors
@@ -42,4 +52,14 @@ impl Shard {
         }
         Ok(())
     }
+}
+
+/// Like [`Shard::load`], for an entry that the caller holds. `stubs` are those of its database.
+pub(crate) fn load_in_place(entry: &mut Entry, stubs: &mut StubCounts) -> Result<(), ReadError> {
+    if let Some(cold) = StoredEntry::new(entry).cold() {
+        let loaded = cold.read_blocking()?;
+        loaded.set_epoch(entry.epoch());
+        stubs.remove(Some(&std::mem::replace(entry, loaded)));
+    }
+    Ok(())
 }

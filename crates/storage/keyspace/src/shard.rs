@@ -9,9 +9,11 @@ use crate::Entry;
 use crate::db::{Databases, Db, Presence};
 use crate::db_id::{DbId, DbKind};
 use crate::flushed::WaitingScans;
+use crate::ghosts::Ghosts;
 use crate::observer::Observers;
-use crate::snapshot_scan::{SnapshotScan, Visitor};
+use crate::snapshot_scan::{Registration, SnapshotScan, Visitor};
 use crate::stored::StoredEntry;
+use crate::stub::Stub;
 use crate::undo_log::UndoLog;
 use crate::watch::{WatchFlag, Watchers};
 use base::Millis;
@@ -76,13 +78,14 @@ impl Change<'_> {
 #[derive(Debug, Default)]
 pub struct Shard {
     pub(crate) dbs: Databases,
-    pub(crate) scans: SmallVec<[Arc<SnapshotScan>; 1]>,
+    pub(crate) scans: SmallVec<[Registration; 1]>,
     pub(crate) watchers: Watchers,
     pub(crate) observers: Observers,
     /// The undo log, present during speculative execution.
     pub(crate) undo_log: Option<Box<UndoLog>>,
     /// Whether the databases index their keys by slot.
     pub(crate) has_slot_index: bool,
+    pub(crate) ghosts: Ghosts,
 }
 
 impl Shard {
@@ -198,6 +201,8 @@ impl Shard {
             }
             database.expiries.note(hash, None, object.soonest());
             database.opaque.add(object);
+        } else if Stub::is(&entry) {
+            database.expiries.note(hash, None, next_field_expiry(&entry));
         }
         database.stubs.add(&entry);
         let (slots, has_slot_index) = (&mut database.slots, self.has_slot_index);
@@ -278,6 +283,7 @@ impl Shard {
     /// Empties database `db` and returns its contents for the caller to free. Running scans wait until then.
     pub fn clear(&mut self, db: DbId) -> Option<Db> {
         let mut old = self.dbs.take(db)?;
+        self.forget_evicted();
         if !self.scans.is_empty() {
             old.waiting_scans = Some(Box::new(WaitingScans::new(db, &self.scans)));
         }
@@ -288,8 +294,12 @@ impl Shard {
 
     /// Swaps two databases. `now` determines which watched keys count as expired.
     pub fn swap(&mut self, one: DbId, other: DbId, now: Millis) {
-        self.save_for_scans(one);
-        self.save_for_scans(other);
+        // The cursor of a scan cannot follow the tables.
+        if self.scans.iter().any(|scan| scan.has_started) {
+            self.save_for_scans(one);
+            self.save_for_scans(other);
+        }
+        self.scans.iter_mut().for_each(|scan| scan.swap(one, other));
         self.dbs.swap(one, other);
         let (left, right) = (self.dbs.get(one), self.dbs.get(other));
         for (db, before, after) in [(one, right, left), (other, left, right)] {
@@ -348,12 +358,12 @@ impl Shard {
 
     /// Registers a scan at its snapshot point.
     pub(crate) fn join(&mut self, scan: &Arc<SnapshotScan>) {
-        self.scans.push(Arc::clone(scan));
+        self.scans.push(Registration::new(scan));
     }
 
     /// Unregisters a scan from this shard.
     pub(crate) fn leave(&mut self, scan: &Arc<SnapshotScan>) {
-        self.scans.retain(|other| !Arc::ptr_eq(other, scan));
+        self.scans.retain(|other| !Arc::ptr_eq(&other.scan, scan));
     }
 
     /// Returns whether any scan is still registered in this shard.
@@ -364,6 +374,8 @@ impl Shard {
 
     /// Saves some entries for `scan`, in SCAN order, and returns the next cursor.
     pub(crate) fn save_entries(&mut self, scan: &SnapshotScan, db: DbId, cursor: u64) -> u64 {
+        let own = self.scans.iter_mut().filter(|other| other.scan_epoch == scan.scan_epoch);
+        own.for_each(|own| own.has_started = true);
         let Some(database) = self.dbs.get_mut(db) else { return 0 };
         let scans = &self.scans;
         database.table.scan_mut(cursor, |entry| {
@@ -405,26 +417,20 @@ impl Shard {
 
 /// Saves `entry` for every scan that needs it. Call this before modifying the entry.
 #[inline]
-pub(crate) fn raise(scans: &[Arc<SnapshotScan>], db: DbId, entry: &mut Entry) {
+pub(crate) fn raise(scans: &[Registration], db: DbId, entry: &mut Entry) {
     if let Some(newest) = scans.last() {
         raise_to(scans, db, entry, newest.scan_epoch, Visitor::Writer);
     }
 }
 
-fn raise_to(
-    scans: &[Arc<SnapshotScan>],
-    db: DbId,
-    entry: &mut Entry,
-    epoch: u32,
-    visitor: Visitor,
-) {
+fn raise_to(scans: &[Registration], db: DbId, entry: &mut Entry, epoch: u32, visitor: Visitor) {
     let from = entry.epoch();
     if from >= epoch {
         return;
     }
     for scan in scans {
         if from < scan.scan_epoch && scan.scan_epoch <= epoch && !scan.is_aborted() {
-            scan.save(db, entry, visitor);
+            scan.save(scan.origin(db), entry, visitor);
         }
     }
     entry.set_epoch(epoch);

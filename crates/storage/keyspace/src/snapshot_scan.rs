@@ -13,8 +13,9 @@ use crate::Entry;
 use crate::db_id::DbId;
 use crate::fragments::CollectionScan;
 use base::lock::{Mutex, Rank};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use structures::{ValueMut, ValueRef};
@@ -143,6 +144,39 @@ impl SnapshotScan {
     /// Returns whether the scan thread must flush data or save a large collection before it visits more buckets.
     pub(crate) fn is_busy(&self) -> bool {
         self.recorder.is_full() || !self.pending.lock().is_empty()
+    }
+}
+
+/// A scan as one shard knows it.
+#[derive(Clone, Debug)]
+pub(crate) struct Registration {
+    pub(crate) scan: Arc<SnapshotScan>,
+    /// Whether the scan thread has reached the shard.
+    pub(crate) has_started: bool,
+    /// For the databases that have been swapped, their IDs at the snapshot point.
+    origins: BTreeMap<DbId, DbId>,
+}
+
+impl Registration {
+    pub(crate) fn new(scan: &Arc<SnapshotScan>) -> Registration {
+        Registration { scan: Arc::clone(scan), has_started: false, origins: BTreeMap::new() }
+    }
+
+    /// Returns the database that held the entries of `db` at the snapshot point.
+    pub(crate) fn origin(&self, db: DbId) -> DbId {
+        self.origins.get(&db).copied().unwrap_or(db)
+    }
+
+    pub(crate) fn swap(&mut self, one: DbId, other: DbId) {
+        self.origins.extend([(one, self.origin(other)), (other, self.origin(one))]);
+    }
+}
+
+impl Deref for Registration {
+    type Target = SnapshotScan;
+
+    fn deref(&self) -> &SnapshotScan {
+        &self.scan
     }
 }
 

@@ -1,21 +1,25 @@
 //! Stubs: entries whose value is on disk.
 //!
-//! A stub is an ordinary entry with the tag [`Kind::TIERED_TAG`] and 16 bytes in place of its value:
+//! A stub is an ordinary entry with the tag [`Kind::TIERED_TAG`] and 16 or 24 bytes in place of its value:
 //!
 //! ```text
-//!  0           14         15           16
-//!  | address   | type tag | size class |
+//!  0           14         15           16             24
+//!  | address   | type tag | size class | field expiry |
 //! ```
 //!
-//! The upper 4 bits of the type tag identify the type of an extension.
+//! The upper 4 bits of the type tag identify the type of an extension. Only a hash with expiring fields has the last part,
+//! which [`next_field_expiry`] reads.
 //!
 //! Invariant: a database retains the address of each of its stubs, which keeps the file open. A stub outside a database
 //! is valid only while its shard stays locked, or as a [`crate::ColdValue`].
 
 use crate::Entry;
+use base::Millis;
+use smallvec::SmallVec;
 use structures::{NewValue, ValueRef};
 use tier::Address;
 use values::Kind;
+use values::expiry_index::next_field_expiry;
 
 /// The description of a value that is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +32,8 @@ pub struct Stub {
     pub type_index: u8,
     /// The number of bits in the length of a string, or in the number of elements of a collection.
     pub size_class: u8,
+    /// A lower bound on the next expiry of a field.
+    pub field_expiry: Option<Millis>,
 }
 
 impl Stub {
@@ -49,21 +55,21 @@ impl Stub {
     #[cold]
     fn parse(entry: &Entry) -> Option<Stub> {
         let ValueRef::Bytes(bytes) = entry.value() else { return None };
-        let (address, &[tag, size_class]) = bytes.split_first_chunk()? else { return None };
+        let (address, &[tag, size_class, ..]) = bytes.split_first_chunk()? else { return None };
         Some(Stub {
             address: Address::from_bytes(*address),
             kind: Kind::of_tag(tag & 0xf).0,
             type_index: tag >> 4,
             size_class,
+            field_expiry: next_field_expiry(entry),
         })
     }
 
     /// Returns an entry that holds the stub.
     pub fn entry(self, key: &[u8]) -> Entry {
-        let mut bytes = [0; Address::BYTES + 2];
-        bytes[..Address::BYTES].copy_from_slice(&self.address.to_bytes());
-        bytes[Address::BYTES..]
-            .copy_from_slice(&[(self.type_index << 4) | self.kind.tag(0), self.size_class]);
+        let mut bytes = SmallVec::<[u8; 24]>::from_slice(&self.address.to_bytes());
+        bytes.extend([(self.type_index << 4) | self.kind.tag(0), self.size_class]);
+        bytes.extend(self.field_expiry.into_iter().flat_map(|at| at.0.to_le_bytes()));
         let mut entry = Entry::new(key, NewValue::Bytes(&bytes), None);
         entry.set_tag(Kind::TIERED_TAG);
         entry

@@ -4,6 +4,7 @@
 //! 14 bytes, and can be resolved wherever it is found.
 
 use crate::record::{self, Record};
+use crate::segment::Segments;
 use crate::stats::Stats;
 use base::disk::{BLOCK_BYTES, BlockFile};
 use base::lock::{Rank, RwLock};
@@ -100,6 +101,7 @@ impl Address {
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) stats: Stats,
+    pub(crate) segments: Segments,
     pub(crate) context: Box<dyn Any + Send + Sync>,
 }
 
@@ -151,7 +153,7 @@ struct Buffer {
 #[derive(Debug)]
 pub struct TierFile {
     pub(crate) id: u32,
-    owner: Arc<Owner>,
+    pub(crate) owner: Arc<Owner>,
     blocks: Box<dyn BlockFile>,
     buffer: RwLock<Buffer>,
     /// The size, including the buffer.

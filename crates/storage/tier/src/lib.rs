@@ -5,6 +5,7 @@
 mod compaction;
 mod file;
 mod record;
+mod segment;
 mod stats;
 mod store;
 mod writer;
@@ -12,6 +13,7 @@ mod writer;
 pub use compaction::{Compaction, RecordBatch};
 pub use file::{Address, Blocks, ReadError, TierFile};
 pub use record::Record;
+pub use segment::{Segment, SegmentObserver};
 pub use stats::Stats;
 pub use store::{FILES_MAX, Store};
 pub use writer::{Full, Purpose, Writer};

@@ -1,6 +1,7 @@
 //! The counters of a store.
 
 use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The counters of a store.
 #[derive(Debug, Default)]
@@ -9,6 +10,8 @@ pub struct Stats {
     pub live_records: AtomicU64,
     /// The size of the retained records.
     pub live_bytes: AtomicU64,
+    /// The number of retained records that are segments.
+    pub segments: AtomicU64,
     /// The number of open files.
     pub files: AtomicU64,
     /// The size of the open files, including their buffers.
@@ -23,4 +26,11 @@ pub struct Stats {
     pub compacted_bytes: AtomicU64,
     /// The number of failed attempts to create or write a file.
     pub write_errors: AtomicU64,
+}
+
+impl Stats {
+    /// Returns the number of retained records that are not segments.
+    pub fn keyed_records(&self) -> u64 {
+        self.live_records.load(Relaxed).saturating_sub(self.segments.load(Relaxed))
+    }
 }

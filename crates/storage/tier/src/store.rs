@@ -2,6 +2,7 @@
 
 use crate::compaction::Compaction;
 use crate::file::{Owner, TierFile};
+use crate::segment::{SegmentObserver, Segments};
 use crate::stats::Stats;
 use base::disk::Disk;
 use base::lock::{Mutex, Rank};
@@ -34,7 +35,7 @@ pub struct Store {
     directory: PathBuf,
     limit_bytes: u64,
     capacity_bytes: AtomicU64,
-    owner: Arc<Owner>,
+    pub(crate) owner: Arc<Owner>,
     files: Mutex<Vec<Arc<TierFile>>>,
     /// The file that records are appended to.
     pub(crate) active: Mutex<Option<Arc<TierFile>>>,
@@ -53,7 +54,11 @@ impl Store {
             directory: directory.to_owned(),
             limit_bytes,
             capacity_bytes: AtomicU64::new(limit_bytes),
-            owner: Arc::new(Owner { stats: Stats::default(), context }),
+            owner: Arc::new(Owner {
+                stats: Stats::default(),
+                segments: Segments::default(),
+                context,
+            }),
             files: Mutex::new(Rank::Leaf, Vec::new()),
             active: Mutex::new(Rank::TierWriter, None),
         };
@@ -69,6 +74,16 @@ impl Store {
     /// Returns the counters.
     pub fn stats(&self) -> &Stats {
         &self.owner.stats
+    }
+
+    /// Sets the observer of the segments. Only the first call has an effect.
+    pub fn observe_segments(&self, observer: Box<dyn SegmentObserver>) {
+        self.owner.segments.observer.get_or_init(|| observer);
+    }
+
+    /// Sets the memory for recently read segments.
+    pub fn set_cache_bytes(&self, bytes: usize) {
+        self.owner.segments.cache_bytes_max.store(bytes, Relaxed);
     }
 
     /// Returns the size that the files may reach: the limit, or less if the file system has less space.

@@ -2,6 +2,7 @@
 
 use crate::file::{Address, TierFile};
 use crate::record::Record;
+use crate::segment::Segment;
 use crate::store::Store;
 use base::disk::BLOCK_BYTES;
 use base::lock::MutexGuard;
@@ -75,6 +76,26 @@ impl Writer<'_> {
             stats.compacted_bytes.fetch_add(len.into(), Relaxed);
         }
         Ok(file.append(record, len))
+    }
+
+    /// Appends `bytes` as a segment.
+    ///
+    /// # Errors
+    /// Same as [`Writer::append`].
+    pub fn append_segment(&mut self, bytes: &[u8]) -> Result<Arc<Segment>, Full> {
+        let address = self.append(Record { key: b"", value: bytes }, Purpose::Offload)?;
+        Ok(Segment::new(address, self.active.clone().ok_or(Full)?))
+    }
+
+    /// Copies `record`, which a compaction has found at `address`, if it is a live segment. Returns whether it is one.
+    ///
+    /// # Errors
+    /// Same as [`Writer::append`].
+    pub fn move_segment(&mut self, address: Address, record: Record<'_>) -> Result<bool, Full> {
+        let Some(segment) = self.store.owner.segments.find(address) else { return Ok(false) };
+        let address = self.append(record, Purpose::Compaction)?;
+        segment.move_to(address, self.active.clone().ok_or(Full)?);
+        Ok(true)
     }
 
     /// Writes the buffer.

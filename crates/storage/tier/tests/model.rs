@@ -125,6 +125,34 @@ fn compaction_empties_host_files_with_records_of_any_size() {
 }
 
 #[test]
+fn segments_follow_a_compaction_and_free_their_space_when_dropped() {
+    let store =
+        Store::new(Arc::new(MemoryDisk::default()), Path::new("."), LIMIT_BYTES, Box::new(()));
+    let append = |fill: u8| {
+        let mut writer = store.writer();
+        writer.prepare().unwrap();
+        (fill, writer.append_segment(&[fill; 5000]).unwrap())
+    };
+    let mut segments: Vec<_> = (0..250).map(append).collect();
+    segments.retain(|(fill, _)| fill % 5 == 0);
+    let before = store.stats().file_bytes.load(Relaxed);
+    while let Some(mut compaction) = store.start_compaction(true) {
+        while let Some(batch) = compaction.next_batch().unwrap() {
+            for (address, record) in batch.records() {
+                let mut writer = store.writer();
+                writer.prepare().unwrap();
+                assert_eq!(writer.move_segment(address, record), Ok(record.value[0] % 5 == 0));
+            }
+        }
+    }
+    store.remove_empty_files(|| {});
+    assert!(store.stats().file_bytes.load(Relaxed) < before / 3);
+    assert!(segments.iter().all(|(fill, segment)| *segment.read().unwrap() == [*fill; 5000]));
+    drop(segments);
+    assert_eq!(store.stats().live_bytes.load(Relaxed), 0);
+}
+
+#[test]
 fn a_removed_directory_is_created_again() {
     let parent = tempfile::tempdir().unwrap();
     let mut model = Model::new(Arc::new(SystemDisk), &parent.path().join("removed"), LIMIT_BYTES);

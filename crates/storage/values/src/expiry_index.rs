@@ -244,6 +244,10 @@ fn minimum(group: &Group) -> Millis {
 pub fn next_field_expiry(entry: &Entry<Object>) -> Option<Millis> {
     match entry.value() {
         ValueRef::Boxed(object) => object.soonest(),
+        // The expiry follows the 16 bytes that every stub has.
+        ValueRef::Bytes(stub) if entry.tag() == crate::Kind::TIERED_TAG => {
+            Some(Millis(u64::from_le_bytes(*stub.get(16..)?.first_chunk()?)))
+        }
         _ => None,
     }
 }

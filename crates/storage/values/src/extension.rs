@@ -3,12 +3,14 @@
 //! A value is stored behind an [`ExtensionRef`] and is copied on write, so a snapshot scan or COPY takes a reference
 //! instead of serializing it under the shard lock. Its external form is a sequence of [`Field`]s, as for a Redis module.
 
+use crate::fragment::FRAGMENTED_BYTES_MIN;
+use crate::relocate::NODE_ELEMENTS;
 use crate::{Kind, Value};
 use std::any::Any;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
-use structures::Mover;
+use structures::{Mover, RelocationStep};
 
 /// The alphabet of module type names.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -126,6 +128,14 @@ pub trait ExtensionValue: Any + fmt::Debug + Send + Sync {
     /// Returns the heap usage in bytes, without the size of the value itself. Must be O(1).
     fn heap_bytes(&self) -> usize;
 
+    /// Passes the allocations of the value to the mover of `step`, for defragmentation.
+    fn relocate(&mut self, _step: &mut RelocationStep<'_>) {}
+
+    /// Returns a clone, with which defragmentation moves the value itself.
+    fn copied(&self) -> Option<ExtensionRef> {
+        None
+    }
+
     /// Returns whether a snapshot stores this auxiliary data after the keys instead of before them.
     fn follows_keys(&self) -> bool {
         false
@@ -215,9 +225,20 @@ impl Value for ExtensionRef {
         size_of_val(&*self.0) + self.0.heap_bytes()
     }
 
-    /// Does nothing, because a snapshot scan may hold a reference to the value.
-    fn relocate(&mut self, _: u128, _: usize, _: &mut Mover) -> u128 {
-        0
+    /// Skips a value that a snapshot scan or a query references.
+    fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
+        if self.0.heap_bytes() < FRAGMENTED_BYTES_MIN
+            && mover.selects(&mut self.0)
+            && let Some(copy) = self.0.copied()
+        {
+            *self = copy;
+        }
+        let (Some(value), Ok(start)) = (Arc::get_mut(&mut self.0), usize::try_from(reached)) else {
+            return 0;
+        };
+        let mut step = RelocationStep::new(mover, start, elements.div_ceil(NODE_ELEMENTS));
+        value.relocate(&mut step);
+        step.finish() as u128
     }
 }
 

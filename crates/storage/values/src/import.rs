@@ -65,7 +65,7 @@ pub fn reordered<'a>(blocks: impl IntoIterator<Item = (StreamId, &'a [u8])>) -> 
         bytes_max = bytes_max.saturating_add(bytes.len().saturating_mul(GROWTH_MAX));
         let pack = Listpack::validate(bytes)?;
         if !pack.is_empty() {
-            entries.extend(Block::of(first, pack)?.live_entries()?);
+            entries.extend(Block::of_pack(first, pack)?.live_entries()?);
         }
     }
     entries.sort_by_key(|entry| entry.id);

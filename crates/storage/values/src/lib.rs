@@ -6,6 +6,7 @@
 
 pub mod array;
 pub mod bitmap;
+pub mod chunks;
 pub mod collection;
 pub mod digest;
 pub mod expiry_index;
@@ -46,4 +47,5 @@ pub use shared::Shared;
 pub use sorted_set::{SortedSet, SortedSetLimits, SortedSetRef};
 pub use stream::Stream;
 pub use string::{StringError, StringForm, encode};
+pub use structures::{Mover, RelocationStep};
 pub use value::Value;

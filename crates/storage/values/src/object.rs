@@ -35,7 +35,7 @@ pub enum Object {
 impl Object {
     /// Returns whether the value is too large for a snapshot scan to save in one step. O(1).
     pub fn is_large(&self) -> bool {
-        self.heap_bytes()
+        self.heap_bytes() + self.cold_bytes()
             >= match self {
                 Object::Text(_) => FRAGMENTED_TEXT_BYTES_MIN,
                 _ => FRAGMENTED_BYTES_MIN,

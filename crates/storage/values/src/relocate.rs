@@ -3,7 +3,8 @@
 //! Snapshot scans do not depend on addresses, so a value that is being saved is relocated like any other, along with
 //! its epochs. Only data to which a scan holds a reference stays in place (see `shared`).
 //!
-//! The nodes of a stream's block tree, its consumer groups and module values are not relocated.
+//! The nodes of B-trees cannot be moved one by one. A stream rebuilds its trees if they are small, and large ones are dense,
+//! because their entries come and go in order. Opaque values are not relocated.
 
 /// The cost of a list node, stream block or tree leaf, in elements.
 pub(crate) const NODE_ELEMENTS: usize = 16;

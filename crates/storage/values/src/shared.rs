@@ -30,6 +30,12 @@ impl<T: Clone + Default> Shared<T> {
         }
     }
 
+    /// Returns another handle to the current value: a copy if `is_small` holds for it, and otherwise a reference.
+    #[must_use]
+    pub fn handle(&mut self, is_small: impl FnOnce(&T) -> bool) -> Shared<T> {
+        if is_small(self) { self.clone() } else { Shared::CopyOnWrite(self.share()) }
+    }
+
     /// Returns the value for modification, copying it first if it is shared. Otherwise O(1).
     #[inline]
     pub fn make_mut(&mut self) -> &mut T {

@@ -2,6 +2,7 @@
 //! an [`Object`](crate::Object) does not need to match on the type.
 
 use crate::Kind;
+use crate::chunks::Chunked;
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
 use base::Millis;
@@ -26,6 +27,21 @@ pub trait Value {
     /// Like [`Value::fragmented`], but returns a mutable reference.
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
         None
+    }
+
+    /// Returns the value as a [`Chunked`] if parts of it can move to disk.
+    fn chunked(&self) -> Option<&dyn Chunked> {
+        None
+    }
+
+    /// Like [`Value::chunked`], but returns a mutable reference.
+    fn chunked_mut(&mut self) -> Option<&mut dyn Chunked> {
+        None
+    }
+
+    /// Returns the size of the parts that are on disk. O(1).
+    fn cold_bytes(&self) -> usize {
+        self.chunked().map_or(0, Chunked::cold_bytes)
     }
 
     /// Returns the value as a [`Journaled`] if its changes are rolled back with a journal instead of a copy.

@@ -15,6 +15,7 @@ mod client_latency;
 mod comparisons;
 mod cores;
 mod document;
+mod eviction;
 mod failovers;
 mod generator;
 mod growth;
@@ -116,7 +117,7 @@ const fn row(name: &'static str, keys: u64, run: Measure, help: &'static str) ->
 
 /// All benchmarks. The first is the default.
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 29] = [
+const BENCHMARKS: [Benchmark; 30] = [
     row("bench", 1_000_000, comparisons::hot, "the CPU time per GET and SET"),
     row("production", 100_000, production::measure, "a primary and two replicas with an AOF, next to Redis 8.8 and Valkey 9.1"),
     row("broad", 100_000, broad::measure, "every command group, scripts and BullMQ, next to Redis 8.8 and Valkey 9.1"),
@@ -136,6 +137,7 @@ const BENCHMARKS: [Benchmark; 29] = [
     row("idle", 1_000_000, idle::measure, "with many idle connections"),
     row("turns", 20_000_000, turns::measure, "the longest event loop iteration during inserts, expiry and deletion"),
     row("memory", 0, memory::measure, "bytes per key for each data type"),
+    row("eviction", 0, eviction::measure, "the hit rates of the eviction policies, next to Redis 8.8 and Valkey 9.1"),
     row("types", 200_000, types::measure, "JSON, time series, filters and vector sets (--only json|ts|bf|vadd), next to REDIS8_MODULES"),
     row("search", 50_000, search::measure, "search next to tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
     row("persistence", 2_000_000, persistence::measure, "the duration of SAVE and of loading"),
@@ -254,7 +256,7 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
     match measure.name {
         "broad" | "cores" | "growth" | "lossless" | "search" | "tier" => {}
-        "memory" | "production" => {
+        "eviction" | "memory" | "production" => {
             programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?));
             programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
         }

@@ -19,6 +19,7 @@ mod losses;
 pub mod lossless;
 pub mod lua_replies;
 pub mod manual;
+pub mod memory;
 mod partitions;
 pub mod regions;
 pub mod workers;

@@ -58,6 +58,12 @@ impl Cgroup {
         ["sh", "-c", r#"echo $$ > "$0" && exec "$@""#, &processes].map(str::to_owned).into()
     }
 
+    /// Returns the resident memory of the processes, without the pages of files.
+    pub fn anonymous_bytes(&self) -> u64 {
+        let text = fs::read_to_string(self.0.join("memory.stat")).unwrap_or_default();
+        text.lines().find_map(|line| line.strip_prefix("rss ")?.parse().ok()).unwrap_or(0)
+    }
+
     /// Returns whether the kernel has killed a process because of the memory limit.
     pub fn has_oom_kills(&self) -> bool {
         let text = fs::read_to_string(self.0.join("memory.oom_control")).unwrap_or_default();

@@ -13,13 +13,21 @@ use crate::chunks::Chunks;
 use crate::filter::{Filter, narrow, take};
 use engine::budget::Budget;
 use rdb::{DataType, DecodeError, FieldReader};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 pub(crate) const TYPE: DataType = DataType::new(ModuleTypeId::new("MBbloom--", 4), load);
 
 const INVALID: DecodeError = DecodeError("Bloom filter with inconsistent parameters");
 
 impl ExtensionValue for Bloom {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.layers.iter_mut().for_each(|layer| layer.table.relocate(step));
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

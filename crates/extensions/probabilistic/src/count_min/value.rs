@@ -13,7 +13,7 @@ use crate::filter::narrow;
 use crate::murmur::row_cells;
 use engine::budget::Budget;
 use rdb::{DataType, DecodeError, FieldReader};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 pub(crate) const TYPE: DataType = DataType::new(ModuleTypeId::new("CMSk-TYPE", 0), load);
 
@@ -65,6 +65,14 @@ impl CountMin {
 }
 
 impl ExtensionValue for CountMin {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.counters.relocate(step);
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

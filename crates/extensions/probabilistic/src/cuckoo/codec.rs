@@ -12,7 +12,7 @@ use crate::chunks::Chunks;
 use crate::filter::{Filter, narrow, take};
 use engine::budget::Budget;
 use rdb::{DataType, DecodeError, FieldReader};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 pub(crate) const TYPE: DataType = DataType::new(ModuleTypeId::new("MBbloomCF", 4), load);
 
@@ -22,6 +22,14 @@ pub(super) const HEADER_BYTES: usize = 38;
 const INVALID: DecodeError = DecodeError("cuckoo filter with inconsistent parameters");
 
 impl ExtensionValue for Cuckoo {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.tables.iter_mut().for_each(|table| table.slots.relocate(step));
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

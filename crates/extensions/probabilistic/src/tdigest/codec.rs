@@ -9,13 +9,21 @@
 use super::centroid::Centroid;
 use super::value::{COMPRESSION_MAX, Digest};
 use rdb::{DataType, DecodeError, FieldReader};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 pub(crate) const TYPE: DataType = DataType::new(ModuleTypeId::new("TDIS-TYPE", 0), load);
 
 const INVALID: DecodeError = DecodeError("t-digest with inconsistent parameters");
 
 impl ExtensionValue for Digest {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.relocate_centroids(step.mover);
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

@@ -8,6 +8,7 @@
 use super::centroid::{Centroid, EXACT_WEIGHT_MAX, compress, total_weight};
 use super::estimate::Distribution;
 use std::sync::OnceLock;
+use values::Mover;
 
 /// The highest compression whose capacity fits the 32-bit field of Redis.
 pub(super) const COMPRESSION_MAX: u32 = (i32::MAX as u32 - 10) / 6;
@@ -160,5 +161,9 @@ impl Digest {
         self.centroids.push(centroid);
         self.counters.buffered_len += 1;
         self.counters.buffered_weight += centroid.weight;
+    }
+
+    pub(super) fn relocate_centroids(&mut self, mover: &mut Mover) {
+        mover.vec(&mut self.centroids);
     }
 }

@@ -14,7 +14,7 @@ use super::value::{Shape, TopK};
 use crate::chunks::Chunks;
 use crate::filter::narrow;
 use rdb::{DataType, DecodeError, FieldReader};
-use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
+use values::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, RelocationStep};
 
 pub(crate) const TYPE: DataType = DataType::new(ModuleTypeId::new("TopK-TYPE", 0), load);
 
@@ -24,6 +24,14 @@ const ENTRY_WORDS: usize = 6;
 const INVALID: DecodeError = DecodeError("Top-K sketch with inconsistent parameters");
 
 impl ExtensionValue for TopK {
+    fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        self.buckets.relocate(step);
+    }
+
+    fn copied(&self) -> Option<ExtensionRef> {
+        Some(ExtensionRef::new(self.clone()))
+    }
+
     fn module_type(&self) -> ModuleTypeId {
         TYPE.id
     }

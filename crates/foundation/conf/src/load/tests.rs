@@ -76,7 +76,7 @@ fn errors_have_the_messages_of_redis() {
         (
             "maxmemory-policy foo",
             "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, \
-             volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction",
+             volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction, volatile-tinylfu, allkeys-tinylfu",
         ),
         ("sentinel monitor a b 1 2", "sentinel directive while not in sentinel mode"),
     ] {

@@ -4,9 +4,9 @@ macro_rules! memory_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Memory" {
         /// Memory limit for the dataset, in bytes. 0 means no limit.
         maxmemory: Number = Row::bytes("maxmemory", 0, 0, LONG).acts(&[Gates]);
-        /// Memory limit for the whole process, in bytes. It bounds requests and unread replies, which cause no evictions. With 0 or
-        /// a higher value, the limit is that of the container (cgroup) or the memory of the host.
-        maxmemory_process: Number = Row::bytes("maxmemory-process", 0, 0, LONG).hidden();
+        /// Memory limit for the whole process, in bytes. Requests, replies, buffers and fragmentation must fit within it, next to
+        /// the data. With 0, it is the limit of the container (cgroup) or the memory of the host.
+        maxmemory_process: Number = Row::bytes("maxmemory-process", 0, 0, LONG).hidden().acts(&[Gates]);
         /// Selects the keys to evict when `maxmemory` is reached. `noeviction` rejects commands that need more memory
         /// instead.
         maxmemory_policy: Choice<MaxmemoryPolicy> = Row::choice(

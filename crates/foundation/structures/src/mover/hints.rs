@@ -2,8 +2,9 @@
 //!
 //! jemalloc serves allocations of up to 14 KB from a *slab*, a run of pages divided into regions of one size. It fills
 //! one slab at a time (the *current* one), and then picks the oldest, lowest-addressed slab that has free regions. The
-//! slabs of one size in one arena form a *bin*. A thread allocates from one arena, so relocated allocations move into
-//! the bins of the mover's thread, and the slabs of other arenas become empty. `experimental.utilization.query` reports
+//! slabs of one size in one arena form a *bin*. A thread allocates from one arena, so the mover's thread switches to the
+//! arena of each allocation that it moves. In another arena it would need new slabs long before the old ones are empty.
+//! `experimental.utilization.query` reports
 //! the total and free regions of an allocation's slab and bin, at about the cost of taking the bin's lock.
 //!
 //! An allocation should be moved if its slab has free regions, is not the current one, and is either at most 75% full
@@ -12,7 +13,7 @@
 //!
 //! Source: jemalloc 5.3, `doc/jemalloc.xml.in` and the comment of `experimental_utilization_query_ctl`.
 
-use std::ffi::{c_char, c_void};
+use std::ffi::{CStr, c_char, c_uint, c_void};
 use std::hint::black_box;
 use std::mem;
 use std::ptr;
@@ -50,20 +51,18 @@ impl Utilization {
 #[derive(Clone, Copy, Debug)]
 pub struct Hints {
     query: [usize; 3],
+    lookup: [usize; 2],
+    thread_arena: [usize; 2],
 }
 
 impl Hints {
     /// Returns the hints of the global allocator, or `None` if it is not jemalloc or was built without statistics.
     pub fn new() -> Option<Hints> {
-        let mut query = [0; 3];
-        let mut len = query.len();
-        let name = c"experimental.utilization.query";
-        // SAFETY: 1. The name is NUL-terminated. 2. `len` is the number of words in `query`.
-        let error = unsafe { mallctlnametomib(name.as_ptr(), query.as_mut_ptr(), &raw mut len) };
-        if error != 0 || len != query.len() || !is_global() {
-            return None;
-        }
-        let hints = Hints { query };
+        let hints = Hints {
+            query: resolve(c"experimental.utilization.query").filter(|_| is_global())?,
+            lookup: resolve(c"arenas.lookup")?,
+            thread_arena: resolve(c"thread.arena")?,
+        };
         let probe = Box::new(0_u64);
         // SAFETY: 1. A box comes from the global allocator.
         let utilization = unsafe { hints.query(ptr::from_ref(&*probe).cast()) };
@@ -77,6 +76,31 @@ impl Hints {
     pub(super) unsafe fn is_sparse(&self, at: *const u8) -> bool {
         // SAFETY: 1. This function has the same precondition.
         unsafe { self.query(at) }.is_some_and(|utilization| utilization.is_sparse(at.addr()))
+    }
+
+    /// Makes this thread, whose arena is `current`, allocate from the arena that contains `at`. Failure is harmless.
+    ///
+    /// # Safety
+    /// `at` must point into an allocation of the global allocator.
+    pub(super) unsafe fn enter_arena(&self, mut at: *const u8, current: &mut Option<c_uint>) {
+        let (mut arena, mut len): (c_uint, _) = (0, size_of::<c_uint>());
+        let (name, new) = (self.lookup.as_ptr(), (&raw mut at).cast());
+        // SAFETY: 1. The call reads a pointer from `at`, and writes an integer to `arena`. 2. As in `query`.
+        let error = unsafe {
+            mallctlbymib(
+                name,
+                2,
+                (&raw mut arena).cast(),
+                &raw mut len,
+                new,
+                size_of::<*const u8>(),
+            )
+        };
+        if error == 0 && current.replace(arena) != Some(arena) {
+            let (name, new) = (self.thread_arena.as_ptr(), (&raw mut arena).cast());
+            // SAFETY: 1. The call reads an integer from `arena`, and writes nothing.
+            unsafe { mallctlbymib(name, 2, ptr::null_mut(), ptr::null_mut(), new, len) };
+        }
     }
 
     /// # Safety
@@ -98,6 +122,14 @@ impl Hints {
         };
         (error == 0).then_some(utilization)
     }
+}
+
+/// Returns the numeric form of the name of an allocator control, which has `PARTS` parts.
+fn resolve<const PARTS: usize>(name: &CStr) -> Option<[usize; PARTS]> {
+    let (mut parts, mut len) = ([0; PARTS], PARTS);
+    // SAFETY: 1. The name is NUL-terminated. 2. `len` is the number of words in `parts`.
+    let error = unsafe { mallctlnametomib(name.as_ptr(), parts.as_mut_ptr(), &raw mut len) };
+    (error == 0 && len == PARTS).then_some(parts)
 }
 
 /// Flushes and disables this thread's allocator cache. Failure is harmless.

@@ -17,11 +17,22 @@ const SLOW_MAX: usize = 10;
 const COMMAND_LEN_MAX: usize = 200;
 
 /// Fields of INFO that the page shows as numbers.
-const NUMBERS: [(&str, &str); 16] = [
+const NUMBERS: [(&str, &str); 27] = [
     ("offset", "master_repl_offset"),
     ("memory", "used_memory"),
     ("memory_max", "maxmemory"),
     ("rss", "used_memory_rss"),
+    ("process_memory", "used_memory_process"),
+    ("process_memory_max", "maxmemory_process"),
+    ("dataset_memory", "used_memory_dataset"),
+    ("client_memory", "mem_clients_normal"),
+    ("replication_memory", "mem_total_replication_buffers"),
+    ("snapshot_memory", "mem_snapshot_buffers"),
+    ("script_memory", "used_memory_vm_total"),
+    ("refused_requests", "memory_refused_requests"),
+    ("paused_writes", "memory_paused_writes"),
+    ("paused_clients", "memory_paused_clients"),
+    ("evicted_clients", "evicted_clients"),
     ("clients", "connected_clients"),
     ("blocked", "blocked_clients"),
     ("ops", "instantaneous_ops_per_sec"),

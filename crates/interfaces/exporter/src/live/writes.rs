@@ -78,7 +78,8 @@ fn evaluate(info: &Info<'_>, settings: &[(String, String)], cluster: &Info<'_>) 
 }
 
 fn is_out_of_memory(info: &Info<'_>) -> bool {
-    let limit = info.number("maxmemory");
+    let limit = info
+        .number(info.find("maxmemory_effective").map_or("maxmemory", |_| "maxmemory_effective"));
     let used = info.number("used_memory") - info.number("mem_not_counted_for_evict");
     let has = |field: &str| {
         info.section("Keyspace")

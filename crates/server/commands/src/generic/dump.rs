@@ -102,7 +102,9 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             detached_payload(&mut encoder, entry, types)
         }
     };
-    match cx.keys.find_entire_value(key).map(serialize) {
+    let entry = cx.keys.find_entire_value(key);
+    entry.map_or(Ok(()), |entry| cx.budget.reserve(image::payload_memory_bytes(entry)))?;
+    match entry.map(serialize) {
         Some(bytes) => cx.reply.bulk(&bytes),
         None => cx.reply.null(),
     }

@@ -174,6 +174,9 @@ fn elements(
     match kind {
         Kind::List => {
             let Some(list) = cx.keys.peek_at::<List>(key)? else { return Ok(found) };
+            if let values::ListRef::Large(list) = list {
+                cx.budget.reserve(list.plain_bytes())?;
+            }
             found = Elements::new(list.len(), is_text);
             list.walk(0, |item| {
                 found.push(item);

@@ -6,6 +6,7 @@ use engine::changes::{Change, ListEdit};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
+use values::chunks::Chunked;
 use values::{List, ListRef};
 
 /// LSET.
@@ -73,6 +74,11 @@ fn lrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !is_there {
         cx.reply.integer(0);
         return Ok(());
+    }
+    if let Some(ListRef::Large(list)) = cx.keys.peek_at::<List>(key)?
+        && list.cold_bytes() > 0
+    {
+        cx.budget.reserve(list.loaded_by_removing(element, count_max, backwards))?;
     }
     let limits = limits(cx);
     if cx.keys.is_recording()

@@ -116,6 +116,10 @@ impl<'a> Move<'a> {
         let Some(list) = list.filter(|list| !self.is_exact || list.len() >= self.count) else {
             return Ok(elements);
         };
+        if let values::ListRef::Large(list) = list {
+            // The elements are copied into the destination and the reply.
+            cx.budget.reserve(3 * list.bytes_at(self.from, self.count))?;
+        }
         let visit = |item: structures::listpack::Item<'_>| {
             elements.push(item.to_vec());
             elements.len() < self.count

@@ -117,7 +117,7 @@ fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, requested: us
     let visit = |item: structures::listpack::Item<'_>| {
         reply.bulk(item.bytes(&mut digits));
         left -= 1;
-        left > 0
+        left > 0 && !reply.is_over_limit()
     };
     match end {
         End::Left => list.walk(0, visit),
@@ -127,6 +127,8 @@ fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, requested: us
 
 /// Removes `requested` elements from one end of the non-empty list at `key`.
 fn take(cx: &mut Context<'_>, key: &[u8], end: End, requested: usize) -> CommandResult {
+    // The elements would be lost without their reply.
+    cx.budget.status()?;
     let limits = limits(cx);
     cx.keys.declare(key, || [Change::List(ListEdit::Pop(end, requested))]);
     let edited = cx.keys.edit::<List, ()>(key, |list| {

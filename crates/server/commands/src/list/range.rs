@@ -50,7 +50,7 @@ fn lrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         list.walk(range.start, |item| {
             cx.reply.bulk(item.bytes(&mut digits));
             left -= 1;
-            left > 0
+            left > 0 && !cx.reply.is_over_limit()
         });
     }
     Ok(())

@@ -32,6 +32,9 @@ pub(super) fn write_entries<'a>(reply: &mut Writer<'_>, entries: impl Iterator<I
     for entry in entries {
         write_entry(reply, &entry);
         written += 1;
+        if reply.is_over_limit() {
+            break;
+        }
     }
     reply.finish_array(header, written);
 }

@@ -95,14 +95,22 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let read_request = ReadRequest::parse(args, cx, true)?;
     let missing = || CommandError::text("ERR Missing GROUP option for XREADGROUP");
     let (group, consumer) = read_request.group.ok_or_else(missing)?;
-    let mut reads = Vec::with_capacity(read_request.keys.len());
+    let (mut reads, mut bytes) = (Vec::with_capacity(read_request.keys.len()), 0);
     for (&key, word) in read_request.keys.iter().zip(&read_request.ids) {
         let stream = cx.keys.read::<Stream>(key)?;
         if stream.is_none_or(|stream| stream.group(group).is_none()) {
             let error = super::no_group(key, group);
             return Err(CommandError::Text(format!("{error} in XREADGROUP with GROUP option")));
         }
-        reads.push((key, parse_selection(word)?));
+        let selection = parse_selection(word)?;
+        if let (Some(stream), EntrySelection::New) = (stream, &selection) {
+            bytes += delivery_bytes(stream, group, &read_request);
+        }
+        reads.push((key, selection));
+    }
+    if bytes > 0 {
+        // A delivery cannot be undone if its reply turns out to be too large.
+        cx.budget.reserve(bytes)?;
     }
     cx.effects.log_nothing();
     let (header, db) = (cx.reply.deferred(), cx.keys.db);
@@ -137,6 +145,18 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.finish_array(header, written);
     }
     Ok(())
+}
+
+/// Returns the approximate memory that delivering the new entries of a large stream takes, and 0 for a small one.
+fn delivery_bytes(stream: &Stream, group: &[u8], request: &ReadRequest<'_>) -> usize {
+    /// The memory of a pending entry, and of the framing of an entry in the reply.
+    const ENTRY_BYTES: usize = 200;
+    const BLOCKS_MIN: usize = 256;
+    let group = stream.group(group).filter(|_| stream.block_count() >= BLOCKS_MIN);
+    let Some(from) = group.and_then(|group| group.last_id.next()) else { return 0 };
+    let count_max = request.limit().min(request.budget.entries.unwrap_or(usize::MAX));
+    let (count, bytes) = stream.measure_from(from, count_max);
+    (bytes + count * ENTRY_BYTES).min(request.budget.bytes.unwrap_or(usize::MAX))
 }
 
 impl StreamRead<'_> {

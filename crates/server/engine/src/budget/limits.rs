@@ -97,21 +97,11 @@ pub(super) fn output_bytes(node: &Node) -> usize {
     hard.ok().filter(|&bytes| bytes > 0).unwrap_or(usize::MAX)
 }
 
-/// Returns the memory that the process has left. The pages that the allocator retains count toward a container's limit,
-/// so they are released if `needed_bytes` might not fit next to them.
-pub(super) fn free_process_bytes(node: &Node, needed_bytes: usize) -> usize {
-    let (limit, used) = (node.process_limit_bytes(), usage::used_memory());
-    if length(limit.saturating_sub(usage::resident_bytes())) / 4 < needed_bytes {
-        usage::purge();
-    }
-    length(crate::memory::pressure::allocatable_bytes(limit).saturating_sub(used))
-}
-
 /// Returns the memory that is free for a new value. A replica refuses only what its host cannot hold.
 pub(super) fn free_value_bytes(node: &Node, is_replayed: bool) -> usize {
     let used = usage::used_memory();
-    let in_process = node.process_limit_bytes().saturating_sub(used);
-    let maxmemory = node.settings().maxmemory.count();
+    let in_process = node.levels().ceiling().saturating_sub(used);
+    let maxmemory = node.memory().process().data_limit_bytes();
     let evictable = match node.settings().maxmemory_policy.get() {
         MaxmemoryPolicy::Noeviction => 0,
         _ => maxmemory / EVICTION_DIVISOR,

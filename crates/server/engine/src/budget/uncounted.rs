@@ -12,7 +12,7 @@ pub struct Uncounted {
 
 impl Uncounted {
     /// Adds `bytes` to the exempted `total`.
-    pub(super) fn add_to(total: Arc<AtomicUsize>, bytes: usize) -> Uncounted {
+    pub(crate) fn add_to(total: Arc<AtomicUsize>, bytes: usize) -> Uncounted {
         total.fetch_add(bytes, Relaxed);
         Uncounted { total, bytes: bytes.into() }
     }

@@ -4,6 +4,9 @@
 //! last update time in minutes and the lower 8 bits hold a counter. The counter grows logarithmically with accesses and
 //! decays by 1 every `lfu-decay-time` minutes.
 //!
+//! Under a `tinylfu` policy, the upper 16 bits hold the tick of the last access (see `memory::tinylfu`). The lower 8 bits hold an
+//! exact count of up to 7 uses, which starts at the same value as the LFU counter, and two flags.
+//!
 //! A snapshot stores the idle time or the counter, so only the elapsed fraction of a minute or decay period is lost.
 //! Seconds wrap after 194 days; longer idle times are saved and loaded as 194 days.
 //!
@@ -23,6 +26,14 @@ const LFU_MAX: u32 = 255;
 /// Mask of the minutes in an access word.
 const MINUTES_MASK: u32 = 0xffff;
 
+/// The highest count of uses under a `tinylfu` policy.
+pub(crate) const USES_MAX: u8 = 7;
+/// The number of ticks after which that count is halved: 20 turnovers of the cache.
+const HALF_LIFE_TICKS: u16 = 640;
+/// In the current tick, an access has found a key that LRU would have evicted, or has missed one that LRU would have held.
+const GAIN: u32 = 1 << 7;
+const LOSS: u32 = 1 << 6;
+
 thread_local! {
     static RANDOM: RefCell<Random> = RefCell::new(Random::from_system());
 }
@@ -36,18 +47,88 @@ pub struct Lfu {
     pub decay_minutes: u32,
 }
 
+/// The clock of the `tinylfu` policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticks {
+    /// The current tick.
+    pub now: u16,
+    /// The age at which LRU would evict a key.
+    pub horizon: u16,
+}
+
+/// How accesses are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Counting {
+    /// As in Redis.
+    Lfu(Lfu),
+    /// For the `tinylfu` policies.
+    Tiny(Ticks),
+}
+
+/// The contents of an access word under a `tinylfu` policy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// The ticks since the last access.
+    pub(crate) age: u16,
+    /// The number of uses after aging, from 1 to [`USES_MAX`].
+    pub(crate) uses: u8,
+    pub(crate) is_gain: bool,
+    pub(crate) is_loss: bool,
+}
+
+impl Ticks {
+    /// Decodes an access word, which another policy may have written.
+    pub(crate) fn usage(self, access: u32) -> Usage {
+        let [counter, low, high, _] = access.to_le_bytes();
+        let at = u16::from_le_bytes([low, high]);
+        let age = self.now.wrapping_sub(at);
+        let halvings =
+            (u32::from(at % HALF_LIFE_TICKS) + u32::from(age)) / u32::from(HALF_LIFE_TICKS);
+        let uses = (counter & 0x3f).saturating_sub(4).min(USES_MAX).unbounded_shr(halvings).max(1);
+        Usage { age, uses, is_gain: access & GAIN != 0, is_loss: access & LOSS != 0 }
+    }
+
+    /// Returns the access word of a key that is used now, after `earlier_uses`.
+    fn word(self, earlier_uses: u8) -> u32 {
+        u32::from(self.now) << 8 | (LFU_START + u32::from(earlier_uses.min(USES_MAX - 1)))
+    }
+
+    #[inline(never)]
+    fn touched(self, before: u32) -> u32 {
+        let Usage { age, uses, .. } = self.usage(before);
+        let flags = match age {
+            0 => before & (GAIN | LOSS),
+            _ if age > self.horizon => GAIN,
+            _ => 0,
+        };
+        self.word(uses) | flags
+    }
+
+    /// Returns the 19 bits that are remembered of an evicted key: its uses and the tick of its last access.
+    pub(crate) fn ghost(self, access: u32) -> u32 {
+        u32::from(self.usage(access).uses) << 16 | access >> 8
+    }
+
+    /// Returns the access word of a key that returns after its eviction.
+    pub(crate) fn revived(self, ghost: u32) -> u32 {
+        let Usage { age, uses, .. } =
+            self.usage((ghost & 0xffff) << 8 | (LFU_START - 1 + (ghost >> 16)));
+        self.word(uses) | if age <= self.horizon { LOSS } else { 0 }
+    }
+}
+
 /// The access clock at a point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct AccessClock {
     now_s: u32,
-    lfu: Option<Lfu>,
+    counting: Option<Counting>,
 }
 
 impl AccessClock {
-    /// Creates a clock at Unix time `now_s`. It counts accesses if `lfu` is set, and seconds otherwise.
+    /// Creates a clock at Unix time `now_s`. It counts accesses if `counting` is set, and seconds otherwise.
     #[inline]
-    pub fn new(now_s: u32, lfu: Option<Lfu>) -> AccessClock {
-        AccessClock { now_s, lfu }
+    pub fn new(now_s: u32, counting: Option<Counting>) -> AccessClock {
+        AccessClock { now_s, counting }
     }
 
     /// Returns a clock with the same mode at Unix time `now`, truncated to 31 bits of seconds.
@@ -59,7 +140,13 @@ impl AccessClock {
     /// Returns whether the clock counts accesses.
     #[inline]
     pub fn is_lfu(self) -> bool {
-        self.lfu.is_some()
+        self.counting.is_some()
+    }
+
+    /// Returns the clock of the `tinylfu` policies, if one of them is selected.
+    #[inline]
+    pub(crate) fn ticks(self) -> Option<Ticks> {
+        if let Some(Counting::Tiny(ticks)) = self.counting { Some(ticks) } else { None }
     }
 
     /// Returns the access word of a new entry.
@@ -71,9 +158,10 @@ impl AccessClock {
     /// Returns the access word that replaces `before` when the entry is accessed now.
     #[inline]
     pub fn touched(self, before: u32) -> u32 {
-        match self.lfu {
+        match self.counting {
             None => self.now_s & ACCESS_MASK,
-            Some(lfu) => self.word(bumped(self.frequency(before), lfu.log_factor)),
+            Some(Counting::Lfu(lfu)) => self.word(bumped(self.frequency(before), lfu.log_factor)),
+            Some(Counting::Tiny(ticks)) => ticks.touched(before),
         }
     }
 
@@ -104,15 +192,26 @@ impl AccessClock {
 
     /// Returns the LFU counter of an access word, after decay.
     pub fn frequency(self, access: u32) -> u32 {
+        let decay = match self.counting {
+            Some(Counting::Tiny(ticks)) => {
+                return LFU_START - 1 + u32::from(ticks.usage(access).uses);
+            }
+            Some(Counting::Lfu(lfu)) => lfu.decay_minutes,
+            None => 0,
+        };
         let counter = access & LFU_MAX;
-        let decay = self.lfu.map_or(0, |lfu| lfu.decay_minutes);
         let elapsed = self.minutes().wrapping_sub(access >> 8) & MINUTES_MASK;
         counter.saturating_sub(elapsed.checked_div(decay).unwrap_or(0))
     }
 
     /// Returns the access word for a counter that is updated now.
     fn word(self, counter: u32) -> u32 {
-        (self.minutes() << 8) | counter
+        match self.ticks() {
+            Some(ticks) => {
+                ticks.word(u8::try_from(counter.saturating_sub(LFU_START)).unwrap_or(USES_MAX))
+            }
+            None => (self.minutes() << 8) | counter,
+        }
     }
 
     fn minutes(self) -> u32 {
@@ -140,7 +239,7 @@ mod tests {
     use super::*;
 
     fn lfu_at(now_s: u32, log_factor: u32, decay_minutes: u32) -> AccessClock {
-        AccessClock::new(now_s, Some(Lfu { log_factor, decay_minutes }))
+        AccessClock::new(now_s, Some(Counting::Lfu(Lfu { log_factor, decay_minutes })))
     }
 
     #[test]
@@ -194,6 +293,17 @@ mod tests {
             let mean = sum / TIMES;
             assert!((least..=most).contains(&mean), "{factor} {uses}: {mean}");
         }
+    }
+
+    #[test]
+    fn uses_survive_an_eviction_and_are_halved_with_age() {
+        let at = |now| Ticks { now, horizon: 24 };
+        let access = (0..20).fold(at(65_530).word(0), |access, _| at(65_530).touched(access));
+        let uses = |now, access| at(now).usage(access).uses;
+        assert_eq!([uses(3, access), uses(640, access), uses(30_000, access)], [7, 3, 1]);
+        let ghost = at(5).ghost(at(2).touched(at(1).word(0)));
+        let [soon, late] = [26, 27].map(|now| at(now).usage(at(now).revived(ghost)));
+        assert_eq!((soon.uses, soon.is_loss, late.uses, late.is_loss), (3, true, 3, false));
     }
 
     #[test]

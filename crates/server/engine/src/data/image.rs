@@ -144,6 +144,14 @@ pub fn length(entry: &Entry) -> Option<usize> {
     }
 }
 
+/// Returns the approximate memory that serializing the value of `entry` takes. Cold chunks are read before they are encoded.
+pub fn payload_memory_bytes(entry: &Entry) -> usize {
+    match entry.value() {
+        ValueRef::Boxed(object) => object.heap_bytes() + 3 * object.cold_bytes(),
+        _ => 0,
+    }
+}
+
 /// Returns the value of `entry` in the form to save.
 pub fn saved(entry: &Entry, types: DataTypes) -> SavedValue<'_> {
     match resident_kind(entry) {
@@ -297,7 +305,9 @@ pub fn entry(
         LoadedValue::SortedSetPack(bytes) => {
             collection(key, sorted_set::build_packed(bytes, limits.sorted_set), expire_at)
         }
-        LoadedValue::Stream(image) => collection(key, stream::build(*image), expire_at),
+        LoadedValue::Stream(image) => {
+            collection(key, stream::build(stream::Blocks::default(), *image), expire_at)
+        }
         LoadedValue::Array { elements, cursor } => {
             collection(key, array::build(elements, cursor, limits.array), expire_at)
         }

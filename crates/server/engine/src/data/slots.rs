@@ -15,7 +15,7 @@ mod script;
 mod stage;
 mod usage;
 
-pub use export::{KeyBatch, SerializedKey};
+pub use export::{ExportError, KeyBatch, SerializedKey};
 pub(crate) use routing::{all_named, crosses_databases, named, named_in};
 pub(crate) use script::{SlotScope, error_for_script};
 pub use stage::KeysOfSlot;

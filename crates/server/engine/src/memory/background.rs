@@ -1,7 +1,6 @@
 //! Admits background work that adds data. No client command precedes it, so nothing else checks `maxmemory` for it.
 
 use super::evict;
-use super::pressure::allocatable_bytes;
 use crate::node::Node;
 use conf::MaxmemoryPolicy;
 
@@ -11,8 +10,10 @@ const EXCESS_DIVISOR: u64 = 16;
 impl Node {
     /// Returns whether background work, such as building an index, may allocate more. Starts the evictions that it needs.
     pub fn has_memory_for_background(&self) -> bool {
-        let (usage, maxmemory) = (self.memory().usage(), self.settings().maxmemory.count());
-        let used_bytes = usage.confirm().unsigned_abs();
+        let (usage, maxmemory) =
+            (self.memory().usage(), self.memory().process().data_limit_bytes());
+        usage.confirm();
+        self.measure_memory();
         // A replica or a loading server must be able to rebuild whatever a primary holds.
         let is_limited = maxmemory > 0 && self.removes_keys() && !self.data().is_loading();
         let excess_bytes =
@@ -23,6 +24,6 @@ impl Node {
             self.connections().loops().wake();
         }
         excess_bytes <= maxmemory / EXCESS_DIVISOR
-            && used_bytes <= allocatable_bytes(self.process_limit_bytes())
+            && self.process_bytes() <= self.levels().critical()
     }
 }

@@ -6,6 +6,7 @@ use base::random::Random;
 use keyspace::{DbId, Shard};
 use std::any::Any;
 use std::fmt;
+use values::chunks::Chunked;
 
 /// What a thread without admission checks needs memory for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,9 @@ pub trait ColdStore: Any + fmt::Debug + Send + Sync {
     /// Returns whether the store holds so much that a cache should evict cold keys.
     fn needs_eviction(&self) -> bool;
 
+    /// Returns whether the store holds parts of values, whose keys count as resident.
+    fn has_chunks(&self) -> bool;
+
     /// Reports that a cold key was evicted, so that a full store may have room again.
     fn key_evicted(&self);
 
@@ -43,6 +47,9 @@ pub trait ColdStore: Any + fmt::Debug + Send + Sync {
 
     /// Reports that a load is about to replace the dataset.
     fn begin_load(&self);
+
+    /// Reports that a load has extended a list or stream. `cursor` belongs to that value, and is initially zero.
+    fn chunks_loaded(&self, chunks: &mut dyn Chunked, cursor: &mut u128);
 
     /// Reports that a load has inserted `key` into one of `shards`, which do not belong to a node yet. Returns when there
     /// is memory for more keys.

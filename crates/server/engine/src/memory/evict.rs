@@ -11,7 +11,9 @@ use crate::changes::ChangeListener;
 use crate::data::access::AccessClock;
 use crate::effects::{Effects, Event};
 use crate::keys::KeyLocation;
+use crate::memory::process::Room;
 use crate::memory::sampler::{Population, Residency, Sampler, lock_briefly};
+use crate::memory::tinylfu::Observations;
 use crate::memory::usage::balance;
 use crate::node::Node;
 use crate::pipeline::Worker;
@@ -39,8 +41,8 @@ pub enum EvictionResult {
     Enough,
     /// Memory usage is still too high; eviction continues later.
     Later,
-    /// Memory usage is too high, and writers wait while values move to disk.
-    Offloading,
+    /// Memory usage is too high, and writers wait while values move to disk or the process frees memory.
+    Waiting,
     /// Memory usage is too high, and no key can be evicted.
     None,
 }
@@ -66,6 +68,7 @@ pub(crate) struct Evictor {
     /// The time at which the allocator last confirmed a large excess.
     verified_us: u64,
     cold_retry_us: u64,
+    observations: Observations,
 }
 
 /// Returns whether only keys with an expiration may be evicted.
@@ -74,7 +77,10 @@ fn is_volatile(policy: MaxmemoryPolicy) -> bool {
 }
 
 /// Returns the eviction score of an entry. Higher scores are evicted first.
-fn score(policy: MaxmemoryPolicy, clock: AccessClock, entry: StoredEntry<'_>) -> u64 {
+fn score(node: &Node, policy: MaxmemoryPolicy, clock: AccessClock, entry: StoredEntry<'_>) -> u64 {
+    if let Some(ticks) = clock.ticks() {
+        return node.memory().tinylfu().score(ticks.usage(entry.access()));
+    }
     match policy {
         MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => clock.idle_s(entry.access()),
         MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu => {
@@ -94,6 +100,7 @@ impl Default for Evictor {
             residency: Residency::Anywhere,
             verified_us: 0,
             cold_retry_us: 0,
+            observations: Observations::default(),
         }
     }
 }
@@ -101,7 +108,7 @@ impl Default for Evictor {
 impl Evictor {
     /// Evicts one key. Returns the bytes freed now or later, or `None` if no key was found.
     fn evict_one(&mut self, node: &Node, effects: &mut Effects) -> Option<u64> {
-        let maxmemory = node.settings().maxmemory.count();
+        let maxmemory = node.memory().process().data_limit_bytes();
         if node.memory().cold_store().is_some_and(|store| store.spares_cold_keys(maxmemory))
             && let Some(freed) = self.evict_sampled(node, effects, Residency::Memory)
         {
@@ -128,7 +135,7 @@ impl Evictor {
                 return None;
             }
             while let Some(candidate) = self.pool.pop() {
-                if let Some(freed) = evict_candidate(node, effects, policy, clock, &candidate) {
+                if let Some(freed) = self.evict_candidate(node, effects, clock, &candidate) {
                     return Some(freed);
                 }
             }
@@ -157,12 +164,59 @@ impl Evictor {
     fn fill(&mut self, node: &Node, clock: AccessClock) -> bool {
         let ranked = !self.policy.as_str().ends_with("random");
         let samples = node.settings().maxmemory_samples.get().unsigned_abs();
+        // Only a small part of the keys is used once, and those must be found.
+        let samples = if clock.ticks().is_some() { 2 * samples } else { samples };
         let samples = if ranked { usize::try_from(samples).unwrap_or(1) } else { 1 };
         let population =
             Population { is_volatile: is_volatile(self.policy), residency: self.residency };
         self.sampler.sample(node, population, samples, |db, entry| {
-            offer(&mut self.pool, score(self.policy, clock, entry), db, entry.key());
+            if let Some(ticks) = clock.ticks() {
+                self.observations.sampled(ticks.usage(entry.access()));
+            }
+            offer(&mut self.pool, score(node, self.policy, clock, entry), db, entry.key());
         })
+    }
+
+    /// Deletes a candidate, unless it no longer exists, was accessed since sampling, or its shard is busy. Returns the
+    /// bytes freed, including deferred frees, which no longer count toward the limit.
+    fn evict_candidate(
+        &mut self,
+        node: &Node,
+        effects: &mut Effects,
+        clock: AccessClock,
+        candidate: &Candidate,
+    ) -> Option<u64> {
+        let Candidate { db, location, key, .. } = candidate;
+        let mut shard = lock_briefly(node, location.shard())?;
+        let entry = shard.find(*db, location.hash, key)?;
+        let spared = is_volatile(self.policy) && entry.expire_at().is_none();
+        if spared || score(node, self.policy, clock, entry) < candidate.score {
+            return None;
+        }
+        if let Some(ticks) = clock.ticks() {
+            let access = entry.access();
+            self.observations.removed(
+                node.memory().tinylfu(),
+                ticks.usage(access).age,
+                self.sampler.keys(),
+            );
+            shard.remember_evicted(*db, location.hash, ticks.ghost(access));
+        } else {
+            shard.forget_evicted();
+        }
+        let (before, pending_before) = (balance(), pending_free_bytes(node));
+        let recorded = node.persistence().snapshot_queues().bytes();
+        let entry = shard.remove(*db, location.hash, key)?;
+        node.memory().lazyfree().entry(entry, node.settings().lazyfree_lazy_eviction.get());
+        let freed = u64::try_from(before - balance()).unwrap_or(0);
+        let later = pending_free_bytes(node).saturating_sub(pending_before);
+        // Values that a snapshot scan still needs stay allocated. Lists and streams also await lazy freeing.
+        let retained = node.persistence().snapshot_queues().bytes().saturating_sub(recorded) as u64;
+        effects.evicted(node, *db, key);
+        effects.record_removals(node, &mut shard);
+        // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
+        effects.perform(node);
+        Some(freed + later.max(retained))
     }
 }
 
@@ -180,37 +234,6 @@ fn offer(pool: &mut Vec<Candidate>, score: u64, db: DbId, key: &[u8]) {
     } else {
         pool.insert(at, candidate);
     }
-}
-
-/// Deletes a candidate, unless it no longer exists, was accessed since sampling, or its shard is busy. Returns the
-/// bytes freed, including deferred frees, which no longer count toward the limit.
-fn evict_candidate(
-    node: &Node,
-    effects: &mut Effects,
-    policy: MaxmemoryPolicy,
-    clock: AccessClock,
-    candidate: &Candidate,
-) -> Option<u64> {
-    let Candidate { db, location, key, .. } = candidate;
-    let mut shard = lock_briefly(node, location.shard())?;
-    let entry = shard.find(*db, location.hash, key)?;
-    let spared = is_volatile(policy) && entry.expire_at().is_none();
-    if spared || score(policy, clock, entry) < candidate.score {
-        return None;
-    }
-    let (before, pending_before) = (balance(), pending_free_bytes(node));
-    let recorded = node.persistence().snapshot_queues().bytes();
-    let entry = shard.remove(*db, location.hash, key)?;
-    node.memory().lazyfree().entry(entry, node.settings().lazyfree_lazy_eviction.get());
-    let freed = u64::try_from(before - balance()).unwrap_or(0);
-    let later = pending_free_bytes(node).saturating_sub(pending_before);
-    // Values that a snapshot scan still needs stay allocated. Lists and streams also await lazy freeing.
-    let retained = node.persistence().snapshot_queues().bytes().saturating_sub(recorded) as u64;
-    effects.evicted(node, *db, key);
-    effects.record_removals(node, &mut shard);
-    // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
-    effects.perform(node);
-    Some(freed + later.max(retained))
 }
 
 impl Effects {
@@ -234,18 +257,41 @@ fn budget_us(tenacity: i64) -> u64 {
 }
 
 impl Worker<'_> {
-    /// Evicts keys until memory usage is within the limit. Called before a command, with no shard locked.
+    /// Makes room for a write within `maxmemory` and the limit of the process. Called before a command, with no shard locked.
     pub(crate) fn enforce_maxmemory(&mut self) -> EvictionResult {
+        let (result, node) = (self.limit_data(), self.node());
+        match node.room() {
+            Room::Enough => result,
+            _ if result == EvictionResult::None => result,
+            Room::Soon => EvictionResult::Waiting,
+            Room::Short(bytes)
+                if node.memory().process().data_limit_bytes() > 0 && evicts(node) =>
+            {
+                // Only the next measurement shows whether the evictions have freed any page.
+                let is_first = node.memory().process().claim_shortage();
+                if is_first && self.evict(bytes) == EvictionResult::None {
+                    EvictionResult::None
+                } else {
+                    EvictionResult::Waiting
+                }
+            }
+            Room::Short(_) | Room::Occupied => EvictionResult::None,
+        }
+    }
+
+    /// Evicts keys until the data is within `maxmemory`.
+    #[inline]
+    fn limit_data(&mut self) -> EvictionResult {
         let node = self.node();
-        let limit = node.settings().maxmemory.get();
+        let limit = node.memory().process().data_limit_bytes().cast_signed();
         if let Some(store) = node.memory().cold_store().filter(|store| store.needs_eviction()) {
             self.evict_cold_keys(store);
         }
-        if limit <= 0 || node.memory().usage().publish() <= limit {
+        if node.memory().usage().publish() <= limit || limit <= 0 {
             return EvictionResult::Enough;
         }
         if node.memory().cold_store().is_some_and(ColdStore::request_memory) {
-            return EvictionResult::Offloading;
+            return EvictionResult::Waiting;
         }
         let is_in_import_mode = node.is_in_import_mode();
         if !node.removes_keys() && !is_in_import_mode {
@@ -256,7 +302,7 @@ impl Worker<'_> {
             return EvictionResult::Enough;
         }
         if node.memory().cold_store().is_some_and(ColdStore::request_counted_memory) {
-            return EvictionResult::Offloading;
+            return EvictionResult::Waiting;
         }
         if is_in_import_mode
             || node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction
@@ -273,63 +319,69 @@ impl Worker<'_> {
         if over == 0 {
             return EvictionResult::Enough;
         }
-        let began = base::clock::monotonic_us();
-        self.effects.begin(node);
-        let room = self.evict(over, began);
-        self.serve_removal_waiters();
-        let spent = base::clock::monotonic_us().saturating_sub(began);
-        node.telemetry().latency().note(
-            node.settings().latency_monitor_threshold.get(),
-            "eviction-cycle",
-            spent,
-        );
-        room
+        self.evict(over)
     }
 
     /// Evicts some keys to make room in `store`, if the policy allows it. That frees almost no memory.
     #[cold]
     fn evict_cold_keys(&mut self, store: &dyn ColdStore) {
         let (node, now_us) = (self.node(), base::clock::monotonic_us());
-        let evicts = node.settings().maxmemory_policy.get() != MaxmemoryPolicy::Noeviction;
-        if !evicts || !node.removes_keys() || now_us < self.evictor.cold_retry_us {
+        // The chunks of a deleted value stay on disk until it is freed and saved, so more evictions might not be needed.
+        let is_unknown = store.has_chunks()
+            && (node.memory().lazyfree().pending() > 0 || node.data().keyspace().scans() > 0);
+        if !evicts(node) || is_unknown || now_us < self.evictor.cold_retry_us {
             return;
         }
-        self.effects.begin(node);
-        let end_us =
-            now_us.saturating_add(budget_us(node.settings().maxmemory_eviction_tenacity.get()));
-        for count in 1.. {
-            if self.evictor.evict_sampled(node, &mut self.effects, Residency::Disk).is_none() {
-                self.evictor.cold_retry_us = now_us + COLD_RETRY_US;
-                break;
-            }
+        let residency = if store.has_chunks() { Residency::Anywhere } else { Residency::Disk };
+        let result = self.evict_until(|evictor, effects| {
+            evictor.evict_sampled(node, effects, residency)?;
             store.key_evicted();
-            let is_late = count % KEYS_PER_CLOCK_CHECK == 0 && base::clock::monotonic_us() > end_us;
-            if is_late || !store.needs_eviction() {
-                break;
-            }
+            Some(
+                !store.needs_eviction()
+                    || store.has_chunks() && node.memory().lazyfree().pending() > 0,
+            )
+        });
+        if result == EvictionResult::None {
+            self.evictor.cold_retry_us = now_us + COLD_RETRY_US;
         }
-        self.serve_removal_waiters();
     }
 
-    fn evict(&mut self, over: u64, began: u64) -> EvictionResult {
-        let node = self.node();
-        let budget = budget_us(node.settings().maxmemory_eviction_tenacity.get());
-        let (mut freed, mut count) = (0, 0);
-        while freed < over {
-            let Some(bytes) = self.evictor.evict_one(node, &mut self.effects) else {
-                node.memory().usage().set_evicting(false);
-                return EvictionResult::None;
-            };
-            freed += bytes;
+    /// Evicts keys until `bytes` are freed.
+    fn evict(&mut self, bytes: u64) -> EvictionResult {
+        let (node, mut freed) = (self.node(), 0);
+        let result = self.evict_until(|evictor, effects| {
+            freed += evictor.evict_one(node, effects)?;
+            Some(freed >= bytes)
+        });
+        node.memory().usage().set_evicting(result == EvictionResult::Later);
+        result
+    }
+
+    /// Calls `evict_one` until it returns that this is enough, it finds no key, or the time is up.
+    fn evict_until(
+        &mut self,
+        mut evict_one: impl FnMut(&mut Evictor, &mut Effects) -> Option<bool>,
+    ) -> EvictionResult {
+        let (node, began_us) = (self.node(), base::clock::monotonic_us());
+        let spent_us = || base::clock::monotonic_us().saturating_sub(began_us);
+        let budget_us = budget_us(node.settings().maxmemory_eviction_tenacity.get());
+        self.effects.begin(node);
+        let mut count = 0_usize;
+        let result = loop {
             count += 1;
-            let checks_clock = count % KEYS_PER_CLOCK_CHECK == 0;
-            if checks_clock && base::clock::monotonic_us().saturating_sub(began) > budget {
-                node.memory().usage().set_evicting(true);
-                return EvictionResult::Later;
+            match evict_one(&mut self.evictor, &mut self.effects) {
+                None => break EvictionResult::None,
+                Some(true) => break EvictionResult::Enough,
+                _ if count.is_multiple_of(KEYS_PER_CLOCK_CHECK) && spent_us() > budget_us => {
+                    break EvictionResult::Later;
+                }
+                Some(false) => {}
             }
-        }
-        node.memory().usage().set_evicting(false);
-        EvictionResult::Enough
+        };
+        self.serve_removal_waiters();
+        let threshold = node.settings().latency_monitor_threshold.get();
+        node.telemetry().latency().note(threshold, "eviction-cycle", spent_us());
+        result
     }
 
     /// Continues an unfinished eviction, inside a request batch. Returns true if more work is ready.
@@ -337,6 +389,19 @@ impl Worker<'_> {
         self.node().memory().usage().is_evicting()
             && self.enforce_maxmemory() == EvictionResult::Later
     }
+}
+
+/// Returns whether this node may evict keys now.
+fn evicts(node: &Node) -> bool {
+    node.settings().maxmemory_policy.get() != MaxmemoryPolicy::Noeviction && node.removes_keys()
+}
+
+/// Returns the memory that will probably be freed without a deletion: that of requests, pending frees, and buffers other than the
+/// backlog.
+pub(super) fn transient_bytes(node: &Node) -> u64 {
+    not_counted(node).saturating_sub(node.settings().repl_backlog_size.count())
+        + node.memory().usage().request_bytes()
+        + node.memory().lazyfree().pending_bytes()
 }
 
 /// Returns the bytes that do not count toward `maxmemory`, because otherwise evictions would cause more evictions:

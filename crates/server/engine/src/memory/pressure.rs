@@ -1,19 +1,48 @@
-//! Memory pressure: how close the process is to the limit at which the kernel would kill it.
+//! The budget of the process: how close it is to the limit at which the kernel would kill it, and who must yield.
 //!
-//! Keys are evicted only to keep the data within `maxmemory`. Replies that clients have not read use the memory between
-//! that and the limit of the process. The event loops protect that limit, first by not executing the requests of such
-//! clients and then by disconnecting them.
+//! Keys are evicted to keep the data within `maxmemory`. Everything else shares the memory between that and the limit of the
+//! process. The responses escalate with the memory in use, in 32nds of that limit:
+//!
+//! | Above | Response |
+//! |---|---|
+//! | 28 | Clients with many unread replies wait. A full sync does not hold a second dataset |
+//! | 29 | Defragmentation runs, and writers are paced to its progress. No `maxmemory` applies above this level |
+//! | 30 | Large requests are refused, background work pauses, and the largest clients are disconnected |
+//! | 31 | Writers wait while buffers drain. Then keys are evicted, or writes are refused |
+//!
+//! The kernel counts resident pages, which the allocator's counters do not show. A thread therefore measures them whenever it has
+//! allocated a small part of what is left, so that no rate of writes can outrun the measurements.
 
+use super::process::{Levels, Room};
+use super::{defrag, evict, usage};
+use crate::budget::Uncounted;
+use crate::gates;
 use crate::node::Node;
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-/// The fraction of the limit that is left when clients start to wait.
-const HIGH_DIVISOR: u64 = 8;
-/// The fraction of the limit that is reserved for code, stacks and fragmentation.
-const RESERVE_DIVISOR: u64 = 16;
-/// The fraction of the limit that clients may always use. If the data takes the rest, disconnecting them would not help.
-const CLIENTS_DIVISOR: u64 = 32;
+/// The bounds on what a thread allocates between two measurements.
+const STEP_BYTES_MIN: u64 = 128 << 10;
+const STEP_BYTES_MAX: u64 = 16 << 20;
+/// How long a measurement is valid while writers wait, and how often the allocator's statistics are read near the limit.
+const RECHECK_US: u64 = 1_000;
+const INSPECTION_US: u64 = 5_000;
+/// How long writers wait for buffers to drain.
+const DRAIN_US_MAX: u64 = 5_000_000;
+/// How long the process must stay full after its buffers have drained, before the data counts as the cause.
+const SETTLING_US: u64 = 500_000;
+/// The bounds on the size at which a replication or snapshot buffer spills to disk, if `maxmemory` is set.
+const BUFFER_BYTES_MIN: u64 = 8 << 20;
+const BUFFER_MAXMEMORY_DIVISOR: u64 = 16;
 
-/// The response that the memory use of the process requires.
+thread_local! {
+    /// The total allocations of this thread at which it measures again.
+    static NEXT_MEASUREMENT: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The response that the memory use of the process requires from clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pressure {
     /// Enough memory is free.
@@ -25,12 +54,13 @@ pub enum Pressure {
 }
 
 impl Pressure {
-    fn of(limit_bytes: u64, used_bytes: u64, client_bytes: u64) -> Pressure {
-        if used_bytes <= limit_bytes - limit_bytes / HIGH_DIVISOR {
+    fn of(levels: Levels, used_bytes: u64, client_bytes: u64) -> Pressure {
+        if used_bytes <= levels.high() {
             return Pressure::Low;
         }
-        let excess_bytes = used_bytes.saturating_sub(allocatable_bytes(limit_bytes));
-        let allowed = client_bytes.saturating_sub(excess_bytes).max(limit_bytes / CLIENTS_DIVISOR);
+        let excess_bytes = used_bytes.saturating_sub(levels.critical());
+        // If the data takes the rest, disconnecting the last clients would not help.
+        let allowed = client_bytes.saturating_sub(excess_bytes).max(levels.unit());
         if client_bytes <= allowed {
             return Pressure::High;
         }
@@ -38,31 +68,183 @@ impl Pressure {
     }
 }
 
-/// Returns the part of a process's limit that the allocator may hand out.
-pub(crate) fn allocatable_bytes(limit_bytes: u64) -> u64 {
-    limit_bytes - limit_bytes / RESERVE_DIVISOR
-}
-
 impl Node {
-    /// Returns the memory of the host, the limit of the container or `maxmemory-process`, whichever is lowest.
+    /// Returns `maxmemory-process` or, by default, the lower of the memory of the host and the limit of the container.
     pub fn process_limit_bytes(&self) -> u64 {
-        let of_host = self.memory().usage().host_limit_bytes();
         match self.settings().maxmemory_process.count() {
-            0 => of_host,
-            bytes => bytes.min(of_host),
+            0 => self.memory().usage().host_limit_bytes(),
+            bytes => bytes,
         }
+    }
+
+    pub(crate) fn levels(&self) -> Levels {
+        Levels(self.process_limit_bytes())
+    }
+
+    /// Applies `maxmemory` and the limit of the process.
+    pub(crate) fn update_data_limit(&self) {
+        let maxmemory = self.settings().maxmemory.count();
+        let bytes = if maxmemory == 0 { 0 } else { maxmemory.min(self.levels().reclaim()) };
+        let before = self.memory().process().data_limit_bytes.swap(bytes, Relaxed);
+        if bytes < maxmemory && bytes != before && !self.is_staging() {
+            tracing::warn!(
+                "maxmemory is too high for the memory limit of the process ({} MB), so {} MB apply instead. Lower \
+                 maxmemory to 85% of that limit, or raise the limit",
+                self.process_limit_bytes() >> 20,
+                bytes >> 20
+            );
+        }
+    }
+
+    /// Returns whether commands must check the memory: with `maxmemory`, or once the process uses half of its limit.
+    pub(crate) fn is_memory_limited(&self) -> bool {
+        let resident_bytes = self.memory().process().resident_bytes();
+        self.settings().maxmemory.get() > 0
+            || resident_bytes > 0 && resident_bytes > self.process_limit_bytes() / 2
     }
 
     /// Returns whether the process can use `bytes` without pressure.
     pub fn fits_in_process(&self, bytes: u64) -> bool {
-        Pressure::of(self.process_limit_bytes(), bytes, 0) == Pressure::Low
+        bytes <= self.levels().high()
     }
 
-    /// Returns the current pressure. Requires `maxmemory`, because only then do all threads publish their allocations.
+    /// Returns the size above which a replication or snapshot buffer must spill to disk.
+    pub fn buffer_bytes_max(&self) -> u64 {
+        let levels = self.levels();
+        match self.memory().process().data_limit_bytes() {
+            0 => u64::MAX,
+            data_bytes => (data_bytes / BUFFER_MAXMEMORY_DIVISOR)
+                .min(levels.critical().saturating_sub(data_bytes) / 4)
+                .max(BUFFER_BYTES_MIN.min(levels.unit())),
+        }
+    }
+
+    /// Returns the current pressure. Requires [`gates::LIMITED`], because only then do all threads publish their allocations.
     pub fn memory_pressure(&self) -> Pressure {
-        let used_bytes = self.memory().usage().publish().max(0).unsigned_abs();
+        self.room();
         let client_bytes = self.connections().clients().memory() as u64;
-        Pressure::of(self.process_limit_bytes(), used_bytes, client_bytes)
+        Pressure::of(self.levels(), self.process_bytes(), client_bytes)
+    }
+
+    /// Returns the memory of the process once all that it has allocated is resident.
+    pub(crate) fn process_bytes(&self) -> u64 {
+        let allocated = self.memory().usage().publish().max(0).unsigned_abs();
+        allocated + self.memory().process().overhead_bytes.load(Relaxed)
+    }
+
+    /// Reserves `bytes` for a request that is about to allocate them, or returns `None` if the process has no room. The caller
+    /// drops the reservation before it makes the next.
+    pub(crate) fn reserve_memory(&self, bytes: usize) -> Option<Uncounted> {
+        let (process, levels) = (self.memory().process(), self.levels());
+        let reservation = Uncounted::add_to(Arc::clone(&process.reserved_bytes), bytes);
+        let reserved_bytes = process.reserved_bytes.load(Relaxed) as u64;
+        let fits = || self.process_bytes().saturating_add(reserved_bytes) <= levels.critical();
+        self.measure_memory();
+        if !fits() {
+            usage::purge();
+            self.measure_memory();
+        }
+        let is_granted = fits();
+        process.refused_requests.add((!is_granted).into());
+        is_granted.then_some(reservation)
+    }
+
+    /// Waits while the process is freeing memory. For threads that add data without admission checks, outside a request batch.
+    #[inline]
+    pub fn await_room(&self) {
+        while self.room() == Room::Soon {
+            if self.is_staging() {
+                // No periodic task runs for a staging node.
+                return defrag::pass::run_now(self);
+            }
+            std::thread::sleep(Duration::from_micros(RECHECK_US));
+        }
+    }
+
+    /// Measures the memory if that is due, which activates [`gates::LIMITED`] in time. An event loop calls this once per iteration.
+    #[inline]
+    pub fn watch_memory(&self) {
+        self.room();
+    }
+
+    /// Returns whether data may be added. Usually costs two comparisons.
+    #[inline]
+    pub(crate) fn room(&self) -> Room {
+        let is_due = usage::allocated_by_thread() >= NEXT_MEASUREMENT.get();
+        if is_due || self.memory().process().is_full() {
+            self.check_room(is_due)
+        } else {
+            Room::Enough
+        }
+    }
+
+    #[cold]
+    fn check_room(&self, is_due: bool) -> Room {
+        let (process, levels) = (self.memory().process(), self.levels());
+        let now_us = base::clock::monotonic_us();
+        if is_due || now_us >= process.measured_us.load(Relaxed) + RECHECK_US {
+            let was_limited = self.is_memory_limited();
+            self.measure_memory();
+            if self.is_memory_limited() != was_limited {
+                self.derive_gates();
+            }
+        }
+        if !process.is_full() {
+            return Room::Enough;
+        }
+        let is_occupied = self.has_transient_memory();
+        if is_occupied {
+            process.occupied_us.store(now_us, Relaxed);
+        }
+        let (full_since_us, occupied_us) =
+            (process.full_since_us.load(Relaxed), process.occupied_us.load(Relaxed));
+        match () {
+            () if self.memory().defrag().is_urgent() => Room::Soon,
+            () if is_occupied && now_us > full_since_us + DRAIN_US_MAX => Room::Occupied,
+            () if now_us <= occupied_us + SETTLING_US => Room::Soon,
+            () => Room::Short(process.resident_bytes().saturating_sub(levels.ceiling())),
+        }
+    }
+
+    /// Returns whether a notable part of the process will probably be freed without a deletion.
+    pub(super) fn has_transient_memory(&self) -> bool {
+        evict::transient_bytes(self) > self.levels().unit() / 2
+    }
+
+    /// Measures the resident memory. Near the limit, first releases unused pages and requests defragmentation.
+    pub(crate) fn measure_memory(&self) {
+        let (process, levels) = (self.memory().process(), self.levels());
+        let (now_us, estimate) = (base::clock::monotonic_us(), self.memory().usage());
+        if self.active_gates() & gates::LIMITED == 0 && estimate.age_us() > INSPECTION_US {
+            estimate.confirm();
+        }
+        let mut resident_bytes = usage::anonymous_bytes();
+        if resident_bytes > levels.reclaim()
+            && now_us >= process.inspected_us.load(Relaxed) + INSPECTION_US
+        {
+            process.inspected_us.store(now_us, Relaxed);
+            estimate.confirm();
+            if usage::dirty_bytes() >= levels.unit() / 4 {
+                usage::purge();
+                resident_bytes = usage::anonymous_bytes();
+            }
+            self.memory().defrag().consider(levels, resident_bytes, self.data().is_loading());
+        }
+        let allocated = estimate.publish().max(0).unsigned_abs();
+        process.resident_bytes.store(resident_bytes, Relaxed);
+        process.overhead_bytes.store(resident_bytes.saturating_sub(allocated), Relaxed);
+        process.measured_us.store(now_us, Relaxed);
+        let is_full = resident_bytes > self.memory().defrag().resident_bytes_max(levels);
+        if is_full && !process.is_full() {
+            process.full_since_us.store(now_us, Relaxed);
+            process.write_pauses.add(1);
+        }
+        process.is_full.store(is_full, Relaxed);
+        process.is_claimed.store(false, Relaxed);
+        // Many threads may allocate their step at the same time.
+        let step_bytes = levels.ceiling().saturating_sub(resident_bytes) / 32;
+        let step_bytes = step_bytes.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+        NEXT_MEASUREMENT.set(usage::allocated_by_thread() + step_bytes);
     }
 }
 
@@ -80,7 +262,7 @@ mod tests {
             (1590, 80, Pressure::Critical(50)),
             (1590, 50, Pressure::High),
         ] {
-            assert_eq!(Pressure::of(1600, used, clients), expected, "{used} {clients}");
+            assert_eq!(Pressure::of(Levels(1600), used, clients), expected, "{used} {clients}");
         }
     }
 }

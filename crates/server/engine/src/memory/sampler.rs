@@ -100,6 +100,7 @@ pub(crate) struct Sampler {
     run_len: usize,
     /// For each shard, its weight plus that of all shards before it.
     cumulative: Vec<usize>,
+    keys: usize,
     counted_at: Millis,
     uses_left: usize,
     /// The position of the search for members that are too rare for runs.
@@ -113,6 +114,7 @@ impl Default for Sampler {
             population: Population::default(),
             run_len: 0,
             cumulative: Vec::new(),
+            keys: 0,
             counted_at: Millis(0),
             uses_left: 0,
             search_cursor: 0,
@@ -153,6 +155,11 @@ impl Sampler {
         size > 0
     }
 
+    /// Returns the approximate size of the population of the last sample.
+    pub(crate) fn keys(&self) -> usize {
+        self.keys
+    }
+
     fn total_weight(&self) -> usize {
         self.cumulative.last().copied().unwrap_or(0)
     }
@@ -176,7 +183,7 @@ impl Sampler {
         }
         let uses_max = if busy == 0 { USES_MAX } else { PARTIAL_USES_MAX };
         self.uses_left = (keys / KEYS_PER_USE).min(uses_max);
-        self.counted_at = clock::monotonic();
+        (self.keys, self.counted_at) = (keys, clock::monotonic());
     }
 
     /// Chooses a table by weight. Returns its locked shard, its database and its number of members.

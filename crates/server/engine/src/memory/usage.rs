@@ -41,6 +41,12 @@ pub fn balance() -> i64 {
     LOCAL.with(Local::balance)
 }
 
+/// Returns the bytes that this thread has ever allocated.
+#[inline]
+pub(crate) fn allocated_by_thread() -> u64 {
+    LOCAL.with(|local| local.allocated_bytes.as_ref().map_or(0, |at| at.get()))
+}
+
 impl Local {
     #[inline]
     fn balance(&self) -> i64 {
@@ -57,9 +63,11 @@ pub fn used_memory() -> u64 {
     allocated.saturating_sub(cached) as u64
 }
 
-/// Returns the bytes of the pages that the allocator holds, as of the last call to [`used_memory`].
-pub(crate) fn resident_bytes() -> u64 {
-    tikv_jemalloc_ctl::stats::resident::read().unwrap_or(0) as u64
+/// Returns the resident memory of the process without the pages of files. Where the kernel does not report that, returns
+/// the pages that the allocator held at the last call to [`used_memory`].
+pub fn anonymous_bytes() -> u64 {
+    let of_allocator = || tikv_jemalloc_ctl::stats::resident::read().unwrap_or(0) as u64;
+    base::host::anonymous_bytes().unwrap_or_else(of_allocator)
 }
 
 /// Returns the bytes of the unused pages that the allocator retains, as of the last call to [`used_memory`].
@@ -238,18 +246,6 @@ impl MemoryUsage {
 
     pub(crate) fn set_evicting(&self, is_evicting: bool) {
         self.evicting.store(is_evicting, Ordering::Relaxed);
-    }
-}
-
-/// Returns the size above which a replication or snapshot buffer must spill to disk because of `maxmemory`.
-///
-/// These buffers do not count towards `maxmemory`, and a container's limit usually leaves only a third of it as
-/// headroom.
-pub fn buffer_bytes_max(maxmemory: i64) -> u64 {
-    const BYTES_MIN: u64 = 8 << 20;
-    match maxmemory.unsigned_abs() {
-        0 => u64::MAX,
-        bytes => (bytes / 16).max(BYTES_MIN),
     }
 }
 

@@ -6,6 +6,7 @@ use super::prepare_with;
 use super::refusal::admissible;
 use super::script_thread::POLL_INTERVAL;
 use crate::args::Request;
+use crate::budget::Uncounted;
 use crate::command::{CommandEntry, Scope};
 use crate::data::slots::{SlotScope, error_for_script};
 use crate::debug_switches::DebugSwitch;
@@ -63,6 +64,14 @@ pub(super) struct Caller<'c, 'n> {
     /// Set on the script thread, from the first check for whether the script must stop.
     pub(super) shown: Option<RunningGuard<'n>>,
     pub(super) end: Option<AbortReason>,
+    pub(super) memory: LuaMemory,
+}
+
+/// The memory that the Lua state is about to allocate, and all that it has allocated for this script.
+#[derive(Debug, Default)]
+pub(super) struct LuaMemory {
+    reservation: Option<Uncounted>,
+    exemption: Option<Uncounted>,
 }
 
 impl Caller<'_, '_> {
@@ -317,6 +326,24 @@ impl Host for Caller<'_, '_> {
 
     fn may_restrict_targets(&self) -> bool {
         !self.call.worker.node.role().needs_durable_log()
+    }
+
+    fn reserve(&mut self, grown_bytes: usize, bytes: usize) -> bool {
+        let node = self.call.worker.node;
+        self.memory.reservation = None;
+        // A replica must run whatever its primary has run.
+        if self.checks_admission {
+            self.memory.reservation = node.reserve_memory(bytes);
+            if self.memory.reservation.is_none() {
+                return false;
+            }
+        }
+        // The allocator rounds sizes up, and a table that grows is copied.
+        self.memory
+            .exemption
+            .get_or_insert_with(|| Uncounted::new(node, 0))
+            .raise(2 * (grown_bytes + bytes));
+        true
     }
 
     fn must_stop(&mut self) -> bool {

@@ -125,6 +125,7 @@ impl Worker<'_> {
     /// be called outside a request batch.
     #[inline]
     pub fn prepare_stream_batch(&mut self, batch: &RequestBatch, input: &[u8], db: DbId) {
+        self.node.await_room();
         let Some(tier) = self.node.tier() else { return };
         self.node.memory().await_free(MemoryUse::Writes);
         self.read_ahead(batch, 0, (0, input), db);

@@ -129,7 +129,7 @@ impl Worker<'_> {
             self.offload_for_tests();
             self.own_gates = match self.enforce_maxmemory() {
                 EvictionResult::None => gates::MEMORY,
-                EvictionResult::Offloading => command.gates.0 & gates::FULL,
+                EvictionResult::Waiting => command.gates.0 & gates::FULL,
                 EvictionResult::Enough | EvictionResult::Later => 0,
             };
         }

@@ -11,7 +11,7 @@
 
 use super::PreparedRequest;
 use super::call::Call;
-use super::caller::{AbortReason, Caller, KILLED};
+use super::caller::{AbortReason, Caller, KILLED, LuaMemory};
 use super::key_checks::ExecutionPath;
 use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
@@ -278,6 +278,7 @@ impl Call<'_, '_> {
             yielder: Yielder::default(),
             shown: None,
             end: None,
+            memory: LuaMemory::default(),
         };
         let mut out = Writer::limited(self.reply, self.session.protocol, budget);
         let ending = interpreter.run(program, words, &mut host, &mut out);
@@ -304,11 +305,16 @@ impl Call<'_, '_> {
             program.record_fast_run();
         }
         if ending.is_some_and(|ending| ending.has_new_error) {
-            let text = self.reply[start..].strip_prefix(b"-").unwrap_or(b"ERR");
-            node.telemetry().stats().count_script_error(&String::from_utf8_lossy(text));
-            self.worker.stats.errors.add(1);
+            self.count_script_error(start);
         }
         Ok(slot)
+    }
+
+    /// Counts the error in the reply that begins at `start`.
+    fn count_script_error(&self, start: usize) {
+        let text = self.reply[start..].strip_prefix(b"-").unwrap_or(b"ERR");
+        self.worker.node.telemetry().stats().count_script_error(&String::from_utf8_lossy(text));
+        self.worker.stats.errors.add(1);
     }
 
     /// Finishes `EVAL`: replies with the error if the script did not run, and records statistics. The last argument

@@ -87,7 +87,9 @@ impl Node {
         }
         let is_promotion = changes_mode && role.is_standby();
         let accepts_damage = is_promotion && self.data().failure().has_failed();
-        if accepts_damage && !self.settings().replica_allow_incomplete_promotion.get() {
+        let may_accept =
+            self.settings().replica_allow_incomplete_promotion.get() && !self.data().is_loading();
+        if accepts_damage && !may_accept {
             return Err(RegionError::Incomplete(
                 self.data().failure().reason().unwrap_or_default(),
             ));

@@ -10,6 +10,7 @@ use keyspace::{DbId, Shard};
 use std::any::Any;
 use std::sync::Weak;
 use std::sync::atomic::Ordering::Relaxed;
+use values::chunks::Chunked;
 
 /// The percentage of the disk that the values of a cache may fill. With more, no file may be sparse enough to compact.
 const CACHED_PERCENT_MAX: u64 = 72;
@@ -50,6 +51,10 @@ impl ColdStore for Attachment {
         store.stats().live_bytes.load(Relaxed) > store.capacity_bytes() / 100 * CACHED_PERCENT_MAX
     }
 
+    fn has_chunks(&self) -> bool {
+        self.tier.store.stats().segments.load(Relaxed) > 0
+    }
+
     fn key_evicted(&self) {
         let (full, ok) = (Status::DiskFull as u8, Status::Ok as u8);
         let _if_full = self.tier.status.compare_exchange(full, ok, Relaxed, Relaxed);
@@ -57,7 +62,7 @@ impl ColdStore for Attachment {
 
     /// Evicting a cold key loses its value and frees only a stub, which helps only if stubs fill much of `maxmemory`.
     fn spares_cold_keys(&self, maxmemory: u64) -> bool {
-        self.tier.store.stats().live_records.load(Relaxed) * COLD_KEY_BYTES < maxmemory / 2
+        self.tier.store.stats().keyed_records() * COLD_KEY_BYTES < maxmemory / 2
     }
 
     fn reclaimable_bytes(&self) -> u64 {
@@ -74,6 +79,10 @@ impl ColdStore for Attachment {
 
     fn begin_load(&self) {
         self.node.upgrade().inspect(|node| self.tier.offload_outdated(node));
+    }
+
+    fn chunks_loaded(&self, chunks: &mut dyn Chunked, cursor: &mut u128) {
+        self.node.upgrade().inspect(|node| self.tier.offload_staged_chunks(node, chunks, cursor));
     }
 
     fn key_loaded(&self, shards: &[Mutex<Shard>], db: DbId, key: &[u8], random: &mut Random) {

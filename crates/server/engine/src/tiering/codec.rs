@@ -11,12 +11,15 @@
 use crate::data::image::{self, Limits};
 use crate::keys::{has_type, kind_of};
 use crate::node::Node;
+use base::Millis;
 use conf::Settings;
 use keyspace::{Entry, StoredEntry, Stub};
 use rdb::format::value_type::STREAM_3;
 use rdb::{DataTypes, Dialect, Encoder, SavedValue, payload};
 use std::hash::{BuildHasher, RandomState};
 use structures::{NewValue, ValueMut, ValueRef};
+use values::chunks::Chunked;
+use values::expiry_index::next_field_expiry;
 use values::{
     Boxed, Collection, Hash, HashLimits, Kind, List, Object, Set, SetLimits, SortedSet,
     SortedSetLimits,
@@ -31,49 +34,90 @@ const BOXED: u8 = 2;
 /// The bytes are a `DUMP` payload.
 const PAYLOAD: u8 = 3;
 
+/// The number of nodes or blocks from which a list or stream moves in chunks, even if it is small enough to move as a whole. Its
+/// two ends then remain in memory.
+const CHUNKS_MIN: usize = 32;
+/// A hash stays in memory if a field expires within this time, because that would load it again.
+const EXPIRY_DISTANCE_MIN: Millis = Millis(10_000);
+
 /// The conditions under which a value is offloaded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Eligibility {
     bytes_min: usize,
-    bytes_max: usize,
+    pub(super) bytes_max: usize,
+    chunks_min: usize,
+    /// The earliest expiry that a field may have.
+    expiry_min: Millis,
     pub(super) types: DataTypes,
 }
 
 impl Eligibility {
     pub(super) fn of(settings: &Settings, types: DataTypes) -> Eligibility {
-        let bytes_min =
-            if settings.tier_offload_all.get() { 0 } else { settings.tier_min_size.size() };
-        Eligibility { bytes_min, bytes_max: settings.tier_max_size.size(), types }
+        let (bytes_min, chunks_min, expiry_min) = if settings.tier_offload_all.get() {
+            (0, 3, Millis(0))
+        } else {
+            (settings.tier_min_size.size(), CHUNKS_MIN, base::clock::unix() + EXPIRY_DISTANCE_MIN)
+        };
+        Eligibility {
+            bytes_min,
+            bytes_max: settings.tier_max_size.size(),
+            chunks_min,
+            expiry_min,
+            types,
+        }
     }
 
-    /// Returns the memory that the value of `entry` uses, if it can be offloaded. O(1).
+    /// Returns the memory that offloading the value of `entry` frees, as a whole or in chunks. O(1).
     pub(super) fn bytes(self, entry: StoredEntry<'_>) -> Option<usize> {
-        let entry = entry.resident()?;
+        match self.chunks(entry) {
+            Some(chunks) => Some(chunks.movable_bytes()).filter(|&bytes| bytes > self.bytes_min),
+            None => self.whole_bytes(entry),
+        }
+    }
+
+    /// Returns the value of `entry` if it moves in chunks.
+    pub(super) fn chunks(self, entry: StoredEntry<'_>) -> Option<&dyn Chunked> {
+        let ValueRef::Boxed(object) = entry.resident()?.value() else { return None };
+        object.chunked().filter(|chunks| {
+            chunks.cold_bytes() > 0
+                || chunks.chunk_count() >= self.chunks_min
+                || object.heap_bytes() > self.bytes_max
+        })
+    }
+
+    /// Returns the memory that the value of `entry` uses, if it can be replaced by a stub. O(1).
+    pub(super) fn whole_bytes(self, entry: StoredEntry<'_>) -> Option<usize> {
+        let entry = entry.resident().filter(|_| self.chunks(entry).is_none())?;
         let bytes = match entry.value() {
             _ if kind_of(entry) == Kind::Module && type_index(entry, self.types).is_none() => {
                 return None;
             }
             ValueRef::Int(_) => size_of::<i64>(),
             ValueRef::Bytes(bytes) => bytes.len(),
-            ValueRef::Boxed(object) => is_movable(object).then(|| object.heap_bytes())?,
+            ValueRef::Boxed(object) => self.is_movable(object).then(|| object.heap_bytes())?,
         };
         let is_eligible = (self.bytes_min..=self.bytes_max).contains(&bytes)
             && entry.key().len() <= self.bytes_max;
         is_eligible.then_some(bytes)
     }
+
+    /// Returns whether no background task needs `object` soon: the expiry of its elements, or a snapshot scan. The payloads of
+    /// sets and sorted sets lack the expiries of their members.
+    fn is_movable(self, object: &Object) -> bool {
+        object.soonest().is_none_or(|at| at >= self.expiry_min && object.kind() == Kind::Hash)
+            && object.fragmented().is_none_or(|collection| collection.sinks().is_empty())
+    }
 }
 
-/// Returns the size of the stub that would replace `entry`, or `None` if its value would stay in memory.
+/// Returns the memory that `entry` would use after offloading, or `None` if its value would stay in memory.
 pub fn stub_bytes(settings: &Settings, types: DataTypes, entry: &Entry) -> Option<usize> {
-    Eligibility::of(settings, types).bytes(StoredEntry::new(entry))?;
+    let (eligibility, stored) = (Eligibility::of(settings, types), StoredEntry::new(entry));
+    let bytes = eligibility.bytes(stored)?;
+    if let (Some(_), ValueRef::Boxed(object)) = (eligibility.chunks(stored), entry.value()) {
+        return Some(entry.allocated_bytes() + object.memory_bytes() - bytes);
+    }
     let address = tier::Address { file: 0, offset: 0, len: 0 };
     Some(stub(entry, address, types).entry(entry.key()).allocated_bytes())
-}
-
-/// Returns whether no background task needs `object`: the expiry of members or a snapshot scan.
-fn is_movable(object: &Object) -> bool {
-    object.soonest().is_none()
-        && object.fragmented().is_none_or(|collection| collection.sinks().is_empty())
 }
 
 /// Returns the index of the type of `entry` among the offloadable types of extensions.
@@ -129,6 +173,7 @@ pub(super) fn stub(entry: &Entry, address: tier::Address, types: DataTypes) -> S
         kind: kind_of(entry),
         type_index: type_index(entry, types).unwrap_or(0),
         size_class: u8::try_from(bits).unwrap_or(u8::MAX),
+        field_expiry: next_field_expiry(entry),
     }
 }
 

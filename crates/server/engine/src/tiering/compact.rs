@@ -47,11 +47,14 @@ impl<'a> Compactor<'a> {
         self.remove_empty_files() || is_complete
     }
 
-    /// Copies the records that a stub points to. Returns `None` if they cannot be written.
+    /// Copies the records that a stub points to, and the live segments. Returns `None` if they cannot be written.
     fn copy(&self, batch: &RecordBatch) -> Option<()> {
         let mut writer = self.tier.store.writer();
         for (address, record) in batch.records() {
             writer.prepare().ok()?;
+            if writer.move_segment(address, record).ok()? {
+                continue;
+            }
             let location = KeyLocation::of(record.key);
             let mut shard = self.node.data().keyspace().lock(location.shard());
             let stub_in = |db| {

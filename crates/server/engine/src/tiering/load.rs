@@ -8,9 +8,12 @@ use base::lock::Mutex;
 use base::random::Random;
 use keyspace::{DbId, SHARD_COUNT, Shard};
 use std::sync::atomic::Ordering::Relaxed;
+use values::chunks::Chunked;
 
 /// The percentage of `maxmemory` above which new values go to disk directly. It leaves memory for their stubs.
 const DIRECT_PERCENT: u64 = 70;
+/// The chunks that a growing value retains, so that its cursor does not reach the end and restart at the first chunk.
+const RESIDENT_BYTES_MIN: usize = 256 << 10;
 /// The number of buckets that are searched for earlier values, for each new key.
 const BUCKETS_PER_KEY: usize = 8;
 
@@ -40,6 +43,22 @@ impl Tier {
         if bytes_above(node, DIRECT_PERCENT) > 0 {
             self.outdated_shards.store(SHARD_COUNT, Relaxed);
             self.wake();
+        }
+    }
+
+    /// Offloads the chunks of a value that is still being loaded, from `cursor` on, if memory is scarce. A chunk that cannot be
+    /// written stays in memory.
+    pub(super) fn offload_staged_chunks(
+        &self,
+        node: &Node,
+        chunks: &mut dyn Chunked,
+        cursor: &mut u128,
+    ) {
+        while bytes_above(node, DIRECT_PERCENT) > 0 && chunks.movable_bytes() > RESIDENT_BYTES_MIN {
+            let mut writer = ValueWriter::new(self, node);
+            if writer.writer.prepare().is_err() || writer.write_segment(chunks, cursor).is_err() {
+                return;
+            }
         }
     }
 

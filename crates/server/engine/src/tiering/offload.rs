@@ -10,6 +10,7 @@
 //!
 //! A value is encoded into the write buffer and replaced by its stub under one shard lock. All I/O happens without it.
 
+use super::chunks::GrowingValues;
 use super::codec::{self, Eligibility};
 use super::compact::Compactor;
 use super::{GRACE, LoadedValue, Status, Tier, TierKey};
@@ -17,6 +18,7 @@ use crate::data::access::AccessClock;
 use crate::data::key_location::KeyLocation;
 use crate::memory::evict::not_counted;
 use crate::memory::sampler::{Population, Residency, Sampler};
+use crate::memory::tinylfu::Observations;
 use crate::node::Node;
 use base::Millis;
 use keyspace::{DbId, Entry, Keyspace, SHARD_COUNT, Shard, StoredEntry};
@@ -59,7 +61,7 @@ pub(super) enum WriteError {
 /// Returns the memory in use above `percent` of `maxmemory`.
 pub(super) fn bytes_above(node: &Node, percent: u64) -> u64 {
     let used = u64::try_from(node.memory().usage().publish()).unwrap_or(0);
-    match node.settings().maxmemory.count() {
+    match node.memory().process().data_limit_bytes() {
         0 => 0,
         limit => used.saturating_sub(limit / 100 * percent),
     }
@@ -83,13 +85,14 @@ impl<'a> ValueWriter<'a> {
     pub(super) fn offload<S: std::ops::DerefMut<Target = Shard>>(
         &mut self,
         key: &TierKey,
-        lock: impl FnOnce() -> S,
+        lock: impl Fn() -> S,
     ) -> Result<usize, WriteError> {
         self.writer.prepare()?;
-        self.replace(key, lock, |this, entry| {
+        let freed = self.replace(key, &lock, |this, entry| {
             let record = Record { key: entry.key(), value: &this.buffer };
             Ok(Some(this.writer.append(record, Purpose::Offload)?))
-        })
+        })?;
+        if freed > 0 { Ok(freed) } else { self.offload_chunks(key, lock) }
     }
 
     /// Adds the keys of the eligible values in `shard` to `keys`.
@@ -135,7 +138,7 @@ impl<'a> ValueWriter<'a> {
     ) -> Result<usize, WriteError> {
         let mut shard = lock();
         let Some(entry) = shard.find(key.db, key.location.hash, &key.name) else { return Ok(0) };
-        let Some((bytes, entry)) = self.eligibility.bytes(entry).zip(entry.resident()) else {
+        let Some((bytes, entry)) = self.eligibility.whole_bytes(entry).zip(entry.resident()) else {
             return Ok(0);
         };
         codec::encode(entry, self.eligibility.types, &mut self.buffer);
@@ -158,8 +161,10 @@ impl TierKey {
 }
 
 /// Returns the rank of an entry with the access clock `access`. The highest is offloaded first.
-fn rank(clock: AccessClock, access: u32) -> u64 {
-    if clock.is_lfu() {
+fn rank(node: &Node, clock: AccessClock, access: u32) -> u64 {
+    if let Some(ticks) = clock.ticks() {
+        node.memory().tinylfu().score(ticks.usage(access))
+    } else if clock.is_lfu() {
         255 - u64::from(clock.frequency(access).min(255))
     } else {
         clock.idle_s(access)
@@ -168,7 +173,7 @@ fn rank(clock: AccessClock, access: u32) -> u64 {
 
 /// Returns the rank and the key of an entry. A value that a command may still be waiting for has the lowest rank.
 fn candidate(
-    tier: &Tier,
+    (tier, node): (&Tier, &Node),
     clock: AccessClock,
     now: Millis,
     db: DbId,
@@ -176,7 +181,7 @@ fn candidate(
 ) -> (u64, TierKey) {
     let key = TierKey::new(db, entry.key());
     let loaded_at = Millis(tier.recent_load(key.location.hash).load(Relaxed));
-    (if loaded_at + GRACE > now { 0 } else { rank(clock, entry.access()) }, key)
+    (if loaded_at + GRACE > now { 0 } else { rank(node, clock, entry.access()) }, key)
 }
 
 /// The position of the sweep, and what it has seen since memory became scarce or its last pass ended.
@@ -196,6 +201,8 @@ pub struct Offloader<'a> {
     node: &'a Node,
     pub(super) compactor: Compactor<'a>,
     sweep: Sweep,
+    growing: GrowingValues,
+    observations: Observations,
     sampler: Sampler,
     is_active: bool,
     /// The last status that this offloader has set is [`Status::Drained`], which a writer can end.
@@ -217,6 +224,8 @@ impl<'a> Offloader<'a> {
             node,
             compactor: Compactor::new(tier, node),
             sweep: Sweep::default(),
+            growing: GrowingValues::default(),
+            observations: Observations::default(),
             sampler: Sampler::default(),
             is_active: false,
             is_drained: false,
@@ -239,13 +248,19 @@ impl<'a> Offloader<'a> {
     /// Does a limited amount of work. Returns whether there is more to do at once.
     pub(super) fn step(&mut self) -> bool {
         let has_compacted = self.compactor.step(false);
+        // The sweep reports an error when memory is scarce.
+        let (freed, has_more_chunks) = self.growing.step(self.tier, self.node).unwrap_or_default();
+        if freed > 0 {
+            self.set_status(Status::Ok);
+            return true;
+        }
         let wanted =
             bytes_above(self.node, if self.is_active { STOP_PERCENT } else { START_PERCENT });
         self.is_active = wanted > 0;
         if !self.is_active {
             (self.sweep.shards_seen, self.sweep.bytes_seen) = (0, 0);
             self.set_status(Status::Ok);
-            return has_compacted;
+            return has_compacted || has_more_chunks;
         }
         if self.is_drained && self.tier.status() == Status::Ok {
             // The part of the pass that is already done has missed the new values.
@@ -253,7 +268,9 @@ impl<'a> Offloader<'a> {
         }
         let (freed, result) = self.offload(wanted);
         match result {
-            Ok(()) => freed > 0 || has_compacted || self.tier.status() == Status::Ok,
+            Ok(()) => {
+                freed > 0 || has_compacted || has_more_chunks || self.tier.status() == Status::Ok
+            }
             Err(WriteError::Full(_)) if self.compactor.step(true) => true,
             Err(error) => {
                 self.report(&error);
@@ -290,6 +307,14 @@ impl<'a> Offloader<'a> {
                 Ok(bytes) => freed += bytes as u64,
                 Err(error) => return (freed, Err(error)),
             }
+            // Without evictions, the ticks of the `tinylfu` policies would stand still.
+            if let Some(ticks) = clock.ticks() {
+                self.observations.removed(
+                    node.memory().tinylfu(),
+                    ticks.horizon,
+                    self.sampler.keys(),
+                );
+            }
             if !is_scarce {
                 self.set_status(Status::Ok);
             }
@@ -308,7 +333,7 @@ impl<'a> Offloader<'a> {
         let (mut freed, mut count) = (0, 0);
         for _ in 0..SAMPLE_VALUES {
             let Some(loaded) = self.tier.next_loaded(now) else { break };
-            if !is_forced && rank(clock, loaded.access) <= self.median_rank {
+            if !is_forced && rank(self.node, clock, loaded.access) <= self.median_rank {
                 continue;
             }
             // The command that requested the value has accessed it once. The clock counts whole seconds.
@@ -357,8 +382,8 @@ impl<'a> Offloader<'a> {
         let (mut sample, now) = (Vec::new(), base::clock::monotonic());
         let population = Population { is_volatile: false, residency: Residency::Memory };
         self.sampler.sample(self.node, population, size, |db, entry| {
-            if eligibility.bytes(entry).is_some() {
-                sample.push(candidate(self.tier, clock, now, db, entry));
+            if eligibility.bytes(entry).is_some_and(|bytes| bytes <= eligibility.bytes_max) {
+                sample.push(candidate((self.tier, self.node), clock, now, db, entry));
             }
         });
         sample.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
@@ -386,7 +411,10 @@ impl<'a> Offloader<'a> {
                 *cursor = shard.scan(number, *cursor, |entry| {
                     let Some(bytes) = eligibility.bytes(entry) else { return };
                     *bytes_seen += bytes as u64;
-                    sample.push(candidate(self.tier, clock, now, number, entry));
+                    if bytes > eligibility.bytes_max {
+                        return self.growing.add(TierKey::new(number, entry.key()));
+                    }
+                    sample.push(candidate((self.tier, self.node), clock, now, number, entry));
                 });
                 if *cursor == 0 {
                     *db = db.successor();
@@ -407,7 +435,8 @@ impl<'a> Offloader<'a> {
         if ends_pass {
             (sweep.shards_seen, sweep.bytes_seen) = (0, 0);
         }
-        let least = (self.node.settings().maxmemory.count() / 100 * CANDIDATES_PERCENT_MIN).max(1);
+        let least =
+            (self.node.memory().process().data_limit_bytes() / 100 * CANDIDATES_PERCENT_MIN).max(1);
         match self.tier.status() {
             Status::DiskFull | Status::WriteError => {}
             _ if ends_pass && seen < least => {

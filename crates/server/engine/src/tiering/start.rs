@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
-use tier::Store;
+use tier::{SegmentObserver, Store};
 
 /// The sleep of the `tier` thread after recent work.
 const BUSY_SLEEP: Duration = Duration::from_millis(2);
@@ -23,11 +23,14 @@ const BUSY_SLEEP: Duration = Duration::from_millis(2);
 const TICK: Millis = Millis(100);
 /// The percentage of `maxmemory` at which waiting writers are woken.
 const RESUME_PERCENT: u64 = 98;
+/// The fraction of `maxmemory` that caches the segments of lists and streams.
+const CACHE_DIVISOR: u64 = 128;
 /// How long the allocator retains unused pages. Its default of 10 s is too long for the rate at which values are freed.
 /// That applies to every arena, because the short-lived threads that read values for a snapshot use all of them.
 const DIRTY_DECAY_MS: i64 = 1_000;
 
 /// The link from the files to the node.
+#[derive(Debug)]
 struct NodeDecoder(Weak<Node>);
 
 impl ValueDecoder for NodeDecoder {
@@ -61,6 +64,16 @@ impl ValueDecoder for NodeDecoder {
     }
 }
 
+impl SegmentObserver for NodeDecoder {
+    fn reading(&self) {
+        ValueDecoder::reading(self, 1, false);
+    }
+
+    fn failed(&self, error: &ReadError) {
+        self.report(error);
+    }
+}
+
 impl Node {
     /// Enables tiered storage and starts its threads, which run until the process exits. Called once, before any data
     /// is loaded.
@@ -72,6 +85,7 @@ impl Node {
         let (disk, limit) = (Arc::clone(self.persistence().disk()), config.limit_bytes);
         let store =
             Store::new(disk, &config.directory, limit.unwrap_or(u64::MAX), Box::new(decoder));
+        store.observe_segments(Box::new(NodeDecoder(Arc::downgrade(self))));
         store.writer().prepare()?;
         let tier = Tier::new(store, self.data_types());
         let attachment = Arc::new(Attachment { tier, node: Arc::downgrade(self) });
@@ -129,6 +143,8 @@ impl Tier {
 
     fn tick(&self, node: &Node, is_idle: bool) {
         self.store.measure_capacity();
+        let cache_bytes = node.memory().process().data_limit_bytes() / CACHE_DIVISOR;
+        self.store.set_cache_bytes(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
         if node.settings().tier_offload_all.get() {
             node.offload_all();
         }

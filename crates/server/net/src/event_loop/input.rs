@@ -69,7 +69,7 @@ impl LoopState<'_> {
                     );
                     return self.kill(slot);
                 }
-                let is_exempt = connection.uncounted.is_some();
+                let is_large = connection.uncounted.is_some() || connection.has_much_input();
                 if connection.hold == Suspension::None && !connection.queued {
                     connection.queued = true;
                     self.ready.push(slot);
@@ -77,8 +77,8 @@ impl LoopState<'_> {
                     let wants_write = connection.interest.1;
                     self.watch(slot, wants_write);
                 }
-                if is_exempt {
-                    self.account_unread(slot);
+                if is_large {
+                    self.update_unread(slot);
                 }
             }
             Read::Nothing => {}

@@ -1,7 +1,7 @@
 //! Accounts for the replies that clients have not read, and responds to memory pressure (`engine::memory::pressure`).
 
 use super::LoopState;
-use crate::connection::{ITERATION_OUTPUT_BYTES, Suspension};
+use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
 use engine::gates::LIMITED;
 use engine::memory::pressure::Pressure;
 
@@ -10,25 +10,28 @@ impl LoopState<'_> {
     /// requires. May close any connection, including this one.
     #[inline]
     pub(super) fn account_unread(&mut self, slot: usize) {
-        if self.slots[slot].as_ref().is_some_and(|one| one.may_have_unread() && !one.dead) {
+        if self.slots[slot].as_deref().is_some_and(Connection::may_have_unread) {
             self.update_unread(slot);
         }
     }
 
+    /// Like [`LoopState::account_unread`], for a connection that is known to have a large buffer.
     #[inline(never)]
-    fn update_unread(&mut self, slot: usize) {
-        let Some(connection) = self.slots[slot].as_mut() else { return };
+    pub(super) fn update_unread(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_mut().filter(|one| !one.dead) else { return };
         let is_limited = self.node.active_gates() & LIMITED != 0;
         connection.exempt_unread(self.node, is_limited);
-        let pressure = if is_limited && connection.has_much_output() {
-            connection.publish(self.node.connections().clients());
-            self.node.memory_pressure()
-        } else {
-            Pressure::Low
-        };
+        let pressure =
+            if is_limited && (connection.has_much_output() || connection.has_much_input()) {
+                connection.publish(self.node.connections().clients());
+                self.node.memory_pressure()
+            } else {
+                Pressure::Low
+            };
         let must_wait = pressure != Pressure::Low && connection.unsent() > ITERATION_OUTPUT_BYTES;
         match connection.hold {
             Suspension::None | Suspension::Writing if must_wait => {
+                self.node.memory().process().client_pauses.add(1);
                 self.hold(slot, Suspension::Unread);
             }
             Suspension::Unread if !must_wait => self.resume(slot),

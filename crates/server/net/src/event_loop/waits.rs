@@ -127,6 +127,7 @@ impl LoopState<'_> {
             again.append(&mut self.waits.postponed);
             let is_pausing = self.node.is_paused(self.now)
                 || self.node.is_full()
+                || self.node.memory().process().is_full()
                 || self.node.memory().cold_store().is_some()
                 || self.node.data().reservations().any()
                 || self.node.data().slots().hold_some();

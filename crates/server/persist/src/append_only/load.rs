@@ -430,6 +430,7 @@ impl<'n> AofLoader<'n> {
     fn apply_request(&mut self, request: Request<'_>) -> Option<String> {
         let result = self.worker.apply(&mut self.session, request, &[], &|| true);
         self.offloader.iter_mut().for_each(Offloader::free_memory);
+        self.scratch.await_room();
         let ApplyResult::Failed(reason) = result else { return None };
         let name = request.argument(0);
         if self.scratch.table().find(name).is_none() {

@@ -2,7 +2,7 @@
 //! batches, without the lock and without loading them into the keyspace.
 
 use engine::data::image;
-use keyspace::{ColdValue, DbId};
+use keyspace::{ColdValue, DbId, ReadError};
 use rdb::{Attributes, DataTypes, Encoder};
 use std::collections::VecDeque;
 use std::io;
@@ -87,8 +87,11 @@ impl ColdBatch {
             encoder.encode_key(&mut bytes, entry.key(), image::saved(&entry, types), attributes);
             EncodedKey { db: *db, bytes, reduced_streams: encoder.reduced_streams() }
         });
-        encoded.map_err(|error| {
-            io::Error::other(format!("cannot read a value from tiered storage: {error}"))
-        })
+        encoded.map_err(|error| unreadable(&error))
     }
+}
+
+/// Returns the error of a snapshot that lacks a value.
+pub(super) fn unreadable(error: &ReadError) -> io::Error {
+    io::Error::other(format!("cannot read a value from tiered storage: {error}"))
 }

@@ -332,10 +332,13 @@ impl Metadata {
             }
         };
         while !context.has_error() {
-            let mut leading = PartialValue::default();
+            let (mut leading, mut cursor) = (PartialValue::default(), 0);
             let mut add_part = |part| {
                 if !options.discards_keys {
                     leading.add(part, &options.limits);
+                }
+                if let Some((store, chunks)) = options.cold_store.zip(leading.chunks()) {
+                    store.chunks_loaded(chunks, &mut cursor);
                 }
             };
             match loader.next_piece(parallelism.batch_bytes, &mut add_part) {

@@ -2,6 +2,7 @@
 //! under the shard lock, and the scan thread writes them without the lock. A writer copies each node, block or slice that it
 //! modifies, once per scan. Overwritten or deleted data stays in memory until it has been written.
 
+use super::cold;
 use engine::data::image;
 use keyspace::{DbId, Entry};
 use rdb::format::value_type;
@@ -9,10 +10,10 @@ use rdb::{Attributes, Encoder, ListNode, StreamImage};
 use std::io;
 use std::sync::Arc;
 use structures::ValueMut;
-use structures::listpack::ListpackBuf;
+use values::chunks::catch_read_error;
 use values::list::{Part, SharedNodes};
-use values::stream::StreamId;
-use values::{Array, ExtensionRef, Object, Opaque};
+use values::stream::{StoredBlock, StreamId};
+use values::{Array, ExtensionRef, Object, Opaque, Shared};
 
 /// The number of encoded bytes that are buffered before they are written to the sink.
 const PART_BYTES: usize = 64 << 10;
@@ -34,7 +35,7 @@ pub(super) struct SharedRecord {
 enum Value {
     List(SharedNodes),
     /// The shared blocks, and a copy of everything else, mainly the consumer groups.
-    Stream(Vec<(StreamId, Arc<ListpackBuf>)>, Box<StreamImage>),
+    Stream(Vec<(StreamId, Shared<StoredBlock>)>, Box<StreamImage>),
     Array(Box<Array>),
     Module(Arc<Opaque>),
     Extension(ExtensionRef),
@@ -76,8 +77,17 @@ impl SharedRecord {
     /// Writes the record part by part.
     ///
     /// # Errors
-    /// Returns any error from `write`.
+    /// Returns any error from `write`, or from reading the parts that are on disk.
     pub(super) fn write(
+        &self,
+        encoder: &mut Encoder,
+        write: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        catch_read_error(|| self.write_parts(encoder, write))
+            .map_err(|error| cold::unreadable(&error))?
+    }
+
+    fn write_parts(
         &self,
         encoder: &mut Encoder,
         mut write: impl FnMut(&[u8]) -> io::Result<()>,
@@ -129,7 +139,7 @@ impl SharedRecord {
             Value::Stream(blocks, rest) => {
                 encoder.begin_stream(&mut out, &self.key, blocks.len(), rest, &self.attributes);
                 for (id, block) in blocks {
-                    encoder.push_block(&mut out, (id.ms, id.seq), block.as_bytes());
+                    encoder.push_block(&mut out, (id.ms, id.seq), &block.read());
                     flush_from(&mut out, PART_BYTES)?;
                 }
                 encoder.end_stream(&mut out, rest);

@@ -3,7 +3,7 @@
 use super::*;
 use base::disk::memory::MemoryDisk;
 use conf::{MaxmemoryPolicy, Settings};
-use engine::data::access::{AccessClock, Lfu};
+use engine::data::access::{AccessClock, Counting, Lfu};
 use engine::data::image;
 use engine::keys::new_entry;
 use keyspace::{Change, DbId, Entry, StoredEntry};
@@ -447,7 +447,7 @@ fn access_data_of_the_other_policy_is_ignored() {
         writer.string(key, rdb::StringRef::Int(1), &told).expect("written");
     }
     let bytes = writer.finish().expect("finished");
-    let lfu = Lfu { log_factor: 10, decay_minutes: 1 };
+    let lfu = Counting::Lfu(Lfu { log_factor: 10, decay_minutes: 1 });
     // The counter is in the bits below the minutes, and starts at 5.
     let minutes = (1_000_000 / 60) << 8;
     for (lfu, of_idle, of_often) in

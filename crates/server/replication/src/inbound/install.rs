@@ -115,7 +115,8 @@ impl Inbound<'_> {
         let node = self.node;
         let exclusive = node.data().keyspace().global_lock.exclusive();
         node.set_loading(false);
-        if !node.role().is_replica() {
+        if !node.role().is_replica() || !node.accepts_snapshot(&dataset.aux_data, source.position.1)
+        {
             // An election had begun before the reload. The new history does not describe this data, so the node stays failed.
             drop(dataset.install(node, &exclusive));
             return self.machine.unfollow();

@@ -35,9 +35,7 @@ pub(super) fn file_if_needed(
 ) -> io::Result<Option<Box<dyn Scratch>>> {
     let used_bytes = used_memory();
     let old_bytes = used_bytes.saturating_sub(node.telemetry().stats().startup_memory());
-    // A voter or a standby primary can change its role at any time, and needs its data for that.
-    let may_drop = node.role().is_replica() && !node.settings().lossless.get();
-    if !may_drop || node.role().is_voter() || old_bytes < DROPPED_BYTES_MIN {
+    if !node.role().is_replica() || old_bytes < DROPPED_BYTES_MIN {
         return Ok(None);
     }
     let (fit, new_bytes) = if let Some(tier) = node.tier() {
@@ -51,7 +49,10 @@ pub(super) fn file_if_needed(
         let bytes = rdb::Fields::of_head(&head[..]).0.used_memory.unwrap_or(old_bytes);
         (fit_in_memory(node, used_bytes.saturating_add(bytes)), bytes)
     };
-    if fit == Fit::Yes || node.data().key_count() == 0 {
+    // A voter or a standby primary may have to take over at any time, so it gives up its data only to avoid being killed.
+    let stays_ready =
+        node.settings().lossless.get() || node.role().is_voter() || node.role().is_standby();
+    if fit == Fit::Yes || fit == Fit::OverMaxmemory && stays_ready || node.data().key_count() == 0 {
         return Ok(None);
     }
     let (disk, directory) =

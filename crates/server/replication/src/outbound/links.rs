@@ -169,9 +169,8 @@ impl Links {
 
     /// Spills the stream of lagging replicas to disk, unless writes are throttled for them.
     fn spill(&mut self, node: &Node, now: Millis, (hard, limits): (u64, ClassLimit)) {
-        let maxmemory = node.settings().maxmemory.get();
-        let begins_at =
-            spill::begins_at(spill_bytes(node), hard, &limits, maxmemory).unwrap_or(u64::MAX);
+        let begins_at = spill::begins_at(spill_bytes(node), hard, &limits, node.buffer_bytes_max())
+            .unwrap_or(u64::MAX);
         let throttles = node.settings().repl_throttle_writes.get();
         let is_far_behind = |link: &mut ReplicaLink| {
             link.behind() > begins_at && !(throttles && link.is_progressing(now))

@@ -125,8 +125,8 @@ pub(super) enum MigrationError {
     PeerLost { address: String, cause: String },
     #[error("Cannot save the cluster state: {0}")]
     Save(#[from] SaveError),
-    #[error("Cannot read a value from tiered storage: {0}")]
-    Tier(#[from] keyspace::ReadError),
+    #[error(transparent)]
+    Export(#[from] engine::data::slots::ExportError),
     #[error(transparent)]
     ReadLog(#[from] oplog::ReadError),
     #[error(transparent)]

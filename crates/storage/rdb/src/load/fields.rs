@@ -59,9 +59,12 @@ impl Fields {
         let mut loader = Loader::new(input).verify_checksum(false);
         let mut fields = Fields::default();
         let has_keys = loop {
+            // The first key can be larger than memory.
+            if loader.is_at_key() {
+                break true;
+            }
             match loader.next_item() {
                 Ok(Some(Item::Aux { key, value })) => fields.note(&key, &value),
-                Ok(Some(Item::Key(_) | Item::ModuleSkipped { key: Some(_), .. })) => break true,
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => break false,
             }
@@ -90,6 +93,15 @@ mod tests {
             }
         }
         fields
+    }
+
+    #[test]
+    fn the_first_value_is_not_read() {
+        // A list that declares 2^32 - 1 elements, and has none.
+        for head in [&b"REDIS0009"[..], b"REDIS0009\xfa\x01a\x01b\xfe\x00"] {
+            assert!(Fields::of_head(&[head, b"\x01\x01k\x80\xff\xff\xff\xff"].concat()[..]).1);
+            assert!(!Fields::of_head(&[head, b"\xff"].concat()[..]).1);
+        }
     }
 
     #[test]

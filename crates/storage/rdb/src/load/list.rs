@@ -11,7 +11,8 @@ impl Loader<'_> {
             _ => {
                 let (count, mut nodes) = self.count()?;
                 for _ in 0..count {
-                    nodes.push(self.node(kind)?);
+                    let node = self.node(kind)?;
+                    self.push_element(&mut nodes, node, LoadedValue::List);
                 }
                 nodes
             }

@@ -348,6 +348,14 @@ impl<'r> Loader<'r> {
         result
     }
 
+    /// Returns whether the next item is a key.
+    fn is_at_key(&mut self) -> bool {
+        if self.state == State::Header && self.header().is_err() {
+            self.state = State::Failed;
+        }
+        self.state == State::Records && self.source.peek().is_ok_and(|first| self.is_key(first))
+    }
+
     /// Returns the input, and the bytes that were read from it past the end of the snapshot.
     pub fn into_rest(self) -> (Box<dyn io::Read + 'r>, Vec<u8>) {
         self.source.into_rest()

@@ -28,7 +28,10 @@ impl Loader<'_> {
     pub(super) fn stream(&mut self, kind: u8) -> Result<LoadedValue, LoadError> {
         let (count, mut blocks) = self.count()?;
         for _ in 0..count {
-            blocks.push(self.block()?);
+            let block = self.block()?;
+            self.push_element(&mut blocks, block, |blocks| {
+                LoadedValue::Stream(Box::new(StreamImage { blocks, ..StreamImage::default() }))
+            });
         }
         let len = self.source.length()?;
         let mut stream = StreamImage {

@@ -12,6 +12,7 @@ pub use limits::ListLimits;
 pub use node::Part;
 pub use quicklist::{Quicklist, SharedNodes};
 
+use crate::chunks::Chunked;
 use crate::journal::Journaled;
 use crate::{Collection, Kind, Value, import};
 use std::borrow::Cow;
@@ -252,6 +253,14 @@ impl Value for List {
             Form::Packed(pack) => pack.as_bytes().len(),
             Form::Large(list) => size_of::<Quicklist>() + list.heap_bytes(),
         }
+    }
+
+    fn chunked(&self) -> Option<&dyn Chunked> {
+        if let Form::Large(list) = &self.0 { Some(&**list) } else { None }
+    }
+
+    fn chunked_mut(&mut self) -> Option<&mut dyn Chunked> {
+        if let Form::Large(list) = &mut self.0 { Some(&mut **list) } else { None }
     }
 
     fn journaled(&self) -> Option<&dyn Journaled> {

@@ -1,13 +1,13 @@
-//! A quicklist node: a listpack or one long element, either of which may be compressed.
+//! A quicklist node: a listpack or one long element, either of which may be compressed or on disk.
 //!
-//! A compressed node is decompressed into a temporary buffer for reading, and in place for modification. The list
+//! A compressed or cold node is unpacked into a temporary buffer for reading, and in place for modification. The list
 //! decides which nodes to compress.
 
 use super::ListLimits;
 use crate::Shared;
+use crate::chunks::ColdChunk;
 use std::borrow::Cow;
 use std::cell::RefCell;
-use std::sync::Arc;
 use structures::Mover;
 use structures::listpack::{Item, Listpack, ListpackBuf};
 use structures::lzf::{self, Compressor};
@@ -37,6 +37,7 @@ pub(super) enum Body {
     Pack(ListpackBuf),
     Long(Vec<u8>),
     Compressed { bytes: Box<[u8]>, len: usize, is_long: bool },
+    Cold { chunk: ColdChunk, is_long: bool },
 }
 
 impl Default for Body {
@@ -52,9 +53,9 @@ impl Body {
             Body::Pack(pack) => Part::Pack(Cow::Borrowed(pack.as_bytes())),
             Body::Long(bytes) => Part::Long(Cow::Borrowed(bytes)),
             Body::Compressed { bytes, len, is_long } => {
-                let bytes = Cow::Owned(decompressed(bytes, *len));
-                if *is_long { Part::Long(bytes) } else { Part::Pack(bytes) }
+                Part::of(decompressed(bytes, *len), *is_long)
             }
+            Body::Cold { chunk, is_long } => Part::of(chunk.read().to_vec(), *is_long),
         }
     }
 }
@@ -96,6 +97,7 @@ impl Node {
             Body::Pack(pack) => pack.as_bytes().len(),
             Body::Long(bytes) => bytes.len(),
             Body::Compressed { len, .. } => *len,
+            Body::Cold { chunk, .. } => chunk.len(),
         }
     }
 
@@ -104,11 +106,35 @@ impl Node {
             Body::Long(bytes) => bytes.capacity(),
             Body::Compressed { bytes, .. } => bytes.len(),
             Body::Pack(_) => self.len_bytes(),
+            Body::Cold { .. } => 0,
         }
     }
 
+    pub(super) fn cold_bytes(&self) -> usize {
+        if let Body::Cold { chunk, .. } = &*self.body { chunk.len() } else { 0 }
+    }
+
+    pub(super) fn is_cold(&self) -> bool {
+        matches!(*self.body, Body::Cold { .. })
+    }
+
+    /// Returns whether moving the contents to disk would free memory.
+    pub(super) fn is_movable(&mut self) -> bool {
+        !self.is_cold() && self.body.unique_mut().is_some()
+    }
+
+    /// Replaces the contents by `chunk`, which has their uncompressed bytes.
+    pub(super) fn set_cold(&mut self, chunk: ColdChunk) {
+        self.body = Body::Cold { chunk, is_long: self.is_long() }.into();
+    }
+
     pub(super) fn is_long(&self) -> bool {
-        matches!(*self.body, Body::Long(_) | Body::Compressed { is_long: true, .. })
+        matches!(
+            *self.body,
+            Body::Long(_)
+                | Body::Compressed { is_long: true, .. }
+                | Body::Cold { is_long: true, .. }
+        )
     }
 
     pub(super) fn is_compressed(&self) -> bool {
@@ -140,8 +166,8 @@ impl Node {
     }
 
     /// Returns a copy-on-write reference to the current contents.
-    pub(super) fn share(&mut self) -> Arc<Body> {
-        self.body.share()
+    pub(super) fn share(&mut self) -> Shared<Body> {
+        self.body.handle(|body| matches!(body, Body::Cold { .. }))
     }
 
     /// Relocates the buffer if `mover` selects it, unless a snapshot scan holds a reference to it.
@@ -150,7 +176,7 @@ impl Node {
             Some(Body::Pack(pack)) => pack.relocate(mover),
             Some(Body::Long(bytes)) => mover.vec(bytes),
             Some(Body::Compressed { bytes, .. }) => mover.bytes(bytes),
-            None => {}
+            Some(Body::Cold { .. }) | None => {}
         }
     }
 
@@ -189,7 +215,7 @@ impl Node {
 
     /// Compresses the node if that saves enough space.
     pub(super) fn compress(&mut self) {
-        if self.is_incompressible || self.is_compressed() {
+        if self.is_incompressible || self.is_compressed() || self.is_cold() {
             return;
         }
         let mut packed = Vec::new();
@@ -209,14 +235,12 @@ impl Node {
         self.body = Body::Compressed { bytes: packed.into(), len, is_long }.into();
     }
 
-    /// Decompresses the node in place.
+    /// Decompresses or loads the node in place.
     pub(super) fn unpack(&mut self) {
-        if let Body::Compressed { bytes, len, is_long } = &*self.body {
-            let bytes = decompressed(bytes, *len);
-            let body = if *is_long {
-                Body::Long(bytes)
-            } else {
-                Body::Pack(ListpackBuf::from_trusted(bytes))
+        if self.is_compressed() || self.is_cold() {
+            let body = match self.open() {
+                Part::Long(bytes) => Body::Long(bytes.into_owned()),
+                Part::Pack(bytes) => Body::Pack(ListpackBuf::from_trusted(bytes.into_owned())),
             };
             self.body = body.into();
         }
@@ -227,7 +251,7 @@ impl Node {
         self.unpack();
         match self.body.into_owned() {
             Body::Pack(pack) => Some(pack),
-            Body::Long(_) | Body::Compressed { .. } => None,
+            Body::Long(_) | Body::Compressed { .. } | Body::Cold { .. } => None,
         }
     }
 }
@@ -237,6 +261,10 @@ fn decompressed(bytes: &[u8], len: usize) -> Vec<u8> {
 }
 
 impl Part<'_> {
+    fn of(bytes: Vec<u8>, is_long: bool) -> Self {
+        if is_long { Part::Long(bytes.into()) } else { Part::Pack(bytes.into()) }
+    }
+
     /// Visits the elements from index `from` towards the tail, or towards the head if `backwards` is set. Stops and
     /// returns false if `visit` returns false.
     pub(super) fn walk(

@@ -1,16 +1,17 @@
 //! A quicklist: a deque of nodes, with fast access to both ends. Indexing skips entire nodes.
 //!
 //! Invariants: no node is empty; the nodes within `compress_depth` of either end are uncompressed after any change made
-//! with that depth; `bytes` and `compressed` are totals over all nodes.
+//! with that depth; `bytes`, `cold_bytes` and `compressed` are totals over all nodes.
 
 use super::journal::{ListJournal, NodeChange};
 use super::node::{Body, Node, Part, offset_of_index, remove_equal};
 use super::{End, ListLimits};
+use crate::Shared;
+use crate::chunks::{Chunked, STEP_CHUNKS_MAX, SegmentBuilder, WriteSegment};
 use crate::journal::{COPIED_BYTES_MAX, Journal};
 use crate::relocate::{self, NODE_ELEMENTS};
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 use structures::Mover;
 use structures::listpack::{Item, ListpackBuf};
 
@@ -21,14 +22,16 @@ pub struct Quicklist {
     len: usize,
     /// The heap usage of the nodes, in bytes.
     bytes: usize,
+    /// The size of the nodes that are on disk.
+    cold_bytes: usize,
     /// The number of compressed nodes.
     compressed: usize,
     journal: Journal<ListJournal>,
 }
 
 /// A point-in-time, copy-on-write view of the nodes of a list.
-#[derive(Clone, Debug)]
-pub struct SharedNodes(Vec<Arc<Body>>);
+#[derive(Debug)]
+pub struct SharedNodes(Vec<Shared<Body>>);
 
 impl SharedNodes {
     /// Iterates over the nodes in order.
@@ -108,7 +111,9 @@ impl Quicklist {
 
     /// Returns whether the journal is recording or is cheaper than a copy of the list.
     pub(super) fn needs_journal(&self) -> bool {
-        self.is_recording() || self.nodes.len() > 1 || self.bytes > COPIED_BYTES_MAX
+        self.is_recording()
+            || self.nodes.len() > 1
+            || self.bytes + self.cold_bytes > COPIED_BYTES_MAX
     }
 
     pub(super) fn start_journal(&mut self) {
@@ -138,7 +143,12 @@ impl Quicklist {
         }
         (self.len, self.compressed) = (journal.len, journal.compressed);
         // The copy of a node has no spare capacity.
+        self.count_bytes();
+    }
+
+    fn count_bytes(&mut self) {
         self.bytes = self.nodes.iter().map(Node::heap_bytes).sum();
+        self.cold_bytes = self.nodes.iter().map(Node::cold_bytes).sum();
     }
 
     /// Visits the elements from index `from` towards the tail, or towards the head if `backwards` is set, until `visit`
@@ -321,12 +331,32 @@ impl Quicklist {
                 }
             }
         }
-        self.bytes = self.nodes.iter().map(Node::heap_bytes).sum();
+        self.count_bytes();
         self.compressed = self.nodes.iter().filter(|node| node.is_compressed()).count();
         for at in 0..self.nodes.len() {
             self.recompress_node(at, limits);
         }
         removed
+    }
+
+    /// Returns the size of the cold nodes that [`Quicklist::remove_equal`] would move into memory, at most. O(bytes).
+    pub fn loaded_by_removing(&self, wanted: &[u8], count_max: usize, backwards: bool) -> usize {
+        let last = self.nodes.len().saturating_sub(1);
+        let nodes =
+            (0..=last).filter_map(|at| self.nodes.get(if backwards { last - at } else { at }));
+        let changed = nodes.filter(|node| node.open().has(wanted)).take(count_max);
+        changed.filter(|node| !node.is_long()).map(Node::cold_bytes).sum()
+    }
+
+    /// Returns an upper bound on the size of `count` elements at `end`, without reading cold nodes. O(their nodes).
+    pub fn bytes_at(&self, end: End, count: usize) -> usize {
+        let (mut nodes, mut seen, mut bytes) = (self.nodes.iter(), 0, 0);
+        while seen < count
+            && let Some(node) = if end == End::Left { nodes.next() } else { nodes.next_back() }
+        {
+            (seen, bytes) = (seen + node.count(), bytes + node.len_bytes());
+        }
+        bytes
     }
 
     /// Removes the element at `offset` of the first or last node, which has others.
@@ -370,7 +400,9 @@ impl Quicklist {
     fn apply<T>(&mut self, at: usize, change: impl FnOnce(&mut Node) -> T) -> T {
         let node = &mut self.nodes[at];
         let (bytes, compressed) = (node.heap_bytes(), usize::from(node.is_compressed()));
+        let cold_bytes = node.cold_bytes();
         let result = change(node);
+        self.cold_bytes = self.cold_bytes + node.cold_bytes() - cold_bytes;
         self.bytes = self.bytes + node.heap_bytes() - bytes;
         self.compressed = self.compressed + usize::from(node.is_compressed()) - compressed;
         result
@@ -389,6 +421,7 @@ impl Quicklist {
         let at = range.start;
         for node in self.nodes.drain(range) {
             self.bytes -= node.heap_bytes();
+            self.cold_bytes -= node.cold_bytes();
             self.compressed -= usize::from(node.is_compressed());
             if let Some(journal) = self.journal.records() {
                 journal.changes.push(NodeChange::Removed(at, node));
@@ -442,9 +475,44 @@ impl Quicklist {
             if self.nodes[at].is_compressed() {
                 self.change(at, Node::unpack);
             }
-        } else if !self.nodes[at].is_compressed() {
+        } else if !self.nodes[at].is_compressed() && !self.nodes[at].is_cold() {
             self.change(at, Node::compress);
         }
+    }
+}
+
+impl Chunked for Quicklist {
+    fn chunk_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    fn cold_bytes(&self) -> usize {
+        self.cold_bytes
+    }
+
+    fn movable_bytes(&self) -> usize {
+        let mut nodes = self.nodes.iter();
+        let ends = [nodes.next(), nodes.next_back()];
+        self.bytes - ends.into_iter().flatten().map(Node::heap_bytes).sum::<usize>()
+    }
+
+    fn offload(&mut self, cursor: u128, write: WriteSegment<'_>) -> u128 {
+        let last = self.nodes.len().saturating_sub(1);
+        let mut start = usize::try_from(cursor).unwrap_or(last).max(1).min(last);
+        let end = last.min(start + STEP_CHUNKS_MAX);
+        while start < end && !self.nodes[start].is_movable() {
+            start += 1;
+        }
+        let (mut builder, mut at) = (SegmentBuilder::default(), start);
+        while at < end && !builder.is_full() && self.nodes[at].is_movable() {
+            let (Part::Pack(bytes) | Part::Long(bytes)) = self.nodes[at].open();
+            builder.add(&bytes, self.nodes[at].count());
+            at += 1;
+        }
+        for (at, chunk) in (start..).zip(builder.finish(write)) {
+            self.apply(at, |node| node.set_cold(chunk));
+        }
+        if at < last { at as u128 } else { 0 }
     }
 }
 
@@ -484,13 +552,17 @@ impl Quicklist {
     pub(super) fn check_totals(&self, limits: ListLimits) {
         let compressed = self.nodes.iter().filter(|node| node.is_compressed()).count();
         assert_eq!(self.bytes, self.nodes.iter().map(Node::heap_bytes).sum::<usize>());
+        assert_eq!(self.cold_bytes, self.nodes.iter().map(Node::cold_bytes).sum::<usize>());
         assert_eq!(self.compressed, compressed);
         let depth = limits.compress_depth;
         for (at, node) in self.nodes.iter().enumerate() {
             let is_outer = depth == 0 || at < depth || self.nodes.len() - at <= depth;
             assert!(!(is_outer && node.is_compressed()), "node {at} of {}", self.nodes.len());
             assert!(
-                is_outer || node.is_compressed() || node.is_known_incompressible(),
+                is_outer
+                    || node.is_compressed()
+                    || node.is_cold()
+                    || node.is_known_incompressible(),
                 "node {at}"
             );
         }

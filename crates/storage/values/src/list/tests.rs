@@ -1,6 +1,7 @@
 //! Compares lists with a simple model, and checks that their encodings match Redis.
 
 use super::*;
+use crate::chunks::tests::{offload, store};
 use proptest::prelude::*;
 use std::collections::VecDeque;
 
@@ -82,6 +83,7 @@ enum Step {
     Set(usize, Vec<u8>),
     Remove(usize, usize),
     RemoveEqual(Vec<u8>, usize, bool),
+    Offload,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -93,6 +95,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..40_usize, 0..20_usize).prop_map(|(at, count)| Step::Remove(at, count)),
         1 => (element(), 0..3_usize, any::<bool>())
             .prop_map(|(element, count, back)| Step::RemoveEqual(element, count, back)),
+        1 => Just(Step::Offload),
     ]
 }
 
@@ -102,6 +105,7 @@ fn end(is_left: bool) -> End {
 
 fn apply(list: &mut List, model: &mut Model, step: Step, limits: ListLimits) {
     match step {
+        Step::Offload => offload(list, &store()),
         Step::Push(left, element) => {
             list.push(end(left), &element, limits);
             if left { model.push_front(element) } else { model.push_back(element) }

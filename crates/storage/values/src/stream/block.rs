@@ -13,6 +13,7 @@
 //! Source: blocks dumped by Redis 7.0.15.
 
 use super::StreamId;
+use crate::chunks::ChunkBytes;
 use structures::listpack::{Item, Listpack, ListpackBuf};
 
 const DELETED: i64 = 1;
@@ -58,10 +59,10 @@ impl<'a> Cursor<'a> {
 }
 
 /// A view of a block.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Block<'a> {
     first: StreamId,
-    pack: Listpack<'a>,
+    bytes: ChunkBytes<'a>,
     /// The number of live entries.
     pub count: usize,
     /// The number of tombstones.
@@ -72,25 +73,38 @@ pub struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// Creates a view of a listpack as a block. Returns `None` if the block header is invalid.
-    pub fn of(first: StreamId, pack: Listpack<'a>) -> Option<Block<'a>> {
+    /// Creates a view of a valid listpack as a block. Returns `None` if the block header is invalid.
+    pub fn of(first: StreamId, bytes: ChunkBytes<'a>) -> Option<Block<'a>> {
+        let pack = Listpack::of(&bytes);
         let mut cursor = Cursor { pack, at: pack.first() };
         let (count, deleted, fields) = (cursor.count()?, cursor.count()?, cursor.count()?);
         let fields_at = cursor.at;
         cursor.skip(fields)?;
         (cursor.int()? == 0).then_some(())?;
-        Some(Block { first, pack, count, deleted, fields, fields_at, entries_at: cursor.at })
+        let entries_at = cursor.at;
+        Some(Block { first, bytes, count, deleted, fields, fields_at, entries_at })
+    }
+
+    /// Like [`Block::of`], for a listpack in memory.
+    pub fn of_pack(first: StreamId, pack: Listpack<'a>) -> Option<Block<'a>> {
+        Block::of(first, ChunkBytes::Resident(pack.as_bytes()))
+    }
+
+    #[inline]
+    fn pack(&self) -> Listpack<'_> {
+        Listpack::of(&self.bytes)
     }
 
     /// Iterates over the entries in order, including tombstones.
     pub fn entries(self) -> Entries<'a> {
-        Entries { block: self, next: self.entries_at }
+        Entries { next: self.entries_at, block: self }
     }
 
     /// Like [`Block::entries`], but may skip entries before `from`. O(1) if `from` is near the end, where consumers read.
     pub fn entries_near(self, from: StreamId) -> Entries<'a> {
         let mut next = None;
-        for entry in self.backwards().take(if from > self.first { TAIL_ENTRIES } else { 0 }) {
+        for entry in self.clone().backwards().take(if from > self.first { TAIL_ENTRIES } else { 0 })
+        {
             if entry.id < from {
                 return Entries { block: self, next };
             }
@@ -101,7 +115,7 @@ impl<'a> Block<'a> {
 
     /// Iterates over the entries in reverse order, including tombstones.
     pub fn backwards(self) -> Backwards<'a> {
-        Backwards { block: self, end: self.pack.last() }
+        Backwards { end: self.pack().last(), block: self }
     }
 
     /// Returns the ID of the last entry, even if it is deleted.
@@ -111,7 +125,7 @@ impl<'a> Block<'a> {
 
     /// Returns whether an untrusted listpack is a valid block: every entry is complete and has the correct size, IDs
     /// increase, and the counts match the header.
-    pub fn is_valid(self) -> bool {
+    pub fn is_valid(&self) -> bool {
         let (mut count, mut deleted, mut last) = (0, 0, None);
         let mut at = self.entries_at;
         while let Some(from) = at {
@@ -127,25 +141,25 @@ impl<'a> Block<'a> {
                 count += 1;
             }
             last = Some(entry.id);
-            at = entry.end.and_then(|end| self.pack.next(end));
+            at = entry.end.and_then(|end| self.pack().next(end));
         }
         count == self.count && deleted == self.deleted
     }
 
     /// Returns the live entries of an untrusted block, ignoring its stored counts, sizes and order. Returns `None` if
     /// an entry is incomplete.
-    pub(crate) fn live_entries(self) -> Option<Vec<Entry<'a>>> {
+    pub(crate) fn live_entries(&self) -> Option<Vec<Entry<'a>>> {
         let (mut entries, mut at) = (Vec::new(), self.entries_at);
         while let Some(from) = at {
             let entry = self.entry(from)?;
-            at = entry.end.and_then(|end| self.pack.next(end));
+            at = entry.end.and_then(|end| self.pack().next(end));
             entries.extend((!entry.deleted).then_some(entry));
         }
         Some(entries)
     }
 
-    fn entry(self, at: usize) -> Option<Entry<'a>> {
-        let mut cursor = Cursor { pack: self.pack, at: Some(at) };
+    fn entry(&self, at: usize) -> Option<Entry<'a>> {
+        let mut cursor = Cursor { pack: self.pack(), at: Some(at) };
         let flags = cursor.int()?;
         let (ms, seq) = (cursor.int()?.cast_unsigned(), cursor.int()?.cast_unsigned());
         let id = StreamId::new(self.first.ms.wrapping_add(ms), self.first.seq.wrapping_add(seq));
@@ -156,7 +170,7 @@ impl<'a> Block<'a> {
         Some(Entry {
             id,
             deleted: flags & DELETED != 0,
-            pack: self.pack,
+            bytes: self.bytes.clone(),
             at,
             flags,
             fields,
@@ -169,13 +183,13 @@ impl<'a> Block<'a> {
 }
 
 /// A view of an entry in a block.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Entry<'a> {
     /// The ID of the entry.
     pub id: StreamId,
     /// Whether the entry is a tombstone.
     pub(super) deleted: bool,
-    pack: Listpack<'a>,
+    bytes: ChunkBytes<'a>,
     at: usize,
     flags: i64,
     fields: usize,
@@ -186,7 +200,7 @@ pub struct Entry<'a> {
     end: Option<usize>,
 }
 
-impl<'a> Entry<'a> {
+impl Entry<'_> {
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
         self.fields
@@ -198,8 +212,8 @@ impl<'a> Entry<'a> {
     }
 
     /// Iterates over the fields and their values.
-    pub fn fields(&self) -> Fields<'a> {
-        let cursor = |at| Cursor { pack: self.pack, at };
+    pub fn fields(&self) -> Fields<'_> {
+        let cursor = |at| Cursor { pack: Listpack::of(&self.bytes), at };
         let names = self.shared.then(|| cursor(self.names));
         Fields { names, body: cursor(self.body), left: self.fields }
     }
@@ -210,7 +224,7 @@ impl<'a> Entry<'a> {
     }
 
     fn stored_size(&self) -> i64 {
-        match self.end.map(|end| self.pack.get(end)) {
+        match self.end.map(|end| Listpack::of(&self.bytes).get(end)) {
             Some(Item::Int(size)) => size,
             _ => -1,
         }
@@ -254,7 +268,7 @@ impl<'a> Iterator for Entries<'a> {
 
     fn next(&mut self) -> Option<Entry<'a>> {
         let entry = self.block.entry(self.next?)?;
-        self.next = entry.end.and_then(|end| self.block.pack.next(end));
+        self.next = entry.end.and_then(|end| self.block.pack().next(end));
         Some(entry)
     }
 }
@@ -270,7 +284,7 @@ impl<'a> Iterator for Backwards<'a> {
     type Item = Entry<'a>;
 
     fn next(&mut self) -> Option<Entry<'a>> {
-        let pack = self.block.pack;
+        let pack = self.block.pack();
         let mut at = self.end?;
         let Item::Int(size) = pack.get(at) else { return None };
         if size <= 0 {
@@ -303,7 +317,7 @@ pub(super) fn add(
     pairs: &[&[u8]],
     has_room: impl FnOnce(usize) -> bool,
 ) -> bool {
-    let Some(block) = Block::of(first, pack.view()) else { return false };
+    let Some(block) = Block::of_pack(first, pack.view()) else { return false };
     if !has_room(block.count + block.deleted) {
         return false;
     }
@@ -356,10 +370,10 @@ pub(super) fn mark_all_deleted(
 
 /// Removes the last `count` entries, which must be live, from the block with ID `first`.
 pub(super) fn drop_last(pack: &mut ListpackBuf, first: StreamId, count: usize) {
-    let Some(block) = Block::of(first, pack.view()) else { return };
+    let Some(block) = Block::of_pack(first, pack.view()) else { return };
+    let left = to_int(block.count - count);
     // Include the size element.
     let elements: i64 = block.backwards().take(count).map(|entry| entry.size() + 1).sum();
-    let left = to_int(block.count - count);
     pack.truncate_back(usize::try_from(elements).unwrap_or(0));
     set_counts(pack, Some(left), None);
 }
@@ -367,9 +381,9 @@ pub(super) fn drop_last(pack: &mut ListpackBuf, first: StreamId, count: usize) {
 /// Removes trailing tombstones with IDs above `last` from the block with ID `first`, so that entries with lower IDs can
 /// be added.
 pub(super) fn drop_tombstones_above(pack: &mut ListpackBuf, first: StreamId, last: StreamId) {
-    let Some(block) = Block::of(first, pack.view()) else { return };
+    let Some(block) = Block::of_pack(first, pack.view()) else { return };
     let is_above = |entry: &Entry<'_>| entry.deleted && entry.id > last;
-    let above = block.backwards().take_while(is_above);
+    let above = block.clone().backwards().take_while(is_above);
     let (mut marks, mut elements) = (0, 0);
     for entry in above {
         marks += 1;

@@ -19,7 +19,7 @@ impl Stream {
         }
         let old = self.blocks.range(..=id).next_back().or(self.blocks.first_key_value());
         let first = old.map(|(&first, _)| first);
-        let block = old.and_then(|(&first, pack)| Block::of(first, pack.view()));
+        let block = old.and_then(|(&first, pack)| pack.open(first));
         let (mut rebuilt, mut is_added) = (Stream::default(), false);
         for entry in block.into_iter().flat_map(Block::entries).filter(|entry| !entry.deleted) {
             if !is_added && entry.id >= id {

@@ -3,11 +3,11 @@
 //! The counters are saved once. Added entries are only counted. A block is copied before any other change, and moved
 //! into the journal when it is removed. A group that changes has its own journal.
 
+use super::stored::{self, StoredBlock};
 use super::{Group, Producers, Stream, StreamId, block};
 use crate::Shared;
 use crate::journal::{COPIED_BYTES_MAX, Journaled};
 use smallvec::SmallVec;
-use structures::listpack::ListpackBuf;
 
 /// The state of a stream when its journal started, and the changes since.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) struct StreamJournal {
 #[derive(Debug)]
 enum BlockChange {
     /// The previous contents, or `None` for a new block.
-    Replaced(Option<Shared<ListpackBuf>>),
+    Replaced(Option<Shared<StoredBlock>>),
     /// The number of entries that were added.
     Extended(usize),
 }
@@ -44,7 +44,7 @@ pub(super) enum GroupChange {
 
 impl StreamJournal {
     /// Records the block with ID `first`, which is about to be edited.
-    pub(super) fn block_changes(&mut self, first: StreamId, pack: &Shared<ListpackBuf>) {
+    pub(super) fn block_changes(&mut self, first: StreamId, pack: &Shared<StoredBlock>) {
         // An earlier record of the same block is restored later, and so supersedes this one.
         if !matches!(self.blocks.last(), Some((last, BlockChange::Replaced(_))) if *last == first) {
             self.block_replaced(first, Some(pack.clone()));
@@ -61,7 +61,7 @@ impl StreamJournal {
     }
 
     /// Records that the block with ID `first` was removed, or was added if `old` is `None`.
-    pub(super) fn block_replaced(&mut self, first: StreamId, old: Option<Shared<ListpackBuf>>) {
+    pub(super) fn block_replaced(&mut self, first: StreamId, old: Option<Shared<StoredBlock>>) {
         self.blocks.push((first, BlockChange::Replaced(old)));
     }
 
@@ -120,11 +120,17 @@ impl Journaled for Stream {
         self.producers = journal.producers;
         for (first, change) in journal.blocks.into_iter().rev() {
             match change {
-                BlockChange::Replaced(Some(pack)) => drop(self.blocks.insert(first, pack)),
-                BlockChange::Replaced(None) => drop(self.blocks.remove(&first)),
+                BlockChange::Replaced(old) => {
+                    self.cold_bytes += old.as_ref().map_or(0, |old| old.cold_bytes());
+                    let new = match old {
+                        Some(old) => self.blocks.insert(first, old),
+                        None => self.blocks.remove(&first),
+                    };
+                    self.cold_bytes -= new.map_or(0, |new| new.cold_bytes());
+                }
                 BlockChange::Extended(count) => {
                     if let Some(pack) = self.blocks.get_mut(&first) {
-                        block::drop_last(pack.make_mut(), first, count);
+                        block::drop_last(stored::edit(pack, &mut self.cold_bytes), first, count);
                     }
                 }
             }

@@ -10,6 +10,7 @@ mod id;
 mod insert;
 mod journal;
 mod producers;
+mod stored;
 mod trim;
 
 pub use block::{Block, Entry};
@@ -17,15 +18,16 @@ use group::COUNT_MAX;
 pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
 pub use producers::{Producers, Window, message_name};
+pub use stored::StoredBlock;
 pub use trim::{Trim, TrimTo};
 
 use self::journal::{GroupChange, StreamJournal};
+use crate::chunks::{ChunkBytes, Chunked};
 use crate::journal::{Journal, Journaled};
 use crate::relocate::NODE_ELEMENTS;
 use crate::{Collection, Kind, Shared, Value};
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 use structures::Mover;
 use structures::listpack::{Listpack, ListpackBuf};
 use thiserror::Error;
@@ -56,8 +58,10 @@ pub enum AddError {
 /// A stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stream {
-    blocks: BTreeMap<StreamId, Shared<ListpackBuf>>,
+    blocks: BTreeMap<StreamId, Shared<StoredBlock>>,
+    /// The size of all blocks, and of those on disk.
     block_bytes: usize,
+    cold_bytes: usize,
     len: u64,
     first_id: StreamId,
     /// The highest ID ever added, or the ID set by XSETID. Only [`Stream::set_last_id`] lowers it.
@@ -102,13 +106,14 @@ impl Stream {
     }
 
     /// Iterates over the blocks with their first IDs.
-    pub fn blocks(&self) -> impl ExactSizeIterator<Item = (StreamId, Listpack<'_>)> {
-        self.blocks.iter().map(|(&first, pack)| (first, pack.view()))
+    pub fn blocks(&self) -> impl ExactSizeIterator<Item = (StreamId, ChunkBytes<'_>)> {
+        self.blocks.iter().map(|(&first, pack)| (first, pack.read()))
     }
 
     /// Returns copy-on-write references to the current blocks, with their first IDs. O(blocks).
-    pub fn share(&mut self) -> Vec<(StreamId, Arc<ListpackBuf>)> {
-        self.blocks.iter_mut().map(|(&first, pack)| (first, pack.share())).collect()
+    pub fn share(&mut self) -> Vec<(StreamId, Shared<StoredBlock>)> {
+        let is_cold = |block: &StoredBlock| block.cold_bytes() > 0;
+        self.blocks.iter_mut().map(|(&first, pack)| (first, pack.handle(is_cold))).collect()
     }
 
     /// Appends a block from a snapshot, skipping it if it contains only tombstones. The loader must set all counters
@@ -118,21 +123,22 @@ impl Stream {
     /// Returns the bytes if they are not a valid block or do not follow the existing blocks (see
     /// [`crate::import::reordered`]).
     pub fn push_block(&mut self, first: StreamId, bytes: Vec<u8>) -> Result<(), Vec<u8>> {
-        let block = Listpack::validate(&bytes).and_then(|pack| Block::of(first, pack));
+        let block = Listpack::validate(&bytes).and_then(|pack| Block::of_pack(first, pack));
         let last = self.blocks.last_key_value();
-        let last = last.and_then(|(&at, pack)| Block::of(at, pack.view())?.last_id());
+        let last = last.and_then(|(&at, pack)| pack.open(at)?.last_id());
         let is_behind = last.is_none_or(|last| last < first);
         let Some(block) = block.filter(|block| is_behind && block.is_valid()) else {
             return Err(bytes);
         };
-        let first_entry = block.entries().find(|entry| !entry.deleted);
-        let Some(first_entry) = first_entry else { return Ok(()) };
-        self.len += block.count as u64;
+        let count = block.count as u64;
+        let first_id = block.entries().find(|entry| !entry.deleted).map(|entry| entry.id);
+        let Some(first_id) = first_id else { return Ok(()) };
+        self.len += count;
         if self.blocks.is_empty() {
-            self.first_id = first_entry.id;
+            self.first_id = first_id;
         }
         self.block_bytes += bytes.len();
-        self.blocks.insert(first, ListpackBuf::from_trusted(bytes).into());
+        self.blocks.insert(first, StoredBlock::Resident(ListpackBuf::from_trusted(bytes)).into());
         Ok(())
     }
 
@@ -159,9 +165,9 @@ impl Stream {
         };
         let (mut is_added, mut last_bytes) = (false, 0);
         if let Some(mut last) = self.blocks.last_entry() {
-            last_bytes = last.get().as_bytes().len();
+            last_bytes = last.get().len_bytes();
             let fits = last_bytes + size < bytes_max;
-            let (first, pack) = (*last.key(), last.get_mut().make_mut());
+            let (first, pack) = (*last.key(), stored::edit(last.get_mut(), &mut self.cold_bytes));
             is_added = block::add(pack, first, id, pairs, |entries| {
                 fits && (limits.block_entries == 0 || entries < limits.block_entries)
             });
@@ -178,7 +184,8 @@ impl Stream {
             // Preallocate the size of the previous block.
             let pack = block::begin(pairs, last_bytes);
             self.block_bytes += pack.as_bytes().len();
-            let old = self.blocks.insert(id, pack.into());
+            let old = self.blocks.insert(id, StoredBlock::Resident(pack).into());
+            self.cold_bytes -= old.as_ref().map_or(0, |old| old.cold_bytes());
             if let Some(journal) = self.journal.records() {
                 journal.block_replaced(id, old);
             }
@@ -197,15 +204,14 @@ impl Stream {
     pub fn set_last_id(&mut self, id: StreamId) {
         self.last_id = id;
         let Some(mut last) = self.blocks.last_entry() else { return };
-        let (first, before) = (*last.key(), last.get().as_bytes().len());
-        let block = Block::of(first, last.get().view());
-        if block.and_then(Block::last_id).is_none_or(|last| last <= id) {
+        let (first, before) = (*last.key(), last.get().len_bytes());
+        if last.get().open(first).and_then(Block::last_id).is_none_or(|last| last <= id) {
             return;
         }
         if let Some(journal) = self.journal.records() {
             journal.block_changes(first, last.get());
         }
-        let pack = last.get_mut().make_mut();
+        let pack = stored::edit(last.get_mut(), &mut self.cold_bytes);
         block::drop_tombstones_above(pack, first, id);
         self.block_bytes = self.block_bytes - before + pack.as_bytes().len();
     }
@@ -215,7 +221,8 @@ impl Stream {
         let first = self.blocks.range(..=from).next_back().map_or(from, |(&first, _)| first);
         self.blocks
             .range((Bound::Included(first), Bound::Unbounded))
-            .filter_map(|(&first, pack)| Block::of(first, pack.view()))
+            .take_while(move |(first, _)| **first <= to)
+            .filter_map(|(&first, pack)| pack.open(first))
             .flat_map(move |block| block.entries_near(from))
             .skip_while(move |entry| entry.id < from)
             .take_while(move |entry| entry.id <= to)
@@ -227,7 +234,7 @@ impl Stream {
         self.blocks
             .range(..=to)
             .rev()
-            .filter_map(|(&first, pack)| Block::of(first, pack.view()))
+            .filter_map(|(&first, pack)| pack.open(first))
             .flat_map(Block::backwards)
             .skip_while(move |entry| entry.id > to)
             .take_while(move |entry| entry.id >= from)
@@ -247,21 +254,20 @@ impl Stream {
     /// Deletes an entry by ID. Returns false if it does not exist. O(entries of a block).
     pub fn delete(&mut self, id: StreamId) -> bool {
         let Some((&first, pack)) = self.blocks.range_mut(..=id).next_back() else { return false };
-        let Some(block) = Block::of(first, pack.view()) else { return false };
+        let Some(block) = pack.open(first) else { return false };
+        let counts = (block.count, block.deleted);
         let found = block.entries().find(|entry| entry.id >= id);
-        let Some(entry) = found.filter(|entry| entry.id == id && !entry.deleted) else {
-            return false;
-        };
-        let before = pack.as_bytes().len();
-        if block.count == 1 {
+        let found = found.filter(|entry| entry.id == id && !entry.deleted);
+        let Some(location) = found.map(|entry| entry.location()) else { return false };
+        if counts.0 == 1 {
             self.remove_block(first);
         } else {
             if let Some(journal) = self.journal.records() {
                 journal.block_changes(first, pack);
             }
-            let (location, counts) = (entry.location(), (block.count, block.deleted));
-            block::mark_all_deleted(pack.make_mut(), &[location], counts);
-            self.block_bytes = self.block_bytes - before + pack.as_bytes().len();
+            let before = pack.len_bytes();
+            block::mark_all_deleted(stored::edit(pack, &mut self.cold_bytes), &[location], counts);
+            self.block_bytes = self.block_bytes - before + pack.len_bytes();
         }
         self.len -= 1;
         self.max_deleted_id = self.max_deleted_id.max(id);
@@ -273,7 +279,8 @@ impl Stream {
 
     fn remove_block(&mut self, first: StreamId) {
         let old = self.blocks.remove(&first);
-        self.block_bytes -= old.as_ref().map_or(0, |pack| pack.as_bytes().len());
+        self.block_bytes -= old.as_ref().map_or(0, |pack| pack.len_bytes());
+        self.cold_bytes -= old.as_ref().map_or(0, |pack| pack.cold_bytes());
         if let Some(journal) = self.journal.records() {
             journal.block_replaced(first, old);
         }
@@ -432,16 +439,35 @@ impl Value for Stream {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.block_bytes
+        self.block_bytes - self.cold_bytes
             + self.blocks.len() * size_of::<(StreamId, ListpackBuf)>()
             + self.groups_bytes()
     }
 
+    fn chunked(&self) -> Option<&dyn Chunked> {
+        Some(self)
+    }
+
+    fn chunked_mut(&mut self) -> Option<&mut dyn Chunked> {
+        Some(self)
+    }
+
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
+        if reached == 0 && self.blocks.len() <= elements {
+            self.blocks = std::mem::take(&mut self.blocks).into_iter().collect();
+        }
+        let pending = || {
+            self.groups.values().map(|group| 1 + group.consumers().len() + group.pending().len())
+        };
+        if reached == 0 && self.groups.len() <= elements && pending().sum::<usize>() <= elements {
+            self.groups = self.groups.clone();
+        }
         let blocks = elements.div_ceil(NODE_ELEMENTS);
         let mut rest = self.blocks.range_mut(StreamId::from_bits(reached)..);
-        for pack in rest.by_ref().take(blocks).filter_map(|(_, pack)| pack.unique_mut()) {
-            pack.relocate(mover);
+        for (_, block) in rest.by_ref().take(blocks) {
+            if let Some(StoredBlock::Resident(pack)) = block.unique_mut() {
+                pack.relocate(mover);
+            }
         }
         rest.next().map_or(0, |(first, _)| first.to_bits())
     }
@@ -458,6 +484,14 @@ impl Value for Box<Stream> {
 
     fn heap_bytes(&self) -> usize {
         size_of::<Stream>() + (**self).heap_bytes()
+    }
+
+    fn chunked(&self) -> Option<&dyn Chunked> {
+        (**self).chunked()
+    }
+
+    fn chunked_mut(&mut self) -> Option<&mut dyn Chunked> {
+        (**self).chunked_mut()
     }
 
     fn journaled(&self) -> Option<&dyn Journaled> {

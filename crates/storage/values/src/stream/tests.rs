@@ -1,6 +1,7 @@
 //! Compares streams with a simple model: IDs, ranges, deletion, trimming and groups.
 
 use super::*;
+use crate::chunks::tests::{offload, store};
 use proptest::prelude::*;
 
 const LIMITS: Limits = Limits { block_bytes: 200, block_entries: 4 };
@@ -16,6 +17,7 @@ enum Step {
     Add(u64, Vec<Vec<u8>>),
     Delete(u64),
     Trim(TrimTo, bool, Option<u64>),
+    Offload,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -28,6 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..3_u64, proptest::collection::vec(word, 1..3))
             .prop_map(|(gap, pairs)| Step::Add(gap, pairs.iter().cloned().chain(pairs.clone()).collect())),
         3 => (0..60_u64).prop_map(Step::Delete),
+        1 => Just(Step::Offload),
         1 => (to, any::<bool>(), proptest::option::of(0..10_u64))
             .prop_map(|(to, approximate, limit)| Step::Trim(to, approximate, limit)),
     ]
@@ -35,6 +38,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn apply(stream: &mut Stream, model: &mut Model, step: Step) {
     match step {
+        Step::Offload => offload(stream, &store()),
         Step::Add(gap, pairs) => {
             let last = stream.last_id;
             let id = if gap == 0 { last.next().unwrap() } else { StreamId::new(last.ms + gap, 0) };
@@ -89,10 +93,11 @@ proptest! {
         }
         let mut copy = Stream::default();
         for (first, pack) in stream.blocks() {
-            prop_assert!(copy.push_block(first, pack.as_bytes().to_vec()).is_ok());
+            prop_assert!(copy.push_block(first, pack.to_vec()).is_ok());
         }
         prop_assert_eq!((copy.len(), copy.first_id()), (stream.len(), stream.first_id()));
         prop_assert_eq!(copy.block_bytes, stream.block_bytes);
+        prop_assert_eq!(stream.cold_bytes, stream.blocks.values().map(|block| block.cold_bytes()).sum::<usize>());
     }
 }
 
@@ -150,7 +155,7 @@ proptest! {
 fn untrusted_blocks_are_validated() {
     let mut stream = Stream::default();
     stream.add(StreamId::new(1, 1), &[b"f", b"v"], LIMITS).unwrap();
-    let bytes = stream.blocks().next().unwrap().1.as_bytes().to_vec();
+    let bytes = stream.blocks().next().unwrap().1.to_vec();
     for at in 0..bytes.len() {
         let mut other = bytes.clone();
         other[at] ^= 0x11;
@@ -160,8 +165,12 @@ fn untrusted_blocks_are_validated() {
     assert!(stream.push_block(StreamId::new(1, 1), bytes.clone()).is_err());
     // Redis may store a block that contains only tombstones. Such a block is skipped.
     let mut marks = ListpackBuf::from_trusted(bytes);
-    let location =
-        Block::of(StreamId::new(1, 1), marks.view()).unwrap().entries().next().unwrap().location();
+    let location = Block::of_pack(StreamId::new(1, 1), marks.view())
+        .unwrap()
+        .entries()
+        .next()
+        .unwrap()
+        .location();
     block::mark_all_deleted(&mut marks, &[location], (1, 0));
     let mut empty = Stream::default();
     assert!(empty.push_block(StreamId::new(1, 1), marks.as_bytes().to_vec()).is_ok());
@@ -210,7 +219,7 @@ fn block_of_wide_flags(entries: u8) -> Vec<u8> {
 fn reloaded(stream: &Stream) -> Stream {
     let mut copy = Stream::default();
     for (first, pack) in stream.blocks() {
-        copy.push_block(first, pack.as_bytes().to_vec()).unwrap();
+        copy.push_block(first, pack.to_vec()).unwrap();
     }
     copy
 }

@@ -4,6 +4,7 @@
 //! The entries that it removes count as explicitly deleted. An approximate ACKED trim removes a block only if the
 //! entire block is eligible and none of its entries is skipped.
 
+use super::stored::{self, StoredBlock};
 use super::{Block, Stream, StreamId, block};
 
 /// The threshold of a trim.
@@ -29,8 +30,8 @@ pub struct Trim {
 impl Stream {
     /// Returns whether a trim would remove any entry, without modifying the stream. O(entries of a block).
     pub fn would_trim(&self, trim: Trim) -> bool {
-        let first = self.blocks().next().and_then(|(first, pack)| Block::of(first, pack));
-        match first.map(|block| next_step(block, self.len, 0, trim)) {
+        let first = self.blocks.first_key_value();
+        match first.map(|(&first, block)| self.next_step((first, block), self.len, 0, trim)) {
             None | Some(Step::Stop) => false,
             Some(Step::Whole) => true,
             Some(Step::Within) => !trim.approximate && !is_kept(self.first_id, self.len, trim),
@@ -40,9 +41,10 @@ impl Stream {
     /// Calls `each` with the ID of every entry that a trim would remove.
     pub fn each_trimmed(&self, trim: Trim, mut each: impl FnMut(StreamId)) {
         let (mut left, mut gone) = (self.len, 0);
-        for (first, pack) in self.blocks() {
-            let Some(block) = Block::of(first, pack) else { return };
-            match next_step(block, left, gone, trim) {
+        for (&first, pack) in &self.blocks {
+            let Some(block) = pack.open(first) else { return };
+            let count = block.count as u64;
+            match self.next_step((first, pack), left, gone, trim) {
                 Step::Stop => return,
                 Step::Whole => {}
                 Step::Within if trim.approximate => return,
@@ -60,8 +62,8 @@ impl Stream {
             for entry in block.entries().filter(|entry| !entry.deleted) {
                 each(entry.id);
             }
-            left -= block.count as u64;
-            gone += block.count as u64;
+            left -= count;
+            gone += count;
         }
     }
 
@@ -70,13 +72,13 @@ impl Stream {
     pub fn acknowledged_to_trim(&self, trim: Trim) -> Vec<StreamId> {
         let read = self.groups.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
         let (mut left, mut ids) = (self.len, Vec::new());
-        for (first, pack) in self.blocks() {
-            let Some(block) = Block::of(first, pack).filter(|_| first <= read) else { break };
-            let step = next_step(block, left, ids.len() as u64, trim);
+        for (&first, pack) in self.blocks.range(..=read) {
+            let Some(block) = pack.open(first) else { break };
+            let step = self.next_step((first, pack), left, ids.len() as u64, trim);
             if matches!(step, Step::Stop) || matches!(step, Step::Within) && trim.approximate {
                 break;
             }
-            let before = ids.len();
+            let (before, count) = (ids.len(), block.count);
             for entry in block.entries().filter(|entry| !entry.deleted) {
                 if is_kept(entry.id, left, trim) {
                     return ids;
@@ -86,7 +88,7 @@ impl Stream {
                     left -= 1;
                 }
             }
-            if trim.approximate && ids.len() - before < block.count {
+            if trim.approximate && ids.len() - before < count {
                 left += (ids.len() - before) as u64;
                 ids.truncate(before);
             }
@@ -98,9 +100,8 @@ impl Stream {
     pub fn trim(&mut self, trim: Trim) -> u64 {
         let mut gone = 0;
         while let Some((&first, pack)) = self.blocks.first_key_value() {
-            let Some(block) = Block::of(first, pack.view()) else { break };
-            let count = block.count as u64;
-            match next_step(block, self.len, gone, trim) {
+            let count = pack.count() as u64;
+            match self.next_step((first, pack), self.len, gone, trim) {
                 Step::Stop => break,
                 Step::Whole => {
                     self.remove_block(first);
@@ -124,8 +125,9 @@ impl Stream {
     fn trim_within_first(&mut self, trim: Trim) -> u64 {
         let Some(mut first) = self.blocks.first_entry() else { return 0 };
         let at = *first.key();
-        let before = first.get().as_bytes().len();
-        let Some(block) = Block::of(at, first.get().view()) else { return 0 };
+        let before = first.get().len_bytes();
+        let Some(block) = first.get().open(at) else { return 0 };
+        let (count, deleted) = (block.count, block.deleted);
         let mut left = self.len;
         let mut locations = Vec::new();
         for entry in block.entries().filter(|entry| !entry.deleted) {
@@ -135,7 +137,6 @@ impl Stream {
             locations.push(entry.location());
             left -= 1;
         }
-        let (count, deleted) = (block.count, block.deleted);
         if locations.len() == count {
             // Only tombstones remain, with higher IDs than the trimmed entries.
             self.remove_block(at);
@@ -143,11 +144,37 @@ impl Stream {
             if let Some(journal) = self.journal.records() {
                 journal.block_changes(at, first.get());
             }
-            block::mark_all_deleted(first.get_mut().make_mut(), &locations, (count, deleted));
-            self.block_bytes = self.block_bytes - before + first.get().as_bytes().len();
+            let pack = stored::edit(first.get_mut(), &mut self.cold_bytes);
+            block::mark_all_deleted(pack, &locations, (count, deleted));
+            self.block_bytes = self.block_bytes - before + first.get().len_bytes();
         }
         self.len = left;
         locations.len() as u64
+    }
+
+    /// Decides how to trim the first of the blocks that hold `len` entries, after `gone` entries were trimmed. Reads a cold
+    /// block only if the threshold may be in it.
+    fn next_step(
+        &self,
+        (first, block): (StreamId, &StoredBlock),
+        len: u64,
+        gone: u64,
+        trim: Trim,
+    ) -> Step {
+        let count = block.count() as u64;
+        let done = matches!(trim.to, TrimTo::Len(wanted) if len <= wanted);
+        if done || trim.limit.is_some_and(|limit| gone + count > limit) {
+            return Step::Stop;
+        }
+        let goes = match trim.to {
+            TrimTo::Len(wanted) => len.checked_sub(count).is_some_and(|left| left >= wanted),
+            TrimTo::MinId(lowest) => {
+                let next = || self.blocks.range(first..).nth(1);
+                block.cold_bytes() > 0 && next().is_some_and(|(&next, _)| next <= lowest)
+                    || block.open(first).and_then(Block::last_id).is_some_and(|last| last < lowest)
+            }
+        };
+        if goes { Step::Whole } else { Step::Within }
     }
 }
 
@@ -162,18 +189,4 @@ fn is_kept(id: StreamId, len: u64, trim: Trim) -> bool {
         TrimTo::Len(wanted) => len <= wanted,
         TrimTo::MinId(lowest) => id >= lowest,
     }
-}
-
-/// Decides how to trim the first block of a stream that has `len` entries, after `gone` entries were trimmed.
-fn next_step(block: Block<'_>, len: u64, gone: u64, trim: Trim) -> Step {
-    let count = block.count as u64;
-    let done = matches!(trim.to, TrimTo::Len(wanted) if len <= wanted);
-    if done || trim.limit.is_some_and(|limit| gone + count > limit) {
-        return Step::Stop;
-    }
-    let goes = match trim.to {
-        TrimTo::Len(wanted) => len.checked_sub(count).is_some_and(|left| left >= wanted),
-        TrimTo::MinId(lowest) => block.last_id().is_some_and(|last| last < lowest),
-    };
-    if goes { Step::Whole } else { Step::Within }
 }

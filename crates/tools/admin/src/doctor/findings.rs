@@ -107,6 +107,7 @@ const RULES: &[Rule] = &[
     tier::untiered_replica,
     memory::full,
     memory::no_limit,
+    memory::over_budget,
     memory::fragmented,
     slow::commands,
     search::lag,

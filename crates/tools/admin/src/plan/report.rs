@@ -69,6 +69,10 @@ fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
     };
     let mut lines = vec![format!("hosts: {hosts}, {shards} with {replicas} each{third}")];
     lines.push(format!("settings: maxmemory {}mb", sizing.maxmemory >> 20));
+    lines.push(format!(
+        "          maxmemory-process {}mb",
+        sizing.node.saturating_sub(sizing.system) >> 20
+    ));
     if load.replicas == 0 {
         lines.push("if a node fails: its data is lost, because there is no replica".to_owned());
         return lines;

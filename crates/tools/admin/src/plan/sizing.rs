@@ -14,6 +14,8 @@ const SNAPSHOT_BYTES: u64 = 64 << 20;
 const CLIENT_BYTES: u64 = 40 << 10;
 /// The expected fragmentation, as a percentage of the data size.
 const FRAGMENTATION_PERCENT: u64 = 10;
+/// The share of the process's memory up to which the server guarantees `maxmemory`.
+const BUDGET_PERCENT: u64 = 85;
 /// A node is large enough if the data uses at most this share of its `maxmemory`.
 const FILLED_PERCENT: u64 = 95;
 /// The CPU time of one request without pipelining.
@@ -125,7 +127,10 @@ impl Sizing {
         };
         let others = load.clients.div_ceil(shards) * CLIENT_BYTES + SNAPSHOT_BYTES;
         let overhead = stream + others + SYSTEM_BYTES;
-        let limit = |node: u64| node.saturating_sub(overhead) / (100 + FRAGMENTATION_PERCENT) * 100;
+        let limit = |node: u64| {
+            let budget = node.saturating_sub(SYSTEM_BYTES) / 100 * BUDGET_PERCENT;
+            budget.min(node.saturating_sub(overhead) / (100 + FRAGMENTATION_PERCENT) * 100)
+        };
         let needed = data / FILLED_PERCENT * 100;
         let mut sizes = std::iter::successors(Some(NODE_BYTES_MIN), |size| size.checked_mul(2));
         let node = sizes.find(|size| limit(*size) >= needed).unwrap_or(u64::MAX);

@@ -79,11 +79,7 @@ impl Servers {
         let keys = client::info::field(&info, "db0")
             .and_then(|row| row.strip_prefix("keys=")?.split(',').next()?.parse().ok())
             .unwrap_or(0);
-        let bytes = |name| client::info::number(&info, name).map_or(0, i64::unsigned_abs);
-        let memory = (
-            bytes("used_memory").saturating_sub(bytes("mem_not_counted_for_evict")),
-            bytes("maxmemory"),
-        );
+        let memory = usage(&info);
         let state = client.call(&["CLUSTER", "INFO"]).ok()?;
         let is_down = state.as_text().is_some_and(|text| text.contains("cluster_state:fail"));
         Some(View { me: mine.into_iter().next()?, others, is_moving, is_down, keys, memory })
@@ -244,6 +240,22 @@ fn is_name_of(one: &str, other: &str) -> bool {
         && long.strip_prefix(short).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
+/// Returns the size of a server's data and its capacity, from INFO. With tiered storage, memory is always nearly full, so both
+/// include the disk.
+fn usage(info: &str) -> (u64, u64) {
+    let bytes = |name| client::info::number(info, name).map(i64::unsigned_abs);
+    let used = bytes("used_memory")
+        .unwrap_or(0)
+        .saturating_sub(bytes("mem_not_counted_for_evict").unwrap_or(0));
+    let limit = bytes("maxmemory_effective").or(bytes("maxmemory")).unwrap_or(0);
+    // Compaction and a full sync need 2.5 times the size of the values.
+    let capacity = limit + bytes("tier_max_bytes").unwrap_or(0) / 5 * 2;
+    match client::info::field(info, "tier_status") {
+        None | Some("ok") => (used + bytes("tier_live_bytes").unwrap_or(0), capacity),
+        Some(_) => (capacity, capacity),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,5 +271,20 @@ mod tests {
             assert_eq!(is_name_of(one, other), expected, "{one} {other}");
             assert_eq!(is_name_of(other, one), expected, "{one} {other}");
         }
+    }
+
+    #[test]
+    fn tiered_storage_counts_toward_the_capacity_while_it_accepts_values() {
+        let info = |more: &str| {
+            usage(&format!(
+                "used_memory:95\r\nmem_not_counted_for_evict:5\r\nmaxmemory:100\r\n{more}"
+            ))
+        };
+        assert_eq!(info(""), (90, 100));
+        assert_eq!(info("maxmemory_effective:92\r\n"), (90, 92));
+        let tier = |status| {
+            info(&format!("tier_status:{status}\r\ntier_live_bytes:60\r\ntier_max_bytes:1000\r\n"))
+        };
+        assert_eq!([tier("ok"), tier("no_candidates")], [(150, 500), (500, 500)]);
     }
 }

@@ -62,6 +62,10 @@ function card(node, nodes, now) {
   else if (node.recentRejection) [health, kind] = ["recent " + node.recentRejection + " errors", "warn"];
   if (node.loading) [health, kind] = ["loading", "warn"];
   const refused = Object.entries(node.rejected).filter(([, times]) => times).map(([code, times]) => count(times) + " " + code);
+  const shortages = [
+    [node.refused_requests, "requests refused"], [node.paused_writes, "pauses of writers"],
+    [node.paused_clients, "pauses of clients that do not read"], [node.evicted_clients, "clients disconnected"],
+  ].filter(([times]) => times).map(([times, what]) => count(times) + " " + what);
   const backups = node.stream_readers.map(reader =>
     reader.state === "online" ? "streaming, " + bytes(Math.max(0, node.offset - reader.offset)) + " behind" : "receiving a snapshot");
   return make("div", { class: "card node" + (replica ? "" : " primary") },
@@ -75,10 +79,22 @@ function card(node, nodes, now) {
       fact("Uptime", span(node.uptime)),
       replica ? fact("Lag", primary ? bytes(Math.max(0, primary.offset - node.offset)) : "–") : fact("Replicas", count(node.replicas - backups.length)),
       node.lossless ? fact("Lossless mode", make("span", { class: node.lossless.problem ? "bad" : "" }, node.lossless.summary), { class: "wide" }) : null,
+      node.process_memory_max ? fact("Memory of the process", budget(node), { class: "wide" }) : null,
+      shortages.length ? fact("For lack of memory, since the start", shortages.join(", "), { class: "wide" }) : null,
       fact("Persistence", persistence(node, now), { class: "wide" }),
       node.backupState ? fact("Backup", make("span", { class: node.backupState.problem ? "warn" : "" }, node.backupState.text), { class: "wide" }) : null,
       backups.length ? fact("Backup stream", backups.join("; "), { class: "wide" }) : null,
       refused.length ? fact("Refused writes since the start", refused.join(", "), { class: "wide" }) : null));
+}
+
+/** Describes the memory of a process by consumer. */
+function budget(node) {
+  const consumers = [
+    ["data", node.dataset_memory], ["clients", node.client_memory], ["replication", node.replication_memory],
+    ["snapshots", node.snapshot_memory], ["scripts", node.script_memory],
+    ["fragmentation", node.process_memory - node.memory],
+  ].filter(([, size]) => size > 0).map(([name, size]) => name + " " + bytes(size));
+  return `${bytes(node.process_memory)} of ${bytes(node.process_memory_max)}: ${consumers.join(", ")}`;
 }
 
 const slotCount = member => sum(member.ranges.map(([first, last]) => last - first + 1));

@@ -98,6 +98,7 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
         .ok_or(CommandError::NoSuchKey)?;
     let references = references(entry, cx.node.settings());
     let encoding = image::encoding(entry);
+    cx.budget.reserve(image::payload_memory_bytes(entry))?;
     // Exclude the leading type byte and the trailer.
     let len = payload::dump(&mut encoder, image::saved(entry, cx.node.data_types())).len()
         - payload::FRAME_LEN;

@@ -42,6 +42,10 @@ pub(super) const FIELDS: &[Field] = &[
     Always("maxmemory_human", |info| human(info.node.settings().maxmemory.count())),
     Always("maxmemory_policy", |info| info.node.settings().maxmemory_policy.get().to_string()),
     Always("maxmemory_process", |info| info.node.process_limit_bytes().to_string()),
+    Always("maxmemory_effective", |info| {
+        info.node.memory().process().data_limit_bytes().to_string()
+    }),
+    Always("used_memory_process", |_| engine::memory::usage::anonymous_bytes().to_string()),
     Always("allocator_frag_ratio", |info| over(info.memory().active, info.memory().used)),
     Always("allocator_frag_bytes", |info| beyond(info.memory().active, info.memory().used)),
     Always("allocator_rss_ratio", |info| over(info.memory().resident, info.memory().active)),
@@ -53,6 +57,9 @@ pub(super) const FIELDS: &[Field] = &[
     Always("mem_not_counted_for_evict", |info| info.memory().not_counted.to_string()),
     Always("mem_exempt_for_requests", |info| {
         info.node.memory().usage().request_bytes().to_string()
+    }),
+    Always("mem_snapshot_buffers", |info| {
+        info.node.persistence().snapshot_queues().bytes().to_string()
     }),
     Always("mem_replication_backlog", |info| {
         (info.memory().log - info.memory().replicas).to_string()

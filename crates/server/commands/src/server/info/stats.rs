@@ -63,6 +63,9 @@ pub(super) const FIELDS: &[Field] = &[
     }),
     Always("evicted_keys", |info| count(&info.node.telemetry().stats().evicted_keys)),
     Always("evicted_clients", |info| count(&info.node.connections().clients().evicted)),
+    Always("memory_paused_clients", |info| count(&info.node.memory().process().client_pauses)),
+    Always("memory_paused_writes", |info| count(&info.node.memory().process().write_pauses)),
+    Always("memory_refused_requests", |info| count(&info.node.memory().process().refused_requests)),
     When("evicted_scripts", |info| {
         let evicted = info.node.scripts().cache().evicted.get();
         (evicted > 0).then(|| evicted.to_string())

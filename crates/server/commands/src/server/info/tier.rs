@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) const FIELDS: &[Field] = &[
     Always("tier_enabled", |info| flag(info.node.tier().is_some())),
     When("tier_status", |info| Some(info.node.tier()?.status().name().to_owned())),
-    When("tier_keys", |info| of_files(info, |stats| &stats.live_records)),
+    When("tier_keys", |info| Some(info.node.tier()?.store().stats().keyed_records().to_string())),
+    When("tier_segments", |info| of_files(info, |stats| &stats.segments)),
     When("tier_live_bytes", |info| of_files(info, |stats| &stats.live_bytes)),
     When("tier_disk_bytes", |info| of_files(info, |stats| &stats.file_bytes)),
     When("tier_max_bytes", |info| Some(info.node.tier()?.store().capacity_bytes().to_string())),

@@ -149,7 +149,7 @@ fn usage(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let bytes = cx.keys.find_untouched(key).map(|entry| {
         let boxed = match entry.value() {
-            ValueRef::Boxed(object) => object.memory_bytes(),
+            ValueRef::Boxed(object) => object.memory_bytes() + object.cold_bytes(),
             _ => 0,
         };
         SLOT_BYTES + entry.allocated_bytes() + boxed

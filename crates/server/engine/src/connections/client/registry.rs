@@ -53,6 +53,8 @@ impl Clients {
 
     /// Updates the memory usage of a connection.
     pub fn set_memory(&self, client: &ClientInfo, bytes: usize) {
+        // An evicted client still reports until its event loop closes it, and others must not be evicted for that memory.
+        let bytes = if client.is_closing() { 0 } else { bytes };
         let before = client.memory.swap(bytes, Ordering::Relaxed);
         if before != bytes {
             self.memory.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);

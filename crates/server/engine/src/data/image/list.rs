@@ -19,6 +19,12 @@ pub(super) fn limits(settings: &Settings) -> ListLimits {
 /// Builds a list from `nodes`.
 pub(super) fn build(nodes: Vec<LoadedNode>, limits: ListLimits) -> Result<List, BadValue> {
     let mut list = List::default();
+    add(&mut list, nodes, limits);
+    if list.is_empty() { Err(BadValue::Empty) } else { Ok(list) }
+}
+
+/// Appends `nodes` to `list`.
+pub(super) fn add(list: &mut List, nodes: Vec<LoadedNode>, limits: ListLimits) {
     for node in nodes {
         match node {
             LoadedNode::Packed(bytes) => list.push_pack(bytes, limits),
@@ -29,7 +35,6 @@ pub(super) fn build(nodes: Vec<LoadedNode>, limits: ListLimits) -> Result<List, 
             }
         }
     }
-    if list.is_empty() { Err(BadValue::Empty) } else { Ok(list) }
 }
 
 impl Image for List {

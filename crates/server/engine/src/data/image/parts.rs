@@ -1,12 +1,15 @@
 //! Builds a large collection from the parts that a loader decodes, so that its elements never exist twice.
 
-use super::{BadValue, Limits, LoadedEntry, Repair, array, collection, hash, set, sorted_set};
+use super::{
+    BadValue, Limits, LoadedEntry, Repair, array, collection, hash, list, set, sorted_set, stream,
+};
 use base::Millis;
 use rdb::LoadedValue;
 use structures::{KeyHash, SortedBuilder};
-use values::{Array, Hash, Set, SortedSet};
+use values::chunks::Chunked;
+use values::{Array, Hash, List, Set, SortedSet, Value};
 
-/// The elements of the parts so far. Lists and streams are not loaded in parts, because their nodes are not copied.
+/// The elements of the parts so far.
 #[derive(Default)]
 pub struct PartialValue {
     elements: Option<Elements>,
@@ -18,6 +21,8 @@ enum Elements {
     Set(Set),
     SortedSet(SortedBuilder),
     Array(Array),
+    List(List),
+    Stream(Box<stream::Blocks>),
 }
 
 impl PartialValue {
@@ -27,6 +32,8 @@ impl PartialValue {
             LoadedValue::Hash(_) => Elements::Hash(Hash::default()),
             LoadedValue::SortedSet(_) => Elements::SortedSet(SortedBuilder::new(KeyHash::of, 0)),
             LoadedValue::Array { .. } => Elements::Array(Array::default()),
+            LoadedValue::List(_) => Elements::List(List::default()),
+            LoadedValue::Stream(_) => Elements::Stream(Box::default()),
             _ => Elements::Set(Set::default()),
         });
         let repaired = match (elements, part) {
@@ -40,10 +47,27 @@ impl PartialValue {
                 all.cursor = cursor;
                 array::add(all, elements, limits.array)
             }
+            (Elements::List(all), LoadedValue::List(nodes)) => {
+                list::add(all, nodes, limits.list);
+                None
+            }
+            (Elements::Stream(all), LoadedValue::Stream(part)) => {
+                all.add(part.blocks);
+                None
+            }
             // All parts of a value have its type, and `into_entry` handles a corrupt value.
             _ => None,
         };
         self.has_duplicates |= repaired.is_some();
+    }
+
+    /// Returns the list or stream so far, so that its chunks can move to disk before the rest is loaded.
+    pub fn chunks(&mut self) -> Option<&mut dyn Chunked> {
+        match self.elements.as_mut()? {
+            Elements::List(list) => list.chunked_mut(),
+            Elements::Stream(blocks) => blocks.stream.chunked_mut(),
+            _ => None,
+        }
     }
 
     /// Like [`super::entry`], for the value whose last or only part is `last`.
@@ -60,6 +84,10 @@ impl PartialValue {
         if self.elements.is_none() || matches!(last, LoadedValue::Unreadable(_)) {
             return super::entry(key, last, expire_at, limits);
         }
+        if let LoadedValue::Stream(image) = last {
+            let Some(Elements::Stream(blocks)) = self.elements else { return Err(BadValue::Empty) };
+            return collection(key, stream::build(*blocks, *image), expire_at);
+        }
         self.add(last, limits);
         let repaired = self.has_duplicates.then_some(Repair::Duplicates);
         match self.elements.ok_or(BadValue::Empty)? {
@@ -70,6 +98,8 @@ impl PartialValue {
                 collection(key, Ok((all, repaired)), expire_at)
             }
             Elements::Array(all) => collection(key, Ok((all, repaired)), expire_at),
+            Elements::List(all) if !all.is_empty() => collection(key, Ok((all, None)), expire_at),
+            Elements::List(_) | Elements::Stream(_) => Err(BadValue::Empty),
         }
     }
 }

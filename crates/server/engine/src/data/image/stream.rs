@@ -27,9 +27,46 @@ const fn id_of((ms, seq): (u64, u64)) -> StreamId {
     StreamId::new(ms, seq)
 }
 
-/// Builds a stream from `image`.
-pub(super) fn build(image: StreamImage) -> Result<WithRepair<Stream>, BadValue> {
-    let (mut stream, mut repaired) = entries(image.blocks)?;
+/// The blocks of a stream that is being loaded.
+#[derive(Default)]
+pub(super) struct Blocks {
+    /// The valid blocks at the start, which are used unchanged.
+    pub(super) stream: Stream,
+    rest: Vec<(StreamId, Vec<u8>)>,
+}
+
+impl Blocks {
+    pub(super) fn add(&mut self, blocks: Vec<((u64, u64), Vec<u8>)>) {
+        for (first, pack) in blocks {
+            let pushed = if self.rest.is_empty() {
+                self.stream.push_block(id_of(first), pack)
+            } else {
+                Err(pack)
+            };
+            self.rest.extend(pushed.err().map(|pack| (id_of(first), pack)));
+        }
+    }
+
+    /// Returns a stream that contains only the blocks.
+    fn finish(self) -> Result<WithRepair<Stream>, BadValue> {
+        const DAMAGED: BadValue = BadValue::Damaged("stream block integrity check failed");
+        if self.rest.is_empty() {
+            return Ok((self.stream, None));
+        }
+        let valid: Vec<_> = self.stream.blocks().collect();
+        let valid = valid.iter().map(|(first, pack)| (*first, &pack[..]));
+        let rest = self.rest.iter().map(|(first, pack)| (*first, &pack[..]));
+        Ok((import::reordered(valid.chain(rest)).ok_or(DAMAGED)?, Some(Repair::Order)))
+    }
+}
+
+/// Builds a stream from `image`, whose blocks follow `leading`.
+pub(super) fn build(
+    mut leading: Blocks,
+    image: StreamImage,
+) -> Result<WithRepair<Stream>, BadValue> {
+    leading.add(image.blocks);
+    let (mut stream, mut repaired) = leading.finish()?;
     if stream.len() != image.len {
         repaired = repaired.or(Some(Repair::Length));
     }
@@ -81,23 +118,6 @@ fn producers_image(state: &Producers) -> StreamProducers {
     let (Window { duration_s, messages_max }, (added, duplicates)) =
         (state.window(), state.totals());
     StreamProducers { duration_s, messages_max, producers, added, duplicates }
-}
-
-/// Builds a stream that contains only `blocks`. Valid blocks are used unchanged.
-fn entries(blocks: Vec<((u64, u64), Vec<u8>)>) -> Result<WithRepair<Stream>, BadValue> {
-    let mut stream = Stream::default();
-    let mut blocks = blocks.into_iter().map(|(first, pack)| (id_of(first), pack));
-    while let Some((first, pack)) = blocks.next() {
-        let Err(pack) = stream.push_block(first, pack) else { continue };
-        let rest: Vec<_> = [(first, pack)].into_iter().chain(blocks).collect();
-        let valid = stream.blocks().map(|(first, pack)| (first, pack.as_bytes()));
-        let rest = rest.iter().map(|(first, pack)| (*first, &pack[..]));
-        return match import::reordered(valid.chain(rest)) {
-            Some(stream) => Ok((stream, Some(Repair::Order))),
-            None => Err(BadValue::Damaged("stream block integrity check failed")),
-        };
-    }
-    Ok((stream, None))
 }
 
 /// Builds a group and reports any repair. Pending entries that have no consumer and were not released are assigned to
@@ -209,7 +229,7 @@ impl Image for Stream {
     where
         Self: 'a,
     {
-        let blocks = stream.blocks().map(|(first, pack)| (pair(first), pack.as_bytes().to_vec()));
+        let blocks = stream.blocks().map(|(first, pack)| (pair(first), pack.to_vec()));
         SavedValue::Stream(Cow::Owned(StreamImage { blocks: blocks.collect(), ..rest(stream) }))
     }
 

@@ -1,5 +1,6 @@
 //! Tests with payloads and digests from Redis 7.0.15, and with invalid values.
 
+use super::stream::Blocks;
 use super::*;
 use rdb::{Encoder, HashField, payload, restore};
 
@@ -161,10 +162,10 @@ fn stream_continues_below_deleted_ids() {
     };
     let mut lowered = image(&stream);
     lowered.last_id = (5, 0);
-    let (mut built, repaired) = super::stream::build(lowered).unwrap();
+    let (mut built, repaired) = super::stream::build(Blocks::default(), lowered).unwrap();
     assert_eq!(repaired, None);
     built.add(values::stream::StreamId::new(6, 0), words, limits).unwrap();
-    assert_eq!(super::stream::build(image(&built)).unwrap().0.len(), 2);
+    assert_eq!(super::stream::build(Blocks::default(), image(&built)).unwrap().0.len(), 2);
 }
 
 /// Returns a stream with entries 1-0 to 9-0 in two blocks. The first three are pending for alice and bob.
@@ -204,12 +205,12 @@ fn inconsistent_stream_is_repaired() {
             image.producers = Some(rdb::StreamProducers { duration_s: 0, ..Default::default() });
         }),
     ];
-    let sound = super::stream::build(streamed()).unwrap();
+    let sound = super::stream::build(Blocks::default(), streamed()).unwrap();
     assert_eq!(sound.1, None);
     for (repaired, change) in rows {
         let mut image = streamed();
         change(&mut image);
-        let (stream, found) = super::stream::build(image).unwrap();
+        let (stream, found) = super::stream::build(Blocks::default(), image).unwrap();
         assert_eq!(found, Some(repaired));
         assert_eq!(stream.last_id, sound.0.last_id);
         let entries = |stream: &Stream| {
@@ -223,7 +224,7 @@ fn inconsistent_stream_is_repaired() {
     let mut image = streamed();
     image.groups[0].pending.remove(0);
     image.groups[0].consumers[1].pending.clear();
-    let (stream, found) = super::stream::build(image).unwrap();
+    let (stream, found) = super::stream::build(Blocks::default(), image).unwrap();
     assert_eq!(found, Some(Repair::Pending));
     let held: Vec<_> = stream.groups()[&b"g"[..]]
         .pending()

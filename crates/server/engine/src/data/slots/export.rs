@@ -10,11 +10,33 @@ use base::{Millis, Offset};
 use keyspace::{ColdValue, DbId, DbOwner, ReadError, Residence, Shard, Slot};
 use rdb::{Encoder, payload};
 use std::collections::BTreeSet;
+use values::chunks::catch_read_error;
 
 /// Keys serialized per lock acquisition, unless they are large.
 const KEYS_MAX: usize = 64;
 /// The size at which a batch is full, in bytes.
 const BYTES_MAX: usize = 256 << 10;
+/// The size up to which a value is serialized without a reservation of memory.
+const UNRESERVED_BYTES_MAX: usize = 8 << 20;
+
+/// The reason why keys cannot be serialized.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// A value cannot be read.
+    #[error("Cannot read a value from tiered storage: {0}")]
+    Read(#[from] ReadError),
+    /// The process has no room for the payload of a key.
+    #[error(
+        "Cannot serialize a key of slot {slot}: that takes {megabytes} MB, which the process does not have left. Trim the \
+         key, or raise the memory limit"
+    )]
+    TooLarge {
+        /// The slot of the key.
+        slot: u16,
+        /// The memory that is needed.
+        megabytes: usize,
+    },
+}
 
 /// One serialized key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,13 +69,13 @@ impl Node {
     /// Returns `None` while a script has reserved the shard, because its changes are not in the log yet.
     ///
     /// # Errors
-    /// Returns an error if a value cannot be read from tiered storage.
+    /// Returns an error if a value cannot be read from tiered storage, or is too large for the free memory.
     pub fn serialize_slot_batch(
         &self,
         slot: Slot,
         after: Option<u64>,
         encoder: &mut Encoder,
-    ) -> Result<Option<KeyBatch>, ReadError> {
+    ) -> Result<Option<KeyBatch>, ExportError> {
         let shard = self.data().keyspace().lock(slot.shard());
         if self.data().reservations().holds(slot.shard()) {
             return Ok(None);
@@ -78,7 +100,7 @@ impl Node {
                 is_last = false;
                 break;
             }
-            serializer.add(&shard, db, &name);
+            serializer.add(&shard, db, &name)?;
             through = Some(hash);
         }
         let through = through.filter(|_| !is_last).unwrap_or(u64::MAX);
@@ -98,7 +120,7 @@ impl Node {
         slot: Slot,
         keys: &mut BTreeSet<Box<[u8]>>,
         encoder: &mut Encoder,
-    ) -> Result<Option<(Vec<SerializedKey>, Offset)>, ReadError> {
+    ) -> Result<Option<(Vec<SerializedKey>, Offset)>, ExportError> {
         let shard = self.data().keyspace().lock(slot.shard());
         if self.data().reservations().holds(slot.shard()) {
             return Ok(None);
@@ -107,7 +129,7 @@ impl Node {
             (Vec::from_iter(keys.clone()), Serializer::new(self, encoder));
         while let Some(key) = pending.pop() {
             for db in shard.dbs_of(DbOwner::Clients) {
-                serializer.add(&shard, db, &key);
+                serializer.add(&shard, db, &key)?;
                 for other in links::group(&shard, db, &key) {
                     if Slot::of(&other) == slot && keys.insert(other.clone()) {
                         pending.push(other);
@@ -123,6 +145,7 @@ impl Node {
 
 /// Collects serialized keys.
 struct Serializer<'a> {
+    node: &'a Node,
     encoder: &'a mut Encoder,
     keys: Vec<SerializedKey>,
     /// The positions in `keys` of the keys that have no payload yet.
@@ -136,8 +159,9 @@ struct Serializer<'a> {
 }
 
 impl<'a> Serializer<'a> {
-    fn new(node: &Node, encoder: &'a mut Encoder) -> Serializer<'a> {
+    fn new(node: &'a Node, encoder: &'a mut Encoder) -> Serializer<'a> {
         Serializer {
+            node,
             encoder,
             keys: Vec::new(),
             cold_positions: Vec::new(),
@@ -149,13 +173,12 @@ impl<'a> Serializer<'a> {
     }
 
     /// Adds `key`, unless it does not exist or has expired.
-    fn add(&mut self, shard: &Shard, db: DbId, key: &[u8]) {
+    fn add(&mut self, shard: &Shard, db: DbId, key: &[u8]) -> Result<(), ExportError> {
         let entry = shard.find(db, KeyLocation::of(key).hash, key);
-
         let Some(entry) =
             entry.filter(|entry| self.includes_expired || entry.is_live(base::clock::unix()))
         else {
-            return;
+            return Ok(());
         };
         let mut has_links = false;
         let payload = match entry.residence() {
@@ -167,12 +190,18 @@ impl<'a> Serializer<'a> {
             }
             Residence::Resident(entry) => {
                 has_links = !links::linked_keys(entry).is_empty();
-                payload::dump(self.encoder, image::saved(entry, self.types))
+                let bytes = image::payload_memory_bytes(entry);
+                let too_large =
+                    ExportError::TooLarge { slot: Slot::of(key).0, megabytes: bytes >> 20 };
+                let reserve = || self.node.reserve_memory(bytes).ok_or(too_large);
+                let _reservation = (bytes > UNRESERVED_BYTES_MAX).then(reserve).transpose()?;
+                catch_read_error(|| payload::dump(self.encoder, image::saved(entry, self.types)))?
             }
         };
         self.bytes += payload.len();
         let expire_at = entry.expire_at();
         self.keys.push(SerializedKey { db, key: key.into(), expire_at, payload, has_links });
+        Ok(())
     }
 
     /// Reads the values that are on disk, and returns the keys.

@@ -20,22 +20,18 @@ const CHECK_INTERVAL_MS: u64 = 1_000;
 /// How long a contended shard is left unlocked, as a multiple of the step duration.
 const CONTENDED_SLEEP_FACTOR: u64 = 3;
 /// The CPU percentage near the limit of the process, regardless of the settings.
-const URGENT_EFFORT: u64 = 75;
-/// Near that limit, the fraction of it that is worth reclaiming.
-const URGENT_DIVISOR: u64 = 32;
-/// The pause after a pass near that limit has moved nothing, in milliseconds.
-const FUTILE_PAUSE_MS: u64 = 10_000;
+const URGENT_EFFORT: u64 = 100;
 
 /// Starts the thread if needed. Called 10 times per second from a single thread.
 pub(crate) fn tick(node: &Arc<Node>) {
     let defrag = node.memory().defrag();
     let now_ms = base::clock::monotonic().0;
     let due = now_ms >= defrag.checked_at_ms.load(Ordering::Relaxed) + CHECK_INTERVAL_MS;
-    let becomes_urgent = !defrag.is_urgent.load(Ordering::Relaxed)
-        && now_ms >= defrag.urgent_after_ms.load(Ordering::Relaxed)
-        && is_urgent(node);
-    defrag.is_urgent.fetch_or(becomes_urgent, Ordering::Relaxed);
-    if !is_wanted(node) || !due && !becomes_urgent {
+    if node.data().is_loading() {
+        // The dataset is about to be replaced.
+        return defrag.urgent_bytes.store(0, Ordering::Relaxed);
+    }
+    if !is_wanted(node) || !due && !defrag.is_urgent() {
         return;
     }
     defrag.checked_at_ms.store(now_ms, Ordering::Relaxed);
@@ -52,28 +48,42 @@ pub(crate) fn tick(node: &Arc<Node>) {
             base::thread::spawn("defrag", OnPanic::ExitProcess, move || run(&shared, hints))
         {
             tracing::warn!("Failed to start the defragmentation thread: {error}");
+            conclude(node);
             defrag.end();
         }
     }
 }
 
-fn is_wanted(node: &Node) -> bool {
-    let is_urgent = node.memory().defrag().is_urgent.load(Ordering::Relaxed);
-    (is_urgent || node.settings().activedefrag.get()) && !node.data().is_loading()
+/// Runs one urgent pass to its end, if one has been requested.
+pub(crate) fn run_now(node: &Node) {
+    let defrag = node.memory().defrag();
+    let Some(hints) = defrag.hints().filter(|_| defrag.is_urgent()) else { return };
+    let run = || {
+        let (mut mover, mut pass) = (Mover::new(hints), Pass::default());
+        while !pass.step(node, &mut mover) {}
+    };
+    // A mover changes the allocator settings of its thread. Without a thread, the pass counts as futile.
+    thread::scope(|scope| {
+        drop(base::thread::spawn_scoped(scope, "defrag", OnPanic::ExitProcess, run));
+    });
+    conclude(node);
 }
 
-/// Returns whether resident memory is near the limit of the process because of fragmentation. Releases the unused pages
-/// first.
-fn is_urgent(node: &Node) -> bool {
-    let worth_bytes = node.process_limit_bytes() / URGENT_DIVISOR;
-    if node.fits_in_process(usage::resident_bytes()) {
-        return false;
-    }
-    if usage::dirty_bytes() >= worth_bytes {
+fn is_wanted(node: &Node) -> bool {
+    (node.memory().defrag().is_urgent() || node.settings().activedefrag.get())
+        && !node.data().is_loading()
+}
+
+/// Ends a pass. If it was urgent, releases the pages that it has freed, and decides whether another is needed.
+fn conclude(node: &Node) {
+    let defrag = node.memory().defrag();
+    defrag.progress.store(0, Ordering::Relaxed);
+    if defrag.is_urgent() {
         usage::purge();
         used_memory();
+        defrag.end_urgency(node.levels(), usage::anonymous_bytes(), node.has_transient_memory());
+        node.measure_memory();
     }
-    !node.fits_in_process(usage::resident_bytes()) && sparse_bytes() >= worth_bytes
 }
 
 /// Returns the minimum and maximum CPU percentage.
@@ -99,7 +109,7 @@ fn effort(settings: &Settings, sparse: u64, used: u64) -> u64 {
 }
 
 fn effort_now(node: &Node) -> u64 {
-    if node.memory().defrag().is_urgent.load(Ordering::Relaxed) {
+    if node.memory().defrag().is_urgent() {
         return URGENT_EFFORT;
     }
     let used = used_memory();
@@ -128,20 +138,18 @@ fn run(shared: &Weak<Node>, hints: Hints) {
             spent,
         );
         if is_over {
-            if std::mem::take(&mut pass.moved) == 0 {
-                let after_ms = base::clock::monotonic().0 + FUTILE_PAUSE_MS;
-                defrag.urgent_after_ms.store(after_ms, Ordering::Relaxed);
-            }
-            // The next tick decides whether another pass is urgent.
-            defrag.is_urgent.store(false, Ordering::Relaxed);
+            conclude(&node);
             let effort = effort_now(&node);
             if effort == 0 {
                 return defrag.end();
             }
             defrag.running.store(effort, Ordering::Relaxed);
         }
-        let is_urgent = defrag.is_urgent.load(Ordering::Relaxed);
-        let (least, most) = if is_urgent { (URGENT_EFFORT, 99) } else { bounds(node.settings()) };
+        let (least, most) = if defrag.is_urgent() {
+            (URGENT_EFFORT, URGENT_EFFORT)
+        } else {
+            bounds(node.settings())
+        };
         let share = defrag.running.load(Ordering::Relaxed).clamp(least, most);
         // Apply changed settings immediately, not at the end of the pass.
         defrag.running.store(share, Ordering::Relaxed);
@@ -162,8 +170,6 @@ struct Pass {
     cursor: u64,
     /// Values in the last bucket that have too many elements to move at once.
     left: Vec<PendingRelocation>,
-    /// The number of allocations that have moved.
-    moved: u64,
 }
 
 impl Pass {
@@ -177,7 +183,7 @@ impl Pass {
         }
         node.memory().defrag().hits.fetch_add(mover.moved, Ordering::Relaxed);
         node.memory().defrag().misses.fetch_add(mover.kept, Ordering::Relaxed);
-        self.moved += mover.moved;
+        node.memory().defrag().progress.store(self.shard, Ordering::Relaxed);
         let is_over = self.shard >= SHARD_COUNT;
         if is_over {
             self.shard = 0;

@@ -238,6 +238,8 @@ impl<'a> Builder<'a> {
         }
         let name = image::logged_key(&key, self.context.options.hides_keys);
         let entry = match leading.into_entry(&key, value, at, &self.context.options.limits) {
+            // Only the last part of a large value has been built, so it may appear inconsistent.
+            Ok(_) if self.context.options.discards_keys => return,
             Ok(LoadedEntry { entry, repaired: None }) => entry,
             Ok(LoadedEntry { entry, repaired: Some(repaired) }) => {
                 self.counts.repaired += 1;
@@ -261,9 +263,6 @@ impl<'a> Builder<'a> {
                 return;
             }
         };
-        if self.context.options.discards_keys {
-            return;
-        }
         self.counts.kept += u64::from(has_expired);
         let clock = self.context.options.clock;
         entry.set_access(clock.restored(&attributes).unwrap_or_else(|| clock.fresh()));

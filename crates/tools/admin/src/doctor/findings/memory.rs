@@ -1,4 +1,4 @@
-//! Memory rules: `maxmemory` reached, no limit configured, and fragmentation.
+//! Memory rules: `maxmemory` reached, no limit or too high a limit configured, and fragmentation.
 
 use super::{Finding, Step, group, set};
 use crate::doctor::topology::{Server, Topology};
@@ -6,6 +6,8 @@ use client::bytes;
 
 /// The maximum share of a host's memory that a server should use.
 const SHARE_PERCENT: u64 = 75;
+/// The share of its memory limit that a Redoubt process can fill with data.
+const BUDGET_PERCENT: u64 = 85;
 /// The share of `maxmemory` above which a server counts as full.
 const FULL_PERCENT: u64 = 90;
 /// After OOM errors, a `volatile-*` policy counts as working only if more than this share of the keys can be evicted.
@@ -22,7 +24,7 @@ fn is_above(part: u64, total: u64, percent: u64) -> bool {
 /// Reports primaries that reject writes for lack of memory, or soon will.
 pub(super) fn full(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in topology.primaries().filter(|server| is_full(server)) {
-        let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
+        let (used, limit) = (server.counted_memory(), data_limit(server));
         let policy = server.text("maxmemory_policy");
         let refused = refused(server);
         let mut evidence =
@@ -50,7 +52,7 @@ pub(super) fn full(topology: &Topology, findings: &mut Vec<Finding>) {
 
 /// Returns whether the server is close to `maxmemory` and can neither evict nor offload. A full cache that can evict is healthy.
 fn is_full(server: &Server) -> bool {
-    let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
+    let (used, limit) = (server.counted_memory(), data_limit(server));
     let (keys, expiring) = (server.keyspace("keys"), server.keyspace("expires"));
     // The OOM counter alone proves nothing: it may date from an earlier policy or limit.
     let can_evict = match server.text("maxmemory_policy").split('-').next() {
@@ -66,12 +68,54 @@ fn is_full(server: &Server) -> bool {
 /// Returns a higher `maxmemory` for a full server, if its host has enough memory.
 fn raised_limit(server: &Server) -> Option<u64> {
     let raised = (server.counted_memory() * 2).next_multiple_of(1 << 20);
-    (!is_above(raised, server.number("total_system_memory"), SHARE_PERCENT)).then_some(raised)
+    (!is_above(raised, available(server), SHARE_PERCENT)).then_some(raised)
+}
+
+/// Returns the limit of the process or, for another server than Redoubt, the memory of its host.
+fn available(server: &Server) -> u64 {
+    match server.number("maxmemory_process") {
+        0 => server.number("total_system_memory"),
+        bytes => bytes,
+    }
+}
+
+/// Returns the `maxmemory` that applies.
+fn data_limit(server: &Server) -> u64 {
+    match server.number("maxmemory_effective") {
+        0 => server.number("maxmemory"),
+        bytes => bytes,
+    }
+}
+
+/// Reports servers whose `maxmemory` leaves too little of the process's limit for everything else.
+pub(super) fn over_budget(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in
+        topology.servers.iter().filter(|server| data_limit(server) < server.number("maxmemory"))
+    {
+        let lowered = (available(server) / 100 * BUDGET_PERCENT) & !((1 << 20) - 1);
+        let mut evidence = vec![format!(
+            "maxmemory is {}, but the process may use {}, so {} apply",
+            bytes(server.number("maxmemory")),
+            bytes(available(server)),
+            bytes(data_limit(server))
+        )];
+        let refused = server.number("memory_refused_requests");
+        evidence.extend(
+            (refused > 0).then(|| format!("{refused} requests were refused for lack of memory")),
+        );
+        let fix = if server.counted_memory() <= lowered {
+            set("lower maxmemory", [server], "maxmemory", &lowered.to_string())
+        } else {
+            vec![Step::manual("raise the memory limit of the container, or maxmemory-process")]
+        };
+        let cause = format!("the maxmemory of {} exceeds the budget of its process", server.at());
+        findings.push(Finding { name: "memory-over-budget", cause, evidence, fix });
+    }
 }
 
 /// Returns a `maxmemory` for a server that has none and is about to exhaust the memory of its host.
 fn missing_limit(server: &Server) -> Option<u64> {
-    let (rss, total) = (server.number("used_memory_rss"), server.number("total_system_memory"));
+    let (rss, total) = (server.number("used_memory_rss"), available(server));
     let is_needed =
         server.number("maxmemory") == 0 && total > 0 && is_above(rss, total, SHARE_PERCENT);
     is_needed.then_some((total * SHARE_PERCENT / 100) & !((1 << 20) - 1))
@@ -92,8 +136,7 @@ fn refused(server: &Server) -> u64 {
 /// Reports servers without `maxmemory` that are at risk from the OOM killer.
 pub(super) fn no_limit(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in &topology.servers {
-        let (rss, host_memory) =
-            (server.number("used_memory_rss"), server.number("total_system_memory"));
+        let (rss, host_memory) = (server.number("used_memory_rss"), available(server));
         let Some(limit) = missing_limit(server) else { continue };
         let mut fix = set("set a memory limit", [server], "maxmemory", &limit.to_string());
         fix.push(Step::run("find the largest keys", server.at(), "--memkeys"));
@@ -101,7 +144,7 @@ pub(super) fn no_limit(topology: &Topology, findings: &mut Vec<Finding>) {
             name: "no-memory-limit",
             cause: format!("{} has no memory limit and risks an OOM kill", server.at()),
             evidence: vec![
-                format!("it uses {} of the host's {}", bytes(rss), bytes(host_memory)),
+                format!("it uses {} of the available {}", bytes(rss), bytes(host_memory)),
                 "maxmemory is 0".to_owned(),
             ],
             fix,
@@ -140,6 +183,21 @@ mod tests {
             servers: vec![primary(1, fields, &[2]), replica(2, "maxmemory:100", 1)],
             ..Topology::default()
         }
+    }
+
+    #[test]
+    fn a_maxmemory_beyond_the_process_limit_is_reported() {
+        let fields = |effective: u64| {
+            format!(
+                "maxmemory:1000000000\r\nmaxmemory_effective:{effective}\r\nmaxmemory_process:1073741824"
+            )
+        };
+        let mut findings = Vec::new();
+        over_budget(&topology(&fields(1_000_000_000)), &mut findings);
+        assert!(findings.is_empty());
+        over_budget(&topology(&fields(973_078_528)), &mut findings);
+        // 85% of 1024 MB is 870 MB.
+        assert!(format!("{:?}", findings[0].fix).contains(&(870 << 20).to_string()));
     }
 
     #[test]

@@ -1,0 +1,103 @@
+//! The state of the budget of the process, which [`super::pressure`] maintains.
+
+use crate::telemetry::counter::Counter;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+
+/// The limit of the process, from which all levels derive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Levels(pub(crate) u64);
+
+impl Levels {
+    /// Returns the distance between two levels.
+    pub(crate) fn unit(self) -> u64 {
+        self.0 / 32
+    }
+
+    pub(super) fn high(self) -> u64 {
+        self.0 - 4 * self.unit()
+    }
+
+    pub(crate) fn reclaim(self) -> u64 {
+        self.0 - 3 * self.unit()
+    }
+
+    pub(crate) fn critical(self) -> u64 {
+        self.0 - 2 * self.unit()
+    }
+
+    pub(crate) fn ceiling(self) -> u64 {
+        self.0 - self.unit()
+    }
+}
+
+/// Whether the process has room for more data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Room {
+    Enough,
+    /// Defragmentation or the draining of buffers will free memory.
+    Soon,
+    /// Buffers hold the memory and do not drain.
+    Occupied,
+    /// The data and its fragmentation exceed the ceiling by this many bytes.
+    Short(u64),
+}
+
+/// The latest measurement, and what the budget has cost clients.
+#[derive(Debug, Default)]
+pub struct ProcessMemory {
+    /// `maxmemory`, or less if the process cannot hold that much.
+    pub(super) data_limit_bytes: AtomicU64,
+    pub(super) resident_bytes: AtomicU64,
+    /// The resident memory that no allocation accounts for.
+    pub(super) overhead_bytes: AtomicU64,
+    /// The memory that requests have reserved and may not have allocated yet.
+    pub(super) reserved_bytes: Arc<AtomicUsize>,
+    /// Whether the last measurement has left no room for writers.
+    pub(super) is_full: AtomicBool,
+    /// Whether a thread has evicted keys because of the last measurement.
+    pub(super) is_claimed: AtomicBool,
+    pub(super) full_since_us: AtomicU64,
+    /// The last time at which buffers held much of a full process.
+    pub(super) occupied_us: AtomicU64,
+    pub(super) measured_us: AtomicU64,
+    pub(super) inspected_us: AtomicU64,
+    /// The requests and scripts that the process had no memory for.
+    pub refused_requests: Counter,
+    /// How often writers had to wait.
+    pub write_pauses: Counter,
+    /// How often a client had to wait until it read its replies.
+    pub client_pauses: Counter,
+}
+
+impl ProcessMemory {
+    /// Returns `maxmemory`, or less if the process cannot hold that much. 0 means no limit.
+    #[inline]
+    pub fn data_limit_bytes(&self) -> u64 {
+        self.data_limit_bytes.load(Relaxed)
+    }
+
+    /// Returns the resident memory, without the pages of files, at the last measurement.
+    pub fn resident_bytes(&self) -> u64 {
+        self.resident_bytes.load(Relaxed)
+    }
+
+    /// Returns whether writers must wait or are refused.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.is_full.load(Relaxed)
+    }
+
+    /// Returns true for only one caller after each measurement.
+    pub(super) fn claim_shortage(&self) -> bool {
+        !self.is_claimed.swap(true, Relaxed)
+    }
+
+    /// Resets the counters for `CONFIG RESETSTAT`.
+    pub fn reset(&self) {
+        for counter in [&self.refused_requests, &self.write_pauses, &self.client_pauses] {
+            counter.reset();
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Segments: records that a reference keeps alive, for callers that cannot find a record by its key.
+//!
+//! The store knows every segment by its address, so a compaction can move one without help from its holders. Recently read
+//! segments are cached, because they are read in small pieces and mostly in order.
+
+use crate::file::{Address, ReadError, TierFile};
+use base::lock::{Mutex, Rank};
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock, Weak};
+
+/// Learns about the reads of segments, on the thread that waits for them.
+pub trait SegmentObserver: fmt::Debug + Send + Sync {
+    /// Reports that a read is about to start.
+    fn reading(&self);
+    /// Reports that a segment has been lost.
+    fn failed(&self, error: &ReadError);
+}
+
+/// Bytes on disk, which stay live until this is dropped.
+#[derive(Debug)]
+pub struct Segment(Mutex<Place>);
+
+#[derive(Clone, Debug)]
+struct Place {
+    address: Address,
+    file: Arc<TierFile>,
+    /// The bytes, while the cache or a reader holds them.
+    cached: Weak<Vec<u8>>,
+}
+
+/// The segments of a store.
+#[derive(Debug)]
+pub(crate) struct Segments {
+    by_address: Mutex<BTreeMap<Address, Weak<Segment>>>,
+    cache: Mutex<Cache>,
+    pub(crate) cache_bytes_max: AtomicUsize,
+    pub(crate) observer: OnceLock<Box<dyn SegmentObserver>>,
+}
+
+/// The most recently read segments, oldest first.
+#[derive(Debug, Default)]
+struct Cache {
+    contents: VecDeque<Arc<Vec<u8>>>,
+    bytes: usize,
+}
+
+impl Default for Segments {
+    fn default() -> Segments {
+        Segments {
+            by_address: Mutex::new(Rank::Leaf, BTreeMap::new()),
+            cache: Mutex::new(Rank::Leaf, Cache::default()),
+            cache_bytes_max: AtomicUsize::new(0),
+            observer: OnceLock::new(),
+        }
+    }
+}
+
+impl Segments {
+    /// Returns the live segment at `address`.
+    pub(crate) fn find(&self, address: Address) -> Option<Arc<Segment>> {
+        self.by_address.lock().get(&address)?.upgrade()
+    }
+
+    fn cache(&self, contents: &Arc<Vec<u8>>) {
+        let (bytes_max, mut cache) = (self.cache_bytes_max.load(Relaxed), self.cache.lock());
+        if contents.len() <= bytes_max {
+            cache.bytes += contents.len();
+            cache.contents.push_back(Arc::clone(contents));
+        }
+        while cache.bytes > bytes_max
+            && let Some(oldest) = cache.contents.pop_front()
+        {
+            cache.bytes -= oldest.len();
+        }
+    }
+}
+
+impl Place {
+    fn occupy(&self, segment: &Arc<Segment>) {
+        let owner = &self.file.owner;
+        self.address.retain();
+        owner.stats.segments.fetch_add(1, Relaxed);
+        owner.segments.by_address.lock().insert(self.address, Arc::downgrade(segment));
+    }
+
+    fn vacate(&self) {
+        let owner = &self.file.owner;
+        owner.segments.by_address.lock().remove(&self.address);
+        owner.stats.segments.fetch_sub(1, Relaxed);
+        self.address.release();
+    }
+}
+
+impl Segment {
+    /// Takes ownership of the record at `address` in `file`.
+    pub(crate) fn new(address: Address, file: Arc<TierFile>) -> Arc<Segment> {
+        let place = Place { address, file, cached: Weak::new() };
+        let segment = Arc::new(Segment(Mutex::new(Rank::Leaf, place.clone())));
+        place.occupy(&segment);
+        segment
+    }
+
+    /// Switches to a copy of the record. Only the writer calls this.
+    pub(crate) fn move_to(self: &Arc<Segment>, address: Address, file: Arc<TierFile>) {
+        let place = Place { address, file, cached: Weak::new() };
+        place.occupy(self);
+        let old = std::mem::replace(&mut *self.0.lock(), place);
+        old.vacate();
+    }
+
+    /// Returns the bytes. Blocks for one disk read unless they are cached.
+    ///
+    /// # Errors
+    /// Returns the error that it has reported to the observer.
+    pub fn read(&self) -> Result<Arc<Vec<u8>>, ReadError> {
+        let Place { address, file, cached } = self.0.lock().clone();
+        if let Some(contents) = cached.upgrade() {
+            return Ok(contents);
+        }
+        let segments = &file.owner.segments;
+        let observer = segments.observer.get();
+        observer.inspect(|observer| observer.reading());
+        let read = || Ok(file.read(address.offset..address.end())?.record(address)?.value.to_vec());
+        let contents = Arc::new(read().inspect_err(|error| {
+            observer.inspect(|observer| observer.failed(error));
+        })?);
+        self.0.lock().cached = Arc::downgrade(&contents);
+        segments.cache(&contents);
+        Ok(contents)
+    }
+}
+
+impl Drop for Segment {
+    fn drop(&mut self) {
+        let place = self.0.lock().clone();
+        place.vacate();
+    }
+}

@@ -1,0 +1,271 @@
+//! The servers of one workload, each in its own cgroup, and the thread that observes them.
+
+use super::load::{Load, TIMEOUT_MS, value};
+use base::clock;
+use base::lock::{Mutex, Rank};
+use harness::cgroup::Cgroup;
+use harness::failure::{During, Outcome};
+use harness::node::Node;
+use harness::program::{Kind, Program};
+use harness::wire::{ValueExt, Wire};
+use harness::{wait, workspace};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use std::{fs, thread};
+
+/// The pause between two requests of the well-behaved client, and between two samples of the memory.
+const OBSERVATION_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A server and its limits.
+pub(super) struct Setup {
+    pub(super) program: Program,
+    pub(super) loops: usize,
+    pub(super) is_tiered: bool,
+    pub(super) limit_bytes: usize,
+    pub(super) maxmemory: usize,
+    /// The memory that [`Stage::fill`] uses.
+    pub(super) data_bytes: usize,
+}
+
+/// The result of a workload.
+pub(super) struct Report {
+    /// The first error of the workload or the well-behaved client.
+    pub(super) outcome: Outcome,
+    pub(super) was_killed: bool,
+    pub(super) evicted_keys: u64,
+    keys: u64,
+    peak_bytes: u64,
+    longest_wait_ms: u64,
+}
+
+/// What the workload and the observer share.
+struct Observed {
+    cgroups: Vec<Cgroup>,
+    /// The port of the well-behaved client's server, unless that is restarting.
+    port: Option<u16>,
+    peak_bytes: u64,
+}
+
+/// The servers of a workload. The first is the primary.
+pub(super) struct Stage<'a> {
+    pub(super) setup: &'a Setup,
+    pub(super) servers: Vec<Node>,
+    directory: PathBuf,
+    observed: &'a Mutex<Observed>,
+}
+
+impl Setup {
+    pub(super) fn is_redoubt(&self) -> bool {
+        self.program.kind == Kind::Redoubt
+    }
+}
+
+impl Report {
+    /// Returns the result for a table.
+    pub(super) fn cell(&self, setup: &Setup) -> String {
+        let percent = self.peak_bytes * 100 / setup.limit_bytes as u64;
+        match (self.was_killed, &self.outcome, self.evicted_keys) {
+            (true, ..) => "killed".to_owned(),
+            (_, Err(_), _) => "errors".to_owned(),
+            (.., 0) => percent.to_string(),
+            (.., evicted) => {
+                format!("{percent} ({})", (evicted * 100).div_ceil(evicted + self.keys))
+            }
+        }
+    }
+
+    pub(super) fn summary(&self, setup: &Setup) -> String {
+        format!("{}, longest wait {} ms", self.cell(setup), self.longest_wait_ms)
+    }
+}
+
+impl Stage<'_> {
+    /// Runs `workload` on a new server.
+    pub(super) fn run(setup: &Setup, workload: fn(&mut Stage<'_>) -> Outcome) -> Outcome<Report> {
+        let observed =
+            Mutex::new(Rank::Leaf, Observed { cgroups: Vec::new(), port: None, peak_bytes: 0 });
+        let directory = workspace::scratch("memory")?;
+        let mut stage = Stage { setup, servers: Vec::new(), directory, observed: &observed };
+        stage.add_server()?;
+        observed.lock().port = Some(stage.port());
+        let is_over = AtomicBool::new(false);
+        let (outcome, waited) = thread::scope(|scope| {
+            scope.spawn(|| sample(&observed, &is_over));
+            let client = scope.spawn(|| behave(&observed, &is_over));
+            let outcome = workload(&mut stage);
+            is_over.store(true, Relaxed);
+            (outcome, client.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        let (evicted_keys, keys) = (stage.number(0, "evicted_keys"), stage.call(&["DBSIZE"]));
+        let longest_wait_ms = *waited.as_ref().unwrap_or(&0);
+        let outcome = outcome.and(waited.map(drop).during(|| "the well-behaved client".to_owned()));
+        let Stage { servers, directory, .. } = stage;
+        drop(servers);
+        let Observed { cgroups, peak_bytes, .. } = observed.into_inner();
+        let was_killed = cgroups.iter().any(Cgroup::has_oom_kills);
+        if outcome.is_ok() || !setup.is_redoubt() {
+            fs::remove_dir_all(directory)?;
+        }
+        let (evicted_keys, keys) =
+            (evicted_keys.unwrap_or(0) as u64, keys.ok().and_then(|keys| keys.parse().ok()));
+        Ok(Report {
+            outcome,
+            was_killed,
+            evicted_keys,
+            keys: keys.unwrap_or(0),
+            peak_bytes,
+            longest_wait_ms,
+        })
+    }
+
+    /// Starts another server.
+    pub(super) fn add_server(&mut self) -> Outcome {
+        let (Setup { maxmemory, loops, .. }, name) = (self.setup, self.servers.len().to_string());
+        let cgroup = Cgroup::with_memory_limit(&name, self.setup.limit_bytes as u64)?;
+        let mut settings = vec![
+            format!("maxmemory {maxmemory}"),
+            "maxmemory-policy allkeys-lru".to_owned(),
+            format!("io-threads {loops}"),
+        ];
+        settings.extend(self.setup.is_redoubt().then(|| "io-threads-always-active yes".to_owned()));
+        settings.extend(self.setup.is_tiered.then(|| "storage-provider flash tier".to_owned()));
+        let program = self.setup.program.under(cgroup.wrapper());
+        self.observed.lock().cgroups.push(cgroup);
+        self.servers.push(Node::server(
+            &program,
+            &self.directory.join(name),
+            ports::free(1)?,
+            &settings,
+        )?);
+        Ok(())
+    }
+
+    pub(super) fn port(&self) -> u16 {
+        self.servers[0].port
+    }
+
+    pub(super) fn wire(&self, server: usize) -> Outcome<Wire> {
+        Wire::open(self.servers[server].port, TIMEOUT_MS, None)
+    }
+
+    /// Runs a command on the primary.
+    pub(super) fn call(&self, words: &[&str]) -> Outcome<String> {
+        Ok(self.wire(0)?.ok(words)?.text())
+    }
+
+    /// Returns a field of INFO.
+    pub(super) fn field(&self, server: usize, name: &str) -> Outcome<String> {
+        self.wire(server)?.info("default", name)
+    }
+
+    pub(super) fn number(&self, server: usize, name: &str) -> Outcome<usize> {
+        Ok(self.field(server, name)?.parse().unwrap_or(0))
+    }
+
+    /// Waits until a field of INFO is `expected`, and calls `meanwhile` between the attempts.
+    pub(super) fn await_field(
+        &self,
+        (server, name, expected): (usize, &str, &str),
+        mut meanwhile: impl FnMut() -> Outcome,
+    ) -> Outcome {
+        let mut attempt = || meanwhile().and_then(|()| self.field(server, name));
+        let probe = || attempt().map(|found| (found == expected).then_some(())).transpose();
+        wait::closely(&format!("{name}:{expected}"), 3 * TIMEOUT_MS, probe)?
+    }
+
+    /// Sends what `add` queues for 0, 1, 2 and so on, about `item_bytes` each, until the server uses the setup's data size.
+    /// Returns their number.
+    pub(super) fn grow(
+        &self,
+        item_bytes: usize,
+        mut add: impl FnMut(&mut Load, usize) -> Outcome,
+    ) -> Outcome<usize> {
+        let (mut load, mut count) = (Load::open(self.port())?, 0);
+        loop {
+            let used_bytes = self.number(0, "used_memory")? + self.number(0, "tier_live_bytes")?;
+            let more = self.setup.data_bytes.saturating_sub(used_bytes) / item_bytes / 2;
+            if more * item_bytes < self.setup.data_bytes / 500 {
+                return Ok(count);
+            }
+            (count..count + more).try_for_each(|number| add(&mut load, number))?;
+            load.finish()?;
+            count += more;
+        }
+    }
+
+    /// Stores strings of `len` bytes up to the setup's data size and, with tiered storage, as many again. Returns their number.
+    pub(super) fn fill(&self, len: usize) -> Outcome<usize> {
+        let count = self.grow(len + 100, |load, number| set(load, number, len))?;
+        let total = if self.setup.is_tiered { 2 * count } else { count };
+        let mut load = Load::open(self.port())?;
+        (count..total).try_for_each(|number| set(&mut load, number, len))?;
+        load.finish().map(|()| total)
+    }
+
+    /// Kills the primary and waits until it has loaded its files.
+    pub(super) fn restart(&mut self) -> Outcome {
+        self.observed.lock().port = None;
+        self.servers[0].kill();
+        self.servers[0].start().or_else(|_| self.await_field((0, "loading", "0"), || Ok(())))?;
+        self.observed.lock().port = Some(self.port());
+        Ok(())
+    }
+
+    /// Returns the current memory of the primary, and makes it the peak.
+    pub(super) fn restart_peak(&self) -> u64 {
+        let mut observed = self.observed.lock();
+        observed.peak_bytes = observed.cgroups[0].anonymous_bytes();
+        observed.peak_bytes
+    }
+}
+
+/// Returns the name of a string. The 64 hash tags keep it out of the shard of the well-behaved client's key, which would otherwise
+/// wait for a long script, as in Redis.
+pub(super) fn key(number: usize) -> String {
+    format!("{{{}}}{number}", number % 64)
+}
+
+/// Queues the string with `number`.
+pub(super) fn set(load: &mut Load, number: usize, len: usize) -> Outcome {
+    load.push(&[b"SET", key(number).as_bytes(), value(number, len)])
+}
+
+fn sample(observed: &Mutex<Observed>, is_over: &AtomicBool) {
+    while !is_over.load(Relaxed) {
+        let mut observed = observed.lock();
+        observed.peak_bytes = observed
+            .cgroups
+            .iter()
+            .map(Cgroup::anonymous_bytes)
+            .fold(observed.peak_bytes, u64::max);
+        drop(observed);
+        wait::pause(OBSERVATION_INTERVAL);
+    }
+}
+
+/// Runs the well-behaved client, and returns its longest wait in milliseconds.
+fn behave(observed: &Mutex<Observed>, is_over: &AtomicBool) -> Outcome<u64> {
+    let (mut longest_ms, mut connection) = (0, None);
+    while !is_over.load(Relaxed) {
+        wait::pause(OBSERVATION_INTERVAL);
+        let (Some(port), began) = (observed.lock().port, clock::monotonic()) else {
+            connection = None;
+            continue;
+        };
+        let mut exchange = || {
+            let mut wire =
+                connection.take().map_or_else(|| Wire::open(port, TIMEOUT_MS, None), Ok)?;
+            wire.ok(&["SET", "probe", "value"])?;
+            wire.ok(&["GET", "probe"])?;
+            connection = Some(wire);
+            Ok(())
+        };
+        match exchange() {
+            Ok(()) => longest_ms = longest_ms.max(clock::monotonic().since(began).0),
+            Err(_) if observed.lock().port.is_none() => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(longest_ms)
+}

@@ -1,0 +1,292 @@
+//! The workloads: ordinary situations in which a server needs much more memory than its data.
+
+use super::load::{Load, value};
+use super::queues;
+use super::stage::{Setup, Stage, key, set};
+use harness::failure::{Outcome, ensure};
+use harness::wait;
+
+/// The size of most values.
+const VALUE_BYTES: usize = 1000;
+/// How long a server has to return freed memory.
+const RELEASE_MS: u64 = 13_000;
+
+/// Whether a workload may cause evictions.
+#[derive(PartialEq, Eq)]
+pub(super) enum Effect {
+    Evicts,
+    RetainsKeys,
+}
+
+pub(super) struct Workload {
+    pub(super) name: &'static str,
+    pub(super) effect: Effect,
+    pub(super) applies: fn(&Setup) -> bool,
+    pub(super) run: fn(&mut Stage<'_>) -> Outcome,
+}
+
+const fn evicting(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
+    Workload { name, effect: Effect::Evicts, applies: |_| true, run }
+}
+
+const fn retaining(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
+    Workload { effect: Effect::RetainsKeys, ..evicting(name, run) }
+}
+
+pub(super) const WORKLOADS: &[Workload] = &[
+    evicting("steady-eviction", steady_eviction),
+    evicting("growing-values-lru", |stage| growing_values(stage, "allkeys-lru")),
+    evicting("growing-values-lfu", |stage| growing_values(stage, "allkeys-lfu")),
+    retaining("snapshot", snapshot),
+    retaining("aof-rewrite", aof_rewrite),
+    retaining("full-sync", full_sync),
+    retaining("hash-snapshot", hash_snapshot),
+    retaining("hash-restart", hash_restart),
+    retaining("hash-reply", hash_reply),
+    retaining("second-full-sync", second_full_sync),
+    retaining("stalled-subscribers", stalled_subscribers),
+    retaining("unread-replies", unread_replies),
+    retaining("limited-subscribers", |stage| {
+        limit_clients(stage).and_then(|()| stalled_subscribers(stage))
+    }),
+    retaining("limited-replies", |stage| limit_clients(stage).and_then(|()| unread_replies(stage))),
+    retaining("unread-pipeline", unread_pipeline),
+    retaining("connections", connections),
+    retaining("many-scripts", many_scripts),
+    retaining("collecting-script", collecting_script),
+    Workload { applies: Setup::is_redoubt, ..evicting("vector-index", vector_index) },
+    retaining("after-deletions", after_deletions),
+    retaining("after-flush", after_flush),
+    retaining("empty", |stage| stage.call(&["PING"]).map(|_| _ = stage.restart_peak())),
+    Workload {
+        applies: |setup| setup.is_tiered,
+        ..retaining("large-stream", queues::large_stream)
+    },
+];
+
+/// 8 connections take turns to write twice `maxmemory`.
+fn steady_eviction(stage: &mut Stage<'_>) -> Outcome {
+    let mut loads = (0..8).map(|_| Load::open(stage.port())).collect::<Outcome<Vec<_>>>()?;
+    let per_turn = stage.setup.maxmemory / VALUE_BYTES / 8;
+    for turn in 0..16 {
+        let load = &mut loads[turn % 8];
+        (0..per_turn).try_for_each(|number| set(load, turn * per_turn + number, VALUE_BYTES))?;
+        load.finish()?;
+    }
+    Ok(())
+}
+
+/// Values of 10 KB displace those of 300 bytes, whose pages they cannot reuse.
+fn growing_values(stage: &mut Stage<'_>, policy: &str) -> Outcome {
+    stage.call(&["CONFIG", "SET", "maxmemory-policy", policy])?;
+    let (mut load, small) = (Load::open(stage.port())?, stage.setup.maxmemory / 300);
+    (0..small).try_for_each(|number| set(&mut load, number, 300))?;
+    (0..stage.setup.maxmemory / 5_000)
+        .try_for_each(|number| set(&mut load, small + number, 10_000))?;
+    load.finish()
+}
+
+/// Returns a function that overwrites some of the `count` strings with each call.
+fn overwriter(stage: &Stage<'_>, count: usize) -> Outcome<impl FnMut() -> Outcome + use<>> {
+    let (mut load, mut next) = (Load::open(stage.port())?, 0);
+    Ok(move || {
+        next += 2_000;
+        (next..next + 2_000).try_for_each(|number| set(&mut load, number % count, VALUE_BYTES))?;
+        load.finish()
+    })
+}
+
+pub(super) fn save(stage: &Stage<'_>, meanwhile: impl FnMut() -> Outcome) -> Outcome {
+    stage.call(&["BGSAVE"])?;
+    stage.await_field((0, "rdb_bgsave_in_progress", "0"), meanwhile)?;
+    ensure(stage.field(0, "rdb_last_bgsave_status")? == "ok", || {
+        "the snapshot has failed".to_owned()
+    })
+}
+
+fn snapshot(stage: &mut Stage<'_>) -> Outcome {
+    save(stage, overwriter(stage, stage.fill(VALUE_BYTES)?)?)
+}
+
+fn aof_rewrite(stage: &mut Stage<'_>) -> Outcome {
+    let overwrite = overwriter(stage, stage.fill(VALUE_BYTES)?)?;
+    stage.call(&["CONFIG", "SET", "appendonly", "yes"])?;
+    stage.await_field((0, "aof_rewrite_scheduled", "0"), || Ok(()))?;
+    stage.await_field((0, "aof_rewrite_in_progress", "0"), overwrite)?;
+    ensure(stage.field(0, "aof_last_bgrewrite_status")? == "ok", || {
+        "the rewrite has failed".to_owned()
+    })
+}
+
+/// Makes the second server a replica of the first.
+pub(super) fn sync(stage: &Stage<'_>, meanwhile: impl FnMut() -> Outcome) -> Outcome {
+    stage.wire(1)?.ok(&["REPLICAOF", "127.0.0.1", &stage.port().to_string()])?;
+    stage.await_field((1, "master_link_status", "up"), meanwhile)
+}
+
+fn full_sync(stage: &mut Stage<'_>) -> Outcome {
+    let overwrite = overwriter(stage, stage.fill(VALUE_BYTES)?)?;
+    stage.add_server()?;
+    sync(stage, overwrite)
+}
+
+fn second_full_sync(stage: &mut Stage<'_>) -> Outcome {
+    stage.fill(VALUE_BYTES)?;
+    stage.add_server()?;
+    sync(stage, || Ok(()))?;
+    stage.wire(1)?.ok(&["REPLICAOF", "NO", "ONE"])?;
+    stage.wire(1)?.ok(&["DEL", &key(0)])?;
+    sync(stage, || Ok(()))?;
+    ensure(stage.number(0, "sync_full")? == 2, || "the second sync was partial".to_owned())
+}
+
+fn set_field(load: &mut Load, number: usize) -> Outcome {
+    load.push(&[b"HSET", b"hash", format!("field:{number}").as_bytes(), value(number, 300)])
+}
+
+fn hash_snapshot(stage: &mut Stage<'_>) -> Outcome {
+    let (count, mut load, mut next) = (stage.grow(400, set_field)?, Load::open(stage.port())?, 0);
+    save(stage, || {
+        next += 2_000;
+        (next..next + 2_000).try_for_each(|number| set_field(&mut load, number % count))?;
+        load.finish()
+    })
+}
+
+fn hash_restart(stage: &mut Stage<'_>) -> Outcome {
+    let count = stage.grow(400, set_field)?;
+    save(stage, || Ok(()))?;
+    stage.restart()?;
+    ensure(stage.call(&["HLEN", "hash"])? == count.to_string(), || "fields are missing".to_owned())
+}
+
+/// Runs a request that the server may refuse for lack of memory.
+fn attempt(stage: &Stage<'_>, words: &[&[u8]]) -> Outcome {
+    let mut load = Load::open(stage.port())?;
+    load.queue(words)?;
+    load.finish()
+        .or_else(|failure| ensure(failure.to_string().contains("memory"), || failure.to_string()))
+}
+
+fn hash_reply(stage: &mut Stage<'_>) -> Outcome {
+    stage.grow(400, set_field)?;
+    attempt(stage, &[b"HGETALL", b"hash"])
+}
+
+fn limit_clients(stage: &Stage<'_>) -> Outcome {
+    stage.call(&["CONFIG", "SET", "maxmemory-clients", "5%"]).map(drop)
+}
+
+/// Opens a connection that sends `words` and does not read the reply.
+fn stall(stage: &Stage<'_>, words: &[&[u8]]) -> Outcome<Load> {
+    let mut load = Load::open(stage.port())?;
+    load.queue(words)?;
+    load.send()?;
+    load.peek();
+    Ok(load)
+}
+
+/// 20 subscribers do not read 40 MB of messages each.
+fn stalled_subscribers(stage: &mut Stage<'_>) -> Outcome {
+    stage.fill(VALUE_BYTES)?;
+    let _subscribers =
+        (0..20).map(|_| stall(stage, &[b"SUBSCRIBE", b"news"])).collect::<Outcome<Vec<_>>>()?;
+    let mut load = Load::open(stage.port())?;
+    (0..40_000)
+        .try_for_each(|number| load.push(&[b"PUBLISH", b"news", value(number, VALUE_BYTES)]))?;
+    load.finish()
+}
+
+/// 40 clients do not read a reply of 10 MB each, or less with a limit below 1 GB.
+fn unread_replies(stage: &mut Stage<'_>) -> Outcome {
+    let mut load = Load::open(stage.port())?;
+    let elements = (stage.setup.limit_bytes / 100).min(10 << 20) / VALUE_BYTES;
+    (0..elements)
+        .try_for_each(|number| load.push(&[b"RPUSH", b"list", value(number, VALUE_BYTES)]))?;
+    load.finish()?;
+    stage.fill(VALUE_BYTES)?;
+    let _clients = (0..40)
+        .map(|_| stall(stage, &[b"LRANGE", b"list", b"0", b"-1"]))
+        .collect::<Outcome<Vec<_>>>()?;
+    stage.call(&["PING"]).map(drop)
+}
+
+/// A client requests every value before it reads any, and then receives them all.
+fn unread_pipeline(stage: &mut Stage<'_>) -> Outcome {
+    let (count, mut load) = (stage.fill(20_000)?, Load::open(stage.port())?);
+    (0..count).try_for_each(|number| load.queue(&[b"GET", key(number).as_bytes()]))?;
+    load.send()?;
+    // The server has done all that it will once its memory stops changing.
+    let (mut before, mut equal) = (0, 0);
+    wait::until("the pipeline to stop", super::load::TIMEOUT_MS, || {
+        let megabytes = stage.number(0, "used_memory").unwrap_or(0) >> 20;
+        equal = if std::mem::replace(&mut before, megabytes) == megabytes { equal + 1 } else { 0 };
+        (equal == 10).then_some(())
+    })?;
+    load.finish()
+}
+
+fn connections(stage: &mut Stage<'_>) -> Outcome {
+    stage.fill(VALUE_BYTES)?;
+    let _clients = (0..5_000)
+        .map(|_| stall(stage, &[b"GET", key(1).as_bytes()]))
+        .collect::<Outcome<Vec<_>>>()?;
+    stage.call(&["PING"]).map(drop)
+}
+
+fn many_scripts(stage: &mut Stage<'_>) -> Outcome {
+    stage.fill(VALUE_BYTES)?;
+    let mut load = Load::open(stage.port())?;
+    (0..50_000).try_for_each(|number| {
+        load.push(&[b"EVAL", format!("return {number}").as_bytes(), b"0"])
+    })?;
+    load.finish()
+}
+
+fn collecting_script(stage: &mut Stage<'_>) -> Outcome {
+    let last = (stage.fill(VALUE_BYTES)? - 1).to_string();
+    let script = b"local all = {} for i = 1, ARGV[1] do all[i] = redis.call('GET', '{' .. i % 64 .. '}' .. i) .. i end return #all";
+    attempt(stage, &[b"EVAL", script, b"0", last.as_bytes()])
+}
+
+/// Writes twice `maxmemory` of documents with a vector.
+fn vector_index(stage: &mut Stage<'_>) -> Outcome {
+    let create = "FT.CREATE vectors PREFIX 1 doc: SCHEMA v VECTOR HNSW 10 TYPE FLOAT32 DIM 256 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 8";
+    stage.call(&create.split(' ').collect::<Vec<_>>())?;
+    let mut load = Load::open(stage.port())?;
+    for number in 0..stage.setup.maxmemory / 4_000 {
+        let key = format!("doc:{number}");
+        load.push(&[
+            b"HSET",
+            key.as_bytes(),
+            b"v",
+            value(number, 1024),
+            b"text",
+            value(number, 7_000),
+        ])?;
+    }
+    load.finish()
+}
+
+/// Reports the memory once it has fallen below `percent` of the limit, or the time is up.
+fn report_released(stage: &Stage<'_>, percent: u64) -> Outcome {
+    let goal_bytes = stage.setup.limit_bytes as u64 / 100 * percent;
+    let _whether_or_not = wait::until("less memory", RELEASE_MS, || {
+        (stage.restart_peak() < goal_bytes).then_some(())
+    });
+    stage.call(&["PING"]).map(drop)
+}
+
+fn after_deletions(stage: &mut Stage<'_>) -> Outcome {
+    let (count, mut load) = (stage.fill(VALUE_BYTES)?, Load::open(stage.port())?);
+    let mut deleted = (0..count).filter(|number| number % 10 != 0);
+    deleted.try_for_each(|number| load.push(&[b"DEL", key(number).as_bytes()]))?;
+    load.finish()?;
+    report_released(stage, 15)
+}
+
+fn after_flush(stage: &mut Stage<'_>) -> Outcome {
+    stage.fill(VALUE_BYTES)?;
+    stage.call(&["FLUSHALL"])?;
+    report_released(stage, 3)
+}
