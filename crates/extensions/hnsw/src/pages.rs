@@ -110,8 +110,13 @@ impl<T: Clone + Default> Pages<T> {
 
     /// Relocates the pages of `step`, and calls `each` for their items. Skips the pages that a clone shares.
     pub fn relocate(&mut self, step: &mut RelocationStep<'_>, each: impl Fn(&mut T, &mut Mover)) {
+        step.mover.vec(&mut self.groups);
         for group in &mut self.groups {
             let indexes = step.take(group.len());
+            if indexes.is_empty() {
+                continue;
+            }
+            step.mover.shared_vec(group);
             let Some(group) = Arc::get_mut(group) else { continue };
             for page in &mut group[indexes] {
                 step.mover.shared(page);

@@ -204,11 +204,7 @@ impl Document {
     pub(crate) fn relocate_parts(&mut self, step: &mut RelocationStep<'_>) {
         match &mut self.0 {
             Form::Packed(bytes) => step.mover.vec(bytes),
-            Form::String(text) => {
-                if let Some(text) = Arc::get_mut(text) {
-                    step.mover.vec(text);
-                }
-            }
+            Form::String(text) => step.mover.shared_vec(text),
             Form::Tree(tree) => Arc::get_mut(tree).into_iter().for_each(|tree| tree.relocate(step)),
         }
     }

@@ -127,6 +127,8 @@ impl Names {
 
     /// Relocates the pages of `step`, with their names and attributes.
     pub(crate) fn relocate(&mut self, step: &mut RelocationStep<'_>) {
+        let indexes = step.take(self.chunks.len());
+        self.chunks[indexes].iter_mut().for_each(|chunk| step.mover.shared_vec(chunk));
         self.elements.relocate(step, |element, mover| {
             mover.shared(&mut element.name);
             element.attributes.iter_mut().for_each(|attributes| mover.shared(attributes));

@@ -112,6 +112,16 @@ impl Mover {
         }
     }
 
+    /// Relocates a reference-counted vector and its buffer, unless it has other references.
+    pub fn shared_vec<T>(&mut self, shared: &mut Arc<Vec<T>>) {
+        let moves = self.selects(shared);
+        let Some(vec) = Arc::get_mut(shared) else { return };
+        self.vec(vec);
+        if moves {
+            *shared = Arc::new(mem::take(vec));
+        }
+    }
+
     /// Relocates a box, but not the allocations that its value owns.
     pub fn boxed<T>(&mut self, boxed: &mut Box<T>) {
         // SAFETY: 1. A boxed value of nonzero size has an allocation.
