@@ -42,6 +42,9 @@ impl Document {
     }
 }
 
+/// The largest document whose text is saved from one buffer, so that it can be compressed.
+const CONTIGUOUS_BYTES_MAX: usize = 2 << 20;
+
 impl ExtensionValue for Document {
     fn relocate(&mut self, step: &mut RelocationStep<'_>) {
         self.relocate_parts(step);
@@ -60,6 +63,8 @@ impl ExtensionValue for Document {
             let mut bytes = Vec::with_capacity(self.size());
             cbor::encode(&mut bytes, self.root());
             write(Field::Bytes(&bytes));
+        } else if self.size() > CONTIGUOUS_BYTES_MAX {
+            write(Field::Generated(values::Generator(&|sink| self.root().print_in_parts(sink))));
         } else {
             write(Field::Bytes(&self.root().to_json()));
         }

@@ -4,6 +4,7 @@ use crate::number::Number;
 use crate::parse::plain_len;
 use crate::value::Value;
 use engine::budget::Budget;
+use std::cell::RefCell;
 
 /// The growth of a text between two checks of the budget.
 const CHECK_BYTES: usize = 64 << 10;
@@ -33,6 +34,13 @@ impl Value<'_> {
         let mut printer = Printer::new(Style::default(), None);
         printer.value(self);
         printer.out
+    }
+
+    /// Passes the text of [`Value::to_json`] to `sink` in small parts.
+    pub(crate) fn print_in_parts(self, sink: values::PartSink<'_>) {
+        let mut printer = Printer::new(Style::default(), None);
+        printer.stream(self, sink);
+        sink(&printer.out);
     }
 }
 
@@ -68,6 +76,24 @@ impl<'a> Printer<'a> {
                     }
                 }),
             },
+        }
+    }
+
+    /// Like [`Printer::value`] without whitespace, but passes the text to `sink` whenever there is enough.
+    fn stream(&mut self, value: Value<'_>, sink: values::PartSink<'_>) {
+        const PART_BYTES: usize = 64 << 10;
+        if self.out.len() >= PART_BYTES {
+            sink(&self.out);
+            self.out.clear();
+        }
+        let sink = RefCell::new(sink);
+        let item = |printer: &mut Self, value| printer.stream(value, &mut **sink.borrow_mut());
+        match value {
+            Value::Object(object) => self.object(object.items(), item),
+            Value::Array(array) if array.precision().is_none() => {
+                self.sequence(*b"[]", array.values(), item);
+            }
+            _ => self.value(value),
         }
     }
 

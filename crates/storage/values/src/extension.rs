@@ -94,6 +94,36 @@ pub enum Field<'a> {
     Bytes(&'a [u8]),
     /// One large byte string, in parts. It is saved without compression or a contiguous copy.
     Chunks(&'a [Arc<[u8]>]),
+    /// Like `Chunks`, for a string that is not stored.
+    Generated(Generator<'a>),
+}
+
+/// Produces a byte string in parts, the same each time.
+#[derive(Clone, Copy)]
+pub struct Generator<'a>(pub &'a dyn Fn(PartSink<'_>));
+
+/// Receives the parts of a byte string.
+pub type PartSink<'a> = &'a mut dyn FnMut(&[u8]);
+
+impl Generator<'_> {
+    /// Returns the whole string.
+    pub fn collect(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.0(&mut |part| bytes.extend_from_slice(part));
+        bytes
+    }
+}
+
+impl fmt::Debug for Generator<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Generator")
+    }
+}
+
+impl PartialEq for Generator<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.collect() == other.collect()
+    }
 }
 
 /// An event that affects the key names that a value stores: its own, and those of its linked keys.
@@ -185,6 +215,7 @@ impl ExtensionRef {
             Field::Double(number) => visit(&number.to_le_bytes()),
             Field::Bytes(bytes) => visit(bytes),
             Field::Chunks(chunks) => chunks.iter().for_each(|chunk| visit(chunk)),
+            Field::Generated(generator) => visit(&generator.collect()),
         });
     }
 }

@@ -35,7 +35,9 @@ mod value;
 pub use array::{Array, ArrayLimits};
 pub use collection::Collection;
 pub use digest::{DatasetDigest, Digest, KeysDigest, ValueDigest};
-pub use extension::{ExtensionRef, ExtensionValue, Field, ModuleTypeId, Relink};
+pub use extension::{
+    ExtensionRef, ExtensionValue, Field, Generator, ModuleTypeId, PartSink, Relink,
+};
 pub use hash::{Hash, HashLimits, HashRef};
 pub use kind::Kind;
 pub use list::{List, ListLimits, ListRef};

@@ -57,6 +57,16 @@ impl Encoder {
                 push_length(out, module_field::STRING);
                 self.push_bytes(out, bytes);
             }
+            Field::Generated(generator) => {
+                let mut len = 0;
+                generator.0(&mut |part| len += part.len() as u64);
+                push_length(out, module_field::STRING);
+                push_length(out, len);
+                generator.0(&mut |part| {
+                    out.extend_from_slice(part);
+                    between(out);
+                });
+            }
             Field::Chunks(chunks) => {
                 push_length(out, module_field::STRING);
                 push_length(out, chunks.iter().map(|chunk| chunk.len() as u64).sum());
