@@ -63,3 +63,65 @@ fn a_client_whose_request_exceeds_the_limit_is_disconnected() {
     assert!((0..190).any(|_| std::io::Write::write_all(&mut stream, &part).is_err()));
     server.wait_for_info("evicted_clients", 1);
 }
+
+#[test]
+fn a_command_that_would_allocate_beyond_the_limit_changes_nothing() {
+    let server = start("--maxmemory 80mb");
+    let mut client = server.connect();
+    let fill = "for i = 1, 1000 do
+                  local member = string.rep('x', 4000) .. ARGV[1] .. ':' .. i
+                  redis.call('zadd', 'members', i, member)
+                end";
+    for part in 0..14 {
+        assert_eq!(client.call(&["eval", fill, "0", &part.to_string()]).as_error(), None);
+    }
+    for line in [
+        "setrange new 400000000 x",
+        "setbit new 4000000000 1",
+        "bitfield new set u8 4000000000 1",
+        "copy members new",
+        "zunionstore new 1 members",
+        "zinterstore new 1 members",
+        "zrangestore new members 0 -1",
+        "sort members alpha store new",
+    ] {
+        let reply = client.call(&line.split(' ').collect::<Vec<_>>());
+        assert!(reply.as_error().is_some_and(|error| error.starts_with("OOM")), "{line}");
+    }
+    assert_eq!(ask(&mut client, "dbsize"), "Integer(1)");
+    assert_eq!(ask(&mut client, "zrangestore new members 0 9"), "Integer(10)");
+}
+
+#[test]
+fn the_writes_of_a_script_stop_at_the_limit() {
+    let server = start("");
+    let mut client = server.connect();
+    let fill = "for i = 1, 10000 do redis.call('set', i, string.rep('x', 20000)) end";
+    let reply = client.call(&["eval", fill, "0"]);
+    assert!(reply.as_error().is_some_and(|error| error.contains("OOM")), "{reply:?}");
+    assert!(server.info("used_memory_peak") < 96 * MEGABYTE);
+}
+
+#[test]
+fn a_limit_without_its_unit_is_refused() {
+    let server = start("");
+    let reply = server.connect().call(&["config", "set", "maxmemory-process", "512"]);
+    assert!(reply.as_error().is_some_and(|error| error.contains("at least 16mb")), "{reply:?}");
+}
+
+#[test]
+fn a_large_document_is_saved_without_a_copy() {
+    let server = start("");
+    let mut client = server.connect();
+    let item = format!(r#"{{"text":"{}\n","list":[1,2.5,null]}}"#, "x".repeat(10_000));
+    ask(&mut client, "json.set document $ []");
+    for _ in 0..2_000 {
+        assert_eq!(client.call(&["json.arrappend", "document", "$", &item]).as_error(), None);
+    }
+    assert_eq!(ask(&mut client, "save"), "OK");
+    let peak = server.info("used_memory_peak");
+    assert!(peak < server.info("used_memory") + 10 * MEGABYTE, "{peak} bytes");
+    let restarted = Server::start_in(server.kill(), &[]).unwrap();
+    let text = restarted.connect().call(&["json.get", "document"]);
+    assert!(text.as_bytes() == Some(format!("[{}]", vec![item; 2_000].join(",")).as_bytes()));
+}

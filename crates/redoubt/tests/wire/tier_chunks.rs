@@ -180,3 +180,36 @@ fn the_fields_of_a_cold_hash_expire() {
     let lengths = ["hlen small", "hlen large", "dbsize"].map(|line| ask(&mut client, line));
     assert_eq!(lengths, ["Integer(1)", "Integer(600)", "Integer(2)"]);
 }
+
+#[test]
+fn hashes_whose_fields_expired_during_a_restart_load_within_memory() {
+    let settings = format!("{SMALL_MEMORY} --appendonly yes --appendfsync always");
+    let server = start(&settings);
+    ask(&mut server.connect(), "debug set-active-expire 0");
+    append(&server, |at, value| {
+        let script = "redis.call('hset', KEYS[1], 'short', 1, 'long', ARGV[1])
+                      redis.call('hpexpire', KEYS[1], 20, 'fields', 1, 'short')";
+        request(&["eval", script, "1", &at.to_string(), value])
+    });
+    let server = Server::start_in(server.kill(), &options(&settings)).unwrap();
+    let (mut client, expected) = (server.connect(), format!("expired_subkeys:{COUNT}"));
+    base::poll::until(|| ask(&mut client, "info stats").contains(&expected));
+    assert_within_memory(&server);
+}
+
+#[test]
+fn a_queue_that_fills_the_disk_refuses_writes_and_can_be_drained() {
+    let server = start("--storage-provider flash tier 16mb --maxmemory 16mb");
+    let mut client = server.connect();
+    let is_rejected = |at: &usize| {
+        let reply = client.call(&["rpush", "queue", &value(*at, 0)]);
+        reply.as_error().is_some_and(|error| error.starts_with("OOM"))
+    };
+    let stored = (0..COUNT).find(is_rejected).expect("an OOM error");
+    assert!(ask(&mut client, "info tier").contains("tier_status:disk_full"));
+    let pop = |_| request(&["lpop", "queue"]);
+    each_key(&server, 0..stored, pop, |at, reply| {
+        assert!(reply.as_bytes() == Some(value(at, 0).as_bytes()), "element {at}");
+    });
+    base::poll::until(|| ask(&mut client, "set key value") == "OK");
+}

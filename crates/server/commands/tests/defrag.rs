@@ -143,7 +143,8 @@ fn check_near_the_process_limit(node: &Arc<Node>, client: &mut Client<'_>) {
     client.run("flushall sync");
     fill_and_thin(client);
     let percent = sparse_percent();
-    assert_eq!(client.run(&format!("config set maxmemory-process {}", active())), "+OK\r\n");
+    let limit = active().max(16 << 20);
+    assert_eq!(client.run(&format!("config set maxmemory-process {limit}")), "+OK\r\n");
     base::poll::until(|| {
         cron::tick(node);
         sparse_percent() < percent * 3 / 4

@@ -33,8 +33,6 @@ pub use uncounted::Uncounted;
 const UNCHECKED_BYTES_MAX: usize = 1 << 20;
 /// The size up to which a reply buffer grows without a measurement.
 const UNMEASURED_BYTES_MAX: usize = 64 << 10;
-/// The memory that a command may use without a reservation from the process, which takes about 50 µs. With a low limit, it is less.
-const UNRESERVED_BYTES_MAX: usize = 8 << 20;
 /// The size of a reply relative to the stored form of its data, which is highest for small integers.
 const REPLY_BYTES_PER_BYTE: usize = 4;
 /// The size from which an outgrown reply buffer is returned to the operating system at once.
@@ -179,6 +177,15 @@ impl<'a> Budget<'a> {
         Ok(())
     }
 
+    /// Like [`Budget::reserve`], for an estimate that is usually small and then costs one comparison.
+    ///
+    /// # Errors
+    /// Returns the limit that the command would exceed.
+    #[inline]
+    pub fn reserve_if_large(&self, bytes: usize) -> Result<(), Exceeded> {
+        if bytes <= UNCHECKED_BYTES_MAX { Ok(()) } else { self.reserve(bytes) }
+    }
+
     /// Checks that a reply of `bytes` is allowed, for a command that can compute the size in advance.
     ///
     /// # Errors
@@ -250,9 +257,7 @@ impl<'a> Budget<'a> {
             if is_replying { REPLY_BYTES_PER_BYTE * meter.other_bytes() } else { 0 };
         let limit = limit.saturating_add(removable_bytes);
         let left = limit.checked_sub(bytes).ok_or_else(|| self.exceed(Exceeded::memory(limit)))?;
-        let unreserved_bytes =
-            || limits::length(self.node.levels().unit() / 8).min(UNRESERVED_BYTES_MAX);
-        if bytes > meter.confirmed_bytes.get() && bytes > unreserved_bytes() {
+        if bytes > meter.confirmed_bytes.get() && bytes > self.node.levels().unreserved() {
             meter.reservation.take();
             // A buffer that grows is copied, so there must be room for as much again.
             let reservation = self

@@ -1,5 +1,6 @@
 //! The context passed to command handlers.
 
+mod reserve;
 mod strings;
 
 use crate::args::Request;

@@ -128,6 +128,8 @@ pub(crate) struct Connection {
     pub(crate) keeps_input: bool,
     /// Whether the driver was told to leave the input in the socket, because large arguments are arriving.
     pub(crate) reads_directly: bool,
+    /// The length of the input when the large argument that is arriving was last checked against the memory of the process.
+    checked_len: usize,
     /// Whether the driver of a stalled thread may refer to the socket, so that closing it would not disconnect the peer.
     pub(crate) needs_shutdown: bool,
     /// The peak length of the input buffer since the last housekeeping.
@@ -168,6 +170,7 @@ impl Connection {
             soft_since: None,
             keeps_input: false,
             reads_directly: false,
+            checked_len: 0,
             needs_shutdown: false,
             input_peak: 0,
         }
@@ -210,6 +213,17 @@ impl Connection {
         let (at, length) = self.parser.awaited().filter(|&(_, length)| length >= LARGE_BYTES)?;
         let end = self.parsed.saturating_add(at).saturating_add(length).saturating_add(2);
         Some(end.saturating_sub(self.input.len()).max(1))
+    }
+
+    /// Returns the missing bytes of a large argument when it starts, and whenever the input has doubled.
+    #[inline]
+    pub(crate) fn unchecked_argument_bytes(&mut self) -> Option<usize> {
+        let (missing_bytes, len) = (self.missing_bytes(), self.input.len());
+        if missing_bytes.is_some() && (self.checked_len..2 * self.checked_len).contains(&len) {
+            return None;
+        }
+        self.checked_len = if missing_bytes.is_some() { len } else { 0 };
+        missing_bytes
     }
 
     /// Returns whether a large argument is arriving, or has arrived since the last housekeeping.
@@ -444,10 +458,16 @@ impl Connection {
         self.unsent() > OUTPUT_CHECK_BYTES
     }
 
-    /// Returns whether the input buffer is large enough to matter for the memory of the process.
+    /// Returns whether the waiting requests are large enough to matter for the memory of the process.
     #[inline]
     pub(crate) fn has_much_input(&self) -> bool {
-        self.input.capacity() > 4 * HELD_INPUT_BYTES
+        self.input_bytes() > HELD_INPUT_BYTES
+    }
+
+    /// Returns the memory of the requests that have not run. A queued one has allocations besides its bytes.
+    #[inline]
+    fn input_bytes(&self) -> usize {
+        self.input.capacity() + self.session.queue.as_ref().map_or(0, |queue| 2 * queue.len_bytes)
     }
 
     /// Returns whether [`Connection::exempt_unread`] may have something to update.
@@ -456,16 +476,15 @@ impl Connection {
         self.has_much_output() || self.uncounted.is_some()
     }
 
-    /// If `is_limited`, keeps keys from being evicted for the unread replies, and for an input buffer that has grown behind
-    /// them until it shrinks again. A value that the keyspace shares remains counted.
+    /// If `is_limited`, keeps keys from being evicted for the unread replies, a large input buffer and a large queued
+    /// transaction. A value that the keyspace shares remains counted.
     pub(crate) fn exempt_unread(&mut self, node: &Node, is_limited: bool) {
-        let is_input_exempt = self.uncounted.is_some() && self.input.capacity() > HELD_INPUT_BYTES;
-        if !is_limited || !self.has_much_output() && !is_input_exempt {
+        if !is_limited || !self.has_much_output() && !self.has_much_input() {
             self.uncounted = None;
             return;
         }
         let in_flight = if self.is_in_flight_shared { 0 } else { self.in_flight };
-        let input = if is_input_exempt { self.input.capacity() } else { 0 };
+        let input = if self.has_much_input() { self.input_bytes() } else { 0 };
         // The allocator rounds a size up by at most a quarter.
         let bytes = (self.output.capacity() + self.queue.owned_bytes() + in_flight + input) / 4 * 5;
         let uncounted = self.uncounted.get_or_insert_with(|| Uncounted::new(node, bytes));

@@ -187,10 +187,10 @@ impl LoopState<'_> {
                 self.move_busy_connections();
             }
             self.retry_held();
-            self.node.watch_memory();
             self.pool.set_tight(self.node.active_gates() & LIMITED != 0);
             self.run_batches();
             self.limit_clients();
+            self.protect_process();
             if self.node.settings().appendonly.get() && self.append_log().is_break() {
                 return Ok(Exit::Replaced);
             }

@@ -14,6 +14,7 @@ use harness::verdicts::Verdicts;
 use harness::wait;
 use harness::wire::ValueExt;
 use std::fmt::Write;
+use std::ops::Range;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -28,7 +29,8 @@ const SCAN_INTERVAL: u64 = 50_000;
 const DURATION_MS: u64 = 70_000;
 /// About a tenth of the keys fit.
 const MAXMEMORY: &str = "maxmemory 24mb";
-const VALUE_BYTES: usize = 1_000;
+/// The sizes of values vary, so that no server's size classes are favored.
+const VALUE_BYTES: Range<u64> = 500..1_500;
 const DEPTH: usize = 25;
 
 /// A key, and whether its read counts.
@@ -59,7 +61,9 @@ fn trace(has_scans: bool, seed: u64) -> Vec<Access> {
 fn replay(program: &Program, policy: &str, directory: &Path, trace: &[Access]) -> Outcome<f64> {
     let settings = [MAXMEMORY.to_owned(), format!("maxmemory-policy {policy}")];
     let node = Node::server(program, directory, ports::free(1)?, &settings)?;
-    let (mut wire, value, began) = (node.wire()?, "v".repeat(VALUE_BYTES), clock::monotonic());
+    let (mut wire, began) = (node.wire()?, clock::monotonic());
+    let len = |key: u64| VALUE_BYTES.start + key * 7919 % (VALUE_BYTES.end - VALUE_BYTES.start);
+    let value = |key: u64| "v".repeat(usize::try_from(len(key)).unwrap_or(0));
     let (mut hits, mut reads) = (0_u32, 0_u32);
     for (number, batch) in trace.chunks(DEPTH).enumerate() {
         let due_ms = DURATION_MS * (number * DEPTH) as u64 / trace.len() as u64;
@@ -73,7 +77,7 @@ fn replay(program: &Program, policy: &str, directory: &Path, trace: &[Access]) -
         for ((key, counts), reply) in batch.iter().zip(wire.pipeline(&gets)?) {
             let is_hit = reply.text() != "0";
             (hits, reads) = (hits + u32::from(is_hit && *counts), reads + u32::from(*counts));
-            sets.extend((!is_hit).then(|| vec!["SET".to_owned(), name(key), value.clone()]));
+            sets.extend((!is_hit).then(|| vec!["SET".to_owned(), name(key), value(*key)]));
         }
         wire.pipeline(&sets)?;
     }

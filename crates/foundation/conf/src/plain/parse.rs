@@ -93,6 +93,16 @@ fn number(word: &[u8], unit: Unit, min: i64, max: i64) -> Result<i64, ValueError
     Ok(value)
 }
 
+/// Refuses a `maxmemory-process` that an empty server would exceed, such as a number of megabytes without its unit.
+pub(crate) fn process_limit(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    match bytes(one(words)?) {
+        Some(limit) if (1..16 << 20).contains(&limit) => Err(ValueError::Rule(
+            "argument must be at least 16mb, or 0 for the limit of the container",
+        )),
+        _ => Ok(words.to_vec()),
+    }
+}
+
 /// Parses a canonical decimal integer, without whitespace, `+` or leading zeros.
 pub fn integer(word: &[u8]) -> Option<i64> {
     let digits = word.strip_prefix(b"-").unwrap_or(word);

@@ -6,7 +6,8 @@ macro_rules! memory_settings {
         maxmemory: Number = Row::bytes("maxmemory", 0, 0, LONG).acts(&[Gates]);
         /// Memory limit for the whole process, in bytes. Requests, replies, buffers and fragmentation must fit within it, next to
         /// the data. With 0, it is the limit of the container (cgroup) or the memory of the host.
-        maxmemory_process: Number = Row::bytes("maxmemory-process", 0, 0, LONG).hidden().acts(&[Gates]);
+        maxmemory_process: Number = Row::bytes("maxmemory-process", 0, 0, LONG)
+            .translated(parse::process_limit).hidden().acts(&[Gates]);
         /// Selects the keys to evict when `maxmemory` is reached. `noeviction` rejects commands that need more memory
         /// instead.
         maxmemory_policy: Choice<MaxmemoryPolicy> = Row::choice(

@@ -63,6 +63,7 @@ fn setbit(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let before = bitmap::bit(bytes, offset);
     if before != on || bytes.len() <= offset / 8 {
         let byte = offset / 8;
+        cx.reserve_string(key, byte + 1)?;
         let mut string = cx.keys.write_string(key)?;
         bitmap::set_bit(string.at_least(byte + 1, byte..byte + 1)?, offset, on);
         drop(string);

@@ -203,6 +203,7 @@ fn bitfield(cx: &mut Context<'_>, args: &mut Args<'_>, may_write: bool) -> Comma
     if needed > 0 && !may_write {
         return Err(CommandError::text("ERR BITFIELD_RO only supports the GET subcommand"));
     }
+    cx.reserve_string(key, needed)?;
     let text = if needed == 0 { cx.keys.string(key)? } else { cx.keys.peek_string(key)? };
     let mut digits = itoa::Buffer::new();
     let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));

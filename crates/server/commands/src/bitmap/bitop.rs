@@ -64,10 +64,14 @@ fn bitop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (name, destination) = (args.bytes()?, args.key()?);
     let operation = parse(name, args.left())?;
     let mut combination = Combination::new(operation);
-    let mut digits = itoa::Buffer::new();
+    let (mut digits, mut longest) = (itoa::Buffer::new(), 0);
     while let Some(key) = args.next() {
         let text = cx.keys.string(key)?;
-        combination.add(text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits)));
+        let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
+        // Some operations need a second buffer, or log their result.
+        cx.budget.reserve_if_large(2 * bytes.len().saturating_sub(longest))?;
+        longest = longest.max(bytes.len());
+        combination.add(bytes);
     }
     let result = combination.finish();
     let db = cx.keys.db;

@@ -84,7 +84,11 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if db == cx.keys.db && from == to {
         return Err(same_object_error());
     }
-    let copied = cx.keys.find(from).map(|entry| entry.copied(to));
+    let source = cx.keys.find(from);
+    if let Some(structures::ValueRef::Boxed(object)) = source.map(Entry::value) {
+        cx.budget.reserve_if_large(object.heap_bytes())?;
+    }
+    let copied = source.map(|entry| entry.copied(to));
     let free = replace || cx.keys.peek_metadata_in(db, to).is_none();
     let done = match copied.filter(|_| free) {
         Some(entry) => {

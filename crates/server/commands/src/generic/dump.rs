@@ -103,7 +103,7 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     };
     let entry = cx.keys.find_entire_value(key);
-    entry.map_or(Ok(()), |entry| cx.budget.reserve(image::payload_memory_bytes(entry)))?;
+    entry.map_or(Ok(()), |entry| cx.budget.reserve_if_large(image::payload_memory_bytes(entry)))?;
     match entry.map(serialize) {
         Some(bytes) => cx.reply.bulk(&bytes),
         None => cx.reply.null(),
@@ -225,6 +225,8 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("BUSYKEY Target key name already exists."));
     }
     let expire_at = expiry(cx, ttl, options.absolute)?;
+    // The decoded value, and the copy in the log.
+    cx.budget.reserve_if_large(3 * bytes.len())?;
     let entry = deserialize_entry(cx, key, bytes, expire_at)?;
     let db = cx.keys.db;
     if expire_at.is_some_and(|at| cx.keys.is_due(at)) {

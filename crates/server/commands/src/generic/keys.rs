@@ -147,7 +147,10 @@ fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
     keyspace.add_observer(&observer);
     let (mut scanned, mut recreated) = (Names::default(), Names::default());
     keyspace.each_shard(|_, shard| {
-        filter.select(shard.db(filter.db)).for_each(|key| scanned.push(key));
+        // The names are copied into the reply, so there must be room for as much again.
+        if cx.budget.check().is_ok() {
+            filter.select(shard.db(filter.db)).for_each(|key| scanned.push(key));
+        }
     });
     let is_locked = cx.lock_shards(&(0..SHARD_COUNT).collect::<Vec<_>>());
     let changed = std::mem::take(&mut *changes.keys.lock());
@@ -160,6 +163,7 @@ fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
     }
     cx.unlock_shards();
     keyspace.remove_observer(&observer);
+    cx.budget.status()?;
     if is_locked? {
         let (header, mut found) = (cx.reply.deferred(), 0);
         for key in scanned.iter().filter(|key| !changed.contains(*key)).chain(recreated.iter()) {

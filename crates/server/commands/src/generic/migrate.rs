@@ -111,7 +111,7 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     for key in unlinked.chain(linked.iter().map(|key| &**key)) {
         let now = cx.now;
         if let Some(entry) = cx.keys.find_entire_value(key) {
-            cx.budget.reserve(image::payload_memory_bytes(entry))?;
+            cx.budget.reserve_if_large(image::payload_memory_bytes(entry))?;
             // A TTL of 0 would mean no expiry.
             let ttl_ms = entry.expire_at().map_or(0, |at| at.since(now).0.max(1));
             let payload = if linked.contains(key) {

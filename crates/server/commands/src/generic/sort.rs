@@ -171,12 +171,10 @@ fn elements(
     let mut found = Elements::default();
     let Some(kind) = cx.keys.find(key).map(kind_of) else { return Ok(found) };
     let is_text = options.alpha || options.by.is_some();
+    cx.reserve_copies([key], 300)?;
     match kind {
         Kind::List => {
             let Some(list) = cx.keys.peek_at::<List>(key)? else { return Ok(found) };
-            if let values::ListRef::Large(list) = list {
-                cx.budget.reserve(list.plain_bytes())?;
-            }
             found = Elements::new(list.len(), is_text);
             list.walk(0, |item| {
                 found.push(item);

@@ -118,7 +118,7 @@ impl<'a> Move<'a> {
         };
         if let values::ListRef::Large(list) = list {
             // The elements are copied into the destination and the reply.
-            cx.budget.reserve(3 * list.bytes_at(self.from, self.count))?;
+            cx.budget.reserve_if_large(3 * list.bytes_at(self.from, self.count))?;
         }
         let visit = |item: structures::listpack::Item<'_>| {
             elements.push(item.to_vec());

@@ -180,6 +180,9 @@ fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    if cx.node.is_memory_critical() && !cx.session.is_replaying {
+        return Err(engine::budget::Exceeded::ProcessMemory.into());
+    }
     let sha = cx.node.scripts().cache().load(args.bytes()?)?;
     cx.reply.bulk(sha);
     Ok(())

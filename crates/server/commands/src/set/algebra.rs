@@ -131,6 +131,9 @@ enum Members {
     Strings(Vec<u8>, Vec<Range<usize>>),
 }
 
+/// The memory of [`Members`] and of a set that is built from them, relative to their source.
+const COPY_PERCENT: usize = 300;
+
 impl Members {
     fn of(set: Option<SetRef<'_>>) -> Members {
         let set = match set {
@@ -202,6 +205,7 @@ fn inter(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
     if len == 0 {
         return Ok(Members::of(None));
     }
+    cx.reserve_copies([smallest], COPY_PERCENT)?;
     let mut common = Members::of(cx.keys.read::<Set>(smallest)?);
     for &(_, key) in others {
         let Some(set) = cx.keys.peek_at::<Set>(key)? else { return Ok(Members::of(None)) };
@@ -220,6 +224,7 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
     let mut digits = itoa::Buffer::new();
     let (limits, mut seen) = (limits(cx), HashSet::new());
     for &key in keys.iter().filter(|&&key| seen.insert(key)) {
+        cx.reserve_copies([key], 100)?;
         let set = cx.keys.read::<Set>(key)?;
         for member in set.into_iter().flat_map(SetRef::iter) {
             all.add(member.bytes(&mut digits), limits);
@@ -230,6 +235,7 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
 
 fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     let Some((&first, others)) = keys.split_first() else { return Ok(Members::of(None)) };
+    cx.reserve_copies([first], COPY_PERCENT)?;
     let (mut left, mut seen) = (Members::of(cx.keys.read::<Set>(first)?), HashSet::new());
     for &key in others.iter().filter(|&&key| seen.insert(key)) {
         if let Some(set) = cx.keys.read::<Set>(key)? {

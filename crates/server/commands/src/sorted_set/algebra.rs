@@ -322,6 +322,8 @@ impl<'a> Query<'a> {
         let Some((&(first, weight, size), others)) = self.sources.split_first() else {
             return Ok(Vec::new());
         };
+        // The list of members, and the result that is built from it.
+        cx.reserve_copies([first], 200)?;
         let mut members = Scores::with_capacity(size);
         if operation == Operation::Inter && size == 0 {
             return Ok(members);
@@ -345,6 +347,7 @@ impl<'a> Query<'a> {
     fn union(&self, cx: &mut Context<'_>) -> Result<SortedIndex, CommandError> {
         // At least half of this capacity is used, however the sets overlap.
         let capacity = self.sources.iter().rev().take(2).map(|(_, _, size)| size).sum();
+        cx.reserve_copies(self.sources.iter().map(|&(key, ..)| key), 150)?;
         let mut union = SortedBuilder::new(KeyHash::of, capacity);
         let mut digits = itoa::Buffer::new();
         for &(key, weight, _) in &self.sources {

@@ -270,6 +270,11 @@ fn range(
 fn store(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (destination, source) = (args.key()?, args.key()?);
     let query = Query::parse(args, None, true)?;
+    if let Some(set) = cx.keys.read::<SortedSet>(source)? {
+        // The list of members, and the result that is built from it.
+        let percent = (200 * query.ranks(set).len()).div_ceil(set.len().max(1));
+        cx.reserve_copies([source], percent)?;
+    }
     let found: Vec<_> = cx.keys.read::<SortedSet>(source)?.map_or_else(Vec::new, |set| {
         let found = set.iter(query.ranks(set));
         found.map(|(member, score)| (member.to_vec(), score)).collect()

@@ -5,6 +5,7 @@
 //! Source: Redis 8.10 documentation.
 
 use values::stream::Entry;
+use values::{Stream, Value};
 
 /// The approximate number of protocol bytes around one string of a reply.
 const FRAME_BYTES: usize = 7;
@@ -32,6 +33,20 @@ impl Budget {
         self.bytes = self.bytes.map(|left| left.saturating_sub(reply_bytes(entry)));
         true
     }
+}
+
+/// Returns the approximate memory that delivering `count` pending entries again takes, in the reply and in the log.
+pub(super) fn claim_bytes(stream: &Stream, count: usize, is_id_only: bool) -> usize {
+    const LOGGED_BYTES: usize = 500;
+    /// The number of entries up to which the estimate is not worth its cost.
+    const UNCHECKED_MAX: usize = 100;
+    if count <= UNCHECKED_MAX {
+        return 0;
+    }
+    let entries = usize::try_from(stream.len()).unwrap_or(usize::MAX).max(1);
+    let entry_bytes =
+        if is_id_only { 0 } else { (stream.heap_bytes() + stream.cold_bytes()) / entries };
+    count * (2 * entry_bytes + LOGGED_BYTES)
 }
 
 fn reply_bytes(entry: Option<&Entry<'_>>) -> usize {

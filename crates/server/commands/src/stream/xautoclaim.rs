@@ -111,6 +111,11 @@ fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let Some((stream, group)) = stream.and_then(|one| Some((one, one.group(name)?))) else {
         return Err(super::no_group(key, name));
     };
+    cx.budget.reserve_if_large(super::budget::claim_bytes(
+        stream,
+        options.count.min(group.pending().len()),
+        options.just_id,
+    ))?;
     cx.effects.log_nothing();
     let (mut claimed, next) = options.choose(stream, name, now_ms);
     let (last_id, known) = (group.last_id, group.consumer(consumer));

@@ -36,7 +36,7 @@ fn xdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.integer(0);
         return Ok(());
     }
-    cx.budget.reserve(stream.loaded_by_deleting(&ids))?;
+    cx.budget.reserve_if_large(stream.loaded_by_deleting(&ids))?;
     cx.keys.declare(key, || ids.iter().map(|&id| Change::Update(Element::Entry(id))));
     let edited = cx
         .keys

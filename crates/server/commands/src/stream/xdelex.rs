@@ -156,7 +156,7 @@ fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             || releases && stream.groups().values().any(|group| group.pending().contains_key(&id))
     };
     let stream = cx.keys.peek_at::<Stream>(key)?;
-    cx.budget.reserve(stream.map_or(0, |stream| stream.loaded_by_deleting(&ids)))?;
+    cx.budget.reserve_if_large(stream.map_or(0, |stream| stream.loaded_by_deleting(&ids)))?;
     let mut deletion = Deletion::default();
     if stream.is_some_and(|stream| ids.iter().any(|&id| concerns(stream, id))) {
         cx.keys.declare(key, || ids.iter().map(|&id| Change::Update(Element::Entry(id))));

@@ -103,15 +103,18 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             return Err(CommandError::Text(format!("{error} in XREADGROUP with GROUP option")));
         }
         let selection = parse_selection(word)?;
-        if let (Some(stream), EntrySelection::New) = (stream, &selection) {
-            bytes += delivery_bytes(stream, group, &read_request);
-        }
+        bytes += stream.map_or(0, |stream| match selection {
+            EntrySelection::New => delivery_bytes(stream, group, &read_request),
+            EntrySelection::Own(_) => {
+                let held = stream.group(group).and_then(|group| group.consumer(consumer));
+                let count = held.map_or(0, |held| held.pending().len()).min(read_request.limit());
+                super::budget::claim_bytes(stream, count, false)
+            }
+        });
         reads.push((key, selection));
     }
-    if bytes > 0 {
-        // A delivery cannot be undone if its reply turns out to be too large.
-        cx.budget.reserve(bytes)?;
-    }
+    // A delivery cannot be undone if its reply turns out to be too large. The reply buffer is copied as it grows.
+    cx.budget.reserve_if_large(bytes)?;
     cx.effects.log_nothing();
     let (header, db) = (cx.reply.deferred(), cx.keys.db);
     let (mut written, mut again_in) = (0, None);
@@ -156,7 +159,7 @@ fn delivery_bytes(stream: &Stream, group: &[u8], request: &ReadRequest<'_>) -> u
     let Some(from) = group.and_then(|group| group.last_id.next()) else { return 0 };
     let count_max = request.limit().min(request.budget.entries.unwrap_or(usize::MAX));
     let (count, bytes) = stream.measure_from(from, count_max);
-    (bytes + count * ENTRY_BYTES).min(request.budget.bytes.unwrap_or(usize::MAX))
+    2 * (bytes + count * ENTRY_BYTES).min(request.budget.bytes.unwrap_or(usize::MAX / 4))
 }
 
 impl StreamRead<'_> {

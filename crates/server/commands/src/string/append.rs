@@ -24,6 +24,7 @@ pub const APPEND: Command = Command {
 
 fn append(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, tail) = (args.key()?, args.bytes()?);
+    cx.reserve_append(key, tail.len())?;
     let len = cx.keys.write_string(key)?.append(tail)?;
     cx.effects.changed(cx.keys.db, key, Event::Append);
     cx.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));

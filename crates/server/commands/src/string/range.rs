@@ -75,6 +75,7 @@ fn setrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     // Before `write_string`, which would leave an empty key behind.
     check_length(offset, piece.len(), cx.keys.string_bytes_max())?;
+    cx.reserve_string(key, offset + piece.len())?;
     let len = cx.keys.write_string(key)?.overwrite(offset, piece)?;
     cx.effects.changed(cx.keys.db, key, Event::SetRange);
     cx.reply.integer(count(len));

@@ -404,6 +404,11 @@ impl Tracking {
         }
     }
 
+    /// Invalidates an eighth of the keys, because the process lacks memory.
+    pub(crate) fn shrink(&self, clients: &Clients, loops: &Loops) {
+        self.evict_keys(clients, loops, self.keys.load(Ordering::Relaxed) / 8 * 7);
+    }
+
     #[cold]
     fn evict_keys(&self, clients: &Clients, loops: &Loops, max: usize) {
         let mut random = Random::from_system();

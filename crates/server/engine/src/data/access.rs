@@ -30,6 +30,8 @@ const MINUTES_MASK: u32 = 0xffff;
 pub(crate) const USES_MAX: u8 = 7;
 /// The number of ticks after which that count is halved: 20 turnovers of the cache.
 const HALF_LIFE_TICKS: u16 = 640;
+/// The age at which LRU is assumed to evict a key. It is 3/4 of a turnover, because hits also age the other keys.
+const HORIZON_TICKS: u16 = 24;
 /// In the current tick, an access has found a key that LRU would have evicted, or has missed one that LRU would have held.
 const GAIN: u32 = 1 << 7;
 const LOSS: u32 = 1 << 6;
@@ -47,14 +49,9 @@ pub struct Lfu {
     pub decay_minutes: u32,
 }
 
-/// The clock of the `tinylfu` policies.
+/// The current tick of the `tinylfu` policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticks {
-    /// The current tick.
-    pub now: u16,
-    /// The age at which LRU would evict a key.
-    pub horizon: u16,
-}
+pub struct Ticks(pub u16);
 
 /// How accesses are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +78,7 @@ impl Ticks {
     pub(crate) fn usage(self, access: u32) -> Usage {
         let [counter, low, high, _] = access.to_le_bytes();
         let at = u16::from_le_bytes([low, high]);
-        let age = self.now.wrapping_sub(at);
+        let age = self.0.wrapping_sub(at);
         let halvings =
             (u32::from(at % HALF_LIFE_TICKS) + u32::from(age)) / u32::from(HALF_LIFE_TICKS);
         let uses = (counter & 0x3f).saturating_sub(4).min(USES_MAX).unbounded_shr(halvings).max(1);
@@ -90,7 +87,7 @@ impl Ticks {
 
     /// Returns the access word of a key that is used now, after `earlier_uses`.
     fn word(self, earlier_uses: u8) -> u32 {
-        u32::from(self.now) << 8 | (LFU_START + u32::from(earlier_uses.min(USES_MAX - 1)))
+        u32::from(self.0) << 8 | (LFU_START + u32::from(earlier_uses.min(USES_MAX - 1)))
     }
 
     #[inline(never)]
@@ -98,7 +95,7 @@ impl Ticks {
         let Usage { age, uses, .. } = self.usage(before);
         let flags = match age {
             0 => before & (GAIN | LOSS),
-            _ if age > self.horizon => GAIN,
+            _ if age > HORIZON_TICKS => GAIN,
             _ => 0,
         };
         self.word(uses) | flags
@@ -113,7 +110,7 @@ impl Ticks {
     pub(crate) fn revived(self, ghost: u32) -> u32 {
         let Usage { age, uses, .. } =
             self.usage((ghost & 0xffff) << 8 | (LFU_START - 1 + (ghost >> 16)));
-        self.word(uses) | if age <= self.horizon { LOSS } else { 0 }
+        self.word(uses) | if age <= HORIZON_TICKS { LOSS } else { 0 }
     }
 }
 
@@ -297,7 +294,7 @@ mod tests {
 
     #[test]
     fn uses_survive_an_eviction_and_are_halved_with_age() {
-        let at = |now| Ticks { now, horizon: 24 };
+        let at = Ticks;
         let access = (0..20).fold(at(65_530).word(0), |access, _| at(65_530).touched(access));
         let uses = |now, access| at(now).usage(access).uses;
         assert_eq!([uses(3, access), uses(640, access), uses(30_000, access)], [7, 3, 1]);

@@ -8,6 +8,7 @@ use crate::changes::ChangeListener;
 use crate::debug_switches::DebugSwitch;
 use crate::effects::Effects;
 use crate::keys::KeyLocation;
+use crate::memory::cold_store::ColdStore;
 use crate::node::Node;
 use crate::pipeline::Worker;
 use base::Millis;
@@ -107,7 +108,7 @@ impl Expirer {
         let is_new_pass = self.shard == self.first && self.db.is_none();
         self.quiet = is_new_pass.then(|| (changes, now..now + QUIET_SPAN));
         worker.effects.begin(node);
-        let mut is_complete = false;
+        let (mut is_complete, mut is_paused) = (false, false);
         while !is_complete {
             match self.scan_shard(worker, now) {
                 ScanProgress::Skipped => {
@@ -118,7 +119,9 @@ impl Expirer {
                 ScanProgress::More => {}
                 ScanProgress::Contended => break,
             }
-            if base::clock::monotonic_us().saturating_sub(began) > STEP_US {
+            // Expiring the fields of a cold hash loads it.
+            is_paused = node.memory().cold_store().is_some_and(ColdStore::is_behind);
+            if is_paused || base::clock::monotonic_us().saturating_sub(began) > STEP_US {
                 break;
             }
         }
@@ -130,7 +133,7 @@ impl Expirer {
             "expire-cycle",
             spent,
         );
-        !is_complete
+        !is_complete && !is_paused
     }
 
     /// Advances to the next shard. Returns whether that completes the pass.

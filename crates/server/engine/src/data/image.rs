@@ -144,12 +144,20 @@ pub fn length(entry: &Entry) -> Option<usize> {
     }
 }
 
-/// Returns the approximate memory that serializing the value of `entry` takes. Cold chunks are read before they are encoded.
-pub fn payload_memory_bytes(entry: &Entry) -> usize {
+/// Returns the size of the value of `entry` if it is boxed, including the parts on disk, and otherwise 0.
+#[inline]
+pub fn boxed_bytes(entry: &Entry) -> usize {
     match entry.value() {
-        ValueRef::Boxed(object) => object.heap_bytes() + 3 * object.cold_bytes(),
+        ValueRef::Boxed(object) => object.heap_bytes() + object.cold_bytes(),
         _ => 0,
     }
+}
+
+/// Returns the approximate memory that serializing the value of `entry` takes: the payload, its last reallocation, and a copy of
+/// the blocks of a stream or the cold nodes of a list.
+pub fn payload_memory_bytes(entry: &Entry) -> usize {
+    let is_copied = matches!(resident_kind(entry), Kind::Stream | Kind::List | Kind::Module);
+    boxed_bytes(entry) * if is_copied { 3 } else { 2 }
 }
 
 /// Returns the value of `entry` in the form to save.

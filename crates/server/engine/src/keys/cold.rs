@@ -3,7 +3,7 @@
 use super::{Keys, LockedShards};
 use crate::data::key_location::KeyLocation;
 use crate::telemetry::access_flags;
-use keyspace::{ColdValue, DbId, StoredEntry};
+use keyspace::{ColdValue, DbId, Entry, StoredEntry};
 
 /// Replaces a value that was loaded from `value`, and not modified since, by its stub again.
 pub(crate) fn restore_stub(locks: &mut dyn LockedShards, db: DbId, value: &ColdValue) {
@@ -34,6 +34,12 @@ impl Keys<'_> {
         {
             std::panic::resume_unwind(Box::new(error));
         }
+    }
+
+    /// Returns the entry of `key` if its value is in memory, without counting as an access.
+    pub(crate) fn resident_entry(&mut self, key: &[u8]) -> Option<&Entry> {
+        let location = self.location(key);
+        self.locks.shard(location.shard())?.find(self.db, location.hash, key)?.resident()
     }
 
     /// Call this before reading one of many values, and pass the result to [`Keys::unload`] afterwards. The `tier` thread

@@ -26,6 +26,9 @@ pub trait ColdStore: Any + fmt::Debug + Send + Sync {
     /// Like [`ColdStore::request_memory`], when the limit is exceeded even without the buffers that do not count toward it.
     fn request_counted_memory(&self) -> bool;
 
+    /// Returns whether background work must wait before it loads more values.
+    fn is_behind(&self) -> bool;
+
     /// Returns whether the store holds so much that a cache should evict cold keys.
     fn needs_eviction(&self) -> bool;
 

@@ -195,11 +195,7 @@ impl Evictor {
         }
         if let Some(ticks) = clock.ticks() {
             let access = entry.access();
-            self.observations.removed(
-                node.memory().tinylfu(),
-                ticks.usage(access).age,
-                self.sampler.keys(),
-            );
+            self.observations.removed(node.memory().tinylfu(), self.sampler.keys());
             shard.remember_evicted(*db, location.hash, ticks.ghost(access));
         } else {
             shard.forget_evicted();
@@ -264,6 +260,12 @@ impl Worker<'_> {
             Room::Enough => result,
             _ if result == EvictionResult::None => result,
             Room::Soon => EvictionResult::Waiting,
+            Room::Short(_)
+                if node.memory().process().data_limit_bytes() > 0
+                    && node.memory().cold_store().is_some_and(ColdStore::request_memory) =>
+            {
+                EvictionResult::Waiting
+            }
             Room::Short(bytes)
                 if node.memory().process().data_limit_bytes() > 0 && evicts(node) =>
             {

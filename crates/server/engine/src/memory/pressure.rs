@@ -84,16 +84,23 @@ impl Node {
     /// Applies `maxmemory` and the limit of the process.
     pub(crate) fn update_data_limit(&self) {
         let maxmemory = self.settings().maxmemory.count();
-        let bytes = if maxmemory == 0 { 0 } else { maxmemory.min(self.levels().reclaim()) };
+        let bytes = if maxmemory == 0 { 0 } else { maxmemory.min(self.data_bytes_max()) };
         let before = self.memory().process().data_limit_bytes.swap(bytes, Relaxed);
         if bytes < maxmemory && bytes != before && !self.is_staging() {
             tracing::warn!(
-                "maxmemory is too high for the memory limit of the process ({} MB), so {} MB apply instead. Lower \
-                 maxmemory to 85% of that limit, or raise the limit",
+                "maxmemory and repl-backlog-size are too high for the memory limit of the process ({} MB), so the data is \
+                 limited to {} MB. Lower maxmemory to 85% of that limit, or raise the limit",
                 self.process_limit_bytes() >> 20,
                 bytes >> 20
             );
         }
+    }
+
+    /// Returns the most data that fits into the process next to the replication backlog.
+    fn data_bytes_max(&self) -> u64 {
+        let backlog_bytes = self.role().log().backlog().map_or(0, |window| window.capacity);
+        let levels = self.levels();
+        levels.reclaim().min(levels.ceiling().saturating_sub(backlog_bytes)).max(levels.0 / 4)
     }
 
     /// Returns whether commands must check the memory: with `maxmemory`, or once the process uses half of its limit.
@@ -124,6 +131,26 @@ impl Node {
         self.room();
         let client_bytes = self.connections().clients().memory() as u64;
         Pressure::of(self.levels(), self.process_bytes(), client_bytes)
+    }
+
+    /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`. Usually costs three comparisons. Also keeps
+    /// the measurement current, which activates [`gates::LIMITED`] in time.
+    #[inline]
+    pub fn watch_memory(&self) -> Option<Pressure> {
+        self.room();
+        self.memory().process().is_tight.load(Relaxed).then(|| self.memory_pressure())
+    }
+
+    /// Returns whether the process has no room for state that clients can do without.
+    #[inline]
+    pub fn is_memory_critical(&self) -> bool {
+        self.memory().process().is_tight.load(Relaxed)
+            && self.process_bytes() > self.levels().critical()
+    }
+
+    /// Returns whether the process has room for `bytes` more right now.
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        bytes <= self.levels().unreserved() || self.reserve_memory(bytes).is_some()
     }
 
     /// Returns the memory of the process once all that it has allocated is resident.
@@ -161,12 +188,6 @@ impl Node {
         }
     }
 
-    /// Measures the memory if that is due, which activates [`gates::LIMITED`] in time. An event loop calls this once per iteration.
-    #[inline]
-    pub fn watch_memory(&self) {
-        self.room();
-    }
-
     /// Returns whether data may be added. Usually costs two comparisons.
     #[inline]
     pub(crate) fn room(&self) -> Room {
@@ -180,8 +201,7 @@ impl Node {
 
     #[cold]
     fn check_room(&self, is_due: bool) -> Room {
-        let (process, levels) = (self.memory().process(), self.levels());
-        let now_us = base::clock::monotonic_us();
+        let (process, now_us) = (self.memory().process(), base::clock::monotonic_us());
         if is_due || now_us >= process.measured_us.load(Relaxed) + RECHECK_US {
             let was_limited = self.is_memory_limited();
             self.measure_memory();
@@ -202,8 +222,17 @@ impl Node {
             () if self.memory().defrag().is_urgent() => Room::Soon,
             () if is_occupied && now_us > full_since_us + DRAIN_US_MAX => Room::Occupied,
             () if now_us <= occupied_us + SETTLING_US => Room::Soon,
-            () => Room::Short(process.resident_bytes().saturating_sub(levels.ceiling())),
+            () => Room::Short(self.shortage_bytes()),
         }
+    }
+
+    /// Returns by how much the process exceeds its ceiling, unless defragmentation is still working on that.
+    pub(crate) fn shortage_bytes(&self) -> u64 {
+        let process = self.memory().process();
+        if !process.is_full() || self.memory().defrag().is_urgent() {
+            return 0;
+        }
+        process.resident_bytes().saturating_sub(self.levels().ceiling())
     }
 
     /// Returns whether a notable part of the process will probably be freed without a deletion.
@@ -240,6 +269,7 @@ impl Node {
             process.write_pauses.add(1);
         }
         process.is_full.store(is_full, Relaxed);
+        process.is_tight.store(resident_bytes > levels.reclaim(), Relaxed);
         process.is_claimed.store(false, Relaxed);
         // Many threads may allocate their step at the same time.
         let step_bytes = levels.ceiling().saturating_sub(resident_bytes) / 32;

@@ -19,6 +19,11 @@ impl Levels {
         self.0 - 4 * self.unit()
     }
 
+    /// Returns what a request may allocate without a reservation, which takes about 50 µs.
+    pub(crate) fn unreserved(self) -> usize {
+        usize::try_from(self.unit() / 8).unwrap_or(usize::MAX).min(8 << 20)
+    }
+
     pub(crate) fn reclaim(self) -> u64 {
         self.0 - 3 * self.unit()
     }
@@ -54,6 +59,8 @@ pub struct ProcessMemory {
     pub(super) overhead_bytes: AtomicU64,
     /// The memory that requests have reserved and may not have allocated yet.
     pub(super) reserved_bytes: Arc<AtomicUsize>,
+    /// Whether the last measurement was above the level at which clients are disconnected, or close to it.
+    pub(super) is_tight: AtomicBool,
     /// Whether the last measurement has left no room for writers.
     pub(super) is_full: AtomicBool,
     /// Whether a thread has evicted keys because of the last measurement.

@@ -15,13 +15,11 @@
 
 use crate::data::access::{Ticks, USES_MAX, Usage};
 use base::lock::{Mutex, Rank};
-use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicU32};
 
 /// The number of ticks in which as many keys leave as the cache holds.
 const TICKS_PER_TURNOVER: usize = 32;
-/// The highest age at which LRU is assumed to evict a key. It is 3/4 of a turnover, because hits also age the other keys.
-const HORIZON_MAX: u16 = 24;
 /// The bounds and the steps of the weight. It falls faster than it rises, because a stale cache costs more than a scan.
 const WEIGHT_MAX: f64 = 5.0;
 const WEIGHT_UP: f64 = 0.25;
@@ -34,8 +32,7 @@ const REPORTED_REMOVALS: usize = 64;
 /// The clock and the weight, which all threads share.
 #[derive(Debug)]
 pub(crate) struct TinyLfu {
-    /// The current tick, and the horizon in the upper half.
-    ticks: AtomicU32,
+    ticks: AtomicU16,
     /// For each number of uses, the score of one tick of age.
     factors: [AtomicU32; USES_MAX as usize + 1],
     state: Mutex<State>,
@@ -46,9 +43,8 @@ struct State {
     weight: f64,
     gains: f64,
     losses: f64,
-    /// The removals of the current tick, and the sum of their ages.
+    /// The removals of the current tick.
     removals: usize,
-    ages: usize,
 }
 
 /// What one thread has seen since its last report.
@@ -57,7 +53,6 @@ pub(crate) struct Observations {
     gains: u32,
     losses: u32,
     removals: usize,
-    ages: usize,
 }
 
 impl Observations {
@@ -67,9 +62,9 @@ impl Observations {
         self.losses += u32::from(usage.is_loss && usage.age == 0);
     }
 
-    /// Counts a key that has left memory at `age`, out of about `keys`.
-    pub(crate) fn removed(&mut self, policy: &TinyLfu, age: u16, keys: usize) {
-        (self.removals, self.ages) = (self.removals + 1, self.ages + usize::from(age));
+    /// Counts a key that has left memory, out of about `keys`.
+    pub(crate) fn removed(&mut self, policy: &TinyLfu, keys: usize) {
+        self.removals += 1;
         let per_tick = (keys / TICKS_PER_TURNOVER).max(1);
         if self.removals >= (per_tick / 8).min(REPORTED_REMOVALS) {
             policy.report(&std::mem::take(self), per_tick);
@@ -80,7 +75,7 @@ impl Observations {
 impl Default for TinyLfu {
     fn default() -> TinyLfu {
         let policy = TinyLfu {
-            ticks: AtomicU32::new(u32::from(HORIZON_MAX) << 16),
+            ticks: AtomicU16::new(0),
             factors: Default::default(),
             state: Mutex::new(Rank::Leaf, State { weight: WEIGHT_MAX, ..State::default() }),
         };
@@ -93,8 +88,7 @@ impl TinyLfu {
     /// Returns the clock.
     #[inline]
     pub(crate) fn ticks(&self) -> Ticks {
-        let [a, b, c, d] = self.ticks.load(Relaxed).to_le_bytes();
-        Ticks { now: u16::from_le_bytes([a, b]), horizon: u16::from_le_bytes([c, d]) }
+        Ticks(self.ticks.load(Relaxed))
     }
 
     /// Returns the score of a key. Higher scores leave first.
@@ -114,24 +108,18 @@ impl TinyLfu {
         let mut state = self.state.lock();
         state.gains += f64::from(seen.gains);
         state.losses += f64::from(seen.losses);
-        (state.removals, state.ages) = (state.removals + seen.removals, state.ages + seen.ages);
+        state.removals += seen.removals;
         if state.removals < removals_per_tick {
             return;
-        }
-        let Ticks { now, mut horizon } = self.ticks();
-        if state.weight == 0.0 {
-            // The policy is LRU, which shows the age at which that evicts.
-            let age = u16::try_from(state.ages / state.removals * 4 / 5).unwrap_or(HORIZON_MAX);
-            horizon = age.clamp(1, HORIZON_MAX);
         }
         let step = if state.losses > state.gains { -WEIGHT_DOWN } else { WEIGHT_UP };
         *state = State {
             weight: (state.weight + step).clamp(0.0, WEIGHT_MAX),
             gains: (state.gains * RETAINED_SHARE).floor(),
             losses: (state.losses * RETAINED_SHARE).floor(),
-            ..State::default()
+            removals: 0,
         };
         self.set_weight(state.weight);
-        self.ticks.store(u32::from(horizon) << 16 | u32::from(now.wrapping_add(1)), Relaxed);
+        self.ticks.fetch_add(1, Relaxed);
     }
 }

@@ -183,6 +183,9 @@ impl Call<'_, '_> {
             let settings = self.worker.node.settings();
             tracking.note_reads(connections.clients(), &session.info, keys);
             tracking.limit(settings, connections.clients(), connections.loops());
+            if self.worker.node.is_memory_critical() {
+                tracking.shrink(connections.clients(), connections.loops());
+            }
         }
         // CLIENT CACHING applies to the next command or transaction.
         let ends = session.queue.is_none() && !session.executing;

@@ -6,13 +6,14 @@ use super::prepare_with;
 use super::refusal::admissible;
 use super::script_thread::POLL_INTERVAL;
 use crate::args::Request;
-use crate::budget::Uncounted;
+use crate::budget::{Exceeded, Uncounted};
 use crate::command::{CommandEntry, Scope};
 use crate::data::slots::{SlotScope, error_for_script};
 use crate::debug_switches::DebugSwitch;
 use crate::error::CommandError;
 use crate::gates::{Admission, Verdict};
 use crate::keys::KeyLocation;
+use crate::node::Node;
 use crate::process::placement::Yielder;
 use crate::scripts::interpreter::{self, ScriptHandle};
 use crate::scripts::long_scripts::{RunningGuard, RunningScript};
@@ -64,14 +65,44 @@ pub(super) struct Caller<'c, 'n> {
     /// Set on the script thread, from the first check for whether the script must stop.
     pub(super) shown: Option<RunningGuard<'n>>,
     pub(super) end: Option<AbortReason>,
-    pub(super) memory: LuaMemory,
+    pub(super) memory: ScriptMemory,
 }
 
-/// The memory that the Lua state is about to allocate, and all that it has allocated for this script.
+/// The memory of a running script.
 #[derive(Debug, Default)]
-pub(super) struct LuaMemory {
+pub(super) struct ScriptMemory {
+    /// What the Lua state is about to allocate, and all that it has allocated for this script.
     reservation: Option<Uncounted>,
     exemption: Option<Uncounted>,
+    writes: usize,
+    /// The approximate memory of the writes since the last check.
+    unchecked_bytes: u64,
+}
+
+impl ScriptMemory {
+    /// Counts a write, and checks that the process has room to go on. The `logged_bytes` of the earlier writes are copied when the
+    /// script ends, and a replica or the AOF loader queues all of them before it applies any.
+    #[inline]
+    fn count_write(
+        &mut self,
+        node: &Node,
+        request: Request<'_>,
+        logged_bytes: usize,
+    ) -> Result<(), Exceeded> {
+        const QUEUED_BYTES: usize = 200;
+        const STEP_BYTES: usize = 1 << 20;
+        self.writes += 1;
+        self.unchecked_bytes += request.encoded_bytes() + QUEUED_BYTES as u64;
+        if self.unchecked_bytes > STEP_BYTES as u64 {
+            let is_replayed =
+                node.role().log().backlog().is_some() || node.settings().appendonly.get();
+            let queued_bytes = if is_replayed { self.writes * QUEUED_BYTES } else { 0 };
+            node.reserve_memory(logged_bytes + queued_bytes + STEP_BYTES)
+                .ok_or(Exceeded::ProcessMemory)?;
+            self.unchecked_bytes = 0;
+        }
+        Ok(())
+    }
 }
 
 impl Caller<'_, '_> {
@@ -165,6 +196,9 @@ impl Caller<'_, '_> {
         }
         if self.call.program.is_some() {
             self.call.worker.copy_for_script(command, request)?;
+        }
+        if writes && !self.call.session.is_replaying {
+            self.memory.count_write(node, request, self.call.worker.effects.logged_bytes())?;
         }
         if self.checks_admission && writes {
             self.checks_admission = false;
@@ -332,7 +366,7 @@ impl Host for Caller<'_, '_> {
         let node = self.call.worker.node;
         self.memory.reservation = None;
         // A replica must run whatever its primary has run.
-        if self.checks_admission {
+        if !self.call.session.is_replaying {
             self.memory.reservation = node.reserve_memory(bytes);
             if self.memory.reservation.is_none() {
                 return false;

@@ -11,7 +11,7 @@
 
 use super::PreparedRequest;
 use super::call::Call;
-use super::caller::{AbortReason, Caller, KILLED, LuaMemory};
+use super::caller::{AbortReason, Caller, KILLED, ScriptMemory};
 use super::key_checks::ExecutionPath;
 use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
@@ -278,7 +278,7 @@ impl Call<'_, '_> {
             yielder: Yielder::default(),
             shown: None,
             end: None,
-            memory: LuaMemory::default(),
+            memory: ScriptMemory::default(),
         };
         let mut out = Writer::limited(self.reply, self.session.protocol, budget);
         let ending = interpreter.run(program, words, &mut host, &mut out);

@@ -1,5 +1,6 @@
 //! Attaches tiered storage to a node, as its store for cold values.
 
+use super::offload::bytes_above;
 use super::readers::READ_PERCENT_MAX;
 use super::{COLD_KEY_BYTES, Status, Tier};
 use crate::memory::cold_store::{ColdStore, MemoryUse};
@@ -8,8 +9,8 @@ use base::lock::Mutex;
 use base::random::Random;
 use keyspace::{DbId, Shard};
 use std::any::Any;
-use std::sync::Weak;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use values::chunks::Chunked;
 
 /// The percentage of the disk that the values of a cache may fill. With more, no file may be sparse enough to compact.
@@ -44,6 +45,11 @@ impl ColdStore for Attachment {
         let (drained, ok) = (Status::Drained as u8, Status::Ok as u8);
         let _if_drained = self.tier.status.compare_exchange(drained, ok, Relaxed, Relaxed);
         self.request_memory()
+    }
+
+    fn is_behind(&self) -> bool {
+        let is_over = |node: Arc<Node>| bytes_above(&node, READ_PERCENT_MAX) > 0;
+        self.node.upgrade().is_some_and(is_over) && self.request_memory()
     }
 
     fn needs_eviction(&self) -> bool {

@@ -41,10 +41,14 @@ impl GrowingValues {
         let (mut writer, mut freed) = (ValueWriter::new(tier, node), 0);
         for _ in 0..SEGMENTS_PER_STEP {
             let shard = || node.data().keyspace().lock(key.location.shard());
-            let Some(bytes) = writer.offload_segment(&key, &mut cursor, shard)? else {
-                return Ok((freed, !self.0.is_empty()));
-            };
-            freed += bytes as u64;
+            match writer.offload_segment(&key, &mut cursor, shard) {
+                Ok(Some(bytes)) => freed += bytes as u64,
+                Ok(None) => return Ok((freed, !self.0.is_empty())),
+                Err(error) => {
+                    self.0.push_back((key, cursor));
+                    return Err(error);
+                }
+            }
             if cursor == 0 {
                 break;
             }

@@ -11,7 +11,6 @@
 use crate::data::image::{self, Limits};
 use crate::keys::{has_type, kind_of};
 use crate::node::Node;
-use base::Millis;
 use conf::Settings;
 use keyspace::{Entry, StoredEntry, Stub};
 use rdb::format::value_type::STREAM_3;
@@ -37,8 +36,6 @@ const PAYLOAD: u8 = 3;
 /// The number of nodes or blocks from which a list or stream moves in chunks, even if it is small enough to move as a whole. Its
 /// two ends then remain in memory.
 const CHUNKS_MIN: usize = 32;
-/// A hash stays in memory if a field expires within this time, because that would load it again.
-const EXPIRY_DISTANCE_MIN: Millis = Millis(10_000);
 
 /// The conditions under which a value is offloaded.
 #[derive(Clone, Copy, Debug)]
@@ -46,25 +43,17 @@ pub(super) struct Eligibility {
     bytes_min: usize,
     pub(super) bytes_max: usize,
     chunks_min: usize,
-    /// The earliest expiry that a field may have.
-    expiry_min: Millis,
     pub(super) types: DataTypes,
 }
 
 impl Eligibility {
     pub(super) fn of(settings: &Settings, types: DataTypes) -> Eligibility {
-        let (bytes_min, chunks_min, expiry_min) = if settings.tier_offload_all.get() {
-            (0, 3, Millis(0))
+        let (bytes_min, chunks_min) = if settings.tier_offload_all.get() {
+            (0, 3)
         } else {
-            (settings.tier_min_size.size(), CHUNKS_MIN, base::clock::unix() + EXPIRY_DISTANCE_MIN)
+            (settings.tier_min_size.size(), CHUNKS_MIN)
         };
-        Eligibility {
-            bytes_min,
-            bytes_max: settings.tier_max_size.size(),
-            chunks_min,
-            expiry_min,
-            types,
-        }
+        Eligibility { bytes_min, bytes_max: settings.tier_max_size.size(), chunks_min, types }
     }
 
     /// Returns the memory that offloading the value of `entry` frees, as a whole or in chunks. O(1).
@@ -94,19 +83,19 @@ impl Eligibility {
             }
             ValueRef::Int(_) => size_of::<i64>(),
             ValueRef::Bytes(bytes) => bytes.len(),
-            ValueRef::Boxed(object) => self.is_movable(object).then(|| object.heap_bytes())?,
+            ValueRef::Boxed(object) => is_movable(object).then(|| object.heap_bytes())?,
         };
         let is_eligible = (self.bytes_min..=self.bytes_max).contains(&bytes)
             && entry.key().len() <= self.bytes_max;
         is_eligible.then_some(bytes)
     }
+}
 
-    /// Returns whether no background task needs `object` soon: the expiry of its elements, or a snapshot scan. The payloads of
-    /// sets and sorted sets lack the expiries of their members.
-    fn is_movable(self, object: &Object) -> bool {
-        object.soonest().is_none_or(|at| at >= self.expiry_min && object.kind() == Kind::Hash)
-            && object.fragmented().is_none_or(|collection| collection.sinks().is_empty())
-    }
+/// Returns whether `object` can be encoded completely, and no snapshot scan needs it. The payloads of sets and sorted sets lack the
+/// expiries of their members.
+fn is_movable(object: &Object) -> bool {
+    (object.soonest().is_none() || object.kind() == Kind::Hash)
+        && object.fragmented().is_none_or(|collection| collection.sinks().is_empty())
 }
 
 /// Returns the memory that `entry` would use after offloading, or `None` if its value would stay in memory.

@@ -58,12 +58,12 @@ pub(super) enum WriteError {
     Io(#[from] io::Error),
 }
 
-/// Returns the memory in use above `percent` of `maxmemory`.
+/// Returns the memory in use above `percent` of `maxmemory`, or by which the process is too full, if that is more.
 pub(super) fn bytes_above(node: &Node, percent: u64) -> u64 {
     let used = u64::try_from(node.memory().usage().publish()).unwrap_or(0);
     match node.memory().process().data_limit_bytes() {
         0 => 0,
-        limit => used.saturating_sub(limit / 100 * percent),
+        limit => used.saturating_sub(limit / 100 * percent).max(node.shortage_bytes()),
     }
 }
 
@@ -248,8 +248,8 @@ impl<'a> Offloader<'a> {
     /// Does a limited amount of work. Returns whether there is more to do at once.
     pub(super) fn step(&mut self) -> bool {
         let has_compacted = self.compactor.step(false);
-        // The sweep reports an error when memory is scarce.
-        let (freed, has_more_chunks) = self.growing.step(self.tier, self.node).unwrap_or_default();
+        let chunks = self.growing.step(self.tier, self.node);
+        let (freed, has_more_chunks) = *chunks.as_ref().unwrap_or(&(0, false));
         if freed > 0 {
             self.set_status(Status::Ok);
             return true;
@@ -267,8 +267,8 @@ impl<'a> Offloader<'a> {
             (self.sweep.shards_seen, self.sweep.bytes_seen, self.is_drained) = (0, 0, false);
         }
         let (freed, result) = self.offload(wanted);
-        match result {
-            Ok(()) => {
+        match result.and(chunks) {
+            Ok(_) => {
                 freed > 0 || has_compacted || has_more_chunks || self.tier.status() == Status::Ok
             }
             Err(WriteError::Full(_)) if self.compactor.step(true) => true,
@@ -308,12 +308,8 @@ impl<'a> Offloader<'a> {
                 Err(error) => return (freed, Err(error)),
             }
             // Without evictions, the ticks of the `tinylfu` policies would stand still.
-            if let Some(ticks) = clock.ticks() {
-                self.observations.removed(
-                    node.memory().tinylfu(),
-                    ticks.horizon,
-                    self.sampler.keys(),
-                );
+            if clock.ticks().is_some() {
+                self.observations.removed(node.memory().tinylfu(), self.sampler.keys());
             }
             if !is_scarce {
                 self.set_status(Status::Ok);

@@ -120,6 +120,8 @@ impl Tier {
         let mut offloader = Offloader::new(self, node);
         let (mut ticked_at, mut worked_at) = (Millis(0), Millis(0));
         loop {
+            // While the process is full, this shows when enough has been offloaded.
+            node.room();
             let has_worked = offloader.step() | self.offload_outdated_shard(node);
             let now = clock::monotonic();
             let may_write = self.status() != Status::Ok || bytes_above(node, RESUME_PERCENT) == 0;

@@ -90,9 +90,13 @@ impl LoopState<'_> {
                             connection.publish(self.node.connections().clients());
                             self.driver.choose_reads(slot, connection);
                         }
+                        let unchecked = connection.unchecked_argument_bytes();
                         if !connection.interest.0 {
                             // Reading was throttled; the write phase enables it again.
                             self.mark_dirty(slot);
+                        }
+                        if let Some(missing_bytes) = unchecked {
+                            self.admit_argument(slot, missing_bytes);
                         }
                         return true;
                     }

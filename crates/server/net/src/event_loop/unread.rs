@@ -6,6 +6,34 @@ use engine::gates::LIMITED;
 use engine::memory::pressure::Pressure;
 
 impl LoopState<'_> {
+    /// Disconnects the largest clients if the process requires that, whatever their memory is for.
+    #[inline]
+    pub(super) fn protect_process(&mut self) {
+        if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
+            self.evict_clients(client_bytes_max);
+        }
+    }
+
+    /// Disconnects a client whose large argument, of which `missing_bytes` have yet to arrive, does not fit into the process together
+    /// with one copy.
+    #[cold]
+    pub(super) fn admit_argument(&mut self, slot: usize, missing_bytes: usize) {
+        let Some(connection) = self.slots[slot].as_ref() else { return };
+        let (bytes, info) = (connection.input.len() + missing_bytes, &connection.session.info);
+        if self.node.has_room_for(missing_bytes + bytes) {
+            return;
+        }
+        tracing::warn!(
+            "Closing client id={} addr={}: the process has no memory for its request of {} MB. Send smaller values, or raise the \
+             memory limit",
+            info.id,
+            info.address,
+            bytes >> 20
+        );
+        self.node.connections().clients().evicted.add(1);
+        self.kill(slot);
+    }
+
     /// Exempts the unread replies of a connection from `maxmemory`, and suspends or resumes it as the memory of the process
     /// requires. May close any connection, including this one.
     #[inline]

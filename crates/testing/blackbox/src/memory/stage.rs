@@ -85,7 +85,7 @@ impl Stage<'_> {
     pub(super) fn run(setup: &Setup, workload: fn(&mut Stage<'_>) -> Outcome) -> Outcome<Report> {
         let observed =
             Mutex::new(Rank::Leaf, Observed { cgroups: Vec::new(), port: None, peak_bytes: 0 });
-        let directory = workspace::scratch("memory")?;
+        let directory = workspace::scratch(&format!("memory-{}", setup.limit_bytes >> 20))?;
         let mut stage = Stage { setup, servers: Vec::new(), directory, observed: &observed };
         stage.add_server()?;
         observed.lock().port = Some(stage.port());
@@ -183,7 +183,7 @@ impl Stage<'_> {
     ) -> Outcome<usize> {
         let (mut load, mut count) = (Load::open(self.port())?, 0);
         loop {
-            let used_bytes = self.number(0, "used_memory")? + self.number(0, "tier_live_bytes")?;
+            let used_bytes = self.number(0, "used_memory")?;
             let more = self.setup.data_bytes.saturating_sub(used_bytes) / item_bytes / 2;
             if more * item_bytes < self.setup.data_bytes / 500 {
                 return Ok(count);

@@ -16,8 +16,6 @@ use values::chunks::catch_read_error;
 const KEYS_MAX: usize = 64;
 /// The size at which a batch is full, in bytes.
 const BYTES_MAX: usize = 256 << 10;
-/// The size up to which a value is serialized without a reservation of memory.
-const UNRESERVED_BYTES_MAX: usize = 8 << 20;
 
 /// The reason why keys cannot be serialized.
 #[derive(Debug, thiserror::Error)]
@@ -190,11 +188,14 @@ impl<'a> Serializer<'a> {
             }
             Residence::Resident(entry) => {
                 has_links = !links::linked_keys(entry).is_empty();
-                let bytes = image::payload_memory_bytes(entry);
-                let too_large =
-                    ExportError::TooLarge { slot: Slot::of(key).0, megabytes: bytes >> 20 };
-                let reserve = || self.node.reserve_memory(bytes).ok_or(too_large);
-                let _reservation = (bytes > UNRESERVED_BYTES_MAX).then(reserve).transpose()?;
+                // The payload is copied into a request, and that into the buffer of the link.
+                let bytes = 2 * image::payload_memory_bytes(entry);
+                if !self.node.has_room_for(bytes) {
+                    return Err(ExportError::TooLarge {
+                        slot: Slot::of(key).0,
+                        megabytes: bytes >> 20,
+                    });
+                }
                 catch_read_error(|| payload::dump(self.encoder, image::saved(entry, self.types)))?
             }
         };
