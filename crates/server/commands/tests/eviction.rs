@@ -44,9 +44,12 @@ impl<'n> Server<'n> {
     }
 
     fn limit(&mut self, policy: MaxmemoryPolicy, headroom: u64) {
+        self.limit_to(policy, i64::try_from(used_memory() + headroom).expect("a number"));
+    }
+
+    fn limit_to(&mut self, policy: MaxmemoryPolicy, bytes: i64) {
         self.0.node.settings().maxmemory_policy.set(policy);
-        let limit = i64::try_from(used_memory() + headroom).expect("a number");
-        self.0.node.settings().maxmemory.set(limit);
+        self.0.node.settings().maxmemory.set(bytes);
         self.0.node.apply_settings();
     }
 
@@ -173,8 +176,7 @@ fn few_volatile_keys_are_found(server: &mut Server<'_>) {
         server.run(&format!("set plain{at} v"));
     }
     server.run("set only v ex 10000");
-    server.limit(MaxmemoryPolicy::VolatileLru, 0);
-    server.0.node.settings().maxmemory.set(1);
+    server.limit_to(MaxmemoryPolicy::VolatileLru, 1);
     assert_eq!(server.run("ping"), "+PONG\r\n");
     for _ in 0..100 {
         server.run("ping");
@@ -276,8 +278,7 @@ fn what_is_evicted_is_logged(server: &mut Server<'_>) {
             .log()
             .reader(server.0.node.role().log().end())
             .expect("the log's end");
-        server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
-        server.0.node.settings().maxmemory.set(1);
+        server.limit_to(MaxmemoryPolicy::AllkeysRandom, 1);
         assert_eq!(server.run("set b v"), OOM);
         let mut bytes = Vec::new();
         while reader.read(usize::MAX, &mut bytes).expect("kept") > 0 {}
@@ -332,8 +333,7 @@ fn a_replica_evicts_nothing(server: &mut Server<'_>) {
         .change_role(&exclusive, Some(HostPort::new("127.0.0.1", 1)), engine::role::Actor::Startup)
         .expect("a legal change");
     drop(exclusive);
-    server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
-    server.0.node.settings().maxmemory.set(1);
+    server.limit_to(MaxmemoryPolicy::AllkeysRandom, 1);
     assert!(server.exists("a"));
     assert_eq!(server.evicted(), 0);
 }
