@@ -85,19 +85,7 @@ impl LoopState<'_> {
                 }
                 Ok(Progress::Incomplete { .. }) => {
                     if !connection.ended {
-                        if !input.is_empty() {
-                            connection.keeps_input = true;
-                            connection.publish(self.node.connections().clients());
-                            self.driver.choose_reads(slot, connection);
-                        }
-                        let unchecked = connection.unchecked_argument_bytes();
-                        if !connection.interest.0 {
-                            // Reading was throttled; the write phase enables it again.
-                            self.mark_dirty(slot);
-                        }
-                        if let Some(missing_bytes) = unchecked {
-                            self.admit_argument(slot, missing_bytes);
-                        }
+                        self.await_input(slot);
                         return true;
                     }
                     if self.window.holds(slot) {
@@ -119,6 +107,25 @@ impl LoopState<'_> {
             }
         }
         false
+    }
+
+    /// Prepares for more input, after the last complete request has been parsed.
+    #[inline]
+    fn await_input(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_mut() else { return };
+        if connection.parsed < connection.input.len() {
+            connection.keeps_input = true;
+            connection.publish(self.node.connections().clients());
+            self.driver.choose_reads(slot, connection);
+        }
+        let unchecked = connection.unchecked_argument_bytes();
+        if !connection.interest.0 {
+            // Reading was throttled; the write phase enables it again.
+            self.mark_dirty(slot);
+        }
+        if let Some(missing_bytes) = unchecked {
+            self.admit_argument(slot, missing_bytes);
+        }
     }
 
     fn fail_protocol(&mut self, slot: usize) {
