@@ -350,7 +350,6 @@ fn read_through(server: &mut Server<'_>, keys: impl Iterator<Item = u64>) -> usi
 
 /// The cache holds about 1,600 keys.
 fn tinylfu_resists_scans_and_follows_the_working_set(server: &mut Server<'_>) {
-    server.unlimited();
     server.limit(MaxmemoryPolicy::AllkeysTinylfu, HEADROOM_BYTES);
     let mut random = Random::from_seed(1);
     let mut working_set =
@@ -362,4 +361,5 @@ fn tinylfu_resists_scans_and_follows_the_working_set(server: &mut Server<'_>) {
     // Every key of the new set must miss once, and with LFU about half of all reads would.
     let misses = read_through(server, working_set(200_000).into_iter());
     assert!(misses < 2_500, "{misses} misses");
+    server.unlimited();
 }
