@@ -85,8 +85,7 @@ fn a_command_that_would_allocate_beyond_the_limit_changes_nothing() {
         "zrangestore new members 0 -1",
         "sort members alpha store new",
     ] {
-        let reply = client.call(&line.split(' ').collect::<Vec<_>>());
-        assert!(reply.as_error().is_some_and(|error| error.starts_with("OOM")), "{line}");
+        assert!(ask(&mut client, line).starts_with("OOM "), "{line}");
     }
     assert_eq!(ask(&mut client, "dbsize"), "Integer(1)");
     assert_eq!(ask(&mut client, "zrangestore new members 0 9"), "Integer(10)");

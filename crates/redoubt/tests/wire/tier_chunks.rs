@@ -114,8 +114,7 @@ fn a_request_for_more_than_the_process_can_hold_changes_nothing() {
         "xread streams log 0",
         "xreadgroup group group worker noack streams log >",
     ] {
-        let reply = client.call(&line.split(' ').collect::<Vec<_>>());
-        assert!(reply.as_error().is_some_and(|error| error.starts_with("OOM")), "{line}");
+        assert!(ask(&mut client, line).starts_with("OOM "), "{line}");
     }
     assert_eq!(ask(&mut client, "llen queue"), format!("Integer({COUNT})"));
     assert!(ask(&mut client, "xreadgroup group group worker count 1 streams log >").len() > 8_000);
