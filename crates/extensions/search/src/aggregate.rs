@@ -121,10 +121,12 @@ impl Pipeline {
         reader: &Reader<'_>,
     ) -> Result<Table> {
         let ((own, rest), clock) = (self.split(), &reader.run.clock);
+        let is_known = |&(column, _): &(usize, bool)| {
+            let source = self.sources.get(column).unwrap_or(&Source::Computed);
+            !rows.iter().any(|row| source.needs_document(cell(row, column)))
+        };
         if let Some(Step::Arrange(order)) = self.steps.first()
-            && order.keys.iter().all(|(column, _)| {
-                self.sources.get(*column).is_none_or(|source| !source.needs_document())
-            })
+            && order.keys.iter().all(is_known)
         {
             order.keep_first(&mut rows, clock)?;
         }

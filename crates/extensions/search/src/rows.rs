@@ -8,7 +8,9 @@ use crate::index::view::Loader;
 use crate::query::Node;
 use crate::query::matcher::{Hit, Matcher};
 use crate::schema::definition::Definition;
-use crate::schema::locator::{Document, JsonFormat, Locator};
+use crate::schema::field::FieldType;
+use crate::schema::locator::{Document, Locator};
+use crate::selection::Selection;
 use crate::text::language::display;
 use crate::value::Value;
 
@@ -31,18 +33,65 @@ pub(crate) enum Source {
     MatchedTerms,
     /// The score of each of those words.
     Explanation,
-    Text(Locator),
-    /// Like `Text`, but a number if it is one.
-    Number(Locator),
+    Field(FieldSource),
     /// The names and values of all fields.
     Document,
     /// A later step computes the value.
     Computed,
 }
 
+/// A hash field or a JSON path. Its value is read from the document, unless the index has a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct FieldSource {
+    locator: Locator,
+    /// Its position in the schema.
+    position: Option<usize>,
+    /// A text is converted to a number if it is one.
+    is_number: bool,
+}
+
 impl Source {
-    pub(crate) fn needs_document(&self) -> bool {
-        matches!(self, Source::Text(_) | Source::Number(_) | Source::Document)
+    /// Returns the source of the field or path `name`. With `parses_numbers`, a NUMERIC field yields numbers.
+    pub(crate) fn field(definition: &Definition, name: &[u8], parses_numbers: bool) -> Source {
+        let field = definition.field(name);
+        Source::Field(FieldSource {
+            locator: definition.locator(name),
+            position: field.map(|(position, _)| position),
+            is_number: parses_numbers && field.is_some_and(|one| one.1.kind == FieldType::Numeric),
+        })
+    }
+
+    pub(crate) fn may_need_document(&self) -> bool {
+        matches!(self, Source::Field(_) | Source::Document)
+    }
+
+    /// Returns whether the document must be read for `cell`, which [`indexed`] has returned.
+    pub(crate) fn needs_document(&self, cell: &Value) -> bool {
+        cell.is_missing() && self.may_need_document()
+    }
+}
+
+impl FieldSource {
+    fn convert(&self, value: Value) -> Value {
+        match value {
+            Value::Text(_) if self.is_number => value.to_number().map_or(value, Value::Number),
+            other => other,
+        }
+    }
+
+    /// Returns the value from the copy in the index, or null if the document is known to lack it.
+    fn copy(&self, matcher: &Matcher<'_>, hit: Hit) -> Option<Value> {
+        let (field, (part, document)) = (self.position?, matcher.contents.locate(hit.position));
+        match part.segment.columns.get(field)?.copies.get(document) {
+            Value::Missing => None,
+            Value::Text(_) if matcher.has_expired(hit.position, Some(field)) => Some(Value::Null),
+            Value::Null => Some(Value::Null),
+            copy => Some(self.convert(self.locator.load_copy(
+                copy,
+                matcher.options.format,
+                matcher.clock,
+            )?)),
+        }
     }
 }
 
@@ -66,6 +115,7 @@ pub(crate) fn indexed(matcher: &Matcher<'_>, source: &Source, hit: Hit) -> Value
             .get(*field)
             .map(|column| column.stored.get(document).clone())
             .unwrap_or_default(),
+        Source::Field(field) => field.copy(matcher, hit).unwrap_or_default(),
         _ => Value::Missing,
     }
 }
@@ -134,20 +184,28 @@ fn term_scores(
 pub(crate) struct Reader<'a> {
     pub(crate) run: &'a Run<'a>,
     pub(crate) loader: &'a Loader<'a>,
-    pub(crate) definition: &'a Definition,
-    pub(crate) format: JsonFormat,
+    pub(crate) selection: &'a Selection,
 }
 
 impl Reader<'_> {
-    /// Fills in the columns of `row` that come from its document.
+    /// Fills in the columns of `row` that come from its document. Call it once per row.
     pub(crate) fn load(&self, row: &mut [Value], sources: &[Source]) -> Result<()> {
-        if !sources.iter().any(Source::needs_document) {
-            return Ok(());
+        if row.iter().zip(sources).any(|(cell, source)| source.needs_document(cell)) {
+            self.read(row, sources)?;
         }
+        for (cell, source) in row.iter_mut().zip(sources) {
+            if matches!((source, &*cell), (Source::Field(_), Value::Null)) {
+                *cell = Value::Missing;
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&self, row: &mut [Value], sources: &[Source]) -> Result<()> {
         let key = row[0].clone();
         self.loader.with(&key.to_text(), &self.run.clock, |document| {
             for (cell, source) in
-                row.iter_mut().zip(sources).filter(|(_, source)| source.needs_document())
+                row.iter_mut().zip(sources).filter(|(cell, source)| source.needs_document(cell))
             {
                 *cell = self.value(document, source)?;
                 self.run.clock.spend(4)?;
@@ -159,22 +217,21 @@ impl Reader<'_> {
     }
 
     fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
-        let Run { now, clock, .. } = self.run;
+        let (Run { now, clock, .. }, format) = (self.run, self.selection.options.format);
         Ok(match source {
-            Source::Text(locator) => locator.load(document, *now, self.format, clock)?,
-            Source::Number(locator) => match locator.load(document, *now, self.format, clock)? {
-                text @ Value::Text(_) => text.to_number().map_or(text, Value::Number),
-                other => other,
-            },
+            Source::Field(field) => {
+                field.convert(field.locator.load(document, *now, format, clock)?)
+            }
             _ => {
-                let Definition { language_field, score_field, payload_field, .. } = self.definition;
+                let Definition { language_field, score_field, payload_field, .. } =
+                    &*self.selection.definition;
                 let hidden = [language_field, score_field, payload_field];
                 let is_shown = |[name, _]: &&[Value; 2]| {
                     hidden.iter().copied().flatten().all(|one| name.as_text() != Some(&one.text))
                 };
                 Value::Map(
                     document
-                        .all(*now, self.format, clock)?
+                        .all(*now, format, clock)?
                         .as_chunks()
                         .0
                         .iter()

@@ -57,6 +57,7 @@ impl Common {
                 tag_weight: 1.0,
                 prefix_min: number(settings::PREFIX_MIN),
                 expansions_max: number(settings::EXPANSIONS).max(least_expansions),
+                format: JsonFormat::First,
             },
             parameters: Parameters::new(),
             dialect: number(settings::DIALECT),
@@ -183,7 +184,7 @@ impl Common {
         Ok(())
     }
 
-    pub(crate) fn json_format(&self) -> JsonFormat {
+    fn json_format(&self) -> JsonFormat {
         match self.dialect {
             _ if self.is_expanded => JsonFormat::Expanded,
             ..3 => JsonFormat::First,
@@ -227,7 +228,7 @@ impl Common {
         Selection {
             definition: Arc::clone(&self.definition),
             root,
-            options: self.options.clone(),
+            options: Options { format: self.json_format(), ..self.options.clone() },
             language: self.language,
         }
     }

@@ -10,7 +10,7 @@ use crate::error::{Code, Result, show};
 use crate::expression::{self, Expression, MATCHED_TERMS};
 use crate::rows::{Output, Source};
 use crate::schema::definition::{Definition, KEY_PROPERTY};
-use crate::schema::field::{FieldType, option};
+use crate::schema::field::option;
 use crate::schema::locator::KeyType;
 use crate::selection::Window;
 
@@ -165,10 +165,7 @@ impl<'a> Planner<'a> {
             {
                 Source::Stored(number)
             }
-            Some((_, field)) if field.kind == FieldType::Numeric => {
-                Source::Number(field.locator.clone())
-            }
-            _ => Source::Text(self.definition.locator(name)),
+            _ => Source::field(self.definition, name, true),
         }
     }
 

@@ -9,7 +9,6 @@ use crate::cursors::{CursorOptions, Cursors, Page};
 use crate::error::{Error, Result};
 use crate::execution::{Query, Run, Table};
 use crate::rows::{self, Reader, Source};
-use crate::schema::locator::JsonFormat;
 use crate::selection::{Selection, Window};
 use crate::settings;
 
@@ -22,7 +21,6 @@ pub(super) struct Aggregate {
     selection: Selection,
     pipeline: Pipeline,
     timeout_ms: u64,
-    format: JsonFormat,
     /// The order that selects the documents of a KNN query from those of all shards.
     nearest: Option<Order>,
     cursor: Option<(Arc<Cursors>, CursorOptions)>,
@@ -57,22 +55,14 @@ impl Aggregate {
             planner.provide(SCORE_PROPERTY, Source::Score, true);
         }
         let pipeline = planner.plan(clauses)?;
-        Ok(Aggregate {
-            selection,
-            pipeline,
-            timeout_ms: common.timeout_ms,
-            format: common.json_format(),
-            nearest,
-            cursor,
-        })
+        Ok(Aggregate { selection, pipeline, timeout_ms: common.timeout_ms, nearest, cursor })
     }
 }
 
 impl Query for Aggregate {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
         let (view, loader) = run.open()?;
-        let (Selection { definition, root, .. }, sources) =
-            (&self.selection, &self.pipeline.sources);
+        let (root, sources) = (&self.selection.root, &self.pipeline.sources);
         let (total, mut rows) = run.with_matcher(&view, &self.selection, |matcher| {
             let hits = matcher.search(root)?;
             let count =
@@ -80,7 +70,7 @@ impl Query for Aggregate {
             Ok((hits.len(), rows::read(matcher, root, &hits[..count.min(hits.len())], sources)?))
         })?;
         drop(view);
-        let reader = Reader { run, loader: &loader, definition, format: self.format };
+        let reader = Reader { run, loader: &loader, selection: &self.selection };
         if self.nearest.is_none() {
             return self.pipeline.reduce(rows, total, &reader);
         }
@@ -99,7 +89,8 @@ impl Query for Aggregate {
         let rows =
             table.rows.into_iter().map(|row| rows::shown(&row, &self.pipeline.outputs, clock));
         let rows = rows.collect::<Result<_>>()?;
-        let page = Page { total: table.total, rows, warnings: table.warnings, format: self.format };
+        let format = self.selection.options.format;
+        let page = Page { total: table.total, rows, warnings: table.warnings, format };
         match &self.cursor {
             Some((cursors, options)) => cursors.start(page, options, clock, out)?,
             None => page.write(out),

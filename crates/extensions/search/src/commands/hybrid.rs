@@ -13,7 +13,6 @@ use crate::query::{Kind, Node, Reach, VectorQuery};
 use crate::rows::{self, Reader, Row, Source};
 use crate::schema::definition::KEY_PROPERTY;
 use crate::schema::field::FieldType;
-use crate::schema::locator::JsonFormat;
 use crate::selection::{Common, Selection, Window, keep_first};
 use crate::settings;
 use crate::value::Value;
@@ -60,7 +59,6 @@ pub(super) struct Hybrid {
     /// The number of results of each query that are fused.
     counts: [usize; 2],
     timeout_ms: u64,
-    format: JsonFormat,
     cursor: Option<(Arc<Cursors>, CursorOptions)>,
 }
 
@@ -241,15 +239,13 @@ impl Hybrid {
             head.window,
             selections[1].root.nearest().map_or(head.window, |count| count.min(head.window)),
         ];
-        let (timeout_ms, format) = (common.timeout_ms, common.json_format());
         Ok(Hybrid {
             pipeline: planner.plan(clauses)?,
             selections,
             metric,
             fusion: head.fusion,
             counts,
-            timeout_ms,
-            format,
+            timeout_ms: common.timeout_ms,
             cursor,
         })
     }
@@ -333,12 +329,7 @@ impl Query for Hybrid {
             })?);
         }
         drop(view);
-        let reader = Reader {
-            run,
-            loader: &loader,
-            definition: &self.selections[0].definition,
-            format: self.format,
-        };
+        let reader = Reader { run, loader: &loader, selection: &self.selections[0] };
         rows.iter_mut().try_for_each(|row| reader.load(row, sources))?;
         Ok(Table { rows, ..Table::default() })
     }
@@ -356,7 +347,7 @@ impl Query for Hybrid {
                 total: rows.len(),
                 rows: rows.into(),
                 warnings: table.warnings.clone(),
-                format: self.format,
+                format: self.selections[0].options.format,
             };
             let ids =
                 cursors.open([page(shown(&lists[0])?), page(shown(&lists[1])?)], options, clock)?;

@@ -11,8 +11,7 @@ use crate::query::expansion::matches_word;
 use crate::query::matcher::{Hit, Matcher};
 use crate::rows::{self, Output, Reader, Row, Source};
 use crate::schema::definition::{KEY_PROPERTY, flag};
-use crate::schema::field::{FieldType, option};
-use crate::schema::locator::JsonFormat;
+use crate::schema::field::option;
 use crate::selection::{Common, Selection, Window, keep_first};
 use crate::settings;
 use crate::text::highlight::{self, Summary, Tags};
@@ -47,7 +46,6 @@ struct Options<'a> {
 pub(super) struct Search {
     selection: Selection,
     timeout_ms: u64,
-    format: JsonFormat,
     flags: [bool; 5],
     window: Window,
     /// Whether the sort key descends, if there is one.
@@ -132,14 +130,12 @@ impl<'a> Options<'a> {
         let source = |name: &[u8]| match distances.iter().find(|one| *one == name) {
             Some(name) => Source::Distance(name.clone()),
             None if name == KEY_PROPERTY => Source::Key,
-            None => Source::Text(definition.locator(name)),
+            None => Source::field(definition, name, false),
         };
         let sort_key = self.sort.map(|(name, _)| match (definition.field(name), source(name)) {
             (Some((number, field)), _) if field.has(option::SORTABLE) => Ok(Source::Stored(number)),
-            (Some((_, field)), _) if field.kind == FieldType::Numeric => {
-                Ok(Source::Number(field.locator.clone()))
-            }
-            (None, Source::Text(_)) => Code::NoProperty
+            (Some(_), Source::Field(_)) => Ok(Source::field(definition, name, true)),
+            (None, Source::Field(_)) => Code::NoProperty
                 .fail(format_args!("Property `{}` not loaded nor in schema", show(name))),
             (_, source) => Ok(source),
         });
@@ -200,12 +196,10 @@ impl Search {
         let selection = common.select(text, &target.clock)?;
         let (sources, outputs) = options.columns(&selection, &target.clock)?;
         let Options { flags, window, sort, highlight, summary, .. } = options;
-        let (timeout_ms, format, window) =
-            (common.timeout_ms, common.json_format(), window.unwrap_or(Window::DEFAULT));
+        let (timeout_ms, window) = (common.timeout_ms, window.unwrap_or(Window::DEFAULT));
         Ok(Search {
             selection,
             timeout_ms,
-            format,
             flags,
             window,
             descends: sort.map(|sort| sort.1),
@@ -232,8 +226,10 @@ impl Search {
             return Ok(());
         }
         let source = &self.sources[if self.descends.is_some() { SORT_KEY } else { DISTANCE }];
-        let sources =
-            [if source.needs_document() { Source::Key } else { Source::Computed }, source.clone()];
+        let sources = [
+            if source.may_need_document() { Source::Key } else { Source::Computed },
+            source.clone(),
+        ];
         matcher.clock.spend(8 * hits.len())?;
         let keyed = hits.iter().map(|&hit| {
             let mut row = sources.each_ref().map(|source| rows::indexed(matcher, source, hit));
@@ -334,8 +330,8 @@ impl Search {
 impl Query for Search {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
         let (view, loader) = run.open()?;
-        let Selection { definition, root, .. } = &self.selection;
-        let reader = Reader { run, loader: &loader, definition, format: self.format };
+        let root = &self.selection.root;
+        let reader = Reader { run, loader: &loader, selection: &self.selection };
         let (total, mut rows) = run.with_matcher(&view, &self.selection, |matcher| {
             let mut hits = matcher.search(root)?;
             // Each of this shard's nearest documents may be among the nearest of all shards.
@@ -382,7 +378,7 @@ impl Query for Search {
         let width =
             1 + usize::from(!self.flags[0]) + self.flags[1..4].iter().filter(|&&flag| flag).count();
         if out.is_resp3() {
-            write_envelope(out, total, &warnings, self.format, |out| {
+            write_envelope(out, total, &warnings, self.selection.options.format, |out| {
                 out.array(rows.len());
                 for row in &rows {
                     out.map(width + 1);

@@ -88,6 +88,8 @@ pub(super) struct Analyzer {
     stem_min: usize,
     phonetic_min: usize,
     value_gap: u32,
+    /// Documents may be on disk, so queries need copies of their short values.
+    stores_copies: bool,
 }
 
 impl Analyzer {
@@ -95,6 +97,7 @@ impl Analyzer {
         self.stem_min = settings::number(settings, settings::STEM_MIN);
         self.phonetic_min = settings::number(settings, settings::PHONETIC_MIN);
         self.value_gap = settings::number(settings, settings::VALUE_GAP) as u32;
+        self.stores_copies = settings.has_tier();
     }
 
     /// Prepares for a new segment.
@@ -152,6 +155,9 @@ impl Analyzer {
             if field.has(option::INDEX_MISSING) && values.iter().all(|(own, _)| *own != number) {
                 segment.column_mut(number).missing.push(document);
             }
+        }
+        if self.stores_copies {
+            store_copies(segment, record, values, document);
         }
         let frequency_max = self.write_postings(&mut segment.words, record, document);
         let measures = Measures { length: self.length, frequency_max, score: record.score };
@@ -259,6 +265,19 @@ impl Analyzer {
         }
         self.occurrences.clear();
         frequency_max
+    }
+}
+
+fn store_copies(segment: &mut Segment, record: &Record, values: &Values<'_>, document: u32) {
+    let fields = &record.definition.fields;
+    let is_copied = |number: usize| !matches!(fields[number].kind, FieldType::Vector(_));
+    for (number, text) in record.copies().filter(|(number, _)| is_copied(*number)) {
+        segment.column_mut(number).copies.push(document, text.into());
+    }
+    for number in (0..fields.len()).filter(|&number| is_copied(number)) {
+        if values.iter().all(|(own, _)| *own != number) {
+            segment.column_mut(number).copies.push(document, Value::Null);
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use crate::clock::Clock;
 use crate::error::{Code, Error, Result, show};
 use crate::schema::definition::{Definition, Filter};
 use crate::schema::field::{Field, FieldType};
-use crate::schema::locator::{Document, JsonFormat, KeyType, Locator};
+use crate::schema::locator::{self, Document, JsonFormat, KeyType, Locator};
 use crate::schema::vector::VectorOptions;
 use crate::text::language::Language;
 use crate::value::Value;
@@ -20,6 +20,10 @@ const NEVER_EXPIRED: Millis = Millis(0);
 const HEADER_BYTES: usize = 6;
 /// The length of a JSON field that is present without a value.
 const NO_VALUE: u32 = u32::MAX;
+/// Marks the field number of a value that is the JSON array of the field's matches.
+const MATCHES: u16 = 0x8000;
+/// The size of the largest value that [`Record::copies`] returns.
+const COPY_BYTES_MAX: usize = 128;
 
 /// A schema can select a value any number of times. A record is limited to this size, plus this many copies of its JSON
 /// document or of its largest hash field.
@@ -109,7 +113,8 @@ impl Record {
                 }
             }
             Document::Json(root) => {
-                for value in field.locator.select(root)? {
+                let (matches, start) = (field.locator.select(root)?, self.values.len());
+                for &value in &matches {
                     self.check_size(root.size())?;
                     self.push(number, None);
                     match value.array() {
@@ -120,6 +125,11 @@ impl Record {
                         }
                         _ => self.copy_json(value, number, field)?,
                     }
+                }
+                let is_short = self.values.len() - start <= COPY_BYTES_MAX + 2 * HEADER_BYTES;
+                if is_short && !matches.is_empty() {
+                    let text = locator::array_text(&matches, &Clock::for_filter());
+                    text.into_iter().for_each(|text| self.push(number | MATCHES, Some(&text)));
                 }
             }
         }
@@ -168,13 +178,28 @@ impl Record {
 
     /// Iterates over the values, each with the position of its field.
     pub(super) fn values(&self) -> impl Iterator<Item = (usize, Option<&[u8]>)> {
+        let values = self.entries().filter(|(field, _)| field & MATCHES == 0);
+        values.map(|(field, value)| (field.into(), value))
+    }
+
+    /// Iterates over the short fields, in the form that [`Locator::load_copy`] accepts.
+    pub(super) fn copies(&self) -> impl Iterator<Item = (usize, &[u8])> {
+        let mark = if self.definition.key_type == KeyType::Json { MATCHES } else { 0 };
+        self.entries().filter_map(move |(field, value)| {
+            let value =
+                value.filter(|text| field & MATCHES == mark && text.len() <= COPY_BYTES_MAX)?;
+            Some(((field & !MATCHES).into(), value))
+        })
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (u16, Option<&[u8]>)> {
         let mut rest = &self.values[..];
         std::iter::from_fn(move || {
             let [low, high, len @ ..] =
                 *rest.split_off(..HEADER_BYTES)?.first_chunk::<HEADER_BYTES>()?;
             let len = Some(u32::from_le_bytes(len)).filter(|&len| len != NO_VALUE);
             Some((
-                u16::from_le_bytes([low, high]).into(),
+                u16::from_le_bytes([low, high]),
                 len.and_then(|len| rest.split_off(..len as usize)),
             ))
         })

@@ -33,6 +33,8 @@ pub(crate) struct Column {
     pub(crate) missing: Vec<u32>,
     /// The value of each document, if the field is sortable.
     pub(crate) stored: Stored,
+    /// With tiered storage, a copy of each short value, and null for a document without the field.
+    pub(crate) copies: Stored,
     shape_bytes: usize,
 }
 
@@ -124,6 +126,7 @@ impl Column {
                 }
             }
             merged.stored.append(&column.stored, numbers, &mut shared);
+            merged.copies.append(&column.copies, numbers, &mut shared);
         }
         merged.numbers.sort_by(|one, other| one.0.total_cmp(&other.0));
         merged.numbers.shrink_to_fit();
@@ -133,7 +136,8 @@ impl Column {
     pub(crate) fn heap_bytes(&self) -> usize {
         let lists = self.numbers.capacity() * size_of::<(f64, u32)>()
             + self.missing.capacity() * size_of::<u32>();
-        lists + self.tags.heap_bytes() + self.shape_bytes + self.stored.heap_bytes()
+        let values = self.stored.heap_bytes() + self.copies.heap_bytes();
+        lists + self.tags.heap_bytes() + self.shape_bytes + values
     }
 }
 

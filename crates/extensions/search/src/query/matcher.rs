@@ -11,6 +11,7 @@ use crate::index::contents::{Contents, Part};
 use crate::index::postings::{Occurrences, Postings};
 use crate::schema::definition::Definition;
 use crate::schema::field::FieldMask;
+use crate::schema::locator::JsonFormat;
 use crate::text::language::is_derived;
 use crate::text::pattern::{Form, Pattern};
 use ahash::AHashMap;
@@ -45,6 +46,7 @@ pub(crate) struct Options {
     pub(crate) tag_weight: f64,
     pub(crate) prefix_min: usize,
     pub(crate) expansions_max: usize,
+    pub(crate) format: JsonFormat,
 }
 
 pub(crate) struct Matcher<'a> {

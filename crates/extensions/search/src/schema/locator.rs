@@ -158,6 +158,35 @@ impl Locator {
             }
         })
     }
+
+    /// Returns what [`Locator::load`] would, from a copy of a hash field or from the [`array_text`] of a path's matches.
+    pub(crate) fn load_copy(
+        &self,
+        copy: &Value,
+        format: JsonFormat,
+        clock: &Clock<'_>,
+    ) -> Option<Value> {
+        if self.path.is_none() {
+            return Some(copy.clone());
+        }
+        let array = json::Document::parse(std::str::from_utf8(copy.as_text()?).ok()?, None).ok()?;
+        let matches: SmallVec<[_; 2]> = array.root().array()?.values().collect();
+        of_matches(&matches, format, clock).ok()
+    }
+}
+
+/// Returns the JSON array of `matches`, of which there is at least one.
+pub(crate) fn array_text(matches: &[json::Value<'_>], clock: &Clock<'_>) -> Result<Bytes> {
+    let mut text = Vec::new();
+    for one in matches {
+        let part = one.to_json();
+        clock.allocate(part.len())?;
+        text.push(if text.is_empty() { b'[' } else { b',' });
+        text.extend_from_slice(&part);
+    }
+    text.push(b']');
+    clock.allocate(text.len())?;
+    Ok(text)
 }
 
 fn of_matches(matches: &[json::Value<'_>], format: JsonFormat, clock: &Clock<'_>) -> Result<Value> {
@@ -166,18 +195,7 @@ fn of_matches(matches: &[json::Value<'_>], format: JsonFormat, clock: &Clock<'_>
         // A number is shown with all its digits.
         JsonFormat::First if matches!(first, json::Value::Number(_)) => first.to_json()[..].into(),
         JsonFormat::First => return Ok(scalar(first)),
-        JsonFormat::Array => {
-            let mut text = Vec::new();
-            for one in matches {
-                let part = one.to_json();
-                clock.allocate(part.len())?;
-                text.push(if text.is_empty() { b'[' } else { b',' });
-                text.extend_from_slice(&part);
-            }
-            text.push(b']');
-            clock.allocate(text.len())?;
-            text[..].into()
-        }
+        JsonFormat::Array => array_text(matches, clock)?[..].into(),
         JsonFormat::Expanded => {
             let values = matches.iter().map(|&one| expanded(one));
             values.map(|value| value.measure(clock).map(|_| value)).collect::<Result<_>>()?
