@@ -206,6 +206,26 @@ fn a_full_sync_through_a_temporary_file_reaches_a_replica_without_the_key() {
 }
 
 #[test]
+fn a_replica_resumes_after_restarts_that_rewrite_its_files() {
+    let primary =
+        Server::start(&["--repl-ping-replica-period", "3600", "--repl-diskless-sync-delay", "0"]);
+    let (file, port) = (keys("a"), primary.port.to_string());
+    let follows = ["--replicaof", "127.0.0.1", &port];
+    let mut replica = start(TempDir::new().unwrap(), None, &follows).unwrap();
+    let mut client = primary.connect();
+    ask(&mut client, "set key value");
+    assert_eq!(ask(&mut client, "waitaof 0 1 0"), "Array([Integer(0), Integer(1)])");
+    for digits in ["a", "ba"] {
+        write_keys(&file, digits);
+        replica = start(replica.kill(), Some(&file), &[]).unwrap();
+        replica.wait_for_info("encryption_files_to_rotate", 0);
+    }
+    ask(&mut replica.connect(), &format!("replicaof 127.0.0.1 {port}"));
+    primary.wait_for_info("sync_partial_ok", 1);
+    assert_eq!(primary.info("sync_full"), 1);
+}
+
+#[test]
 fn info_shows_a_rotation_and_files_whose_key_is_removed_are_rewritten() {
     let file = keys("a");
     let server = start(populated(Some(&file)), Some(&file), &[]).unwrap();

@@ -48,7 +48,8 @@ pub struct SnapshotPoint {
     records: Arc<Records>,
     /// The end offset of the log.
     pub offset: Offset,
-    /// The replication ID.
+    /// The replication ID. A file records the one that has written its last byte: an ID that was generated since, at a
+    /// start or a promotion, may never become known to another node.
     pub replid: RunId,
     /// Whether the data matches the replication history at `offset`.
     matches_history: bool,
@@ -95,7 +96,12 @@ impl SnapshotPoint {
             return None;
         }
         let cut = SnapshotPoint::take(node, exclusive, dialect)?;
-        Some(SnapshotPoint { refusal: unloadable_keys(node.data().keyspace(), dialect), ..cut })
+        let replid = node.role().replication().state().history.replid;
+        Some(SnapshotPoint {
+            replid,
+            refusal: unloadable_keys(node.data().keyspace(), dialect),
+            ..cut
+        })
     }
 
     fn with_limits(
@@ -106,7 +112,8 @@ impl SnapshotPoint {
     ) -> Option<SnapshotPoint> {
         let queues = Arc::clone(node.persistence().snapshot_queues());
         let records = Arc::new(Records::new(form, node.snapshot_clock(), limits, queues));
-        let replid = node.role().replication().state().history.replid;
+        let offset = node.role().log().end();
+        let replid = node.role().replication().state().history.resumable(offset);
         let scan = node
             .data()
             .keyspace()
@@ -115,7 +122,7 @@ impl SnapshotPoint {
         Some(SnapshotPoint {
             scan,
             records,
-            offset: node.role().log().end(),
+            offset,
             replid,
             matches_history: !node.data().failure().has_failed(),
             changes: node.data().changes(),
