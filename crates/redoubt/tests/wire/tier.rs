@@ -330,19 +330,70 @@ fn a_backup_is_taken_and_verified_with_little_memory() {
     assert!(String::from_utf8_lossy(&output.stdout).contains(&expected), "{output:?}");
 }
 
+/// Sends `command` with each key and its value until one is rejected, and returns the number of keys.
+fn fill_disk(server: &Server, command: &str) -> usize {
+    let mut client = server.connect();
+    let is_rejected = |key: &usize| {
+        let line = command.replace('K', &key.to_string()).replace('V', &value(*key, 0));
+        ask(&mut client, &line).contains("OOM")
+    };
+    (0..8 * KEYS).find(is_rejected).expect("an OOM error")
+}
+
+#[test]
+fn deleting_a_tenth_of_the_keys_frees_a_full_disk() {
+    let server = start("--storage-provider flash tier 48mb --maxmemory 16mb");
+    let stored = fill_disk(&server, "set K V");
+    let delete = |key: usize| request(&["del", &(10 * key).to_string()]);
+    each_key(&server, 0..stored / 10, delete, |_, reply| assert_eq!(reply, Value::Integer(1)));
+    server.wait_for_info_that("used_memory", |used| used < MAXMEMORY * 9 / 10);
+    write(&server, stored..stored + stored / 16, 0);
+}
+
+#[test]
+fn values_that_shrink_on_a_full_disk_wait_for_its_compaction() {
+    let server = start("--storage-provider flash tier 64mb --maxmemory 16mb");
+    let stored = fill_disk(&server, "hset K a V b V c 1");
+    let mut highest = 0;
+    // A stride spreads the dead records over all files.
+    let delete = |key: usize| request(&["hdel", &(key * 7919 % stored).to_string(), "c"]);
+    each_key(&server, 0..stored / 4, delete, |key, reply| {
+        assert_eq!(reply, Value::Integer(1));
+        if key % 20 == 0 {
+            highest = server.info("used_memory").max(highest);
+        }
+    });
+    assert!(highest < MAXMEMORY * 5 / 4, "{highest}");
+}
+
+#[test]
+fn large_collections_are_loaded_one_at_a_time() {
+    const SETS: usize = 24;
+    let server = start(SMALL_MEMORY);
+    let members: Vec<_> = (0..15_000).map(|at| format!("{at} member:{at:020}")).collect();
+    let mut client = server.connect();
+    for part in members.chunks(1000) {
+        ask(&mut client, &format!("zadd 0 {}", part.join(" ")));
+    }
+    for key in 1..SETS {
+        assert_eq!(ask(&mut client, &format!("copy 0 {key}")), "Integer(1)");
+    }
+    let mut clients: Vec<_> = (0..SETS).map(|_| server.connect()).collect();
+    for (key, client) in clients.iter_mut().enumerate() {
+        client.send(&request(&["zcard", &key.to_string()]));
+    }
+    clients.iter_mut().for_each(|client| client.expect(b":15000\r\n"));
+    let peak = server.info("used_memory_peak");
+    assert!(peak < MAXMEMORY * 3 / 2, "{peak}");
+}
+
 #[test]
 fn a_full_disk_falls_back_to_the_eviction_policy() {
     let server = start("--storage-provider flash tier 16mb --maxmemory 16mb");
-    let mut client = server.connect();
-    let is_rejected = |key: &usize| {
-        client
-            .call(&["set", &key.to_string(), &value(*key, 0)])
-            .as_error()
-            .is_some_and(|error| error.starts_with("OOM"))
-    };
-    let stored = (0..KEYS).find(is_rejected).expect("an OOM error");
+    let (mut client, stored) = (server.connect(), fill_disk(&server, "set K V"));
     assert!(stored * VALUE_BYTES > 20 << 20, "{stored}");
-    assert!(ask(&mut client, "info tier").contains("tier_status:disk_full"));
+    let info = || ask(&mut server.connect(), "info tier");
+    wait_until(|| info().contains("tier_status:disk_full"), info);
     verify(&server, 0..stored, |_| 0);
     server.wait_for_info_that("used_memory", |used| used < MAXMEMORY * 5 / 4);
     client.set("maxmemory-policy", "allkeys-lru");
@@ -533,6 +584,51 @@ fn search_indexes_cover_cold_documents() {
     compare(&mut clients, "debug reload");
     await_indexes();
     compare(&mut clients, queries);
+}
+
+#[test]
+fn queries_read_no_document_for_its_short_fields() {
+    let servers = [start(ALL_COLD), start("")];
+    let mut clients = servers.each_ref().map(Server::connect);
+    compare(
+        &mut clients,
+        "ft.create h prefix 1 h: schema n numeric tag tag title text body text
+         ft.create j on json prefix 1 j: schema $.n as n numeric $.tag as tag tag $.title as title text $.body as body text",
+    );
+    for at in 0..12 {
+        let (n, body) = (["1.50", "2", "2.0", "-7"][at % 4], format!("{at}").repeat(200));
+        let tag = ["\"Red\"", "[\"a\",\"B\"]", "true", "null"][at % 4];
+        compare(
+            &mut clients,
+            &format!(
+                "hset h:{at} n {n} tag {} title Title{at} body {body}
+                 json.set j:{at} $ {{\"n\":{n},\"tag\":{tag},\"title\":\"Title{at}\",\"body\":\"{body}\"}}",
+                ["Red", "a,B", "red"][at % 3]
+            ),
+        );
+    }
+    compare(
+        &mut clients,
+        "hdel h:1 n; json.del j:1 $.n; json.set j:2 $.n 2; json.set j:3 $.n [4,3]",
+    );
+    for (query, reads) in [
+        ("ft.search I * sortby n nocontent withsortkeys limit 0 99", 0),
+        ("ft.search I * sortby title desc return 2 n tag limit 0 99", 0),
+        ("ft.aggregate I * load 3 n tag title limit 0 99", 0),
+        (
+            "ft.aggregate I * groupby 1 @tag reduce sum 1 @n as total sortby 4 @total asc @tag asc",
+            0,
+        ),
+        ("ft.search I * sortby n limit 0 2", 2),
+        ("ft.aggregate I * load 1 body sortby 2 @title asc limit 0 3", 3),
+        ("ft.search I * sortby body nocontent limit 0 1", 13),
+    ] {
+        for (index, dialect) in [("h", 2), ("j", 2), ("j", 3)] {
+            let before = servers[0].info("tier_reads");
+            compare(&mut clients, &format!("{} dialect {dialect}", query.replace('I', index)));
+            assert_eq!(servers[0].info("tier_reads") - before, reads, "{query} on {index}");
+        }
+    }
 }
 
 #[test]

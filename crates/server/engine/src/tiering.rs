@@ -140,6 +140,8 @@ pub struct Tier {
     /// The number of shards whose values have yet to be offloaded, because a load is replacing the dataset.
     outdated_shards: AtomicU16,
     reads: Mutex<ReadQueue>,
+    /// The size of the records that the reader threads are loading.
+    reading_bytes: AtomicU64,
     loaded: Mutex<VecDeque<LoadedValue>>,
     /// The size of the records in `loaded`.
     loaded_bytes: AtomicU64,
@@ -161,6 +163,7 @@ impl Tier {
             staging_nodes: AtomicUsize::new(0),
             outdated_shards: AtomicU16::new(0),
             reads: Mutex::new(Rank::Leaf, ReadQueue::default()),
+            reading_bytes: AtomicU64::new(0),
             loaded: Mutex::new(Rank::Leaf, VecDeque::new()),
             loaded_bytes: AtomicU64::new(0),
             recent_loads: (0..RECENT_LOADS).map(|_| AtomicU64::new(0)).collect(),

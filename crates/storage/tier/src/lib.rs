@@ -15,5 +15,5 @@ pub use file::{Address, Blocks, ReadError, TierFile};
 pub use record::Record;
 pub use segment::{Segment, SegmentObserver};
 pub use stats::Stats;
-pub use store::{FILES_MAX, Store};
+pub use store::{FILES_MAX, Store, Urgency};
 pub use writer::{Full, Purpose, Writer};

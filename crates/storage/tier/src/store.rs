@@ -4,6 +4,7 @@ use crate::compaction::Compaction;
 use crate::file::{Owner, TierFile};
 use crate::segment::{SegmentObserver, Segments};
 use crate::stats::Stats;
+use crate::writer::PADDING_BYTES_MAX;
 use base::disk::Disk;
 use base::lock::{Mutex, Rank};
 use std::any::Any;
@@ -25,8 +26,28 @@ const FREE_SPACE_PERCENT: u64 = 95;
 const OVERHEAD_PERCENT_MAX: u64 = 170;
 /// The dead bytes below which compaction does not start, unless the store is full.
 const DEAD_BYTES_MIN: u64 = 8 << 20;
-/// A file is compacted only if at most this percentage of it is live.
-const LIVE_PERCENT_MAX: u64 = 85;
+
+/// The need for free space, which determines how much a compaction may copy for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// The store has capacity left.
+    Low,
+    /// The store is full.
+    Full,
+    /// The store is full, and the values that it cannot take exceed the memory limit.
+    Overflowing,
+}
+
+impl Urgency {
+    /// Returns the highest percentage of live bytes at which a file is compacted.
+    fn live_percent_max(self) -> u64 {
+        match self {
+            Urgency::Low => 85,
+            Urgency::Full => 94,
+            Urgency::Overflowing => 98,
+        }
+    }
+}
 
 /// The files in one directory.
 #[derive(Debug)]
@@ -125,22 +146,25 @@ impl Store {
         Ok(file)
     }
 
-    /// Starts to compact the sparsest file, if the files contain too many dead bytes or the store `is_full`.
-    pub fn start_compaction(&self, is_full: bool) -> Option<Compaction> {
+    /// Starts to compact the sparsest file, if the files contain too many dead bytes or the store is full.
+    pub fn start_compaction(&self, urgency: Urgency) -> Option<Compaction> {
         let live = self.stats().live_bytes.load(Relaxed);
         let allowed = (live / 100 * OVERHEAD_PERCENT_MAX).max(live + DEAD_BYTES_MIN);
-        if !is_full && self.stats().file_bytes.load(Relaxed) <= allowed {
+        if urgency == Urgency::Low && self.stats().file_bytes.load(Relaxed) <= allowed {
             return None;
         }
         let now_ms = base::clock::monotonic().0;
-        let live_percent =
-            |file: &TierFile| file.live_bytes.load(SeqCst) * 100 / file.bytes().max(1);
+        // The copy is padded too, and must not become the next candidate.
+        let live_percent = |file: &TierFile| match file.live_bytes.load(SeqCst) {
+            0 => 0,
+            live => (live + PADDING_BYTES_MAX) * 100 / file.bytes().max(1),
+        };
         let files = self.files.lock();
         let sparsest = files
             .iter()
             .filter(|file| file.is_sealed.load(SeqCst) && file.retry_at_ms.load(Relaxed) <= now_ms)
             .min_by_key(|file| live_percent(file))
-            .filter(|file| live_percent(file) <= LIVE_PERCENT_MAX);
+            .filter(|file| live_percent(file) <= urgency.live_percent_max());
         sparsest.cloned().map(Compaction::new)
     }
 

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 /// The size at which the buffer is written.
 const BUFFER_BYTES: usize = 1 << 20;
 /// An upper bound on the padding of one write.
-const PADDING_BYTES_MAX: u64 = 2 * BLOCK_BYTES as u64;
+pub(crate) const PADDING_BYTES_MAX: u64 = 2 * BLOCK_BYTES as u64;
 
 /// The reason why a record is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

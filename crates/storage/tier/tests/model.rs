@@ -55,7 +55,9 @@ impl Model {
     }
 
     fn compact(&mut self) -> bool {
-        let Some(mut compaction) = self.store.start_compaction(true) else { return false };
+        let Some(mut compaction) = self.store.start_compaction(tier::Urgency::Overflowing) else {
+            return false;
+        };
         while let Ok(Some(batch)) = compaction.next_batch() {
             for (address, Record { key, value }) in batch.records() {
                 if self.values.get(key).is_some_and(|(current, _)| *current == address) {
@@ -118,7 +120,10 @@ fn compaction_empties_host_files_with_records_of_any_size() {
     }
     let before = model.store.stats().file_bytes.load(Relaxed);
     while model.compact() {}
-    assert!(model.store.start_compaction(true).is_none(), "every compaction emptied its file");
+    assert!(
+        model.store.start_compaction(tier::Urgency::Overflowing).is_none(),
+        "every compaction emptied its file"
+    );
     assert!(model.store.stats().file_bytes.load(Relaxed) < before * 2 / 3);
     model.values.keys().for_each(|key| model.check(key).unwrap());
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the files have no names");
@@ -136,7 +141,7 @@ fn segments_follow_a_compaction_and_free_their_space_when_dropped() {
     let mut segments: Vec<_> = (0..250).map(append).collect();
     segments.retain(|(fill, _)| fill % 5 == 0);
     let before = store.stats().file_bytes.load(Relaxed);
-    while let Some(mut compaction) = store.start_compaction(true) {
+    while let Some(mut compaction) = store.start_compaction(tier::Urgency::Overflowing) {
         while let Some(batch) = compaction.next_batch().unwrap() {
             for (address, record) in batch.records() {
                 let mut writer = store.writer();

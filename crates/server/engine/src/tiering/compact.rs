@@ -5,7 +5,7 @@ use crate::data::key_location::KeyLocation;
 use crate::node::Node;
 use keyspace::Stub;
 use std::sync::atomic::Ordering::SeqCst;
-use tier::{Compaction, Purpose, RecordBatch};
+use tier::{Compaction, Purpose, RecordBatch, Urgency};
 
 /// Compacts the files for the dataset of one node.
 #[derive(Debug)]
@@ -20,18 +20,17 @@ impl<'a> Compactor<'a> {
         Compactor { tier, node, running: None }
     }
 
-    /// Copies some records. If the store `is_full`, any sparse file is worth compacting. Returns whether it has made
-    /// progress.
-    pub(super) fn step(&mut self, is_full: bool) -> bool {
+    /// Copies some records. Returns whether it has made progress.
+    pub(super) fn step(&mut self, urgency: Urgency) -> bool {
         if self.is_suspended() {
             self.running = None;
             return false;
         }
         if self.running.is_none() {
-            self.running = self.tier.store.start_compaction(is_full);
+            self.running = self.tier.store.start_compaction(urgency);
         }
         let Some(compaction) = &mut self.running else {
-            return is_full && self.remove_empty_files();
+            return urgency != Urgency::Low && self.remove_empty_files();
         };
         let batch = compaction.next_batch().unwrap_or_else(|error| {
             // Only the read of a live record shows whether a value has been lost.

@@ -13,6 +13,7 @@
 use super::chunks::GrowingValues;
 use super::codec::{self, Eligibility};
 use super::compact::Compactor;
+use super::readers::READ_PERCENT_MAX;
 use super::{GRACE, LoadedValue, Status, Tier, TierKey};
 use crate::data::access::AccessClock;
 use crate::data::key_location::KeyLocation;
@@ -24,7 +25,7 @@ use base::Millis;
 use keyspace::{DbId, Entry, Keyspace, SHARD_COUNT, Shard, StoredEntry};
 use std::io;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use tier::{Address, Purpose, Record, Writer};
+use tier::{Address, Purpose, Record, Urgency, Writer};
 
 /// The percentage of `maxmemory` at which offloading starts.
 pub(super) const START_PERCENT: u64 = 90;
@@ -247,7 +248,7 @@ impl<'a> Offloader<'a> {
 
     /// Does a limited amount of work. Returns whether there is more to do at once.
     pub(super) fn step(&mut self) -> bool {
-        let has_compacted = self.compactor.step(false);
+        let has_compacted = self.compactor.step(Urgency::Low);
         let chunks = self.growing.step(self.tier, self.node);
         let (freed, has_more_chunks) = *chunks.as_ref().unwrap_or(&(0, false));
         if freed > 0 {
@@ -271,12 +272,23 @@ impl<'a> Offloader<'a> {
             Ok(_) => {
                 freed > 0 || has_compacted || has_more_chunks || self.tier.status() == Status::Ok
             }
-            Err(WriteError::Full(_)) if self.compactor.step(true) => true,
+            Err(WriteError::Full(_)) if self.reclaim_space() => true,
             Err(error) => {
                 self.report(&error);
                 freed > 0 || has_compacted
             }
         }
+    }
+
+    /// Compacts a full store, and returns whether that makes progress. Clients then wait for memory instead of exceeding it.
+    fn reclaim_space(&mut self) -> bool {
+        let is_overflowing = bytes_above(self.node, READ_PERCENT_MAX) > 0;
+        let urgency = if is_overflowing { Urgency::Overflowing } else { Urgency::Full };
+        let has_progressed = self.compactor.step(urgency);
+        if has_progressed {
+            self.set_status(Status::Ok);
+        }
+        has_progressed
     }
 
     /// Offloads values until `wanted` bytes are freed or the candidates of one step are exhausted.

@@ -19,10 +19,25 @@ pub(super) const THREADS: usize = 16;
 /// The percentage of `maxmemory` above which a read waits for free memory. Writers stop at 100%, so they cannot starve
 /// readers.
 pub(super) const READ_PERCENT_MAX: u64 = 103;
+/// The records that are being read fill at most `maxmemory` divided by this number, plus one record. A collection can be
+/// several times larger than its record.
+const READING_SHARE: u64 = 128;
 /// The longest wait for free memory.
 const MEMORY_TIMEOUT: Millis = Millis(1_000);
 /// How often a waiting thread checks the memory.
 const MEMORY_POLL: Duration = Duration::from_micros(500);
+
+/// The share of one read in [`Tier::reading_bytes`].
+struct Reading<'a> {
+    tier: &'a Tier,
+    bytes: u64,
+}
+
+impl Drop for Reading<'_> {
+    fn drop(&mut self) {
+        self.tier.reading_bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
 
 impl Tier {
     /// Loads the values of `keys` in the background. `completion` is dropped when all reads have ended.
@@ -68,16 +83,40 @@ impl Tier {
         let mut deadline = None;
         loop {
             let excess = bytes_above(node, percent);
-            if excess == 0 || self.status() != Status::Ok && excess > self.loaded_bytes() {
-                return;
-            }
-            let now = clock::monotonic();
-            if now > *deadline.get_or_insert(now + MEMORY_TIMEOUT) {
+            if excess == 0 {
                 return;
             }
             self.wake();
+            let now = clock::monotonic();
+            if self.status() != Status::Ok && excess > self.loaded_bytes()
+                || now > *deadline.get_or_insert(now + MEMORY_TIMEOUT)
+            {
+                return;
+            }
             thread::sleep(MEMORY_POLL);
         }
+    }
+
+    /// Waits until there is memory for a value whose record has this size.
+    fn begin_read(&self, node: &Node, bytes: u64) -> Reading<'_> {
+        let bytes_max = node.memory().process().data_limit_bytes() / READING_SHARE;
+        let add = |used: u64| (used <= bytes_max || bytes_max == 0).then_some(used + bytes);
+        while self.reading_bytes.fetch_update(Relaxed, Relaxed, add).is_err() {
+            thread::sleep(MEMORY_POLL);
+        }
+        let reading = Reading { tier: self, bytes };
+        // Only one client waits here, so the wait can last as long as the `tier` thread makes progress.
+        let mut before = None;
+        while bytes_above(node, READ_PERCENT_MAX) > 0 && before.replace(self.progress()) != before {
+            self.await_memory(node, READ_PERCENT_MAX);
+        }
+        reading
+    }
+
+    /// Returns a number that grows while the `tier` thread frees memory or disk space.
+    fn progress(&self) -> u64 {
+        self.counters.offloaded_values.load(Relaxed)
+            + self.store.stats().compacted_bytes.load(Relaxed)
     }
 
     /// Runs a reader thread.
@@ -102,10 +141,20 @@ impl Tier {
     }
 
     fn read(&self, node: &Node, key: TierKey) -> Option<LoadedValue> {
-        self.await_memory(node, READ_PERCENT_MAX);
         let (keyspace, db, location) = (node.data().keyspace(), key.db, key.location);
-        let cold =
-            keyspace.lock(location.shard()).find(db, location.hash, &key.name)?.cold()?.detach();
+        let find = || {
+            Some(
+                keyspace
+                    .lock(location.shard())
+                    .find(db, location.hash, &key.name)?
+                    .cold()?
+                    .detach(),
+            )
+        };
+        let bytes = find()?.stub().address.len;
+        let _reading = self.begin_read(node, bytes.into());
+        // Another reader may have loaded the value during the wait.
+        let cold = find()?;
         let entry = cold.read().ok()?;
         let loaded = self.describe(key, cold.stub(), &entry);
         let mut shard = keyspace.lock(location.shard());
