@@ -84,6 +84,7 @@ impl Cluster {
             extensions.extend(self.client_endpoint());
         }
         extensions.extend(self.moves_for(id));
+        extensions.extend(self.versions_for(link));
         if knows_extensions {
             extensions.extend(self.forgotten_extensions(now));
         }
@@ -331,7 +332,7 @@ impl Cluster {
                 Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
                 Extension::Zone(zone) => peer.zone = zone,
                 Extension::Secret(secret) => peer.internal_secret = Some(secret),
-                Extension::Moves(_) | Extension::Unknown(_) => {}
+                Extension::Moves(_) | Extension::Versions(_) | Extension::Unknown(_) => {}
             }
         }
         if before != announced(peer) {

@@ -13,8 +13,12 @@
 //! ```text
 //! redoubt-slots ID SEQUENCE SLOTS [export NAME SEQUENCE TARGET NODE SLOTS]... [import NAME SEQUENCE SOURCE]...
 //! ```
+//!
+//! The [version](crate::versions) of a range of slots is written as an import from the source 0, whose name is the first and the
+//! last slot with 20 digits each. Older releases refuse a record with another keyword, but retain these.
 
 use crate::slots::{SLOTS, SlotSet};
+use crate::versions::{SlotVersions, VersionRange};
 use base::{NodeId, RunId};
 use std::fmt;
 use std::sync::Arc;
@@ -53,13 +57,15 @@ pub struct Import {
 pub struct Ledger {
     /// The ID, which no failover or recovery changes.
     pub id: RunId,
-    /// The number of exports so far.
+    /// A logical clock, which orders the exports and is at least every version that the shard has had.
     sequence: u64,
     /// The slots that the shard serves.
     pub owned: SlotSet,
     /// The exports that have not been concluded, oldest first.
     pub exports: Vec<Export>,
     imports: Vec<Import>,
+    /// The versions of the slots in `owned`.
+    pub(crate) versions: SlotVersions,
 }
 
 /// The role of a node in its lossless shard.
@@ -74,7 +80,8 @@ pub enum ShardRole {
 impl Ledger {
     /// Creates the ledger of a shard that becomes lossless.
     pub fn new(id: RunId, owned: SlotSet) -> Ledger {
-        Ledger { id, sequence: 0, owned, exports: Vec::new(), imports: Vec::new() }
+        let (exports, imports, versions) = Default::default();
+        Ledger { id, sequence: 0, owned, exports, imports, versions }
     }
 
     /// Returns the export with this name.
@@ -94,9 +101,8 @@ impl Ledger {
         (target, node): (RunId, NodeId),
         slots: &SlotSet,
     ) -> Option<Ledger> {
-        let mut next = Some(self.clone()).filter(|_| slots.without(&self.owned).is_empty())?;
+        let mut next = slots.without(&self.owned).is_empty().then(|| self.yielded(slots))?;
         next.sequence += 1;
-        next.owned = self.owned.without(slots);
         next.exports.push(Export {
             name,
             sequence: next.sequence,
@@ -120,21 +126,37 @@ impl Ledger {
     /// Returns the ledger after acquiring `slots`. Forgets the imports from the same source that it has concluded.
     #[must_use]
     pub fn acquired(&self, import: Import, concluded_below: u64, slots: &SlotSet) -> Ledger {
-        let mut next = self.clone();
+        let mut next = self.assigned(slots, import.sequence);
         next.imports.retain(|old| old.source != import.source || old.sequence >= concluded_below);
         next.imports.push(import);
-        next.owned = self.owned.or(slots);
         next
+    }
+
+    /// Returns the ledger after taking `slots` from an owner whose clock is at most `clock`.
+    #[must_use]
+    pub fn assigned(&self, slots: &SlotSet, clock: u64) -> Ledger {
+        let mut next = self.clone();
+        next.sequence = self.sequence.max(clock) + 1;
+        next.owned = self.owned.or(slots);
+        next.versions.raise(slots, next.sequence);
+        next.versions = next.versions.of(&next.owned);
+        next
+    }
+
+    /// Returns the ledger after giving up `slots`.
+    #[must_use]
+    pub fn yielded(&self, slots: &SlotSet) -> Ledger {
+        let owned = self.owned.without(slots);
+        Ledger { versions: self.versions.of(&owned), owned, ..self.clone() }
     }
 
     /// Returns the ledger after the target has acquired or refused the slots of the export `name`.
     #[must_use]
     pub fn concluded(&self, name: RunId, is_acquired: bool) -> Ledger {
-        let mut next = self.clone();
+        let refused = self.export(name).filter(|_| !is_acquired);
+        let mut next =
+            refused.map_or_else(|| self.clone(), |export| self.assigned(&export.slots, 0));
         next.exports.retain(|export| export.name != name);
-        if let Some(export) = self.export(name).filter(|_| !is_acquired) {
-            next.owned = self.owned.or(&export.slots);
-        }
         next
     }
 
@@ -150,6 +172,11 @@ impl Ledger {
             let (name, sequence, other) =
                 (id(words.next())?, number(words.next())?, id(words.next())?);
             match kind {
+                "import" if other == RunId::zero() => {
+                    let (first, last) = name.as_str().split_at_checked(20)?;
+                    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+                    ledger.versions.0.push(VersionRange { first, last, version: sequence });
+                }
                 "import" => ledger.imports.push(Import { name, sequence, source: other }),
                 "export" if ledger.exports.len() < usize::from(SLOTS) => {
                     let (node, slots) = (id(words.next())?, parse_slots(words.next()?)?);
@@ -158,6 +185,8 @@ impl Ledger {
                 _ => return None,
             }
         }
+        // An older release retains the versions of the slots that it gives up.
+        ledger.versions = ledger.versions.of(&ledger.owned);
         Some(ledger)
     }
 }
@@ -178,6 +207,9 @@ impl fmt::Display for Ledger {
         write!(out, "{NAME} {} {} {}", self.id, self.sequence, format_slots(&self.owned))?;
         for Export { name, sequence, target, node, slots } in &self.exports {
             write!(out, " export {name} {sequence} {target} {node} {}", format_slots(slots))?;
+        }
+        for VersionRange { first, last, version } in &self.versions.0 {
+            write!(out, " import {first:020}{last:020} {version} {}", RunId::zero())?;
         }
         let mut imports = self.imports.iter();
         imports.try_for_each(|Import { name, sequence, source }| {
@@ -208,6 +240,25 @@ mod tests {
         assert_eq!(ledger.concluded(id(b'1'), false).owned, all);
         assert_eq!(ledger.concluded(id(b'1'), true).retained(), all.without(&some));
         assert_eq!(Ledger::parse(ledger.to_string().as_bytes()), Some(ledger));
+    }
+
+    #[test]
+    fn each_owner_of_a_slot_supersedes_the_earlier_ones() {
+        let (all, some): (SlotSet, SlotSet) = ((0..100).collect(), (10..20).collect());
+        let migrate = |source: &Ledger, target: &Ledger| {
+            let source = source.released(id(b'1'), (target.id, id(b'c')), &some).unwrap();
+            let import =
+                Import { name: id(b'1'), sequence: source.exports[0].sequence, source: source.id };
+            (source.concluded(id(b'1'), true), target.acquired(import, 0, &some))
+        };
+        let first = Ledger::new(id(b'a'), all.clone()).assigned(&all, 70);
+        let (emptied, second) = migrate(&first, &Ledger::new(id(b'b'), SlotSet::default()));
+        let (_, third) = migrate(&second, &emptied);
+        let lost =
+            |own: &Ledger, other: &Ledger| own.versions.superseded(&own.owned, &other.versions);
+        assert_eq!([lost(&first, &second), lost(&second, &third)], [some.clone(), some]);
+        assert!(lost(&second, &first).is_empty() && lost(&third, &second).is_empty());
+        assert_eq!(Ledger::parse(third.to_string().as_bytes()), Some(third));
     }
 
     #[test]

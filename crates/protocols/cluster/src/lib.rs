@@ -45,6 +45,7 @@ mod successor;
 #[cfg(test)]
 mod tests;
 mod transfers;
+mod versions;
 mod vote;
 pub mod wire;
 
@@ -66,3 +67,4 @@ pub use settings::{Announced, EndpointKind, Facts, KeyCounts, Settings};
 pub use slots::{SLOTS, SlotSet};
 pub use standby::ShardView;
 pub use transfers::{MigrationStop, MigrationTask, Phase, StagedKeyWork};
+pub use versions::{SlotVersions, VersionRange};

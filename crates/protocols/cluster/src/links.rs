@@ -42,6 +42,8 @@ pub(crate) struct Link {
     /// The dialect of the remote end, once it has sent a heartbeat on this connection. It is not stored per node,
     /// because a node can restart as another product under the same ID.
     pub(crate) dialect: Option<Dialect>,
+    /// The remote end is a Redoubt node, which this node may have forgotten.
+    pub(crate) is_redoubt: bool,
 }
 
 impl Link {
@@ -57,6 +59,7 @@ impl Link {
             unsent: (0, 0),
             asked: VecDeque::new(),
             dialect: None,
+            is_redoubt: false,
         }
     }
 }

@@ -3,13 +3,17 @@
 //! The elected primary claims the shard's slots under a new epoch without a vote on the bus, and claims them again
 //! whenever another node wins them there. Only the true owner does that, so the slot map converges. Until it has, a
 //! client may be redirected in vain or wait, but is never served by the wrong node.
+//!
+//! After a disaster, two ledgers can own a slot. The one with the lower [version](crate::versions) gives it up.
 
+use crate::LinkId;
 use crate::action::Level;
 use crate::ledger::{Ledger, ShardRole};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node, Role};
 use crate::slots::SlotSet;
 use crate::transfers::Phase;
+use crate::wire::Extension;
 use base::{HostPort, Millis, NodeId, RunId};
 use std::sync::Arc;
 
@@ -27,7 +31,10 @@ impl Cluster {
         }
         let was_primary = self.ledger().is_some();
         let changes_mode = self.shard_role.is_some() != role.is_some();
-        self.shard_role = role;
+        (self.shard_role, self.is_ledger_current) = (role, false);
+        self.superseded = self
+            .ledger()
+            .map_or_else(SlotSet::default, |ledger| ledger.owned.and(&self.superseded));
         if changes_mode {
             self.broadcast_state(now);
         }
@@ -120,7 +127,8 @@ impl Cluster {
 
     fn claim_ledger(&mut self, now: Millis, ledger: &Ledger, may_claim: bool) {
         let (is_promotion, before) = (!self.myself.is_primary(), self.myself.slots.clone());
-        let gains = may_claim && (is_promotion || !ledger.owned.without(&before).is_empty());
+        let owned = ledger.owned.without(&self.superseded);
+        let gains = may_claim && (is_promotion || !owned.without(&before).is_empty());
         if gains {
             self.current_epoch =
                 self.nodes().map(|node| node.epoch).fold(self.current_epoch, u64::max);
@@ -128,8 +136,8 @@ impl Cluster {
             if is_promotion {
                 self.promote_self(now, self.current_epoch);
             }
-            self.claim(&ledger.owned);
-            self.left = self.left.without(&ledger.owned);
+            self.claim(&owned);
+            self.left = self.left.without(&owned);
             let epoch = self.myself.epoch;
             self.log(
                 Level::Notice,
@@ -165,8 +173,68 @@ impl Cluster {
 
     /// Returns the slots that the bus assigns to this node, but that it must not serve.
     pub(crate) fn disputed_slots(&self) -> SlotSet {
-        self.ledger()
-            .map_or_else(SlotSet::default, |ledger| self.myself.slots.without(&ledger.owned))
+        let served = self.ledger().map(|ledger| ledger.owned.without(&self.superseded));
+        served.map_or_else(SlotSet::default, |served| self.myself.slots.without(&served))
+    }
+
+    /// Sets whether this primary has a lease, and its ledger is committed. Only then may other shards rely on its versions.
+    pub fn set_ledger_current(&mut self, is_current: bool) {
+        self.is_ledger_current = is_current;
+    }
+
+    /// Returns the versions to send on `link`.
+    pub(crate) fn versions_for(&self, link: LinkId) -> Option<Extension> {
+        let is_meant = self.is_ledger_current && self.links.get(&link)?.is_redoubt;
+        let ledger = self.ledger().filter(|ledger| is_meant && !ledger.versions.0.is_empty())?;
+        Some(Extension::Versions(ledger.versions.clone()))
+    }
+
+    /// Stops serving the slots that the node `id` owns with a higher version.
+    pub(crate) fn process_versions(&mut self, id: NodeId, extensions: &[Extension]) {
+        for extension in extensions {
+            let (Extension::Versions(theirs), Some(ledger)) = (extension, self.ledger()) else {
+                continue;
+            };
+            let slots = ledger.versions.superseded(&ledger.owned.without(&self.superseded), theirs);
+            if !slots.is_empty() {
+                self.log(
+                    Level::Warning,
+                    format!(
+                        "Giving up the slots {slots}, which the shard of {id} has acquired later"
+                    ),
+                );
+                self.superseded = self.superseded.or(&slots);
+                self.role_changed();
+            }
+        }
+    }
+
+    /// Returns the slots that the ledger of this primary must give up.
+    pub fn superseded_slots(&self) -> Option<&SlotSet> {
+        Some(&self.superseded).filter(|slots| self.is_ledger_current && !slots.is_empty())
+    }
+
+    /// Schedules the deletion of the keys in `slots`, before the ledger gives them up.
+    pub fn handle_yielded(&mut self, slots: &SlotSet) {
+        self.lose_slots(slots);
+    }
+
+    /// Returns a running voter whose primary this node does not know. Its shard may own slots that look unassigned.
+    pub fn orphaned_voter(&self) -> Option<NodeId> {
+        let is_orphaned = |peer: &&Node| {
+            let has_primary =
+                peer.is_primary() || peer.primary().is_some_and(|id| self.node(id).is_some());
+            peer.is_lossless && !peer.has_failed() && !has_primary
+        };
+        self.peers.values().find(is_orphaned).map(|peer| peer.id)
+    }
+
+    /// Returns whether the shard whose primary was `id` may have been given up: that node is forgotten, and all others are
+    /// running and have a primary.
+    pub fn is_shard_forgotten(&self, id: NodeId) -> bool {
+        self.node(id).is_none()
+            && self.orphaned_voter().is_none()
+            && self.peers.values().all(|peer| matches!(peer.health, Health::Fine))
     }
 
     /// Returns whether the shard has elected the node `id`. It is met again if CLUSTER FORGET has removed it.

@@ -82,6 +82,10 @@ pub struct Cluster {
     pub(crate) transfers: Transfers,
     /// The role of a member of a lossless shard, which overrides that on the bus.
     pub(crate) shard_role: Option<ShardRole>,
+    /// This node is a lossless primary with a lease, and its ledger is committed.
+    pub(crate) is_ledger_current: bool,
+    /// The slots of its ledger that another shard owns with a higher version.
+    pub(crate) superseded: SlotSet,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
     /// The primary from which this node has received the replication stream since becoming its replica.
@@ -163,6 +167,8 @@ impl Cluster {
             repair: Repair::default(),
             transfers: Transfers::default(),
             shard_role: None,
+            is_ledger_current: false,
+            superseded: SlotSet::default(),
             data_of,
             stream_of: None,
             moved: None,

@@ -71,6 +71,9 @@ impl Cluster {
         header: &Header,
         body: Body,
     ) {
+        if let Some(link) = self.links.get_mut(&link) {
+            link.is_redoubt = header.marks.has(MessageFlags::MOVES);
+        }
         let Some(id) = sender else {
             if let Body::Heartbeat { kind, .. } = body {
                 self.process_unknown_sender(now, link, header, kind);
@@ -84,6 +87,7 @@ impl Cluster {
                 if !self.process_heartbeat(now, link, id, header, kind) {
                     return;
                 }
+                self.process_versions(id, &extensions);
                 self.process_role(now, id, header);
                 self.process_slots(now, id, header);
                 self.process_gossip(now, Some(id), gossip);

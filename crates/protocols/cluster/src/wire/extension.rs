@@ -21,11 +21,14 @@ use super::{Flags, NAME_BYTES_MAX};
 use crate::moves::Move;
 use crate::secret::InternalSecret;
 use crate::slots::SLOTS;
+use crate::versions::{SlotVersions, VersionRange};
 use base::NodeId;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// The type of [`Extension::Moves`], far above the sequential types of Redis and Valkey.
 const MOVES: u16 = 0x5244;
+/// The type of [`Extension::Versions`].
+const VERSIONS: u16 = 0x5245;
 
 /// The size of an extension's header.
 const HEAD_BYTES: usize = 8;
@@ -77,6 +80,8 @@ pub enum Extension {
     Zone(String),
     /// The sender's key-by-key slot migrations. Sent only to Redoubt nodes.
     Moves(Vec<(u16, Move)>),
+    /// The versions of the slots that the sender's lossless shard owns. Sent only to Redoubt nodes.
+    Versions(SlotVersions),
     /// An extension that this node does not use. Its data is discarded.
     Unknown(u16),
 }
@@ -112,6 +117,7 @@ impl Extension {
             7 => Extension::ClientTlsPort(data.u16()?),
             8 => Extension::Zone(data.text()),
             MOVES => Extension::Moves(read_moves(data)),
+            VERSIONS => Extension::Versions(read_versions(data)?),
             _ => Extension::Unknown(kind),
         })
     }
@@ -131,6 +137,7 @@ impl Extension {
             Extension::ClientTlsPort(port) => (7, port.to_be_bytes().into()),
             Extension::Zone(zone) => (8, terminated(zone)),
             Extension::Moves(moves) => (MOVES, moves.iter().flat_map(encode_move).collect()),
+            Extension::Versions(all) => (VERSIONS, all.0.iter().flat_map(encode_range).collect()),
             Extension::Unknown(kind) => (*kind, Vec::new()),
         };
         let len = HEAD_BYTES + data.len().next_multiple_of(HEAD_BYTES);
@@ -157,6 +164,29 @@ fn read_moves(mut data: Input<'_>) -> Vec<(u16, Move)> {
         (slot < SLOTS).then_some((slot, one))
     };
     std::iter::from_fn(&mut next).collect()
+}
+
+/// Encodes a range of slots: the first and the last (u16), four zeros, and the version (u64).
+fn encode_range(range: &VersionRange) -> Vec<u8> {
+    [
+        &range.first.to_be_bytes()[..],
+        &range.last.to_be_bytes(),
+        &[0; 4],
+        &range.version.to_be_bytes(),
+    ]
+    .concat()
+}
+
+/// Returns `None` unless the ranges ascend, which limits the work for them.
+fn read_versions(mut data: Input<'_>) -> Option<SlotVersions> {
+    let next = || {
+        let (first, last, _zeros) = (data.u16()?, data.u16()?, data.u32()?);
+        Some(VersionRange { first, last, version: data.u64()? })
+    };
+    let ranges: Vec<_> = std::iter::from_fn(next).take(SLOTS.into()).collect();
+    let is_valid = ranges.iter().all(|range| range.first <= range.last && range.last < SLOTS)
+        && ranges.is_sorted_by(|one, next| one.last < next.first);
+    is_valid.then_some(SlotVersions(ranges))
 }
 
 fn terminated(name: &str) -> Vec<u8> {

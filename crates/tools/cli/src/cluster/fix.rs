@@ -124,7 +124,10 @@ fn assign_slots(
     let mut claim = words(&["CLUSTER", "ADDSLOTS"]);
     let mut requests = vec![words(&["MULTI"])];
     let is_owner = matches!(slots, [slot] if node.member.slots.contains(*slot));
-    for slot in slots.iter().map(u16::to_string) {
+    let open = node.member.importing.iter().chain(&node.member.migrating);
+    let open: std::collections::BTreeSet<u16> = open.map(|(slot, _)| *slot).collect();
+    for &number in slots {
+        let slot = number.to_string();
         if is_owner {
             // The bus can carry the state between DELSLOTS and ADDSLOTS, and an importing node would then take the slot.
             claim = words(&["CLUSTER", "SETSLOT", &slot, "NODE", &node.member.id]);
@@ -132,7 +135,10 @@ fn assign_slots(
             requests.push(words(&["CLUSTER", "DELSLOTS", &slot]));
             claim.push(slot.clone());
         }
-        requests.push(words(&["CLUSTER", "SETSLOT", &slot, "STABLE"]));
+        // Each of these saves the node's configuration, which blocks it. A single slot may have been opened by this repair.
+        if slots.len() == 1 || open.contains(&number) {
+            requests.push(words(&["CLUSTER", "SETSLOT", &slot, "STABLE"]));
+        }
     }
     let added = requests.len() - 1;
     requests.extend([claim, words(&["CLUSTER", "BUMPEPOCH"]), words(&["EXEC"])]);

@@ -1,0 +1,74 @@
+//! The versions of slot ownership, which decide between two lossless shards whose ledgers both own a slot.
+//!
+//! That takes a disaster: a shard was recovered from an outdated log, or was given up and has returned. A migration gives
+//! its slots a higher version than the source had, so the later owner wins.
+
+use crate::slots::SlotSet;
+
+/// The slots from `first` to `last`, and their version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VersionRange {
+    /// The first slot.
+    pub first: u16,
+    /// The last slot.
+    pub last: u16,
+    /// The version.
+    pub version: u64,
+}
+
+/// The version of each slot. A slot that is not listed has version 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SlotVersions(pub Vec<VersionRange>);
+
+impl SlotVersions {
+    /// Returns the versions of `slots` alone.
+    #[must_use]
+    pub(crate) fn of(&self, slots: &SlotSet) -> SlotVersions {
+        let all = self.by_slot();
+        let mut ranges: Vec<VersionRange> = Vec::new();
+        for slot in slots.iter() {
+            let version = all.get(usize::from(slot)).copied().unwrap_or(0);
+            match ranges.last_mut() {
+                Some(range) if (range.last + 1, range.version) == (slot, version) => {
+                    range.last = slot
+                }
+                _ if version > 0 => ranges.push(VersionRange { first: slot, last: slot, version }),
+                _ => {}
+            }
+        }
+        SlotVersions(ranges)
+    }
+
+    /// Gives `slots` a `version` that is higher than the one they have.
+    pub(crate) fn raise(&mut self, slots: &SlotSet, version: u64) {
+        self.0.extend(slots.ranges().into_iter().map(|(first, last)| VersionRange {
+            first,
+            last,
+            version,
+        }));
+    }
+
+    /// Returns the slots among `slots` that have a higher version in `other`.
+    pub(crate) fn superseded(&self, slots: &SlotSet, other: &SlotVersions) -> SlotSet {
+        let is_owned =
+            |range: &VersionRange| (range.first..=range.last).any(|slot| slots.contains(slot));
+        if !other.0.iter().any(is_owned) {
+            return SlotSet::default();
+        }
+        let (own, other) = (self.by_slot(), other.by_slot());
+        slots
+            .iter()
+            .filter(|&slot| other.get(usize::from(slot)) > own.get(usize::from(slot)))
+            .collect()
+    }
+
+    /// Returns the version of every slot. The last range that contains a slot applies.
+    fn by_slot(&self) -> Vec<u64> {
+        let mut all = vec![0; usize::from(crate::slots::SLOTS)];
+        for range in &self.0 {
+            let slots = all.get_mut(usize::from(range.first)..=usize::from(range.last));
+            slots.unwrap_or_default().fill(range.version);
+        }
+        all
+    }
+}
