@@ -48,6 +48,12 @@ pub enum ChangeError {
     /// No voter has the ID.
     #[error("no voter has this ID; see LOSSLESS STATUS")]
     UnknownVoter,
+    /// `LOSSLESS RELOCATE` lacks the address of this server, which has this ID.
+    #[error("the list must include this voter, {0}")]
+    OmitsItself(RunId),
+    /// Two voters would have this address.
+    #[error("two voters would have the address {0}")]
+    SharedAddress(HostPort),
     /// The voter to remove is the primary.
     #[error("this voter is the primary; switch over with FAILOVER or CLUSTER FAILOVER first")]
     RemovesPrimary,

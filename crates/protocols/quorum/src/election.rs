@@ -225,7 +225,7 @@ impl Quorum {
             self.begin_election(host, false);
         } else if campaign.votes.as_ref().is_some_and(wins) {
             host.log(format!("Elected as the primary of term {}", vote.term));
-            self.begin_term(host, marker.voters.clone());
+            self.begin_term(host, marker.successor(vote.term, host.facts().end));
         }
     }
 }

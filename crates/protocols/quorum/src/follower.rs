@@ -63,6 +63,7 @@ impl Quorum {
         self.role = Role::Follower;
         if self.follower.primary.as_ref() != Some(&primary) {
             host.log(format!("The primary of term {} is {}", primary.term, primary.address));
+            self.drop_uncommitted_tail(host, &heartbeat.earlier);
             host.follow(Some(&primary));
             self.follower.primary = Some(primary);
             self.resume(host);
@@ -83,6 +84,15 @@ impl Quorum {
             is_voter: self.may_vote(),
             is_idle: self.is_voter && is_synced && !host.health().is_receiving,
             fault: self.reported_fault(host, &facts).unwrap_or_default(),
+        }
+    }
+
+    /// Drops the end of the log that the primary of the current term lacks, whose earlier terms end at `earlier`.
+    fn drop_uncommitted_tail(&self, host: &mut impl Host, earlier: &[Position]) {
+        let facts = host.facts();
+        let marker = self.marker(&facts).filter(|marker| marker.term < self.term());
+        if let Some(end) = marker.and_then(|marker| marker.divergence(facts.end, earlier)) {
+            host.truncate(self.position(&facts), end);
         }
     }
 

@@ -6,7 +6,7 @@
 
 use crate::change::ChangeError;
 use crate::error::{JoinError, SaveError};
-use crate::marker::Marker;
+use crate::marker::{Marker, Position};
 use crate::message::{Primary, Request};
 use crate::vote::VoteFile;
 use crate::watermark::Watermark;
@@ -113,6 +113,13 @@ pub trait Host {
 
     /// Makes the server a replica of `primary`. With `None`, it is a replica whose log does not change.
     fn follow(&mut self, primary: Option<&Primary>);
+
+    /// Drops the bytes after `end` from the log, which is at `from`. It may happen later, but before the server
+    /// acknowledges anything, and only while the log is unchanged. If it cannot, a full sync replaces the log.
+    fn truncate(&mut self, from: Position, end: Offset);
+
+    /// Makes a copy of the log that no full sync replaces, and logs where it is.
+    fn preserve_log(&mut self);
 
     /// Appends `marker`, with the offset filled in. The first marker of a term makes the server the primary.
     fn lead(&mut self, marker: Marker);

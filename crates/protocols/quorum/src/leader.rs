@@ -2,7 +2,7 @@
 
 use crate::host::{Facts, Host};
 use crate::machine::{Progress, Quorum, Role};
-use crate::marker::{Marker, Voter};
+use crate::marker::Marker;
 use crate::message::{Heartbeat, RequestBody, Response, ResponseBody};
 use crate::status::VoterState;
 use crate::switchover::Switchover;
@@ -65,8 +65,8 @@ impl Leader {
 }
 
 impl Quorum {
-    /// Becomes the primary of the current term.
-    pub(crate) fn begin_term(&mut self, host: &mut impl Host, voters: Vec<Voter>) {
+    /// Becomes the primary of the current term, whose first marker is `marker`.
+    pub(crate) fn begin_term(&mut self, host: &mut impl Host, marker: Marker) {
         let (now, term) = (host.now(), self.term());
         let has_own_vote = self.vote.is_some_and(|vote| vote.voted_for == Some(vote.id));
         invariant!(
@@ -87,22 +87,17 @@ impl Quorum {
             stream: Progress::starting(now),
             switchover: None,
         });
-        self.append_marker(host, voters, false);
+        self.append_marker(host, marker);
         self.resume(host);
     }
 
     /// Appends a marker, whose voters apply immediately.
-    pub(crate) fn append_marker(
-        &mut self,
-        host: &mut impl Host,
-        voters: Vec<Voter>,
-        is_final: bool,
-    ) {
-        let (Some(vote), Role::Leader(leader)) = (self.vote, &mut self.role) else { return };
+    pub(crate) fn append_marker(&mut self, host: &mut impl Host, marker: Marker) {
+        let Role::Leader(leader) = &mut self.role else { return };
         // A majority of the old voters need not overlap with the majorities after the next change.
         host.confirm(Millis(0));
-        leader.replicas.retain(|&id, _| voters.iter().any(|voter| voter.id == id));
-        host.lead(Marker { group: vote.group, term: vote.term, at: Offset(0), is_final, voters });
+        leader.replicas.retain(|&id, _| marker.voter(id).is_some());
+        host.lead(marker);
         leader.since = host.now();
         // The promotion may have waited for the disk.
         (leader.commit.at, leader.stream.at, self.disk.at) =
@@ -141,6 +136,7 @@ impl Quorum {
             commit: facts.commit,
             in_sync: self.voters_in_sync(now, facts),
             invitation: None,
+            earlier: self.marker(facts).map(|marker| marker.earlier.clone()).unwrap_or_default(),
         }
     }
 

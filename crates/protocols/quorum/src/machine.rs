@@ -101,6 +101,8 @@ pub struct Quorum {
     pub(crate) disabled: Option<(RunId, Primary)>,
     /// The other voters of that group, if this server was its primary and waits for them to leave.
     pub(crate) departure: Option<Departure>,
+    /// The last marker with the addresses from `LOSSLESS RELOCATE`, which apply until the next one.
+    pub(crate) relocated: Option<Arc<Marker>>,
     pub(crate) disk: Progress,
     /// The duration of the last save of the vote file.
     pub(crate) save_time: Millis,
@@ -133,6 +135,7 @@ impl Quorum {
             peer_logs: BTreeMap::new(),
             disabled: None,
             departure: None,
+            relocated: None,
             disk: Progress::starting(now),
             save_time: Millis(0),
             checked_at: now,
@@ -211,8 +214,10 @@ impl Quorum {
             |vote: &Vote| vote.group == request.group && (vote.id == request.to || is_for_anyone);
         let Some(Vote { id, .. }) = self.vote.filter(is_addressed) else {
             let disabled = self.disabled.clone().filter(|(group, _)| *group == request.group);
-            let body = disabled.map_or(ResponseBody::Unknown, |(_, to)| ResponseBody::Disabled(to));
-            return respond(request.to, 0, body);
+            let replaced =
+                self.recovered_log(&host.facts(), request.group).map(ResponseBody::Replaced);
+            let body = replaced.or(disabled.map(|(_, to)| ResponseBody::Disabled(to)));
+            return respond(request.to, 0, body.unwrap_or(ResponseBody::Unknown));
         };
         let body = match &request.body {
             RequestBody::PreVote(position) => self.handle_pre_vote(host, request, *position),
@@ -244,6 +249,9 @@ impl Quorum {
             // A failed save is retried after the next response.
             self.handle_disable(host, primary);
             return;
+        }
+        if let ResponseBody::Replaced(recovered) = response.body {
+            return self.handle_replaced(host, address, recovered);
         }
         if response.term > self.term() {
             // A failed save leaves the server without a role in the old term, which is just as safe.
@@ -313,7 +321,10 @@ impl Quorum {
     /// Returns the last marker of this server's group.
     pub(crate) fn marker(&self, facts: &Facts) -> Option<Arc<Marker>> {
         let group = self.vote?.group;
-        facts.marker.clone().filter(|marker| marker.group == group)
+        let last = facts.marker.as_ref().filter(|marker| marker.group == group)?;
+        let is_last =
+            |one: &&Arc<Marker>| (one.group, one.term, one.at) == (group, last.term, last.at);
+        Some(Arc::clone(self.relocated.as_ref().filter(is_last).unwrap_or(last)))
     }
 
     pub(crate) fn position(&self, facts: &Facts) -> Position {

@@ -4,8 +4,10 @@
 //! auxiliary field in snapshots:
 //!
 //! ```text
-//! redoubt-quorum GROUP TERM OFFSET IS_FINAL COUNT [VOTER_ID HOST:PORT ...]
+//! redoubt-quorum GROUP TERM OFFSET IS_FINAL COUNT [VOTER_ID HOST:PORT ...] [after TERM END ...] [replaces GROUP TERM END ...]
 //! ```
+//!
+//! Older releases ignore the words after the voters.
 
 use crate::words::Words;
 use base::{HostPort, Offset, RunId};
@@ -13,6 +15,8 @@ use std::fmt;
 
 /// The maximum number of voters. A group has an even number only while it changes.
 pub const VOTERS_MAX: usize = 6;
+/// The number of earlier terms, and of replaced groups, that a marker lists.
+pub(crate) const HISTORY_MAX: usize = 8;
 
 /// A member of the group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -36,6 +40,10 @@ pub struct Marker {
     pub is_final: bool,
     /// The voters.
     pub voters: Vec<Voter>,
+    /// The ends of the most recent earlier terms in this log, newest first and without a gap.
+    pub earlier: Vec<Position>,
+    /// The groups that `LOSSLESS RECOVER` has replaced, newest first, each with the log that was recovered.
+    pub replaced: Vec<(RunId, Position)>,
 }
 
 /// The end of a log. Of two logs, the one with the greater position is more up to date.
@@ -52,6 +60,16 @@ impl Position {
         Some(Position { term: words.number()?, end: words.offset()? })
     }
 
+    /// Reads the ends of earlier terms, as [`Position::write_ends`] writes them.
+    pub(crate) fn read_ends(words: &mut Words<'_>) -> Option<Vec<Position>> {
+        let ends = std::iter::from_fn(|| words.take("after").then(|| Position::read(words)));
+        ends.take(HISTORY_MAX).collect()
+    }
+
+    pub(crate) fn write_ends(ends: &[Position], out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        ends.iter().try_for_each(|Position { term, end }| write!(out, " after {term} {end}"))
+    }
+
     /// Returns the position of a log that ends at `end`. A marker of another group than `group` does not count.
     pub fn of(group: RunId, marker: Option<&Marker>, end: Offset) -> Position {
         let marker = marker.filter(|marker| marker.group == group);
@@ -63,6 +81,34 @@ impl Marker {
     /// The first word of a marker, and the name of its field in snapshots.
     pub const NAME: &str = "redoubt-quorum";
 
+    /// Creates the first marker of a group. The host fills in its offset.
+    pub fn new(group: RunId, term: u64, voters: Vec<Voter>) -> Marker {
+        let (earlier, replaced) = (Vec::new(), Vec::new());
+        Marker { group, term, at: Offset(0), is_final: false, voters, earlier, replaced }
+    }
+
+    /// Returns the first marker of `term`, for a log that has this marker as its last and ends at `end`.
+    pub(crate) fn successor(&self, term: u64, end: Offset) -> Marker {
+        let earlier = self.term_ends(end).take(HISTORY_MAX).collect();
+        Marker { term, is_final: false, earlier, ..self.clone() }
+    }
+
+    /// Returns the ends of the recent terms, newest first, in a log that has this marker as its last and ends at `end`.
+    fn term_ends(&self, end: Offset) -> impl Iterator<Item = Position> {
+        std::iter::once(Position { term: self.term, end }).chain(self.earlier.iter().copied())
+    }
+
+    /// Returns the offset from which that log differs from the log of a later primary, whose earlier terms end at `theirs`.
+    /// Returns `None` if it is a prefix of that log, or has no recent term in common with it.
+    ///
+    /// Nothing after the offset is committed, because a primary has every committed byte.
+    pub(crate) fn divergence(&self, end: Offset, theirs: &[Position]) -> Option<Offset> {
+        let common_end = |own: Position| {
+            theirs.iter().find(|other| other.term == own.term).map(|other| other.end.min(own.end))
+        };
+        self.term_ends(end).find_map(common_end).filter(|&common| common < end)
+    }
+
     /// Parses a marker. Returns `None` for any other text.
     pub fn parse(bytes: &[u8]) -> Option<Marker> {
         Marker::read(&mut Words::new(bytes)?)
@@ -73,7 +119,10 @@ impl Marker {
         let (at, is_final) = (words.offset()?, words.flag()?);
         let count = words.number().filter(|count| (1..=VOTERS_MAX as u64).contains(count))?;
         let voters = (0..count).map(|_| Some(Voter { id: words.id()?, address: words.address()? }));
-        Some(Marker { group, term, at, is_final, voters: voters.collect::<Option<_>>()? })
+        let (voters, earlier) = (voters.collect::<Option<_>>()?, Position::read_ends(words)?);
+        let next = || words.take("replaces").then(|| words.id().zip(Position::read(words)));
+        let replaced = std::iter::from_fn(next).take(HISTORY_MAX).collect::<Option<_>>()?;
+        Some(Marker { group, term, at, is_final, voters, earlier, replaced })
     }
 
     /// Returns the voter with this ID.
@@ -118,8 +167,12 @@ impl Marker {
 
 impl fmt::Display for Marker {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Marker { group, term, at, is_final, voters } = self;
+        let Marker { group, term, at, is_final, voters, earlier, replaced } = self;
         write!(out, "{} {group} {term} {at} {is_final} {}", Marker::NAME, voters.len())?;
-        voters.iter().try_for_each(|Voter { id, address }| write!(out, " {id} {address}"))
+        voters.iter().try_for_each(|Voter { id, address }| write!(out, " {id} {address}"))?;
+        Position::write_ends(earlier, out)?;
+        replaced.iter().try_for_each(|(group, Position { term, end })| {
+            write!(out, " replaces {group} {term} {end}")
+        })
     }
 }

@@ -275,7 +275,7 @@ impl Quorum {
             voters.filter(|voters| *voters != marker.voters || is_final != marker.is_final)
         {
             change.deadline = change.deadline.min(now + STEP_TIMEOUT + STEP_TIMEOUT);
-            self.append_marker(host, voters, is_final);
+            self.append_marker(host, Marker { is_final, voters, ..Marker::clone(&marker) });
             return Ok(false);
         }
         let has_file = |learner: &Learner| {
@@ -341,7 +341,8 @@ impl Quorum {
             && change.learners.iter().all(|one| one.is_ready(facts))
         {
             change.deadline = host.now() + STEP_TIMEOUT;
-            self.begin_group(host, change.sender, voters)?;
+            let marker = Marker::new(change.sender.group, change.sender.term, voters);
+            self.begin_group(host, change.sender, marker)?;
         }
         Ok(())
     }
@@ -351,17 +352,17 @@ impl Quorum {
         &mut self,
         host: &mut impl Host,
         vote: Vote,
-        voters: Vec<Voter>,
+        marker: Marker,
     ) -> Result<(), SaveError> {
         host.save(&VoteFile::Voter(vote))?;
         (self.vote, self.is_voter, self.is_required) = (Some(vote), true, true);
         host.log(format!(
             "Creating the lossless group {} with {} voters",
             vote.group,
-            voters.len()
+            marker.voters.len()
         ));
         host.set_membership(Membership::Member { group: vote.group, id: vote.id });
-        self.begin_term(host, voters);
+        self.begin_term(host, marker);
         Ok(())
     }
 

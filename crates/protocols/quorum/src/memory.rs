@@ -45,6 +45,8 @@ pub struct MemoryHost {
     pub now: Millis,
     /// The log.
     pub log: Vec<Entry>,
+    /// The last copy of the log that the server has preserved.
+    pub preserved: Vec<Entry>,
     /// The vote file.
     pub file: VoteFile,
     /// The server's part in lossless mode.
@@ -187,6 +189,14 @@ impl Host for MemoryHost {
         self.acks.clear();
     }
 
+    fn truncate(&mut self, _from: Position, end: Offset) {
+        self.log.truncate(usize::try_from(end.0).unwrap_or(usize::MAX));
+    }
+
+    fn preserve_log(&mut self) {
+        self.preserved.clone_from(&self.log);
+    }
+
     fn lead(&mut self, marker: Marker) {
         let at = self.end();
         (self.is_primary, self.source) = (true, None);
@@ -298,6 +308,7 @@ impl Group {
                 ids: 0,
                 now: Millis(10_000),
                 log: Vec::new(),
+                preserved: Vec::new(),
                 file: VoteFile::Absent,
                 membership: Membership::Off,
                 is_primary: true,

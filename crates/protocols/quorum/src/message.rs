@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The protocol tolerates lost, delayed and duplicated messages. Older releases read `nothing abstains` as `nothing`,
-//! and `+idle` as a part of the fault, which they use only for learners.
+//! `unknown replaced` as `unknown`, and `+idle` as a part of the fault, which they use only for learners.
 
 use crate::marker::Position;
 use crate::words::{Words, one_line};
@@ -85,6 +85,8 @@ pub struct Heartbeat {
     pub in_sync: u64,
     /// Invites a server that is not a member to join, if it is empty or its data belongs to this replication group.
     pub invitation: Option<RunId>,
+    /// The ends of the most recent earlier terms in the primary's log.
+    pub earlier: Vec<Position>,
 }
 
 /// The response to a request.
@@ -129,6 +131,8 @@ pub enum ResponseBody {
     },
     /// The responder is not the voter that the request was for.
     Unknown,
+    /// The responder belongs to a group that `LOSSLESS RECOVER` has created from this log of the requester's group.
+    Replaced(Position),
     /// The responder has left the group, because it has returned to asynchronous replication with this primary.
     Disabled(Primary),
     /// The responder cannot join the group, for this reason.
@@ -167,6 +171,7 @@ impl Request {
                 commit: words.offset()?,
                 in_sync: words.number()?,
                 invitation: words.optional_id()?,
+                earlier: Position::read_ends(&mut words)?,
             }),
             "take-over" => RequestBody::TakeOver,
             "switchover" => RequestBody::Switchover,
@@ -190,7 +195,8 @@ impl fmt::Display for Request {
                 let Heartbeat { address, node, lease, lease_end, commit, in_sync, .. } = heartbeat;
                 let invitation = heartbeat.invitation.unwrap_or(RunId::zero());
                 write!(out, "heartbeat {address} {node} {} {} ", lease.0, lease_end.0)?;
-                write!(out, "{commit} {in_sync} {invitation}")
+                write!(out, "{commit} {in_sync} {invitation}")?;
+                Position::write_ends(&heartbeat.earlier, out)
             }
             RequestBody::TakeOver => write!(out, "take-over"),
             RequestBody::Switchover => write!(out, "switchover"),
@@ -218,6 +224,9 @@ impl Response {
                 is_idle: words.take("+idle"),
                 fault: words.rest(),
             },
+            "unknown" if words.take("replaced") => {
+                ResponseBody::Replaced(Position::read(&mut words)?)
+            }
             "unknown" => ResponseBody::Unknown,
             "disabled" => ResponseBody::Disabled(Primary::parse(&mut words)?),
             "refused" => ResponseBody::Refused(words.rest()),
@@ -247,6 +256,9 @@ impl fmt::Display for Response {
                 write!(out, "accepted {} {is_voter} {idle}{}", lease_end.0, one_line(fault))
             }
             ResponseBody::Unknown => write!(out, "unknown"),
+            ResponseBody::Replaced(Position { term, end }) => {
+                write!(out, "unknown replaced {term} {end}")
+            }
             ResponseBody::Disabled(primary) => write!(out, "disabled {}", primary.words()),
             ResponseBody::Refused(reason) => write!(out, "refused {}", one_line(reason)),
             ResponseBody::Nothing => write!(out, "nothing"),

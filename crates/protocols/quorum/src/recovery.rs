@@ -1,15 +1,17 @@
-//! The commands for a group that has lost its majority for good: `LOSSLESS RECOVER` and `LOSSLESS RESET`.
+//! The commands for a group that cannot elect a primary: `LOSSLESS RECOVER`, `RESET` and `RELOCATE`.
 //!
-//! A recovery creates a new group with a new ID, so the voters of the old one never count in it.
+//! A recovery creates a new group with a new ID, so the voters of the old one never count in it. Its markers name the old
+//! group, whose voters leave that group when they reach a member of the new one.
 
 use crate::change::ChangeError;
 use crate::election::PeerLog;
-use crate::host::Host;
+use crate::host::{Facts, Host};
 use crate::machine::{Quorum, Role};
-use crate::marker::{Position, Voter};
+use crate::marker::{HISTORY_MAX, Marker, Position, Voter};
 use crate::status::{VoterState, VoterStatus};
 use crate::vote::Vote;
-use base::Millis;
+use base::{HostPort, Millis, RunId};
+use std::sync::Arc;
 
 impl Quorum {
     /// Returns a description of the writes that a recovery from this server may lose. With `is_forced`, also makes the
@@ -74,14 +76,86 @@ impl Quorum {
         );
         if is_forced {
             host.log(format!("Recovering the lossless group from this server. {report}"));
-            self.fence(host, "the group is being recovered");
-            let (group, id, term) =
-                (host.generate_id(), host.generate_id(), vote.term.max(facts.epoch) + 1);
-            let vote = Vote { term, voted_for: Some(id), ..Vote::new(group, id) };
-            let voters = vec![Voter { id, address: own.address.clone() }];
-            self.begin_group(host, vote, voters)?;
+            self.replace_group(host, &marker, own.address.clone())?;
         }
         Ok(report)
+    }
+
+    /// Makes this server the only voter of a group that replaces the one of `old`.
+    fn replace_group(
+        &mut self,
+        host: &mut impl Host,
+        old: &Marker,
+        address: HostPort,
+    ) -> Result<(), ChangeError> {
+        self.fence(host, "the group is being recovered");
+        let (group, id, facts) = (host.generate_id(), host.generate_id(), host.facts());
+        let term = self.term().max(facts.epoch) + 1;
+        let replaced =
+            [(old.group, self.position(&facts))].into_iter().chain(old.replaced.iter().copied());
+        let marker = Marker {
+            replaced: replaced.take(HISTORY_MAX).collect(),
+            ..Marker::new(group, term, vec![Voter { id, address }])
+        };
+        let vote = Vote { term, voted_for: Some(id), ..Vote::new(group, id) };
+        Ok(self.begin_group(host, vote, marker)?)
+    }
+
+    /// Returns the log from which this server's group was recovered, if it has durably replaced `group`.
+    pub(crate) fn recovered_log(&self, facts: &Facts, group: RunId) -> Option<Position> {
+        let marker = self.marker(facts).filter(|marker| facts.durable > Some(marker.at))?;
+        marker.replaced.iter().find(|(old, _)| *old == group).map(|(_, log)| *log)
+    }
+
+    /// Leaves a group that was replaced by that of the server at `address`, starting from the log `recovered`.
+    pub(crate) fn handle_replaced(
+        &mut self,
+        host: &mut impl Host,
+        address: &HostPort,
+        recovered: Position,
+    ) {
+        self.fence(host, "LOSSLESS RECOVER has replaced its group");
+        let is_ahead = self.position(&host.facts()) > recovered;
+        // After a failed save, the server has no role, and the next response repeats this.
+        if self.reset(host).is_ok() {
+            host.log(format!(
+                "Leaving the lossless group, because LOSSLESS RECOVER has replaced it by that of {address}. This server \
+                 rejects commands until LOSSLESS ADD on the new primary adds it"
+            ));
+            if is_ahead {
+                host.preserve_log();
+            }
+        }
+    }
+
+    /// Replaces the addresses of these voters, which must include this one, until the next primary records them.
+    ///
+    /// A request names the voter that it is for, so a wrong address only keeps that voter unreachable.
+    ///
+    /// # Errors
+    /// Returns the reason why nothing was changed.
+    pub fn relocate(&mut self, host: &mut impl Host, moved: &[Voter]) -> Result<(), ChangeError> {
+        let (Some(vote), Some(marker)) = (self.vote, self.marker(&host.facts())) else {
+            return Err(ChangeError::NoGroup);
+        };
+        let mut relocated = Marker::clone(&marker);
+        for Voter { id, address } in moved {
+            let voter = relocated.voters.iter_mut().find(|voter| voter.id == *id);
+            voter.ok_or(ChangeError::UnknownVoter)?.address.clone_from(address);
+        }
+        if moved.iter().all(|voter| voter.id != vote.id) {
+            return Err(ChangeError::OmitsItself(vote.id));
+        }
+        let is_shared =
+            |one: &&Voter| relocated.others(one.id).any(|other| other.address == one.address);
+        if let Some(voter) = relocated.voters.iter().find(is_shared) {
+            return Err(ChangeError::SharedAddress(voter.address.clone()));
+        }
+        if relocated != *marker {
+            self.require_no_primary(host)?;
+            self.relocated = Some(Arc::new(relocated));
+        }
+        Ok(())
     }
 
     /// Makes a member without a primary leave its group, so that another group can add it. A primary that has left the

@@ -8,6 +8,7 @@ mod damage;
 mod disabling;
 mod elections;
 mod formats;
+mod recovery;
 
 use crate::memory::{Group, MemoryHost, Server};
 use crate::{Membership, Request, RequestBody, State, Status};

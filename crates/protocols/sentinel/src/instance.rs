@@ -63,6 +63,8 @@ pub(crate) struct Link {
     pub(crate) id: Option<LinkId>,
     /// Whether the connection is established.
     pub(crate) up: bool,
+    /// Whether the sentinel has told a Redoubt server on this connection that it is Redoubt too.
+    pub(crate) is_identified: bool,
     /// The requests that await a reply, oldest first.
     pub(crate) pending: VecDeque<Purpose>,
     /// The local host address of the connection, which is announced in hello messages.
@@ -74,7 +76,7 @@ pub(crate) struct Link {
 impl Link {
     /// Clears the connection and discards its pending requests.
     pub(crate) fn clear(&mut self) -> Option<LinkId> {
-        self.up = false;
+        (self.up, self.is_identified) = (false, false);
         self.pending.clear();
         self.id.take()
     }

@@ -43,7 +43,7 @@ pub use command::{ServerInfo, handles, subcommand_summaries};
 pub use config::{Config, ConfigError, GroupConfig, Line, State};
 pub use docs::markdown;
 pub use hello::{HELLO_CHANNEL, Hello};
-pub use lossless::Election;
+pub use lossless::{Election, LIBRARY_NAME};
 pub use machine::{Options, Sentinel};
 pub use scripts::ScriptEnd;
 pub use settings::{GroupSettings, Periods, Settings};

@@ -12,6 +12,9 @@ use crate::machine::Sentinel;
 use crate::scripts::Caller;
 use base::{HostPort, Millis, RunId};
 
+/// The library name by which a server recognizes a sentinel that can follow elections.
+pub const LIBRARY_NAME: &str = "redoubt-sentinel";
+
 /// What a lossless server knows about the election in its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Election {
@@ -22,6 +25,15 @@ pub struct Election {
 }
 
 impl Sentinel {
+    /// Sends [`LIBRARY_NAME`] to a Redoubt server, once per connection.
+    pub(crate) fn identify(&mut self, id: InstanceId) {
+        if !std::mem::replace(&mut self.at_mut(id).command.is_identified, true) {
+            let arguments = ["SETINFO", "LIB-NAME", LIBRARY_NAME].map(Vec::from);
+            let command = [self.command_name(id, "CLIENT")].into_iter().chain(arguments).collect();
+            self.send(id, Purpose::Ignored, command);
+        }
+    }
+
     /// Handles the state of the server in which this sentinel is embedded; `None` if it is not in lossless mode.
     pub fn handle_election(&mut self, now: Millis, election: Option<&Election>) {
         self.knows_elected = election.is_some_and(|election| election.primary.is_some());

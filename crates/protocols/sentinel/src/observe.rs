@@ -34,6 +34,9 @@ impl Sentinel {
         if !report.loading {
             instance.reloads_since = None;
         }
+        if report.group.is_some() {
+            self.identify(id);
+        }
         self.note_run_id(id, &report, now);
         self.note_listed_replicas(id, &report, now);
         if let Some(host) = &report.primary_host {

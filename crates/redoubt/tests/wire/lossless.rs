@@ -4,6 +4,7 @@
 mod availability;
 mod catch_up;
 mod damage;
+mod disasters;
 mod non_voters;
 
 use crate::server::{Server, ask, request, wait_until};
@@ -129,6 +130,8 @@ fn commands_that_would_break_the_guarantee_are_refused() {
         "config set no-appendfsync-on-rewrite yes",
         "eval redis.set_repl(redis.REPL_NONE) 0",
         "script debug sync",
+        "debug populate 1",
+        "debug reload nosave",
         "psync ? -1 failover",
         "standby of 127.0.0.1:1",
     ] {

@@ -199,3 +199,52 @@ fn a_recovered_shard_gives_up_a_slot_whose_migration_it_has_missed() {
     survivor.wait("dbsize", |reply| reply == "Integer(0)");
     wait_for_owner(&[&[survivor], &second], &second[0], "new");
 }
+
+#[test]
+fn a_shard_that_returns_after_its_slots_were_reassigned_gives_them_up() {
+    let [first, second] = lossless_shards();
+    first[0].wait("set hello old", |reply| reply == "OK");
+    let ids: Vec<_> = first.iter().map(|node| node.ask("cluster myid")).collect();
+    let stopped: Vec<_> =
+        first.into_iter().map(|node| (node.server.port, node.bus, node.server.kill())).collect();
+    let add = format!("cluster addslots {SLOT}");
+    assert!(second[0].ask(&add).contains("already busy"));
+    for (node, id) in second.iter().flat_map(|node| ids.iter().map(move |id| (node, id))) {
+        node.ask(&format!("cluster forget {id}"));
+    }
+    assert!(second[1].ask(&add).contains("not a primary"));
+    second[0].ok("cluster addslotsrange 0 8191");
+    second[0].wait("set hello new", |reply| reply == "OK");
+    let restart = |(port, bus, dir): (u16, String, _)| {
+        let ports = ["--port", &port.to_string(), "--cluster-port", &bus];
+        start_with(dir, &[&ports[..], &TIMEOUTS].concat()).expect("a node")
+    };
+    let returned: Vec<_> = stopped.into_iter().map(restart).collect();
+    wait_for_owner(&[&returned, &second], &second[0], "new");
+    let former = primary(&returned);
+    former.wait("dbsize", |reply| reply == "Integer(0)");
+    assert!(former.server.names().iter().any(|name| name.starts_with("appendonlydir.kept-")));
+}
+
+#[test]
+fn a_recovered_shard_yields_a_slot_whose_new_owner_was_unreachable() {
+    let [mut first, second] = lossless_shards();
+    first[0].wait("set hello old", |reply| reply == "OK");
+    let (survivor, end) = (first.remove(2), first[0].server.info("master_repl_offset"));
+    survivor.server.wait_for_info_that("master_repl_offset", |offset| offset >= end);
+    let (port, bus, dir) = (survivor.server.port.to_string(), survivor.bus, survivor.server.kill());
+    migrate(&first[0], &second[0]);
+    second[0].wait("set hello new", |reply| reply == "OK");
+    drop(first);
+    second.iter().for_each(|node| node.server.freeze());
+    let survivor = start_with(
+        dir,
+        &["--port", &port, "--cluster-port", &bus, "--cluster-node-timeout", "500"],
+    )
+    .expect("a node");
+    survivor.wait("lossless recover force", |reply| reply.starts_with("This server has the log"));
+    second.iter().for_each(|node| node.server.signal("CONT"));
+    survivor.ok("config set cluster-node-timeout 15000");
+    survivor.wait("dbsize", |reply| reply == "Integer(0)");
+    wait_for_owner(&[&[survivor], &second], &second[0], "new");
+}

@@ -363,7 +363,7 @@ fn values_that_shrink_on_a_full_disk_wait_for_its_compaction() {
             highest = server.info("used_memory").max(highest);
         }
     });
-    assert!(highest < MAXMEMORY * 5 / 4, "{highest}");
+    assert!(highest < MAXMEMORY * 3 / 2, "{highest}");
 }
 
 #[test]

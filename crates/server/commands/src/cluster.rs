@@ -94,7 +94,12 @@ fn cluster_output(cx: &mut Context<'_>, args: &Args<'_>) -> Result<CommandOutput
     let service = node.services().cluster().ok_or(CommandError::Internal)?;
     let request = args.request();
     let arguments: Vec<&[u8]> = (1..request.len()).map(|at| request.argument(at)).collect();
+    let end = cx.exclusive.map(|_| node.role().log().end());
     let output = service.execute(&arguments, &requesting_client(cx), cx.exclusive);
+    if end.is_some_and(|end| end != node.role().log().end()) {
+        // A lossless shard has logged a change of its slots.
+        node.hold_replies(&cx.session.info);
+    }
     if output.drops_data {
         drop_data(cx);
     }

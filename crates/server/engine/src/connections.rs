@@ -25,7 +25,6 @@ pub mod user_exchange;
 pub mod user_readiness;
 pub mod users;
 
-use crate::args::Request;
 use accounts::Accounts;
 use blocking::Waiters;
 use client::registry::Clients;
@@ -34,8 +33,6 @@ use loops::Loops;
 use maintenance::Maintenance;
 use monitor::Monitors;
 use pubsub::PubSub;
-use session::Session;
-use spec::CommandSpec;
 use std::sync::Arc;
 use tracking::{Invalidation, Tracking};
 
@@ -134,17 +131,6 @@ impl Connections {
     /// Like [`Connections::publish`], for a shard channel.
     pub(crate) fn publish_to_shard(&self, channel: &[u8], message: &[u8]) -> usize {
         self.pubsub.publish_to_shard(&self.loops, channel, message)
-    }
-
-    /// Sends a command to the `MONITOR` connections.
-    #[inline]
-    pub(crate) fn feed_monitors(
-        &self,
-        session: &Session,
-        command: &CommandSpec,
-        request: Request<'_>,
-    ) {
-        self.monitors.feed(&self.loops, session, command, request);
     }
 
     /// Notifies the clients that cache the `changed` keys. Called under the locks of the keys.

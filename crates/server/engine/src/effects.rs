@@ -19,7 +19,6 @@ pub use crate::event::Event;
 use crate::node::{Node, PanicGuard};
 use crate::telemetry::access_flags;
 use base::Offset;
-use cluster::wire::Publication;
 use keyspace::DbId;
 use oplog::{Batch, Framing};
 use scripting::Targets;
@@ -95,8 +94,8 @@ pub struct Effects {
     events: Vec<(DbId, Event, Box<[u8]>)>,
     /// The index of the running command's first event.
     events_begin: usize,
-    /// The messages of a speculative execution, each with the number of events that precede it.
-    messages: Vec<(usize, Publication)>,
+    /// The messages that wait for the log entry, each with the number of events that precede it.
+    messages: Vec<(usize, message::Deferred)>,
     is_speculative: bool,
     in_transaction: bool,
     propagation: Propagation,
@@ -474,23 +473,32 @@ impl Effects {
     /// expired keys found by a command such as `SCAN`.
     #[inline]
     pub(crate) fn perform(&mut self, node: &Node) -> Option<Offset> {
-        let end = self.log_and_publish(node, self.in_transaction);
+        let end = self.log_and_publish(node, self.in_transaction, None);
         self.send_invalidations(node);
         end
     }
 
     /// Like [`Effects::perform`], but the effects are atomic for log readers: several commands are wrapped in `MULTI`
-    /// and `EXEC`.
+    /// and `EXEC`. `locks` has every shard that was changed, if it is given.
     #[inline]
-    pub(crate) fn perform_command(&mut self, node: &Node) -> Option<Offset> {
-        let end = self.log_and_publish(node, true);
+    pub(crate) fn perform_command(
+        &mut self,
+        node: &Node,
+        locks: Option<&keyspace::LockSet<'_>>,
+    ) -> Option<Offset> {
+        let end = self.log_and_publish(node, true, locks);
         self.send_invalidations(node);
         end
     }
 
     /// Performs all effects except invalidation messages. If `one` is set, the batch is logged atomically.
     #[inline]
-    pub(crate) fn log_and_publish(&mut self, node: &Node, one: bool) -> Option<Offset> {
+    pub(crate) fn log_and_publish(
+        &mut self,
+        node: &Node,
+        one: bool,
+        locks: Option<&keyspace::LockSet<'_>>,
+    ) -> Option<Offset> {
         let mut end = self.appended.take();
         if self.batched > 0 {
             let _guard = PanicGuard::new(node, "appending to the replication log", true);
@@ -505,6 +513,9 @@ impl Effects {
             self.batch.begin();
             self.batched = 0;
         }
+        if let Some(end) = end.filter(|_| node.commits_replies()) {
+            node.record_write(end, locks);
+        }
         (self.in_transaction, self.is_speculative) = (false, false);
         if !self.events.is_empty() || !self.messages.is_empty() {
             self.publish(node);
@@ -516,12 +527,12 @@ impl Effects {
         let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
         for (at, (db, event, key)) in self.events.drain(..).enumerate() {
             while let Some((_, message)) = messages.next_if(|(events, _)| *events <= at) {
-                Message::of(&message).send(node);
+                message.send(node);
             }
             node.notify_keyspace(db, event, &key);
         }
         for (_, message) in messages {
-            Message::of(&message).send(node);
+            message.send(node);
         }
         self.events.shrink_to(EVENTS_RETAINED);
     }

@@ -8,6 +8,7 @@ mod connection;
 mod install;
 mod loading;
 mod staging;
+mod truncate;
 
 use super::{Shared, checksums, history, log_line, settings, status};
 use crate::stream::{FeedResult, Stream};
@@ -47,6 +48,8 @@ pub(super) enum Message {
     Loaded(u64, Result<Box<Received>, LoadFailure>),
     /// The result of a reload.
     Reloaded(Box<Dataset>),
+    /// The result of a truncation.
+    Truncated(Result<Box<Dataset>, truncate::TruncateError>),
 }
 
 struct Inbound<'n> {
@@ -160,6 +163,7 @@ impl Inbound<'_> {
                 }
                 Message::Loaded(number, loaded) => self.take_loaded(now, number, loaded),
                 Message::Reloaded(dataset) => self.finish_reload(now, *dataset),
+                Message::Truncated(loaded) => self.finish_truncation(loaded),
             }
             self.perform();
         }
@@ -175,6 +179,7 @@ impl Inbound<'_> {
         self.role_generation = role_generation;
         self.primary.clone_from(&primary);
         self.persist_identity();
+        self.start_truncation();
         if !self.await_reload() {
             history::follow(self.node, &mut self.machine, now, primary);
         }

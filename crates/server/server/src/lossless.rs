@@ -8,9 +8,11 @@ mod driver;
 mod error;
 mod host;
 mod links;
+mod preserve;
 mod watermark;
 
 pub(crate) use error::StartError;
+pub(crate) use preserve::preserve_log;
 
 use ::sentinel::Election;
 use base::lock::{Mutex, Rank};

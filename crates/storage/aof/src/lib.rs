@@ -29,4 +29,4 @@ pub use appender::{AppendError, Appender, ConcurrentSync};
 pub use directory::{Directory, DirectoryError};
 pub use manifest::{FileKind, Manifest, ManifestEntry, ManifestError};
 pub use records::{Corruption, Record, Records};
-pub use survey::{ScanResult, survey};
+pub use survey::{ScanResult, length_at, survey};

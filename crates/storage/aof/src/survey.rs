@@ -4,6 +4,7 @@ use crate::annotation::{self, Annotation};
 use crate::records::{Corruption, Reason, Record, Records};
 use base::{Offset, RunId};
 use memchr::memmem;
+use std::cmp::Ordering;
 use std::io::{BufRead, Read};
 
 /// The result of scanning a file.
@@ -91,6 +92,30 @@ pub fn survey(
         histories,
         requests,
         follows_gap,
+    }
+}
+
+/// Returns the length of the prefix of `input` that ends at the replication offset `end`, if there is one. `before` is the
+/// replication position at its start. O(bytes).
+pub fn length_at(input: impl BufRead, before: Option<(RunId, Offset)>, end: Offset) -> Option<u64> {
+    let (mut records, mut found) = (Records::new(input, 0), None);
+    loop {
+        let is_at_end = records.place(before).is_some_and(|(_, offset)| offset == end);
+        if is_at_end && records.valid_until() == records.offset() {
+            found = found.or(Some(records.offset()));
+        }
+        match records.next_record() {
+            // A SELECT that is not a part of the stream counts until the next checksum corrects the position.
+            Ok(Some(Record::Annotation(Annotation::Checksum(checksum)))) => {
+                match checksum.place.1.cmp(&end) {
+                    Ordering::Less => found = None,
+                    Ordering::Equal => return Some(records.offset()),
+                    Ordering::Greater => return found,
+                }
+            }
+            Ok(Some(_)) => {}
+            Ok(None) | Err(_) => return None,
+        }
     }
 }
 

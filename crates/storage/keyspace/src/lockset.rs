@@ -67,6 +67,12 @@ impl<'a> LockSet<'a> {
         self.all
     }
 
+    /// Returns the locked shards, or `None` if there are none or the set can lock and unlock any shard.
+    pub fn indexes(&self) -> Option<impl Iterator<Item = u16>> {
+        let is_fixed = !self.all && (self.one.is_some() || !self.held.is_empty());
+        is_fixed.then(|| self.one.iter().chain(&self.held).map(|(index, _)| *index))
+    }
+
     /// Returns shard `index` if it is locked by this set or can be locked on demand.
     #[inline]
     pub fn shard(&mut self, index: u16) -> Option<&mut Shard> {

@@ -42,6 +42,7 @@ fn requests_survive_a_round_trip() {
             commit: Offset(77),
             in_sync: 2,
             invitation,
+            earlier: invitation.map(|_| POSITION).into_iter().collect(),
         })
     };
     for body in [
@@ -77,6 +78,7 @@ fn responses_survive_a_round_trip() {
         accepted(""),
         accepted("the disk is full"),
         ResponseBody::Unknown,
+        ResponseBody::Replaced(POSITION),
         ResponseBody::Disabled(primary()),
         ResponseBody::Refused("it has other data".to_owned()),
         ResponseBody::Nothing,
@@ -91,7 +93,7 @@ fn responses_survive_a_round_trip() {
 fn markers_have_the_documented_format() {
     let (a, b) = (id(b'a'), id(b'b'));
     let voters = vec![Voter { id: b, address: HostPort::new("::1", 7000) }];
-    let marker = Marker { group: a, term: 2, at: Offset(30), is_final: false, voters };
+    let marker = Marker { at: Offset(30), ..Marker::new(a, 2, voters) };
     assert_eq!(marker.to_string(), format!("redoubt-quorum {a} 2 30 false 1 {b} [::1]:7000"));
     check(&marker, Marker::parse);
     for invalid in [
@@ -122,7 +124,7 @@ fn vote_files_have_the_documented_format() {
         check(&file, VoteFile::parse);
     }
     let voters = vec![Voter { id: id(b'b'), address: HostPort::new("h", 1) }];
-    let marker = Marker { group: id(b'a'), term: 3, at: Offset(400), is_final: true, voters };
+    let marker = Marker { at: Offset(400), is_final: true, ..Marker::new(id(b'a'), 3, voters) };
     check(&VoteFile::Disabled(marker.into()), VoteFile::parse);
     assert_eq!(VoteFile::parse(b""), None, "an empty file is damaged, not absent");
 }

@@ -1,7 +1,7 @@
 //! A group keeps serving while its primary runs but cannot serve.
 
-use super::{assert_refused, elected, group, restart, say, wait_for};
-use crate::server::{ask, request};
+use super::{assert_refused, elected, field, group, restart, say, wait_for};
+use crate::server::{Client, Server, ask, request};
 use std::fs;
 
 #[test]
@@ -53,7 +53,55 @@ fn only_voters_are_admitted_beyond_maxclients() {
     for one in &mut idle {
         assert_eq!(one.rest(), b"-ERR max number of clients reached\r\n");
     }
-    let _full: Vec<_> = servers[1..].iter().map(crate::server::Server::connect).collect();
+    let _full: Vec<_> = servers[1..].iter().map(Server::connect).collect();
     drop(servers.remove(0));
     elected(servers.iter());
+}
+
+#[test]
+fn commands_that_wait_on_a_former_primary_are_forwarded_to_its_successor() {
+    let servers = group(3);
+    servers[1..].iter().for_each(Server::freeze);
+    servers[0].connect().set("lossless-election-timeout", "100");
+    wait_for(&servers[0], "primary", "");
+    // It starts no further election, and holds commands for 5 s.
+    servers[0].connect().set("lossless-election-timeout", "600000");
+    let (mut writer, mut worker) = (servers[0].connect(), servers[0].connect());
+    writer.send(&request(&["incr", "n"]));
+    worker.send(&request(&["brpop", "jobs", "0"]));
+    servers[0].wait_for_info("blocked_clients", 2);
+    servers[0].freeze();
+    for replica in &servers[1..] {
+        replica.signal("CONT");
+        replica.connect().set("lossless-election-timeout", "500");
+    }
+    let primary = &servers[1 + elected(servers[1..].iter())];
+    servers[0].signal("CONT");
+    writer.expect(b":1\r\n");
+    assert_eq!(worker.rest(), b"", "a worker exits on an error, but reconnects after a close");
+    assert_eq!(say(primary, "get n"), "1");
+}
+
+#[test]
+fn a_read_waits_only_for_the_writes_to_its_shards() {
+    let servers = group(3);
+    servers[0].connect().set("lossless-lease", "20000");
+    assert_eq!(say(&servers[0], "mset a old b other"), "OK");
+    let (mut monitor, size) = (servers[0].connect(), servers[0].info("aof_current_size"));
+    monitor.call(&["monitor"]);
+    for replica in &servers[1..] {
+        assert_eq!(say(replica, "debug aof-flush-sleep 3000000"), "OK");
+    }
+    let mut held = [(); 4].map(|()| servers[0].connect());
+    held[0].send(b"set a new\r\n");
+    servers[0].wait_for_info_that("aof_current_size", |now| now > size);
+    held[1].send(b"get a\r\n");
+    held[2].send(b"mget b a\r\n");
+    held[3].send(b"dbsize\r\n");
+    let commit = field(&servers[0], "commit_offset");
+    assert_eq!(say(&servers[0], "get b"), "other");
+    let has_output = held.iter().chain([&monitor]).any(Client::has_input);
+    assert_eq!(field(&servers[0], "commit_offset"), commit, "the read did not wait for the commit");
+    assert!(!has_output, "a reply or a monitor reveals the write");
+    held[1].expect(b"$3\r\nnew\r\n");
 }

@@ -1,6 +1,6 @@
 //! Voters that are behind the primary's backlog, and resync from its AOF.
 
-use super::{elected, group, restart, say};
+use super::{elected, group, restart, say, wait_for};
 use crate::server::{Server, ask, request, wait_until};
 use tempfile::TempDir;
 
@@ -68,8 +68,9 @@ fn a_voter_needs_a_full_sync_only_after_a_rewrite() {
 }
 
 #[test]
-fn an_uncommitted_tail_of_an_old_term_is_not_continued() {
+fn an_uncommitted_tail_of_an_old_term_is_dropped_locally() {
     let mut servers = group(3);
+    write(&servers[0]);
     let mut others: Vec<_> = servers.drain(1..).map(stop).collect();
     let (size, mut client) = (servers[0].info("aof_current_size"), servers[0].connect());
     client.send(&request(&["set", "uncommitted", &"v".repeat(10_000)]));
@@ -80,5 +81,8 @@ fn an_uncommitted_tail_of_an_old_term_is_not_continued() {
         servers.extend(others.drain(..).map(resume));
         write(&servers[elected(servers.iter())]);
     }
-    assert_eq!(full_syncs(&servers[elected(servers.iter())], &resume(former)), 1);
+    let (primary, former) = (&servers[elected(servers.iter())], resume(former));
+    assert_eq!(full_syncs(primary, &former), 0);
+    wait_for(primary, "voters_in_sync", "3");
+    assert_eq!(full_syncs(primary, &resume(stop(former))), 0, "the AOF has lost the tail too");
 }

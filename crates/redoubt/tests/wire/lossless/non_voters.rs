@@ -84,3 +84,13 @@ fn the_sentinel_of_a_non_voter_reports_each_elected_primary_and_redirects_its_se
     drop(servers.remove(second));
     replica.wait_for_info("master_port", servers[elected(servers.iter())].port.into());
 }
+
+#[test]
+fn a_group_is_not_created_under_sentinels_that_cannot_follow_elections() {
+    let servers = [(); 3].map(|()| super::start(&[]));
+    let mut sentinel = servers[0].connect();
+    sentinel.call(&["client", "setname", "sentinel-01234567-cmd"]);
+    super::assert_refused(&servers[0], "lossless bootstrap h:1 h:2", "cannot follow elections");
+    sentinel.call(&["client", "setinfo", "lib-name", "redoubt-sentinel"]);
+    super::bootstrap(&servers);
+}

@@ -30,8 +30,8 @@ pub const LOSSLESS: Command = Command {
     },
     run: help::no_subcommand,
     subcommands: &[
-        &ACQUIRE, &ADD, &BOOTSTRAP, &DETACH, &DISABLE, &HELP, &PEER, &RECOVER, &REMOVE, &RESET,
-        &SHARD, &STATUS,
+        &ACQUIRE, &ADD, &BOOTSTRAP, &DETACH, &DISABLE, &HELP, &PEER, &RECOVER, &RELOCATE, &REMOVE,
+        &RESET, &SHARD, &STATUS,
     ],
 };
 
@@ -122,6 +122,24 @@ const RECOVER: Command = Command {
             return Err(CommandError::Syntax);
         }
         submit(cx, args, LosslessRequest::Recover { is_forced })
+    },
+    subcommands: &[],
+};
+
+const RELOCATE: Command = Command {
+    spec: CommandSpec {
+        name: "relocate",
+        summary: "Gives a voter without a primary the new addresses of the voters, including its own.",
+        args: &[Arg::block("voter", &[Arg::bytes("voter-id"), Arg::bytes("address")]).multiple()],
+        reply: &[ReplyShape::Status("OK")],
+        ..ROW
+    },
+    run: |cx, args| {
+        let mut voters = Vec::new();
+        while args.left() > 0 {
+            voters.push(quorum::Voter { id: id(args)?, address: address(args.bytes()?)? });
+        }
+        submit(cx, args, LosslessRequest::Relocate(voters))
     },
     subcommands: &[],
 };

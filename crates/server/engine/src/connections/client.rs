@@ -103,6 +103,9 @@ pub struct ClientInfo {
     leaves: AtomicBool,
     /// The tenure in which the unsent replies must be committed, or 0 (`role::barrier`).
     commit_tenure: AtomicU64,
+    /// The number of those replies that wait for the end of the log, and the offset that the others wait for.
+    wide_holds: AtomicU64,
+    narrow_hold: AtomicU64,
     /// The maintenance notifications that the client has requested (`maintenance::NotificationMode`).
     maintenance: AtomicU8,
     /// Client side caching (`tracking::flag`).
@@ -154,6 +157,8 @@ impl ClientInfo {
             closing: AtomicBool::new(false),
             leaves: AtomicBool::new(false),
             commit_tenure: AtomicU64::new(0),
+            wide_holds: AtomicU64::new(0),
+            narrow_hold: AtomicU64::new(0),
             maintenance: AtomicU8::new(0),
             tracking: AtomicU32::new(0),
             redirect: AtomicU64::new(0),
@@ -185,12 +190,29 @@ impl ClientInfo {
 
     /// Records that the unsent replies have passed the barrier.
     pub fn release_replies(&self) {
-        self.commit_tenure.store(0, Ordering::Relaxed);
+        for field in [&self.commit_tenure, &self.wide_holds, &self.narrow_hold] {
+            field.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the offset that the unsent replies wait for, unless that is the end of the log.
+    pub fn held_offset(&self) -> Option<base::Offset> {
+        let is_narrow = self.held_tenure() != 0 && self.wide_holds.load(Ordering::Relaxed) == 0;
+        is_narrow.then(|| base::Offset(self.narrow_hold.load(Ordering::Relaxed)))
+    }
+
+    /// Replaces the last [`ClientInfo::hold_replies`] by a wait for `offset`.
+    pub(crate) fn narrow_hold(&self, offset: base::Offset) {
+        let decrement = |count: u64| count.checked_sub(1);
+        if self.wide_holds.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement).is_ok() {
+            self.narrow_hold.fetch_max(offset.0, Ordering::Relaxed);
+        }
     }
 
     /// Makes the connection's replies wait for a commit in `tenure`, unless they wait for an earlier tenure.
     #[inline]
     pub(crate) fn hold_replies(&self, tenure: u64) {
+        self.wide_holds.fetch_add(1, Ordering::Relaxed);
         if self.commit_tenure.load(Ordering::Relaxed) == 0 {
             self.commit_tenure.store(tenure, Ordering::Relaxed);
         }

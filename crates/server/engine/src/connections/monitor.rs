@@ -59,34 +59,34 @@ impl Monitors {
         self.count.store(clients.len(), Ordering::Relaxed);
     }
 
-    /// Sends `request` to all monitors with passwords redacted, unless the command is hidden from monitors.
-    #[cold]
-    pub fn feed(
-        &self,
-        loops: &Loops,
-        session: &Session,
-        command: &CommandSpec,
-        request: Request<'_>,
-    ) {
-        let flags = command.flag_set();
-        let is_shown = !flags.has(Flag::SkipMonitor) || flags.has(Flag::RunsScript);
-        if flags.has(Flag::Admin) || !is_shown {
-            return;
-        }
-        let hidden = crate::telemetry::commandlog::redacted(command.secrets, request);
-        let line = line(session, hidden.as_ref().map_or(request, OwnedRequest::request));
-        let line: Arc<[u8]> = line.into();
+    /// Sends `line` to all monitors.
+    pub(crate) fn send(&self, loops: &Loops, line: &Arc<[u8]>) {
         let clients = self.clients.lock();
         for (index, mailbox) in loops.mailboxes().iter().enumerate() {
             let here = clients.iter().filter(|(_, home)| *home == index);
             let ids: Vec<u64> = here.map(|(id, _)| *id).collect();
             if !ids.is_empty() {
-                let (resp2, resp3) = (Arc::clone(&line), Arc::clone(&line));
+                let (resp2, resp3) = (Arc::clone(line), Arc::clone(line));
                 let push = Push { clients: ids, via: Via::Monitor, resp2, resp3 };
                 mailbox.send(Message::Push(push));
             }
         }
     }
+}
+
+/// Returns the line for `request` with passwords redacted, unless the command is hidden from monitors.
+pub(crate) fn line_of(
+    session: &Session,
+    command: &CommandSpec,
+    request: Request<'_>,
+) -> Option<Arc<[u8]>> {
+    let flags = command.flag_set();
+    let is_shown = !flags.has(Flag::SkipMonitor) || flags.has(Flag::RunsScript);
+    if flags.has(Flag::Admin) || !is_shown {
+        return None;
+    }
+    let hidden = crate::telemetry::commandlog::redacted(command.secrets, request);
+    Some(line(session, hidden.as_ref().map_or(request, OwnedRequest::request)).into())
 }
 
 /// Formats `+seconds.micros [db address] "argument" ...`.

@@ -29,9 +29,9 @@ impl Node {
         tracing::error!("{reason}: the dataset may be inconsistent; {consequence}");
     }
 
-    /// Starts a time in which a replica has no keys, because a full sync needs their memory. It counts as loading and as failed.
+    /// Starts a time in which a replica has no keys, because it loads a dataset that needs their memory. It counts as loading and as failed.
     pub fn begin_reload(&self, _exclusive: &Exclusive<'_>) {
-        self.data().failure().enter("A full sync is replacing the dataset", || {});
+        self.data().failure().enter("The dataset is being replaced", || {});
         self.set_loading(true);
     }
 

@@ -4,9 +4,14 @@
 //! message is sent with the other effects.
 
 use super::Effects;
+use crate::args::Request;
+use crate::connections::monitor;
+use crate::connections::session::Session;
 use crate::node::Node;
 use base::HELLO_CHANNEL;
 use cluster::wire::Publication;
+use spec::CommandSpec;
+use std::sync::Arc;
 
 /// A Pub/Sub message from a client.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +59,45 @@ impl<'a> Message<'a> {
     }
 }
 
+/// A message that is sent after its command has been logged.
+#[derive(Debug)]
+pub(super) enum Deferred {
+    Publication(Publication),
+    MonitorLine(Arc<[u8]>),
+}
+
+impl Deferred {
+    pub(super) fn send(&self, node: &Node) {
+        match self {
+            Deferred::Publication(publication) => drop(Message::of(publication).send(node)),
+            Deferred::MonitorLine(line) => {
+                node.connections().monitors().send(node.connections().loops(), line)
+            }
+        }
+    }
+}
+
 impl Effects {
+    /// Sends a command that is about to run to the `MONITOR` connections. On a voter, they see it once it is committed.
+    #[cold]
+    pub(crate) fn feed_monitors(
+        &mut self,
+        node: &Node,
+        session: &Session,
+        command: &CommandSpec,
+        request: Request<'_>,
+    ) {
+        let Some(line) = monitor::line_of(session, command, request).map(Deferred::MonitorLine)
+        else {
+            return;
+        };
+        if node.holds_messages() {
+            self.messages.push((self.events.len(), line));
+        } else {
+            line.send(node);
+        }
+    }
+
     /// Publishes `message`, with the other effects if the execution can still be undone or an earlier event has yet to be
     /// published. Returns the number of receivers on this node.
     pub fn publish_message(&mut self, node: &Node, message: Message<'_>) -> usize {
@@ -65,7 +108,7 @@ impl Effects {
         {
             return message.send(node);
         }
-        self.messages.push((self.events.len(), message.to_publication()));
+        self.messages.push((self.events.len(), Deferred::Publication(message.to_publication())));
         node.connections().pubsub().receivers(message.channel, message.is_sharded)
     }
 }

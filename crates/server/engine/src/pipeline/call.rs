@@ -66,7 +66,7 @@ impl Call<'_, '_> {
         let (node, now) = (self.worker.node, self.worker.now);
         let session = &mut *self.session;
         if node.connections().monitors().any() && !session.served {
-            node.connections().feed_monitors(session, &command.command.spec, request);
+            self.worker.effects.feed_monitors(node, session, &command.command.spec, request);
         }
         self.worker.effects.begin(node);
         // Earlier changes of the transaction are not in the log yet either.
@@ -235,7 +235,9 @@ impl Call<'_, '_> {
     /// Performs the effects of the commands and serves the clients that they unblock.
     #[inline]
     pub(super) fn finish(&mut self) {
-        if let Some(end) = self.worker.effects.perform_command(self.worker.node) {
+        // The script thread unlocks its shards between commands.
+        let locks = self.program.is_none().then_some(&*self.locks);
+        if let Some(end) = self.worker.effects.perform_command(self.worker.node, locks) {
             self.session.last_write = end;
         }
         if self.worker.effects.has_ready() {

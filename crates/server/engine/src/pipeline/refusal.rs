@@ -72,8 +72,14 @@ impl Worker<'_> {
     #[cold]
     pub(super) fn feed_exec(&self, session: &Session) {
         let owned = OwnedRequest::from_arguments([&b"exec"[..]]);
-        if let Some(command) = self.node.table().find(b"exec") {
-            self.node.connections().feed_monitors(session, &command.command.spec, owned.request());
+        if let Some(command) = self.node.table().find(b"exec")
+            && let Some(line) = crate::connections::monitor::line_of(
+                session,
+                &command.command.spec,
+                owned.request(),
+            )
+        {
+            self.node.connections().monitors().send(self.node.connections().loops(), &line);
         }
     }
 }

@@ -183,7 +183,14 @@ impl Worker<'_> {
             return call.handle_obstacle(obstacle, command, request);
         }
         show_command(call.session, command.index);
-        call.run_and_finish(command, request, prepared.first(request))
+        let outcome = call.run_and_finish(command, request, prepared.first(request));
+        if self.node.commits_replies()
+            && command.flags.has(Flag::ReadOnly)
+            && matches!(outcome, Outcome::Done)
+        {
+            self.node.narrow_hold(&session.info, &locks);
+        }
+        outcome
     }
 
     /// Runs a command under the exclusive keyspace lock.

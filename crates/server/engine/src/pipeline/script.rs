@@ -207,7 +207,7 @@ impl Call<'_, '_> {
         let (keys, args) = words[3..].split_at(count_keys(command, request)?);
         let node = self.worker.node;
         if node.connections().monitors().any() {
-            node.connections().feed_monitors(self.session, &command.command.spec, request);
+            self.worker.effects.feed_monitors(node, self.session, &command.command.spec, request);
         }
         let flags = self.worker.interpreter.flags(program);
         if !self.session.info.primary {

@@ -196,7 +196,7 @@ impl<'n> Worker<'n> {
             reply = CommandError::of_panic(&*panic).reply();
             Outcome::Done
         });
-        let tag = self.effects.log_and_publish(self.node, true).unwrap_or(Offset(0));
+        let tag = self.effects.log_and_publish(self.node, true, None).unwrap_or(Offset(0));
         if matches!(outcome, Outcome::Blocked) {
             waiting.run_again_in(session.again_in);
             if !waiting.unclaim() {

@@ -1,9 +1,10 @@
 //! The state of a node in lossless mode (see the `quorum` crate). `voter` changes it.
 
+use super::last_writes::LastWrites;
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset, RunId};
 use cluster::Ledger;
-use quorum::{Marker, Membership, Status};
+use quorum::{Marker, Membership, Position, Status};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -77,6 +78,9 @@ pub struct Lossless {
     pub(super) inputs: Mutex<CommitInputs>,
     /// The latest time for which a reply awaits a confirmation of the lease.
     pub(super) wanted: AtomicU64,
+    pub(super) last_writes: LastWrites,
+    /// The position of a log with an uncommitted tail, and the offset at which that starts.
+    pub(super) truncation: Mutex<Option<(Position, Offset)>>,
 }
 
 impl Default for Lossless {
@@ -86,6 +90,8 @@ impl Default for Lossless {
             status: Mutex::new(Rank::Leaf, Status::default()),
             inputs: Mutex::new(Rank::Leaf, CommitInputs::default()),
             wanted: AtomicU64::new(0),
+            last_writes: LastWrites::default(),
+            truncation: Mutex::new(Rank::Leaf, None),
         }
     }
 }
@@ -132,6 +138,16 @@ impl Lossless {
         Millis(self.wanted.load(Ordering::SeqCst))
     }
 
+    /// Makes the link thread drop the log after `end` before it connects, if the log is then still at `from`.
+    pub fn request_truncation(&self, from: Position, end: Offset) {
+        *self.truncation.lock() = Some((from, end));
+    }
+
+    /// Returns whether a truncation may be due.
+    pub fn has_truncation(&self) -> bool {
+        self.truncation.lock().is_some()
+    }
+
     pub(super) fn has_tenure(&self) -> bool {
         self.inputs.lock().tenure.is_some()
     }
@@ -146,7 +162,7 @@ mod tests {
         let id = |digit| RunId::parse(&[digit; 40]).unwrap();
         let voter = |digit| quorum::Voter { id: id(digit), address: base::HostPort::new("h", 1) };
         let (at, voters) = (Offset(100), b"abc".map(voter).into());
-        let marker = Arc::new(Marker { group: id(b'0'), term: 1, at, is_final: false, voters });
+        let marker = Arc::new(Marker { at, ..Marker::new(id(b'0'), 1, voters) });
         let tenure = Some(Tenure { start: (id(b'a'), at), replid: id(b'1'), marker });
         let mut inputs = CommitInputs { tenure, acks: None };
         for (replid, own, expected) in

@@ -5,6 +5,7 @@ use crate::connections::client::ClientInfo;
 use crate::gates;
 use crate::node::Node;
 use base::{Millis, Offset, clock};
+use keyspace::LockSet;
 use std::time::Duration;
 
 /// The interval at which a thread that waits for the barrier checks it.
@@ -29,6 +30,20 @@ impl Node {
         if self.commits_replies() {
             client.hold_replies(self.role().barrier.tenure());
         }
+    }
+
+    /// Makes the reply to a command that has read only the shards in `locks` wait for no other writes than theirs.
+    #[inline(never)]
+    pub(crate) fn narrow_hold(&self, client: &ClientInfo, locks: &LockSet<'_>) {
+        if let Some(end) = self.role().lossless.last_writes.end(locks) {
+            client.narrow_hold(end);
+        }
+    }
+
+    /// Records a write that ends at `end`, and has changed only the shards in `locks` if those are given.
+    #[inline(never)]
+    pub(crate) fn record_write(&self, end: Offset, locks: Option<&LockSet<'_>>) {
+        self.role().lossless.last_writes.record(end, locks);
     }
 
     /// Returns the hold that covers everything that commands have read so far, or `None` if no read has to wait.

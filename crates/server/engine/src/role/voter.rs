@@ -183,6 +183,7 @@ impl Node {
             );
             tenure.marker = marker;
         } else {
+            role.lossless.last_writes.reset();
             role.barrier.start_tenure();
             inputs.tenure = Some(Tenure { start: (id, marker.at), replid, marker });
         }
@@ -203,7 +204,7 @@ impl Node {
         let mut batch = Batch::new();
         batch.keyless(&[b"PING", record.as_bytes()]);
         batch.finish(Framing::Plain);
-        self.role().log.append(&batch);
+        self.record_write(self.role().log.append(&batch), None);
         self.apply_record(record.as_bytes());
     }
 
@@ -356,6 +357,15 @@ impl Node {
                 barrier.publish_commit(offset) | barrier.publish_stable(offset)
             })
         });
+    }
+
+    /// Returns the offset after which the log must be dropped before the node replicates, if there is one. Each request is
+    /// returned once.
+    pub fn take_truncation(&self, _exclusive: &Exclusive<'_>) -> Option<Offset> {
+        let (role, request) = (self.role(), self.role().lossless.truncation.lock().take());
+        let Membership::Member { group, .. } = role.lossless.membership() else { return None };
+        let own = Position::of(group, role.lossless.records().marker.as_deref(), role.log.end());
+        request.filter(|(from, _)| *from == own).map(|(_, end)| end)
     }
 
     /// Returns whether a snapshot at `offset` may replace the data. A member's log never moves backwards, because its

@@ -2,7 +2,7 @@
 
 use crate::connections::blocking::Waiter;
 use base::{HostPort, Millis, Offset, RunId};
-use quorum::Marker;
+use quorum::{Marker, Voter};
 use std::sync::Arc;
 use transport::Socket;
 
@@ -24,6 +24,8 @@ pub enum LosslessRequest {
     },
     /// `LOSSLESS RESET`.
     Reset,
+    /// `LOSSLESS RELOCATE`.
+    Relocate(Vec<Voter>),
     /// `FAILOVER`, or a shutdown.
     Switchover {
         /// The address of the next primary, if the user has chosen one.

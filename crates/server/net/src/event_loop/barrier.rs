@@ -74,7 +74,9 @@ fn hold_of(connection: &mut Connection, node: &Node, end: Option<&Hold>) -> Hold
     let current = match end.filter(|_| tenure != 0 || barrier.orders_reads()) {
         Some(end) => {
             let was_stalled = std::mem::replace(&mut connection.is_stalled, true);
-            connection.held.filter(|held| was_stalled && held.tenure == tenure).unwrap_or(*end)
+            let held = connection.held.filter(|held| was_stalled && held.tenure == tenure);
+            let offset = || connection.session.info.held_offset().unwrap_or(end.offset);
+            held.unwrap_or_else(|| Hold { offset: offset(), ..*end })
         }
         None => barrier.hold(connection.session.last_write),
     };
@@ -101,8 +103,10 @@ impl LoopState<'_> {
             self.node.hold_for_message().or_else(|| self.held_pushes.back().map(|last| last.0));
         let Some(hold) = hold else { return Some(push) };
         // Sentinels need their messages most when nothing can be committed.
-        if !matches!(&push.via, Via::Subscription(_, name) if **name != *HELLO_CHANNEL.as_bytes()) {
-            return Some(push);
+        match &push.via {
+            Via::Subscription(_, name) if **name != *HELLO_CHANNEL.as_bytes() => {}
+            Via::Monitor => {}
+            Via::Subscription(..) | Via::Tracking(_) | Via::Maintenance => return Some(push),
         }
         if self.held_push_bytes < HELD_PUSH_BYTES_MAX {
             self.held_push_bytes += held_bytes(&push);

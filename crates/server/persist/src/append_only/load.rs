@@ -186,6 +186,36 @@ pub fn find(directory: &Directory, until: Option<u64>) -> Result<Option<ScannedA
     Ok(Some(ScannedAof { manifest, surveys, place, histories, bytes, has_data, until }))
 }
 
+/// Like [`find`], for the part of the AOF up to the replication offset `end`. Returns `None` if the base file is newer, or no
+/// request ends there.
+///
+/// # Errors
+/// Returns [`AofError`].
+pub fn find_prefix(directory: &Directory, end: Offset) -> Result<Option<ScannedAof>, AofError> {
+    let Some(mut found) = find(directory, None)? else { return Ok(None) };
+    let (mut before, mut count) = (None, None);
+    for (index, (piece, survey)) in found.manifest.pieces().zip(&mut found.surveys).enumerate() {
+        let input = open(directory, piece)?;
+        let Some(survey) = survey else {
+            before = rdb::Fields::of_head(input).0.replication().map(|at| (at.id, at.offset));
+            count = before.filter(|(_, offset)| *offset == end).map(|_| index + 1);
+            if count.is_some() {
+                break;
+            }
+            continue;
+        };
+        if let Some(len) = aof::length_at(input, before, end) {
+            (survey.newer_at, survey.damage, count) = (Some(len), None, Some(index + 1));
+            break;
+        }
+        before = survey.place;
+    }
+    Ok(count.map(|count| {
+        found.surveys.truncate(count);
+        found
+    }))
+}
+
 /// Loads the AOF that [`find`] returned, and reports progress to `node`.
 ///
 /// # Errors

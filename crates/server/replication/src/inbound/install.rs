@@ -15,7 +15,7 @@ use base::thread::{self, OnPanic};
 use base::{Millis, Offset, RunId};
 use engine::Node;
 use engine::process::placement::place;
-use keyspace::{Exclusive, Shard};
+use keyspace::Exclusive;
 use persist::snapshot::{Dataset, LoadOptions, read_dataset, take_keys};
 use psync::PeerIdentity;
 use std::io::{Seek, SeekFrom};
@@ -23,14 +23,15 @@ use std::sync::Arc;
 
 /// The origin of a snapshot.
 #[derive(Clone, Copy, Debug)]
-struct Source {
-    position: (RunId, Offset),
-    primary: Option<PeerIdentity>,
+pub(super) struct Source {
+    pub(super) position: (RunId, Offset),
+    pub(super) primary: Option<PeerIdentity>,
 }
 
 /// A reload in progress.
 pub(super) struct Reload {
-    source: Source,
+    /// The origin of the snapshot, unless the node reloads its own log.
+    source: Option<Source>,
     /// Whether the state machine still waits for it, on the link that sent the snapshot.
     is_awaited: bool,
 }
@@ -59,13 +60,17 @@ impl Inbound<'_> {
             return;
         }
         if let Some(file) = file {
-            return self.start_reload(exclusive, file, source);
+            tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
+            return self.start_reload(exclusive, Some(source), |node| match reload(node, file) {
+                Ok(dataset) => Message::Reloaded(Box::new(dataset)),
+                Err(error) => fail_reload(&error),
+            });
         }
         self.replace(exclusive, dataset, source);
         self.machine.handle_loaded(now, Ok(()));
     }
 
-    fn replace(&mut self, exclusive: Exclusive<'_>, dataset: Dataset, source: Source) {
+    pub(super) fn replace(&mut self, exclusive: Exclusive<'_>, dataset: Dataset, source: Source) {
         let stream_db = dataset.stream_db;
         let old = history::replace(self.node, &exclusive, source.primary, dataset, source.position);
         if self.machine.has_asynchronous_primary() {
@@ -85,16 +90,23 @@ impl Inbound<'_> {
         self.shared.outbound.send(outbound::Message::Settings);
     }
 
-    fn start_reload(&mut self, exclusive: Exclusive<'_>, file: Box<dyn Scratch>, source: Source) {
-        tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
+    /// Drops the keys, and runs `load` on another thread.
+    pub(super) fn start_reload(
+        &mut self,
+        exclusive: Exclusive<'_>,
+        source: Option<Source>,
+        load: impl FnOnce(&Node) -> Message + Send + 'static,
+    ) {
         self.node.begin_reload(&exclusive);
         let old = take_keys(self.node, &exclusive);
         drop(exclusive);
         self.reload = Some(Reload { source, is_awaited: true });
         let shared = Arc::clone(self.shared);
-        let run = move || match reload(&shared.node, old, file) {
-            Ok(dataset) => shared.inbound.send(Message::Reloaded(Box::new(dataset))),
-            Err(error) => fail_reload(&error),
+        let run = move || {
+            drop(old);
+            // The loading threads may use other arenas, which could not reuse the pages.
+            engine::memory::usage::purge_all();
+            shared.inbound.send(load(&shared.node));
         };
         if thread::spawn("repl-loader", OnPanic::ExitProcess, run).is_err() {
             fail_reload(&LoadFailure::NoThread);
@@ -110,7 +122,7 @@ impl Inbound<'_> {
     }
 
     pub(super) fn finish_reload(&mut self, now: Millis, dataset: Dataset) {
-        let Some(Reload { source, is_awaited }) = self.reload.take() else { return };
+        let Some(Reload { source: Some(source), is_awaited }) = self.reload.take() else { return };
         dataset.log_loaded();
         let node = self.node;
         let exclusive = node.data().keyspace().global_lock.exclusive();
@@ -124,23 +136,21 @@ impl Inbound<'_> {
         self.replace(exclusive, dataset, source);
         if is_awaited {
             self.machine.handle_loaded(now, Ok(()));
-        } else if self.is_current() {
-            history::follow(node, &mut self.machine, now, self.primary.clone());
+        } else {
+            self.resume_after_reload();
         }
+    }
+
+    /// Replicates from the current primary, which may have been elected during the reload.
+    pub(super) fn resume_after_reload(&mut self) {
+        self.follow(base::clock::monotonic(), self.primary.clone(), self.role_generation);
     }
 }
 
-fn reload(
-    node: &Node,
-    old: Vec<Shard>,
-    mut file: Box<dyn Scratch>,
-) -> Result<Dataset, LoadFailure> {
+fn reload(node: &Node, mut file: Box<dyn Scratch>) -> Result<Dataset, LoadFailure> {
     let progress = node.data().loading();
     progress.begin(file.seek(SeekFrom::End(0))?);
     file.rewind()?;
-    drop(old);
-    // The loading threads may use other arenas, which could not reuse the pages.
-    engine::memory::usage::purge_all();
     let (dataset, ..) =
         read_dataset(file, LoadOptions::of(node, None), |bytes| progress.note(bytes))?;
     if dataset.lost > 0 { Err(LoadFailure::DamagedKeys(dataset.lost)) } else { Ok(dataset) }

@@ -53,10 +53,14 @@ impl Driver<'_> {
         let now = self.shared.learn(&mut machine);
         if machine.poll_timeout() <= now {
             machine.handle_timeout(now);
-            machine.reconcile(now, super::lossless::may_claim(&self.shared.node, now));
+            super::lossless::reconcile(self.shared, &mut machine, now);
         }
         let (lease_end, is_up) = (machine.lease_end(), machine.is_up());
+        let must_yield = machine.superseded_slots().is_some();
         drop(machine);
+        if must_yield {
+            self.movers.yield_slots(now);
+        }
         let fence = self.shared.node.role().fence();
         if lease_end.is_none_or(|end| now < end) {
             // After a process pause, the event loops wait until this thread has received messages from the other nodes.

@@ -3,25 +3,73 @@
 
 use super::role::slots_with_keys;
 use super::shared::Shared;
-use ::cluster::{Cluster, Import, ShardRole};
-use base::{Millis, NodeId, clock};
+use ::cluster::{Cluster, Import, Ledger, ShardRole, SlotSet};
+use base::{Millis, NodeId, Offset, clock};
 use engine::Node;
 use engine::role::RoleError;
 use engine::services::LosslessRequest;
 use keyspace::Exclusive;
 use resp::Value;
+use std::sync::atomic::Ordering;
 
 /// A primary may claim slots for this long after its lease, which covers the interval between heartbeats.
 const CLAIM_MARGIN: Millis = Millis(200);
 
 /// Returns whether this node is a lossless primary that a majority has confirmed recently.
-pub(super) fn may_claim(node: &Node, now: Millis) -> bool {
+fn may_claim(node: &Node, now: Millis) -> bool {
     node.role().barrier().lease_end() >= now.since(CLAIM_MARGIN)
 }
 
+/// Makes the bus agree with the shard, periodically.
+pub(super) fn reconcile(shared: &Shared, machine: &mut Cluster, now: Millis) {
+    let (node, end) = (&shared.node, Offset(shared.ledger_end.load(Ordering::Acquire)));
+    machine.set_ledger_current(may_claim(node, now) && node.commit_offset() >= end.max(Offset(1)));
+    machine.reconcile(now, may_claim(node, now));
+}
+
+/// Returns the ledger after taking `slots` from a shard that is lost. The time exceeds any clock that migrations have advanced.
+pub(super) fn seized(ledger: &Ledger, slots: &SlotSet) -> Ledger {
+    ledger.assigned(slots, clock::unix_us())
+}
+
+/// Removes the slots that another shard has acquired later from the ledger. Their keys may have acknowledged writes, so the
+/// log is preserved first.
+pub(super) fn yield_slots(shared: &Shared) {
+    let node = &shared.node;
+    let copy = match crate::lossless::preserve_log(node) {
+        Ok(copy) => copy,
+        Err(error) => {
+            return tracing::error!(
+                "Cannot preserve the append-only file before deleting superseded slots: {error}. Check the disk"
+            );
+        }
+    };
+    let exclusive = node.data().keyspace().global_lock.exclusive();
+    let mut machine = shared.machine.lock();
+    let Some((ledger, slots)) = node.own_ledger().zip(machine.superseded_slots().cloned()) else {
+        return;
+    };
+    machine.handle_yielded(&slots);
+    drop(machine);
+    node.append_ledger(&exclusive, &ledger.yielded(&slots));
+    drop(exclusive);
+    node.flush_log();
+    tracing::error!(
+        "Deleting the keys of the slots {slots}, which another shard owns. The append-only file that has them is preserved as {}",
+        copy.display()
+    );
+}
+
+/// Returns whether `arguments` are those of `CLUSTER ADDSLOTS` or `ADDSLOTSRANGE`.
+pub(super) fn adds_slots(arguments: &[&[u8]]) -> bool {
+    let name = arguments.first().copied().unwrap_or_default();
+    name.eq_ignore_ascii_case(b"addslots") || name.eq_ignore_ascii_case(b"addslotsrange")
+}
+
 /// Passes the node's role in its shard to the state machine. `primary` is the node ID of a replica's primary.
-pub(super) fn set_shard_role(node: &Node, machine: &mut Cluster, primary: Option<NodeId>) {
-    let ledger = node.own_ledger();
+pub(super) fn set_shard_role(shared: &Shared, machine: &mut Cluster, primary: Option<NodeId>) {
+    let (node, ledger) = (&*shared.node, shared.node.own_ledger());
+    shared.ledger_end.store(node.role().log().end().0, Ordering::Release);
     let role = node
         .role()
         .is_voter()
@@ -46,18 +94,7 @@ pub(super) fn intercept(shared: &Shared, arguments: &[&[u8]]) -> Option<Value> {
     }
     let migrates = is(0, &["migrateslots", "sendslots", "receiveslots"])
         || is(0, &["migration"]) && is(1, &["import"]);
-    let assigns = is(
-        0,
-        &[
-            "addslots",
-            "addslotsrange",
-            "delslots",
-            "delslotsrange",
-            "flushslots",
-            "replicate",
-            "reset",
-        ],
-    );
+    let assigns = is(0, &["delslots", "delslotsrange", "flushslots", "replicate", "reset"]);
     let error = if is(0, &["setslot"]) && !is(2, &["stable"]) {
         "ERR Key-by-key slot migration is not supported in lossless mode. Use CLUSTER MIGRATESLOTS"
     } else if !node.role().is_voter() {
@@ -65,6 +102,8 @@ pub(super) fn intercept(shared: &Shared, arguments: &[&[u8]]) -> Option<Value> {
             return None;
         }
         "ERR Cannot migrate slots: this node belongs to no lossless group yet. Run LOSSLESS BOOTSTRAP first"
+    } else if adds_slots(arguments) {
+        return refuse_added_slots(shared).map(|error| Value::Error(error.into()));
     } else if assigns {
         "ERR The slots and the role of a lossless voter cannot be set directly. Use CLUSTER MIGRATESLOTS, or LOSSLESS REMOVE on its primary"
     } else if is(0, &["forget"]) && arguments.get(1).is_some_and(|id| is_live_voter(shared, id)) {
@@ -77,6 +116,19 @@ pub(super) fn intercept(shared: &Shared, arguments: &[&[u8]]) -> Option<Value> {
         return None;
     };
     Some(Value::Error(error.into()))
+}
+
+/// Returns the reason why this voter must not take slots that have no owner on the bus.
+fn refuse_added_slots(shared: &Shared) -> Option<String> {
+    if !shared.node.is_serving_voter() {
+        return Some(
+            "ERR Cannot add slots: this voter is not a primary that can commit".to_owned(),
+        );
+    }
+    let id = shared.machine.lock().orphaned_voter()?;
+    Some(format!(
+        "ERR Cannot add slots: the voter {id} is running, and its shard may own them. Run LOSSLESS RECOVER on it, or stop and forget it"
+    ))
 }
 
 /// Returns whether this node is a replica that its lossless shard has not added, or has removed.

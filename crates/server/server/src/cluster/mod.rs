@@ -131,13 +131,14 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         history_before: Mutex::new(Rank::Leaf, history),
         import_threads: Mutex::new(Rank::Leaf, syncslots::Threads::default()),
         redis_channels: Mutex::new(Rank::Leaf, Vec::new()),
+        ledger_end: 0.into(),
         wake: Wake::new()?,
         stopping: AtomicBool::new(false),
     });
     // This must happen before any client is served.
     shared.machine.lock().set_settings(standby::machine_settings(&shared.node));
     if shared.node.role().is_voter() {
-        lossless::set_shard_role(&shared.node, &mut shared.machine.lock(), None);
+        lossless::set_shard_role(&shared, &mut shared.machine.lock(), None);
     }
     if !shared.node.role().has_logged_slots() {
         let (with_keys, _) = role::slots_with_keys(&shared.node);
@@ -186,12 +187,20 @@ impl Shared {
         if let Some(reply) = lossless::intercept(self, arguments) {
             return reply.into();
         }
+        let ledger = self.node.own_ledger().filter(|_| lossless::adds_slots(arguments));
         let keys = Counts(&self.node);
         let mut machine = self.machine.lock();
         let now = self.learn(&mut machine);
+        let before = ledger.as_ref().map(|_| machine.own_slots());
         let output = machine.handle_command(now, arguments, &keys, client);
+        let added = before
+            .map(|before| machine.own_slots().without(&before))
+            .filter(|slots| !slots.is_empty());
         drop(machine);
         if let Some(exclusive) = exclusive {
+            if let Some((ledger, added)) = ledger.zip(added) {
+                self.node.append_ledger(exclusive, &lossless::seized(&ledger, &added));
+            }
             self.apply_slot_losses(exclusive);
         }
         self.wake.wake();
@@ -298,7 +307,7 @@ impl ClusterService for Handle {
     }
 
     fn lossless_changed(&self, exclusive: &Exclusive<'_>, primary: Option<RunId>) {
-        lossless::set_shard_role(&self.shared.node, &mut self.shared.machine.lock(), primary);
+        lossless::set_shard_role(&self.shared, &mut self.shared.machine.lock(), primary);
         self.shared.apply_role(exclusive);
         self.shared.wake.wake();
     }

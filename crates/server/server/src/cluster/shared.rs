@@ -11,7 +11,7 @@ use engine::connections::blocking::Waiter;
 use net::wake::Wake;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// State shared by the bus thread and the event loops.
 pub(super) struct Shared {
@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub(super) import_threads: Mutex<syncslots::Threads>,
     /// The connections of Redis targets, until their exports take them.
     pub(super) redis_channels: Mutex<Vec<(syncslots::redis::Role, syncslots::Channel)>>,
+    /// The end of the log when the role or the ledger of a lossless shard last changed.
+    pub(super) ledger_end: AtomicU64,
     pub(super) wake: Wake,
     pub(super) stopping: AtomicBool,
 }

@@ -117,6 +117,9 @@ impl Driver {
             result.map(|()| None).map_err(RequestError::Switchover)
         };
         let reply: Reply = match request {
+            LosslessRequest::Bootstrap(_) if has_only_redis_sentinels(&host.node) => {
+                Err(RequestError::RedisSentinels)
+            }
             LosslessRequest::Bootstrap(others) => {
                 let change = bootstrap(&host.node, others);
                 return self.begin_change(change, waiter, "create the lossless group");
@@ -126,6 +129,9 @@ impl Driver {
             }
             LosslessRequest::Remove(id) => {
                 return self.begin_change(Change::Remove(id), waiter, "remove the voter");
+            }
+            LosslessRequest::Disable | LosslessRequest::Reset if host.node.is_non_voter() => {
+                Err(RequestError::NonVoter)
             }
             LosslessRequest::Disable => {
                 return self.begin_change(Change::Disable, waiter, "disable lossless mode");
@@ -139,6 +145,10 @@ impl Driver {
                 .abandon_group(host)
                 .map(|()| None)
                 .map_err(|error| RequestError::of("reset this server", error)),
+            LosslessRequest::Relocate(voters) => machine
+                .relocate(host, &voters)
+                .map(|()| None)
+                .map_err(|error| RequestError::of("relocate the voters", error)),
             LosslessRequest::Switchover { target, timeout } => {
                 switched(machine.begin_switchover(host, target.as_ref(), timeout))
             }
@@ -187,6 +197,19 @@ fn recover(
         "{}. The slots {migrated} have moved to other shards, and a recovery deletes their outdated keys here",
         report?
     ))
+}
+
+/// Returns whether sentinels monitor the node, but none that would find an elected primary and tell the others.
+fn has_only_redis_sentinels(node: &Node) -> bool {
+    let clients = node.connections().clients().all();
+    let mut sentinels = clients
+        .iter()
+        .map(|client| client.names())
+        .filter(|names| names.name.starts_with(b"sentinel-"))
+        .peekable();
+    node.settings().sentinel_port.get() == 0
+        && sentinels.peek().is_some()
+        && sentinels.all(|names| names.library != ::sentinel::LIBRARY_NAME.as_bytes())
 }
 
 /// Returns the change that creates a group with `others`, or with the node's replicas if that is empty.

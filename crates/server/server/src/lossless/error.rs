@@ -39,6 +39,12 @@ pub(super) enum RequestError {
     Switchover(#[from] SwitchoverError),
     #[error("Nothing was changed. {report}. To accept that, run LOSSLESS RECOVER FORCE")]
     NotForced { report: String },
+    #[error("This replica is not a voter. Run the command on a voter, or LOSSLESS DETACH here")]
+    NonVoter,
+    #[error(
+        "Cannot create the lossless group: the sentinels of this server cannot follow elections. Replace them by current Redoubt sentinels, or set sentinel-port"
+    )]
+    RedisSentinels,
 }
 
 impl RequestError {

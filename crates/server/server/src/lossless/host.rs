@@ -15,8 +15,8 @@ use engine::connections::maintenance::Notice;
 use engine::role::replication::LinkState;
 use keyspace::Exclusive;
 use quorum::{
-    ChangeError, Facts, Health, Host, Invitation, JoinError, Marker, Membership, Primary, Request,
-    SaveError, VoteFile, Watermark,
+    ChangeError, Facts, Health, Host, Invitation, JoinError, Marker, Membership, Position, Primary,
+    Request, SaveError, VoteFile, Watermark,
 };
 use resp::reply::Writer;
 use std::path::PathBuf;
@@ -44,6 +44,8 @@ pub(super) struct ServerHost {
     pub(super) replies: Vec<(Option<Arc<Waiter>>, Reply)>,
     /// When the clients of a primary that has handed its role over are disconnected.
     pub(super) disconnect_at: Option<Millis>,
+    /// The server has stepped down, and no other primary has been elected since.
+    has_stepped_down: bool,
     /// During `LOSSLESS RECOVER`, the slots that the first ledger of the new group omits.
     pub(super) migrated_slots: Option<::cluster::SlotSet>,
     /// The last line logged, so that a failure that repeats with each heartbeat is logged once.
@@ -67,6 +69,7 @@ impl ServerHost {
             change: None,
             replies: Vec::new(),
             disconnect_at: None,
+            has_stepped_down: false,
             migrated_slots: None,
             logged: String::new(),
         }
@@ -136,6 +139,14 @@ impl ServerHost {
             _ => Ok(()),
         }
     }
+}
+
+/// Makes a former primary forward requests until its clients can find the new one. Returns the time from which they can, or
+/// `None` in a cluster, which redirects them.
+fn forward_briefly(node: &Node) -> Option<Millis> {
+    let announced_at = (!node.data().slots().is_on()).then(|| clock::monotonic() + ANNOUNCEMENT)?;
+    node.forward_writes_until(announced_at + FORWARDING);
+    Some(announced_at)
 }
 
 impl Host for ServerHost {
@@ -253,17 +264,41 @@ impl Host for ServerHost {
     fn follow(&mut self, primary: Option<&Primary>) {
         if primary.is_some() || !self.node.role().is_detached() {
             self.node.scripts().long_scripts().kill_if_read_only();
-            self.node.follow_voter(&self.exclusive(), primary);
+            let exclusive = self.node.data().keyspace().global_lock.exclusive();
+            self.node.follow_voter(&exclusive, primary);
+            // Clients have reconnected during the election, because the sentinels still named this server.
+            if primary.is_some() && std::mem::take(&mut self.has_stepped_down) {
+                self.disconnect_at = forward_briefly(&self.node);
+            }
+        }
+    }
+
+    fn truncate(&mut self, from: Position, end: Offset) {
+        // Otherwise a damaged voter has been elected, and the full sync preserves the log.
+        if self.watermark.commit() <= end {
+            self.node.role().lossless().request_truncation(from, end);
+        }
+    }
+
+    fn preserve_log(&mut self) {
+        match super::preserve_log(&self.node) {
+            Ok(copy) => tracing::error!(
+                "This server has writes that the recovered group lacks. Its append-only file is preserved as {}",
+                copy.display()
+            ),
+            Err(error) => tracing::error!(
+                "Cannot preserve the append-only file, which has writes that the recovered group lacks: {error}. Copy it \
+                 before LOSSLESS ADD"
+            ),
         }
     }
 
     fn lead(&mut self, marker: Marker) {
-        self.disconnect_at = None;
+        (self.disconnect_at, self.has_stepped_down) = (None, false);
         let (lossless, exclusive) = (self.node.role().lossless(), self.exclusive());
         let mut records = lossless.records();
         if let (Some(migrated), Some(ledger)) = (&self.migrated_slots, &mut records.ledger) {
-            let ledger = Arc::make_mut(ledger);
-            ledger.owned = ledger.owned.without(migrated);
+            *ledger = Arc::new(ledger.yielded(migrated));
             lossless.set_records(records);
         }
         self.node.append_marker(&exclusive, marker);
@@ -278,10 +313,7 @@ impl Host for ServerHost {
     fn pause(&mut self, is_paused: bool) {
         let (node, exclusive) = (&self.node, self.exclusive());
         let successor = node.role().local_primary().filter(|_| !node.data().slots().is_on());
-        let announced_at = successor.as_ref().map(|_| clock::monotonic() + ANNOUNCEMENT);
-        if let Some(at) = announced_at {
-            node.forward_writes_until(at + FORWARDING);
-        }
+        let announced_at = successor.as_ref().and_then(|_| forward_briefly(node));
         node.pause_for_switchover(&exclusive, is_paused);
         drop(exclusive);
         node.notify_clients(if is_paused { Notice::FailingOver } else { Notice::FailedOver });
@@ -294,6 +326,7 @@ impl Host for ServerHost {
     }
 
     fn resign(&mut self, is_switchover: bool) {
+        self.has_stepped_down = !is_switchover;
         if !is_switchover {
             self.node.end_tenure();
             self.node.scripts().long_scripts().kill_if_read_only();

@@ -5,15 +5,15 @@
 
 use super::error::StartError;
 use crate::state_file;
+use base::Offset;
 use base::lock::{Mutex, Rank};
 use base::thread::OnPanic;
-use base::{Offset, clock};
 use engine::Node;
 use quorum::{Ballot, Marker, Membership, Position, SyncedLog, VoteFile, Watermark};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -55,6 +55,11 @@ impl WatermarkFile {
     /// Returns the contents at startup.
     pub(super) fn initial(&self) -> Watermark {
         self.initial
+    }
+
+    /// Returns the offset up to which the log is known to be committed.
+    pub(super) fn commit(&self) -> Offset {
+        self.log.lock().map(|log| log.commit).unwrap_or_default()
     }
 
     /// Removes the file. This precedes the removal of the vote file, which would otherwise count as lost.
@@ -100,11 +105,7 @@ impl WatermarkFile {
         let Some(last) = last.filter(|last| is_own(last.id) && is_overwritten(last)) else {
             return Ok(());
         };
-        let directory = persist::append_only::directory(node.settings(), node.persistence().disk());
-        let copy =
-            directory.path().with_added_extension(format!("kept-{}", clock::unix().0 / 1000));
-        fs::create_dir(&copy)?;
-        link_files(directory.path(), &copy).inspect_err(|_| drop(fs::remove_dir_all(&copy)))?;
+        let copy = super::preserve_log(node)?;
         tracing::error!(
             "The primary of term {} lacks the committed writes from offset {} to at least {}: the directory of a voter \
              was probably restored from an older copy. The append-only file that has them is preserved as {}",
@@ -148,18 +149,4 @@ fn start_thread(path: PathBuf) -> SyncSender<()> {
         tracing::warn!("Cannot start the thread that syncs the watermark file: {error}");
     }
     sender
-}
-
-/// Makes the files of the directory `from` durable in `to`, as hard links if the file system has them.
-fn link_files(from: &Path, to: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(from)? {
-        let name = entry?.file_name();
-        let (source, target) = (from.join(&name), to.join(&name));
-        if fs::hard_link(&source, &target).is_err() {
-            fs::copy(&source, &target)?;
-            File::open(&target)?.sync_all()?;
-        }
-    }
-    File::open(to)?.sync_all()?;
-    state_file::sync_directory(to)
 }

@@ -119,7 +119,17 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     Ok(())
 }
 
+/// Refuses an `operation` that changes the data behind the log's back, if other voters rely on that log.
+fn refuse_on_voter(cx: &Context<'_>, operation: &'static str) -> CommandResult {
+    if cx.node.role().is_voter() {
+        Err(engine::role::RoleError::Voter(operation).into())
+    } else {
+        Ok(())
+    }
+}
+
 pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    refuse_on_voter(cx, "DEBUG POPULATE")?;
     let count = u64::try_from(args.integer()?).map_err(|_| CommandError::NotPositive)?;
     let prefix = String::from_utf8_lossy(args.next().unwrap_or(b"key")).into_owned();
     let size = match args.next() {
@@ -254,6 +264,9 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
         }
     }
     let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
+    if !saves || !flushes {
+        refuse_on_voter(cx, "DEBUG RELOAD with NOSAVE or NOFLUSH")?;
+    }
     if saves {
         save_now(cx.node, exclusive).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }

@@ -13,6 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
+/// How often a forgotten target is queried, in addition to twice per primary, before its slots are taken back.
+const FORGOTTEN_ATTEMPTS: usize = 50;
+
 /// Runs a migration, or concludes one whose slots an earlier primary has released.
 pub(super) fn migrate(shared: &Shared, task: MigrationTask) -> Result<(), MigrationError> {
     let (name, tenure) = (task.name, shared.node.role().barrier().tenure());
@@ -56,6 +59,8 @@ fn conclude(
     let log_wait = |cause: &dyn Display| {
         tracing::warn!("Slot migration {name}: waiting for the target's decision: {cause}");
     };
+    // The attempts since the target's shard has looked lost.
+    let mut unanswered = 0;
     let (export, refusal) = loop {
         let ledger = ledger(shared, tenure)?;
         let export = ledger.export(name).ok_or(MigrationError::Deposed)?.clone();
@@ -72,6 +77,12 @@ fn conclude(
                 _ => {}
             }
             attempts += 1;
+            let machine = shared.machine.lock();
+            unanswered = if machine.is_shard_forgotten(export.node) { unanswered + 1 } else { 0 };
+            if unanswered > 2 * machine.other_primaries().len() + FORGOTTEN_ATTEMPTS {
+                drop(machine);
+                return seize(shared, tenure, &export);
+            }
         }
         thread::sleep(RETRY_DELAY);
     };
@@ -84,6 +95,18 @@ fn conclude(
     drop(exclusive);
     shared.node.flush_log();
     refusal.map_or(Ok(()), |text| Err(MigrationError::TargetRefused(text)))
+}
+
+/// Takes back the slots of an export whose target was forgotten, and has no successor among the primaries.
+fn seize(shared: &Shared, tenure: u64, export: &Export) -> Result<(), MigrationError> {
+    let exclusive = shared.node.data().keyspace().global_lock.exclusive();
+    let concluded = ledger(shared, tenure)?.concluded(export.name, false);
+    shared
+        .node
+        .append_ledger(&exclusive, &crate::cluster::lossless::seized(&concluded, &export.slots));
+    drop(exclusive);
+    shared.node.flush_log();
+    Err(MigrationError::TargetRefused("The shard of the target has been forgotten".to_owned()))
 }
 
 /// Connects to the presumed primary of the target. Every other attempt tries another primary, in case that is its

@@ -1,0 +1,48 @@
+//! The offset that a read waits for in lossless mode: the end of the last write to the shards that it has locked.
+//!
+//! A write records its end before it unlocks its shards. Unless it names them, it counts for all, so that a path which
+//! does not know about this file delays reads but reveals nothing.
+
+use base::Offset;
+use keyspace::{LockSet, SHARD_COUNT};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+/// The ends of the last writes in the current tenure.
+#[derive(Debug)]
+pub(super) struct LastWrites {
+    by_shard: Box<[AtomicU64]>,
+    /// The last write that may have changed any shard.
+    anywhere: AtomicU64,
+}
+
+impl Default for LastWrites {
+    fn default() -> LastWrites {
+        let by_shard = (0..SHARD_COUNT).map(|_| AtomicU64::new(0)).collect();
+        LastWrites { by_shard, anywhere: AtomicU64::new(0) }
+    }
+}
+
+impl LastWrites {
+    /// Starts a tenure. No reply passes before its first marker is committed, which covers all earlier writes.
+    pub(super) fn reset(&self) {
+        self.by_shard.iter().chain([&self.anywhere]).for_each(|end| end.store(0, SeqCst));
+    }
+
+    /// Records a write that ends at `end`, and has changed only the shards in `locks` if those are given.
+    pub(super) fn record(&self, end: Offset, locks: Option<&LockSet<'_>>) {
+        match locks.and_then(LockSet::indexes) {
+            Some(shards) => shards.for_each(|shard| self.of(shard).store(end.0, SeqCst)),
+            None => drop(self.anywhere.fetch_max(end.0, SeqCst)),
+        }
+    }
+
+    /// Returns the end of the last write to the shards in `locks`, unless those can be any.
+    pub(super) fn end(&self, locks: &LockSet<'_>) -> Option<Offset> {
+        let ends = locks.indexes()?.map(|shard| self.of(shard).load(SeqCst));
+        Some(Offset(ends.fold(self.anywhere.load(SeqCst), u64::max)))
+    }
+
+    fn of(&self, shard: u16) -> &AtomicU64 {
+        &self.by_shard[usize::from(shard)]
+    }
+}
