@@ -1,6 +1,7 @@
 //! The administrator, who creates the deployment, changes it during faults, and repairs what the manual leaves to a person.
 
 use super::connection::field;
+use super::mutation::Mutation;
 use super::setup::{PORT, SENTINEL_PORT, Shard, Topology, endpoint};
 use super::world::{Checked, World, require};
 use crate::kernel::HostId;
@@ -74,6 +75,9 @@ impl World<'_> {
         let command = self
             .pick(self.pick(&[&COMMANDS, specific]))
             .replace("IP", &address_of(self.pick(&others)).to_string());
+        if self.options.mutation == Some(Mutation::ForgottenMode) {
+            self.order(node, "LOSSLESS DETACH").await;
+        }
         let port = if command.starts_with("SENTINEL") { SENTINEL_PORT } else { PORT };
         self.round.borrow_mut().push(format!("{command} to {node}"));
         let reply = self.connect(self.setup.admin(), node, port).text(&command).await;
@@ -187,7 +191,7 @@ impl World<'_> {
     }
 
     /// Repeats a command until it succeeds.
-    async fn insist(&self, node: HostId, command: &str) -> Checked {
+    pub(super) async fn insist(&self, node: HostId, command: &str) -> Checked {
         self.within(STEP_BOUND, async || {
             let reply = self.order(node, command).await;
             require(reply == "OK", || format!("node {node} replies '{reply}' to {command}"))

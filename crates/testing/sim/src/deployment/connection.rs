@@ -9,12 +9,14 @@ use resp::Value;
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
-/// The time for which a task waits for a reply.
+/// The default time for which a task waits for a reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A connection. After a failed call it must be dropped.
 pub(super) struct Connection<'a> {
     pub(super) node: HostId,
+    /// The time for which a call waits for its replies.
+    pub(super) timeout: Duration,
     world: &'a World<'a>,
     host: HostId,
     socket: SocketId,
@@ -28,7 +30,7 @@ impl World<'_> {
         network
             .connect(socket, SocketAddrV4::new(address_of(node), port))
             .expect("the node exists");
-        Connection { node, world: self, host, socket }
+        Connection { node, timeout: TIMEOUT, world: self, host, socket }
     }
 
     /// Sends one command as the administrator. Returns the text of the reply, which is empty if there is none.
@@ -51,25 +53,27 @@ impl Connection<'_> {
         for command in commands {
             resp::command_into(&mut output, &command.as_ref().split(' ').collect::<Vec<_>>());
         }
-        let exchange = self.world.wait(Some(self.host), self.world.now() + TIMEOUT, |kernel| {
-            if !output.is_empty() {
-                // A failure also ends the input.
-                output
-                    .drain(..kernel.network.send(self.socket, &output, |bytes| bytes).unwrap_or(0));
-            }
-            while replies.len() < commands.len() {
-                match kernel.network.receive(self.socket, usize::MAX) {
-                    Err(Errno::EAGAIN) => return None,
-                    Ok(bytes) if !bytes.is_empty() => input.extend(bytes),
-                    _ => return Some(false),
+        let exchange =
+            self.world.wait(Some(self.host), self.world.now() + self.timeout, |kernel| {
+                if !output.is_empty() {
+                    // A failure also ends the input.
+                    output.drain(
+                        ..kernel.network.send(self.socket, &output, |bytes| bytes).unwrap_or(0),
+                    );
                 }
-                while let Ok(Some((reply, len))) = resp::decode(&input) {
-                    input.drain(..len);
-                    replies.push(reply);
+                while replies.len() < commands.len() {
+                    match kernel.network.receive(self.socket, usize::MAX) {
+                        Err(Errno::EAGAIN) => return None,
+                        Ok(bytes) if !bytes.is_empty() => input.extend(bytes),
+                        _ => return Some(false),
+                    }
+                    while let Ok(Some((reply, len))) = resp::decode(&input) {
+                        input.drain(..len);
+                        replies.push(reply);
+                    }
                 }
-            }
-            Some(true)
-        });
+                Some(true)
+            });
         exchange.await?.then_some(replies)
     }
 

@@ -1,5 +1,6 @@
 //! The faults. Each strikes one node, lasts until a given future completes, and then undoes what can be undone.
 
+use super::mutation::Mutation;
 use super::setup::Topology;
 use super::world::{Checked, World};
 use crate::draw::index;
@@ -65,15 +66,33 @@ pub enum Fault {
     Reconfiguration,
     /// A lossless group is converted back and forth, or recovered from the loss of a majority
     Conversion,
+    /// Only the disks of the other voters hang, for 5 s, which no client may notice as an error
+    ShortStall,
+    /// Only the voters of a shard are killed, all at once, and none may need a full sync
+    Restart,
+    /// A lossless shard is recovered from one voter, and the others then return
+    FalseRecovery,
+    /// The slots of a lossless shard are assigned to another, and it then returns
+    LostShard,
+    /// All voters restart at other addresses
+    Relocation,
 }
 
 impl Fault {
     pub(super) fn applies_to(self, topology: Topology) -> bool {
         match self {
-            Fault::Conversion => topology == Topology::LosslessGroup,
+            Fault::Conversion | Fault::Relocation => topology == Topology::LosslessGroup,
+            Fault::LostShard => topology == Topology::LosslessCluster,
+            Fault::ShortStall | Fault::Restart | Fault::FalseRecovery => topology.is_lossless(),
             Fault::Reconfiguration => topology != Topology::Group,
             _ => true,
         }
+    }
+
+    /// Returns whether the fault is a round of its own, which other faults cannot draw.
+    pub(super) fn is_round(self) -> bool {
+        use Fault::{Conversion, FalseRecovery, LostShard, Relocation, Restart, ShortStall};
+        matches!(self, Conversion | ShortStall | Restart | FalseRecovery | LostShard | Relocation)
     }
 
     /// Returns whether the node loses data that it had synced.
@@ -187,7 +206,7 @@ impl World<'_> {
                 select(end, pin!(self.move_slots())).await;
             }
             Fault::Reconfiguration => self.reconfigure(node).await?,
-            Fault::Conversion => unreachable!("a conversion takes a round of its own"),
+            _ => unreachable!("{fault:?} takes a round of its own"),
         }
         self.note(format_args!("FAULT {fault:?} on node {node} ends"));
         Ok(())
@@ -208,7 +227,7 @@ impl World<'_> {
         self.kernel().refresh(node);
     }
 
-    async fn stop(&self, node: HostId, end: impl Future) {
+    pub(super) async fn stop(&self, node: HostId, end: impl Future) {
         self.kernel().kill(node);
         self.nodes[node].holds.update(|holds| holds + 1);
         end.await;
@@ -246,7 +265,7 @@ impl World<'_> {
         }
     }
 
-    async fn isolate(&self, node: HostId, end: impl Future) {
+    pub(super) async fn isolate(&self, node: HostId, end: impl Future) {
         let (isolations, began) = (&self.nodes[node].isolations, self.now());
         isolations.borrow_mut().push(began);
         self.block(Self::paths(node, self.setup.nodes()), end).await;
@@ -260,7 +279,7 @@ impl World<'_> {
         self.kernel().network.latencies[node] -= delay;
     }
 
-    async fn impair(&self, node: HostId, defect: Defect, end: impl Future) {
+    pub(super) async fn impair(&self, node: HostId, defect: Defect, end: impl Future) {
         self.nodes[node]
             .had_disk_errors
             .update(|had| had || !matches!(defect, Defect::Slow | Defect::Stalled));
@@ -272,6 +291,9 @@ impl World<'_> {
     fn damage(&self, node: HostId, fault: Fault) {
         let copy = self.nodes[node].copy.borrow();
         self.nodes[node].is_damaged.set(true);
+        if self.options.mutation == Some(Mutation::NoWatermark) {
+            self.kernel().hosts[node].disk.put("redoubt.watermark", Vec::new());
+        }
         match fault {
             Fault::LostDisk => self.replace_disk(node),
             Fault::OldDisk => {

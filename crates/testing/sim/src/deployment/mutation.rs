@@ -21,6 +21,18 @@ pub enum Mutation {
     OverstatedLog,
     /// An isolated primary ignores `fence-isolated-primary`
     NoFence,
+    /// A replica that does not vote forgets that its group is lossless
+    ForgottenMode,
+    /// A voter loses its watermark together with the end of its log
+    NoWatermark,
+    /// A lossless primary holds replies for only 2 s
+    ShortHold,
+    /// Heartbeats omit the ends of earlier terms
+    NoTermEnds,
+    /// A recovered group does not tell the old voters that it has replaced theirs
+    SilentRecovery,
+    /// The cluster bus does not carry the versions of slots
+    NoSlotVersions,
 }
 
 impl Mutation {
@@ -34,6 +46,22 @@ impl Mutation {
             Mutation::TornTransaction => (Topology::Group, &[Fault::Kill][..], "times instead of"),
             Mutation::NoFence => (Topology::Group, &[Fault::Isolation][..], "despite its fence"),
             Mutation::NoVotes => (Topology::Group, &[Fault::PowerCut][..], "still fails"),
+            Mutation::ForgottenMode => (Topology::LosslessGroup, &[Fault::Command][..], ""),
+            Mutation::NoWatermark => (
+                Topology::LosslessGroup,
+                &[Fault::OldData, Fault::Isolation, Fault::Kill][..],
+                "is missing",
+            ),
+            Mutation::ShortHold => {
+                (Topology::LosslessGroup, &[Fault::ShortStall][..], "in a short stall")
+            }
+            Mutation::NoTermEnds => {
+                (Topology::LosslessGroup, &[Fault::Restart][..], "needed a full sync")
+            }
+            Mutation::SilentRecovery => {
+                (Topology::LosslessGroup, &[Fault::FalseRecovery][..], "in the replaced group")
+            }
+            Mutation::NoSlotVersions => (Topology::LosslessCluster, &[Fault::LostShard][..], ""),
             Mutation::OverstatedLog => (
                 Topology::LosslessGroup,
                 &[Fault::StalledDisk, Fault::Isolation, Fault::Blackout][..],
@@ -59,14 +87,28 @@ impl Mutation {
                     .iter_mut()
                     .for_each(|host| host.disk.defects.push(Defect::LyingSync));
             }
-            Mutation::NoFence => {
-                for host in &mut kernel.hosts {
-                    for (path, bytes) in host.disk.files() {
-                        host.disk.put(path, replace(bytes, FENCE, ""));
-                    }
-                }
-                return;
+            Mutation::NoFence => return edit_files(kernel, FENCE, ""),
+            Mutation::ShortHold => {
+                return edit_files(
+                    kernel,
+                    "appendonly yes",
+                    "appendonly yes\nlossless-election-timeout 200",
+                );
             }
+            // The faults apply these.
+            Mutation::ForgottenMode | Mutation::NoWatermark => return,
+            Mutation::NoTermEnds => |bytes| {
+                let is_heartbeat = String::from_utf8_lossy(&bytes).contains(" heartbeat ");
+                if is_heartbeat { replace(bytes, " after ", " later ") } else { bytes }
+            },
+            Mutation::SilentRecovery => |bytes| replace(bytes, " unknown replaced ", " unknown "),
+            Mutation::NoSlotVersions => |mut bytes| {
+                // The type of the extension, and the zeros after it.
+                while let Some(at) = bytes.windows(4).position(|head| head == b"RE\0\0") {
+                    bytes[at + 1] = b'?';
+                }
+                bytes
+            },
             Mutation::AlteredStream => |bytes| replace(bytes, "\nSADD\r", "\nSREM\r"),
             Mutation::TornTransaction => {
                 |bytes| replace(bytes, "APPEND\r\n$9\r\n{b}second", "APPEND\r\n$9\r\n{b}unused")
@@ -83,6 +125,14 @@ impl Mutation {
                 }
             },
         };
+    }
+}
+
+fn edit_files(kernel: &mut Kernel, from: &str, to: &str) {
+    for host in &mut kernel.hosts {
+        for (path, bytes) in host.disk.files() {
+            host.disk.put(path, replace(bytes, from, to));
+        }
     }
 }
 

@@ -43,6 +43,11 @@ impl World<'_> {
             self.has_load.set(true);
             match self.pick(&self.setup.faults) {
                 Fault::Conversion => self.convert(primary).await?,
+                Fault::ShortStall => self.stall_replicas(primary).await?,
+                Fault::Restart => self.restart_voters(primary).await?,
+                Fault::Relocation => self.relocate(primary).await?,
+                Fault::FalseRecovery => self.recover_needlessly(primary, &primaries).await?,
+                Fault::LostShard => self.give_up_shard(primary, &primaries).await?,
                 // No node can detect this, so the others must be intact.
                 Fault::OldDisk => {
                     self.run_round(None, &[(Fault::OldDisk, self.draw_node(primary))]).await?;
@@ -82,9 +87,7 @@ impl World<'_> {
             .map(|(_, turn)| if is_spread { turn } else { self.draw_node(primary) });
         let strikes = nodes.map(|node| (self.pick(&self.setup.faults), node));
         strikes
-            .filter(|&strike| {
-                !matches!(strike.0, Fault::Conversion | Fault::OldDisk) && allows(strike)
-            })
+            .filter(|&strike| !strike.0.is_round() && strike.0 != Fault::OldDisk && allows(strike))
             .collect()
     }
 

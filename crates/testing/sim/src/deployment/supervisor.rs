@@ -25,6 +25,8 @@ pub(super) struct Node {
     pub(super) isolations: RefCell<Vec<Duration>>,
     /// The disk at the start of the round.
     pub(super) copy: RefCell<Disk>,
+    /// The number of full syncs that the node has received.
+    pub(super) full_syncs: Cell<u64>,
     pub(super) last_line: RefCell<String>,
 }
 

@@ -109,6 +109,8 @@ impl World<'_> {
             if let Some(node) = self.nodes.get(host) {
                 let won = self.elections.borrow_mut().read(&self.setup, host, &line)?;
                 self.count("elections", won);
+                node.full_syncs
+                    .update(|count| count + u64::from(line.contains("Full resync from master")));
                 node.last_line.replace(line);
             }
         }

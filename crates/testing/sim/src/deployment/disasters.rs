@@ -1,0 +1,119 @@
+//! Rounds in which the administrator gives up voters that then return. One group must remain, and each slot must have one owner.
+
+use super::connection::field;
+use super::faults::Fault;
+use super::setup::PORT;
+use super::world::{Checked, Violation, World, require};
+use crate::kernel::HostId;
+use crate::kernel::network::address_of;
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
+use std::time::Duration;
+
+/// The time within which a step must succeed.
+const BOUND: Duration = Duration::from_secs(30);
+
+impl World<'_> {
+    /// Recovers a shard from a voter that was stopped. In a cluster, it has missed a migration, and cannot reach the new owner.
+    pub(super) async fn recover_needlessly(
+        &self,
+        primary: HostId,
+        primaries: &[HostId],
+    ) -> Checked {
+        let members = &self.setup.shard_of(primary).members;
+        let others = || members.iter().copied().filter(|&node| node != primary);
+        let survivor = self.pick(&others().collect::<Vec<_>>());
+        self.round.borrow_mut().push(format!("{:?} from {survivor}", Fault::FalseRecovery));
+        self.history.borrow_mut().is_strict = false;
+        self.stop(survivor, self.drain_tags(primary, primaries)).await;
+        let recovery = async {
+            self.elections.borrow_mut().forget_terms();
+            self.within(BOUND, async || {
+                let reply = self.order(survivor, "LOSSLESS RECOVER FORCE").await;
+                require(reply.starts_with("This server has"), || {
+                    format!("the recovery fails: {reply}")
+                })
+            })
+            .await
+            .is_ok()
+        }
+        .shared();
+        let lost = members
+            .iter()
+            .filter(|&&node| node != survivor)
+            .map(|&node| self.stop(node, recovery.clone()));
+        join(join_all(lost), self.isolate(survivor, recovery.clone())).await;
+        require(recovery.await, || format!("node {survivor} cannot be recovered"))?;
+        for &node in members.iter().filter(|&&node| node != survivor) {
+            self.within(BOUND, async || {
+                let status = self.query(node, "INFO lossless").await;
+                require(field(&status, "lossless_state") == "new", || {
+                    format!("node {node} remains in the replaced group")
+                })
+            })
+            .await?;
+        }
+        // The old voters may have elected a primary before they reached the survivor.
+        self.elections.borrow_mut().forget_terms();
+        Ok(())
+    }
+
+    /// Lets the clients write, and migrates their slots from `source` to another primary if there is one.
+    async fn drain_tags(&self, source: HostId, primaries: &[HostId]) {
+        for &target in primaries.iter().filter(|&&node| node != source) {
+            for tag in self.setup.tags() {
+                let slot = self.slot_of(target, tag).await;
+                self.order(target, &format!("CLUSTER MIGRATION IMPORT {slot} {slot}")).await;
+            }
+        }
+        self.sleep(3_000).await;
+    }
+
+    /// Forgets a stopped shard and assigns its slots to the other one, which the returned shard must leave them to.
+    pub(super) async fn give_up_shard(&self, primary: HostId, primaries: &[HostId]) -> Checked {
+        self.round.borrow_mut().push(format!("{:?} of {primary}", Fault::LostShard));
+        let heir = primaries.iter().copied().find(|&node| node != primary).unwrap_or(primary);
+        let (lost, mut ids) = (self.setup.shard_of(primary).nodes(), Vec::new());
+        for &node in &lost {
+            ids.push(self.query(node, "CLUSTER MYID").await);
+        }
+        let view = self.query(primary, "CLUSTER NODES").await;
+        let own = view.lines().find(|line| line.contains("myself")).unwrap_or_default();
+        let bounds = |range: &str| {
+            range
+                .split_once('-')
+                .map_or(format!("{range} {range}"), |(first, last)| format!("{first} {last}"))
+        };
+        let ranges: Vec<_> = own.split(' ').skip(8).map(bounds).collect();
+        self.history.borrow_mut().is_strict = false;
+        self.history.borrow_mut().excuse_since(Duration::ZERO);
+        let repair = async {
+            for node in self.setup.shard_of(heir).nodes() {
+                self.order(node, "CONFIG SET cluster-blacklist-ttl 5").await;
+                for id in &ids {
+                    self.order(node, &format!("CLUSTER FORGET {id}")).await;
+                }
+            }
+            ranges.is_empty()
+                || self
+                    .insist(heir, &format!("CLUSTER ADDSLOTSRANGE {}", ranges.join(" ")))
+                    .await
+                    .is_ok()
+        }
+        .shared();
+        join_all(lost.iter().map(|&node| self.stop(node, repair.clone()))).await;
+        require(repair.await, || format!("node {heir} does not take the slots"))?;
+        self.sleep(10_000).await;
+        for &node in &lost {
+            self.insist(heir, &format!("CLUSTER MEET {} {PORT}", address_of(node))).await?;
+        }
+        self.converge().await?;
+        for &tag in self.setup.tags() {
+            let owner = self.discover(self.setup.admin(), heir, tag).await;
+            if owner.is_some_and(|node| lost.contains(&node)) {
+                return Err(Violation::Safety(format!("the returned shard has taken {tag} back")));
+            }
+        }
+        Ok(())
+    }
+}
