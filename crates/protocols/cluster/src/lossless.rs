@@ -13,7 +13,7 @@ use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node, Role};
 use crate::slots::SlotSet;
 use crate::transfers::Phase;
-use crate::wire::Extension;
+use crate::wire::{Extension, Header, MessageFlags};
 use base::{HostPort, Millis, NodeId, RunId};
 use std::sync::Arc;
 
@@ -32,9 +32,7 @@ impl Cluster {
         let was_primary = self.ledger().is_some();
         let changes_mode = self.shard_role.is_some() != role.is_some();
         (self.shard_role, self.is_ledger_current) = (role, false);
-        self.superseded = self
-            .ledger()
-            .map_or_else(SlotSet::default, |ledger| ledger.owned.and(&self.superseded));
+        self.find_superseded();
         if changes_mode {
             self.broadcast_state(now);
         }
@@ -189,24 +187,36 @@ impl Cluster {
         Some(Extension::Versions(ledger.versions.clone()))
     }
 
-    /// Stops serving the slots that the node `id` owns with a higher version.
+    /// Records the versions in a heartbeat of `id`. A replica retains them for the time at which it is elected.
     pub(crate) fn process_versions(&mut self, id: NodeId, extensions: &[Extension]) {
         for extension in extensions {
-            let (Extension::Versions(theirs), Some(ledger)) = (extension, self.ledger()) else {
-                continue;
-            };
-            let slots = ledger.versions.superseded(&ledger.owned.without(&self.superseded), theirs);
-            if !slots.is_empty() {
-                self.log(
-                    Level::Warning,
-                    format!(
-                        "Giving up the slots {slots}, which the shard of {id} has acquired later"
-                    ),
-                );
-                self.superseded = self.superseded.or(&slots);
-                self.role_changed();
+            if let (Extension::Versions(theirs), Some(peer)) = (extension, self.peers.get_mut(&id))
+                && peer.versions != *theirs
+            {
+                peer.versions.clone_from(theirs);
+                self.find_superseded();
             }
         }
+    }
+
+    /// Stops serving the slots that another shard has owned with a higher version.
+    fn find_superseded(&mut self) {
+        let slots = self.ledger().map_or_else(SlotSet::default, |ledger| {
+            let each = self
+                .peers
+                .values()
+                .map(|peer| ledger.versions.superseded(&ledger.owned, &peer.versions));
+            each.fold(SlotSet::default(), |all, slots| all.or(&slots))
+        });
+        let new = slots.without(&self.superseded);
+        if !new.is_empty() {
+            self.log(
+                Level::Warning,
+                format!("Giving up the slots {new}, which another shard has acquired later"),
+            );
+        }
+        self.superseded = slots;
+        self.role_changed();
     }
 
     /// Returns the slots that the ledger of this primary must give up.
@@ -219,21 +229,46 @@ impl Cluster {
         self.lose_slots(slots);
     }
 
-    /// Returns a running voter whose primary this node does not know. Its shard may own slots that look unassigned.
-    pub fn orphaned_voter(&self) -> Option<NodeId> {
+    /// Records the heartbeat of a node that is not known, in case it is a lossless primary that was forgotten by mistake.
+    pub(crate) fn note_unknown_voter(&mut self, now: Millis, header: &Header) {
+        if header.marks.has(MessageFlags::LOSSLESS)
+            && header.primary.is_none()
+            && !header.slots.is_empty()
+        {
+            self.unknown_voter = Some((header.sender, now));
+        }
+    }
+
+    /// Returns the ledger of this node's shard, which is becoming lossless. If other shards exist, they have agreed to its slots,
+    /// which then supersede those of any shard that was given up before the Unix time `now_us`.
+    pub fn first_ledger(&self, id: RunId, now_us: u64) -> Ledger {
+        let ledger = Ledger::new(id, self.own_slots());
+        let has_others = self.peers.values().any(|peer| !peer.slots.is_empty());
+        if has_others { ledger.assigned(&ledger.owned, now_us) } else { ledger }
+    }
+
+    /// Returns a running voter that is not known, or whose primary is not. Its shard may own slots that look unassigned.
+    pub fn orphaned_voter(&self, now: Millis) -> Option<NodeId> {
+        let is_running = |(id, at): &(NodeId, Millis)| {
+            now.since(*at) < self.settings.node_timeout && self.node(*id).is_none()
+        };
         let is_orphaned = |peer: &&Node| {
             let has_primary =
                 peer.is_primary() || peer.primary().is_some_and(|id| self.node(id).is_some());
             peer.is_lossless && !peer.has_failed() && !has_primary
         };
-        self.peers.values().find(is_orphaned).map(|peer| peer.id)
+        self.peers
+            .values()
+            .find(is_orphaned)
+            .map(|peer| peer.id)
+            .or(self.unknown_voter.filter(is_running).map(|(id, _)| id))
     }
 
     /// Returns whether the shard whose primary was `id` may have been given up: that node is forgotten, and all others are
     /// running and have a primary.
-    pub fn is_shard_forgotten(&self, id: NodeId) -> bool {
+    pub fn is_shard_forgotten(&self, now: Millis, id: NodeId) -> bool {
         self.node(id).is_none()
-            && self.orphaned_voter().is_none()
+            && self.orphaned_voter(now).is_none()
             && self.peers.values().all(|peer| matches!(peer.health, Health::Fine))
     }
 

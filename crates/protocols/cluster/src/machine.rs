@@ -86,6 +86,8 @@ pub struct Cluster {
     pub(crate) is_ledger_current: bool,
     /// The slots of its ledger that another shard owns with a higher version.
     pub(crate) superseded: SlotSet,
+    /// The last lossless primary with slots that has sent a heartbeat without being known, and when.
+    pub(crate) unknown_voter: Option<(NodeId, Millis)>,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
     /// The primary from which this node has received the replication stream since becoming its replica.
@@ -169,6 +171,7 @@ impl Cluster {
             shard_role: None,
             is_ledger_current: false,
             superseded: SlotSet::default(),
+            unknown_voter: None,
             data_of,
             stream_of: None,
             moved: None,

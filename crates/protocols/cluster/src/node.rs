@@ -73,6 +73,8 @@ pub struct Node {
     pub is_lossless: bool,
     /// The node has reported that its ledger owns all its slots, so none of them is being handed over.
     pub ledger_owns: bool,
+    /// The versions of the slots that its lossless shard has last reported.
+    pub versions: crate::SlotVersions,
     /// The internal secret that a Redis 8 node has announced.
     pub internal_secret: Option<InternalSecret>,
     /// When the oldest ping without a reply was sent.
@@ -133,6 +135,7 @@ impl Node {
             knows_moves: false,
             is_lossless: false,
             ledger_owns: false,
+            versions: crate::SlotVersions::default(),
             internal_secret: None,
             pinged: None,
             last_pong: None,

@@ -76,6 +76,7 @@ impl Cluster {
         }
         let Some(id) = sender else {
             if let Body::Heartbeat { kind, .. } = body {
+                self.note_unknown_voter(now, header);
                 self.process_unknown_sender(now, link, header, kind);
             }
             return;

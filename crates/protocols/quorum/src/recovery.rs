@@ -69,10 +69,11 @@ impl Quorum {
         let advice = advice(marker.others(vote.id).filter(|voter| peer(voter).is_none()));
         let report = format!(
             "This server has the log up to offset {} of term {}. {last_contact} Any later writes that {} have \
-             acknowledged are lost in a recovery{advice}",
+             acknowledged are lost in a recovery{advice}. The new group knows this server as {}; if that has changed, run LOSSLESS RELOCATE first",
             position.end,
             position.term,
             lost.join(", "),
+            own.address,
         );
         if is_forced {
             host.log(format!("Recovering the lossless group from this server. {report}"));
@@ -168,6 +169,10 @@ impl Quorum {
         if self.vote.is_some() {
             host.log("Leaving the lossless group because of LOSSLESS RESET".to_owned());
             self.fence(host, "it is being reset");
+        }
+        // A recovered group that it cannot reach may lack some of its writes.
+        if self.is_voter && self.marker(&host.facts()).is_some_and(|marker| !marker.is_final) {
+            host.preserve_log();
         }
         self.end_departure(host).and_then(|()| self.reset(host)).map_err(ChangeError::Save)
     }

@@ -248,3 +248,15 @@ fn a_recovered_shard_yields_a_slot_whose_new_owner_was_unreachable() {
     survivor.wait("dbsize", |reply| reply == "Integer(0)");
     wait_for_owner(&[&[survivor], &second], &second[0], "new");
 }
+
+#[test]
+fn the_slots_of_a_running_shard_cannot_be_taken_by_forgetting_it() {
+    let [first, second] = lossless_shards();
+    for node in &first {
+        second[0].ask(&format!("cluster forget {}", node.ask("cluster myid")));
+    }
+    // The primary reconnects. The refusal precedes the check that the slot is busy.
+    second[0].wait("cluster addslots 16383", |reply| {
+        reply.contains("is running, and its shard may own them")
+    });
+}

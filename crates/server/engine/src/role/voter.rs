@@ -167,7 +167,7 @@ impl Node {
         self.apply_event(Some(exclusive), &Event::Elect);
         // The ledger is repeated, because a server that has just been added may not have retained it.
         let cluster = self.services().cluster();
-        let first = || cluster.map(|cluster| Ledger::new(marker.group, cluster.own_slots()));
+        let first = || cluster.map(|cluster| cluster.first_ledger(marker.group));
         if let Some(ledger) = role.lossless.ledger().map(Arc::unwrap_or_clone).or_else(first) {
             self.append_record(&ledger.to_string());
         }

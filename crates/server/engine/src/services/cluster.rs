@@ -61,8 +61,8 @@ pub trait ClusterService: Send + Sync {
     /// Returns whether the node `id` is the primary of this node's shard.
     fn is_shard_primary(&self, id: RunId) -> bool;
 
-    /// Returns the slots that this node owns.
-    fn own_slots(&self) -> SlotSet;
+    /// Returns the ledger with which this node's shard becomes lossless.
+    fn first_ledger(&self, id: base::RunId) -> cluster::Ledger;
 
     /// Returns the slots that other lossless shards own, or `None` while this node is still contacting them.
     fn slots_of_other_ledgers(&self) -> Option<SlotSet>;

@@ -125,9 +125,9 @@ fn refuse_added_slots(shared: &Shared) -> Option<String> {
             "ERR Cannot add slots: this voter is not a primary that can commit".to_owned(),
         );
     }
-    let id = shared.machine.lock().orphaned_voter()?;
+    let id = shared.machine.lock().orphaned_voter(clock::monotonic())?;
     Some(format!(
-        "ERR Cannot add slots: the voter {id} is running, and its shard may own them. Run LOSSLESS RECOVER on it, or stop and forget it"
+        "ERR Cannot add slots: the voter {id} is running, and its shard may own them. Run CLUSTER MEET or LOSSLESS RECOVER for it, or stop and forget it and retry after cluster-node-timeout"
     ))
 }
 

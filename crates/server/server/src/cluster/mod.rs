@@ -298,8 +298,8 @@ impl ClusterService for Handle {
         self.shared.machine.lock().slots_of_other_ledgers()
     }
 
-    fn own_slots(&self) -> SlotSet {
-        self.shared.machine.lock().own_slots()
+    fn first_ledger(&self, id: RunId) -> ::cluster::Ledger {
+        self.shared.machine.lock().first_ledger(id, base::clock::unix_us())
     }
 
     fn is_migrating(&self) -> bool {

@@ -282,12 +282,12 @@ impl Host for ServerHost {
 
     fn preserve_log(&mut self) {
         match super::preserve_log(&self.node) {
-            Ok(copy) => tracing::error!(
-                "This server has writes that the recovered group lacks. Its append-only file is preserved as {}",
+            Ok(copy) => tracing::warn!(
+                "This server leaves its group, and may have writes that no other group has. Its append-only file is preserved as {}",
                 copy.display()
             ),
             Err(error) => tracing::error!(
-                "Cannot preserve the append-only file, which has writes that the recovered group lacks: {error}. Copy it \
+                "Cannot preserve the append-only file, which may have writes that no other group has: {error}. Copy it \
                  before LOSSLESS ADD"
             ),
         }

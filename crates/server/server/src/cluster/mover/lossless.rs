@@ -78,7 +78,11 @@ fn conclude(
             }
             attempts += 1;
             let machine = shared.machine.lock();
-            unanswered = if machine.is_shard_forgotten(export.node) { unanswered + 1 } else { 0 };
+            unanswered = if machine.is_shard_forgotten(base::clock::monotonic(), export.node) {
+                unanswered + 1
+            } else {
+                0
+            };
             if unanswered > 2 * machine.other_primaries().len() + FORGOTTEN_ATTEMPTS {
                 drop(machine);
                 return seize(shared, tenure, &export);
