@@ -2,7 +2,8 @@
 //!
 //! With `--histories`, 16 clients record their operations while servers are killed, paused and partitioned. Porcupine,
 //! an independent checker, must find the histories linearizable. With `--asynchronous` it must reject them, which shows
-//! that the faults and the checker can expose a lost write. With `--failovers`, the task measures write downtime.
+//! that the faults and the checker can expose a lost write. With `--failovers`, the task measures write downtime, and
+//! with `--restarts` it counts the full syncs after all voters were killed.
 //!
 //! `kill -9` leaves the page cache intact, so power failures are tested only in the simulator.
 
@@ -12,6 +13,7 @@ mod downtime;
 mod faults;
 mod migrations;
 mod objects;
+mod restarts;
 
 use base::random::Random;
 use client::{Client, Progress, Tally};
@@ -19,12 +21,12 @@ use deployment::{Layout, Testbed};
 use faults::Injector;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::firewall::{self, Firewall};
-use harness::program::Program;
+use harness::program::{Kind, Program};
 use harness::subject::Binary;
 use harness::verdicts::Verdicts;
 use harness::{run, setup, workspace};
 use objects::{KINDS, Objects};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, ScopedJoinHandle};
@@ -41,6 +43,15 @@ pub struct Arguments {
     /// Measure the write downtime of this many failovers and switchovers
     #[arg(long = "failovers", default_value_t = 0)]
     kills: usize,
+    /// Kill all voters this many times under writes; none may need a full sync
+    #[arg(long, default_value_t = 0)]
+    restarts: usize,
+    /// The size of the dataset for --restarts
+    #[arg(long, default_value_t = 1024)]
+    megabytes: usize,
+    /// With --histories, start this older binary, and upgrade one server at a time instead of injecting faults
+    #[arg(long, value_name = "PATH")]
+    upgrade_from: Option<PathBuf>,
     /// Disable lossless mode; porcupine must then reject the histories
     #[arg(long)]
     asynchronous: bool,
@@ -70,11 +81,21 @@ pub struct Arguments {
 /// Returns an error if a prerequisite is missing, the servers do not recover from a fault, or a check fails.
 pub fn task(arguments: Arguments) -> Outcome {
     let Arguments { binary, records_histories, kills, faults, seed, is_inside, .. } = arguments;
-    let Arguments { asynchronous, is_cluster, voters, lease_ms, .. } = arguments;
+    let Arguments {
+        asynchronous,
+        is_cluster,
+        voters,
+        lease_ms,
+        restarts,
+        megabytes,
+        upgrade_from,
+        ..
+    } = arguments;
     let layout = Layout { is_lossless: !asynchronous, is_cluster, voters, lease_ms };
-    ensure(records_histories != (kills > 0), || {
-        "specify either --histories or --failovers COUNT".to_owned()
-    })?;
+    ensure(
+        [records_histories, kills > 0, restarts > 0].map(u8::from).iter().sum::<u8>() == 1,
+        || "specify one of --histories, --failovers COUNT and --restarts COUNT".to_owned(),
+    )?;
     ensure(matches!(layout.voters, 3 | 5), || "--voters must be 3 or 5".to_owned())?;
     let program = binary.resolve()?;
     let mut verdicts = Verdicts::default();
@@ -85,8 +106,12 @@ pub fn task(arguments: Arguments) -> Outcome {
         }
         let directory = workspace::scratch(&format!("histories-{layout}"))?;
         println!("{layout}: {faults} faults, seed {seed}, logs in {}", directory.display());
-        let tally = record(&program, layout, &directory, (faults, seed), &mut verdicts)?;
+        let older = upgrade_from.map(|path| Program::at(Kind::Redoubt, &path)).transpose()?;
+        let tally =
+            record((&program, older.as_ref()), layout, &directory, (faults, seed), &mut verdicts)?;
         judge(&checker, layout, &directory, &tally, &mut verdicts)?;
+    } else if restarts > 0 {
+        restarts::run(&program, layout, (restarts, megabytes), &mut verdicts)?;
     } else {
         downtime::measure(&program, layout, kills, &mut verdicts)?;
     }
@@ -96,14 +121,14 @@ pub fn task(arguments: Arguments) -> Outcome {
 /// Injects faults while the clients write their histories to `directory`. The histories are complete even if the
 /// servers fail to recover, so that they can still be checked.
 fn record(
-    program: &Program,
+    (program, older): (&Program, Option<&Program>),
     layout: Layout,
     directory: &Path,
     (faults, seed): (usize, u64),
     verdicts: &mut Verdicts,
 ) -> Outcome<Tally> {
     let firewall = Firewall::new()?;
-    let mut deployment = Testbed::start(program, layout, directory)?;
+    let mut deployment = Testbed::start(older.unwrap_or(program), layout, directory)?;
     let (objects, progress) = (Objects::new(), Progress::default());
     let servers = deployment.servers();
     let new_client = |number| Client::new(number, &servers, directory, &progress);
@@ -120,7 +145,10 @@ fn record(
         let migrating = layout
             .is_cluster
             .then(|| scope.spawn(move || migrations::run(servers, progress, seed)));
-        let recovered = injector.run(faults);
+        let recovered = match older {
+            Some(_) => injector.upgrade(program).and_then(|()| injector.run(0)),
+            None => injector.run(faults),
+        };
         progress.is_over.store(true, SeqCst);
         (recovered, migrating.map(joined), running.into_iter().try_for_each(joined))
     });

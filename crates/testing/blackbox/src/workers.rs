@@ -3,16 +3,20 @@
 //! No worker may exit, every job that a producer has enqueued must run, and no application may receive `UNBLOCKED` or
 //! `READONLY`. The switchovers alternate between SENTINEL FAILOVER and FAILOVER. After each, every queue has to complete
 //! a new job, so that its worker is connected to the primary when the next one starts.
+//!
+//! With `--lossless`, the disks of both replicas stall for 5 s instead of the rolling restart.
 
 mod application;
 
 use application::{Application, Framework};
+use base::clock;
 use harness::deployment::{Deployment, NODES, Options};
 use harness::failure::{During, Outcome};
 use harness::process::Process;
 use harness::program::Program;
 use harness::subject::Binary;
 use harness::verdicts::Verdicts;
+use harness::wire::Wire;
 use harness::{failure, wait, workspace};
 use std::path::Path;
 
@@ -20,6 +24,8 @@ use std::path::Path;
 const SWITCHOVER_MS: u64 = 30_000;
 /// The timeout for the rolling restart.
 const ROLL_MS: u64 = 180_000;
+/// The duration of a disk stall, in microseconds.
+const STALL_US: u64 = 5_000_000;
 /// Long enough that a busy host causes no unplanned failover, which may lose writes.
 const DOWN_AFTER_MS: u64 = 10_000;
 
@@ -31,6 +37,9 @@ pub struct Arguments {
     /// The number of switchovers
     #[arg(long, default_value_t = 20)]
     switchovers: u32,
+    /// Run the group in lossless mode, and stall the disks of its replicas instead of restarting it
+    #[arg(long = "lossless")]
+    is_lossless: bool,
 }
 
 /// Runs the task from the command line.
@@ -38,9 +47,9 @@ pub struct Arguments {
 /// # Errors
 /// Returns an error if an argument is invalid or a check fails.
 pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { binary, switchovers } = arguments;
+    let Arguments { binary, switchovers, is_lossless } = arguments;
     let mut verdicts = Verdicts::default();
-    run(&binary.resolve()?, switchovers, &mut verdicts)?;
+    run(&binary.resolve()?, switchovers, is_lossless, &mut verdicts)?;
     verdicts.finish()
 }
 
@@ -48,14 +57,22 @@ pub fn task(arguments: Arguments) -> Outcome {
 ///
 /// # Errors
 /// Returns an error if the group does not start or does not complete a role change.
-pub fn run(program: &Program, switchovers: u32, verdicts: &mut Verdicts) -> Outcome {
+pub fn run(
+    program: &Program,
+    switchovers: u32,
+    is_lossless: bool,
+    verdicts: &mut Verdicts,
+) -> Outcome {
     let scratch = workspace::scratch("workers")?;
     let directory = scratch.join("group");
-    let options = Options { down_after_ms: DOWN_AFTER_MS, ..Options::default() };
-    let group = Deployment::up(program, &directory, &options)?;
+    let options = Options { down_after_ms: DOWN_AFTER_MS, is_lossless, ..Options::default() };
+    // The servers of `up` refuse DEBUG.
+    let start = if is_lossless { Deployment::start } else { Deployment::up };
+    let (group, last) =
+        (start(program, &directory, &options)?, if is_lossless { "stall" } else { "roll" });
     group.watch_closely()?;
     let verdict = |framework: Framework| {
-        format!("workers: {} survives {switchovers} switchovers and a roll", framework.name())
+        format!("workers: {} survives {switchovers} switchovers and a {last}", framework.name())
     };
     let mut applications = Vec::new();
     for framework in Framework::ALL {
@@ -79,13 +96,40 @@ pub fn run(program: &Program, switchovers: u32, verdicts: &mut Verdicts) -> Outc
         switch_over(&group, number).during(|| format!("switchover {number}, {}", logs()))?;
         await_progress(&format!("after switchover {number}"));
     }
-    group.ready().and_then(|_| roll(program, &directory)).during(logs)?;
-    await_progress("after the rolling restart");
+    group.ready()?;
+    if is_lossless { stall_replicas(&group) } else { roll(program, &directory) }.during(logs)?;
+    await_progress(&format!("after the {last}"));
     applications.iter_mut().for_each(Application::stop_producer);
     for application in applications {
         verdicts.outcome(&verdict(application.framework), application.finish());
     }
     Ok(())
+}
+
+/// Makes one fsync of each replica take [`STALL_US`], and waits until the primary commits again.
+fn stall_replicas(group: &Deployment) -> Outcome {
+    let primary = group.ready()?;
+    let delay = |delay_us: &str| {
+        (0..NODES).filter(|&node| node != primary).try_for_each(|node| {
+            group.server(node)?.ok(&["DEBUG", "AOF-FLUSH-SLEEP", delay_us]).map(drop)
+        })
+    };
+    delay(&STALL_US.to_string())?;
+    let (mut writer, began_us) =
+        (Wire::open(group.port + primary, SWITCHOVER_MS, None)?, clock::monotonic_us());
+    writer.send(&["SET", "stalled", "1"])?;
+    wait::until("the primary to miss its commits", SWITCHOVER_MS, || {
+        group
+            .server(primary)
+            .and_then(|mut wire| wire.info("lossless", "lossless_has_quorum"))
+            .ok()
+            .filter(|flag| flag == "0")
+    })?;
+    delay("0")?;
+    let (reply, took_us) = (writer.receive()?, clock::monotonic_us() - began_us);
+    failure::ensure(!reply.is_error() && took_us > STALL_US * 9 / 10, || {
+        format!("a write got {reply:?} after {took_us} us")
+    })
 }
 
 /// Moves the primary role, and waits until all sentinels report the new primary.

@@ -30,6 +30,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Changes the program of the next start.
+    pub fn set_program(&mut self, program: &Program) {
+        self.program.clone_from(program);
+    }
+
     /// Starts a server in `directory` with `settings` in addition to the test defaults.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 /// The timeout for an election, a membership change or a full recovery.
@@ -169,6 +169,34 @@ impl Testbed {
                 .into_iter()
                 .for_each(|process| process.signal(signal));
         }
+    }
+
+    /// Shuts a server down, and starts it with `program`.
+    pub fn upgrade(&mut self, server: usize, program: &Program) -> Outcome {
+        self.signal(&[server], Signal::TERM);
+        let node = &mut self.deployment.nodes[server];
+        node.process().map(|process| process.wait(RECOVERY_MS)).transpose()?;
+        node.kill();
+        node.set_program(program);
+        node.launch_only()
+    }
+
+    /// Returns the last incremental file of a server, and its size.
+    pub fn log_size(&self, server: usize) -> Outcome<(PathBuf, u64)> {
+        let directory = self.deployment.nodes[server].directory.join("appendonlydir");
+        retry("the size of a log", || {
+            let manifest = fs::read_to_string(directory.join("appendonly.aof.manifest"))?;
+            let name = manifest.lines().last().and_then(|line| line.split(' ').nth(1));
+            let path = directory.join(name.unwrap_or_default());
+            Ok((path.clone(), fs::metadata(path)?.len()))
+        })
+    }
+
+    /// Cuts the log of a stopped server back to an earlier result of [`Testbed::log_size`], or as close to it as a rewrite allows.
+    pub fn shorten_log(&self, server: usize, (earlier, size): (PathBuf, u64)) -> Outcome {
+        let (path, _) = self.log_size(server)?;
+        let size = if path == earlier { size } else { 0 };
+        Ok(fs::File::options().write(true).open(path)?.set_len(size)?)
     }
 
     /// Replaces a server by one with an empty disk at the same address, and adds that to its shard.

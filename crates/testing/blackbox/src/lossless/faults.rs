@@ -9,7 +9,9 @@ use base::clock;
 use base::random::Random;
 use harness::failure::{During, Outcome};
 use harness::firewall::Firewall;
+use harness::program::Program;
 use harness::wait;
+use harness::wire::ValueExt;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -57,10 +59,16 @@ enum Fault {
     PauseSome,
     /// Random links between servers fail briefly, each in one direction.
     DropSome,
+    /// A server loses the end of its log while the primary is killed.
+    DamageLog,
+    /// The primary is killed while random servers need 250 ms for each fsync.
+    SlowDisks,
+    /// Random servers are partitioned, and receive the commands that promote an asynchronous replica.
+    Promote,
 }
 
 /// Every kind of fault. The first round has this order, so that even a short run loses writes in asynchronous mode.
-const FAULTS: [Fault; 13] = [
+const FAULTS: [Fault; 16] = [
     Fault::IsolateWithWriters,
     Fault::KillPrimary,
     Fault::PausePrimary,
@@ -74,6 +82,17 @@ const FAULTS: [Fault; 13] = [
     Fault::RestartSome,
     Fault::PauseSome,
     Fault::DropSome,
+    Fault::DamageLog,
+    Fault::SlowDisks,
+    Fault::Promote,
+];
+/// The commands of [`Fault::Promote`].
+const PROMOTIONS: [&[&str]; 5] = [
+    &["LOSSLESS", "DETACH"],
+    &["REPLICAOF", "NO", "ONE"],
+    &["CLUSTER", "FAILOVER", "FORCE"],
+    &["CLUSTER", "FAILOVER", "TAKEOVER"],
+    &["PSYNC", "?", "-1", "FAILOVER"],
 ];
 
 /// The source of faults.
@@ -129,7 +148,8 @@ impl<'a> Injector<'a> {
         let servers = self.servers;
         let shard = self.below(servers.shards());
         let mut members: Vec<usize> = servers.members(shard).collect();
-        let needs_health = matches!(fault, Fault::ReplaceDisk | Fault::Switchover);
+        let needs_health =
+            matches!(fault, Fault::ReplaceDisk | Fault::Switchover | Fault::DamageLog);
         let primary = if self.random.one_in(3) || needs_health || !servers.layout.is_lossless {
             servers.healthy(shard)?
         } else {
@@ -178,6 +198,16 @@ impl<'a> Injector<'a> {
                 self.deployment.signal(&some, Signal::CONT);
             }
             Fault::DropSome => self.drop_some(&members)?,
+            // The control must lose writes by itself, and not by an administrator's mistake.
+            Fault::DamageLog | Fault::SlowDisks | Fault::Promote if !servers.layout.is_lossless => {
+            }
+            Fault::DamageLog => self.damage_log(&members)?,
+            Fault::SlowDisks => {
+                self.delay_fsyncs(&some, "250000");
+                self.kill(&[primary], &members[1..])?;
+                self.delay_fsyncs(&some, "0");
+            }
+            Fault::Promote => self.promote(&members, &some)?,
         }
         self.partition(&[])?;
         self.note("repaired")
@@ -208,6 +238,53 @@ impl<'a> Injector<'a> {
         rules.extend(both_ways(&inside, &self.hosts(majority)));
         self.partition(&rules)?;
         self.failover(majority)
+    }
+
+    /// Kills the primary, which is the first of `members`, and the next one, whose log then loses writes that the last one
+    /// never had. Those two restart first.
+    fn damage_log(&mut self, members: &[usize]) -> Outcome {
+        let lagging = self.hosts(&members[members.len() / 2 + 1..]);
+        self.partition(&both_ways(&self.hosts(&members[..1]), &lagging))?;
+        let size = self.deployment.log_size(members[1])?;
+        self.clients_progress()?;
+        self.deployment.kill(&members[..2]);
+        self.deployment.shorten_log(members[1], size)?;
+        self.partition(&[])?;
+        self.deployment.restart(&members[1..2])?;
+        self.hold(2 * BRIEF_MAX_MS);
+        self.deployment.restart(&members[..1])?;
+        self.servers.healthy(members[0] / members.len()).map(drop)
+    }
+
+    fn delay_fsyncs(&self, servers: &[usize], delay_us: &str) {
+        for &server in servers {
+            // A server that is starting has no delay.
+            let _ = self.servers.query(server, &["DEBUG", "AOF-FLUSH-SLEEP", delay_us]);
+        }
+    }
+
+    fn promote(&mut self, members: &[usize], targets: &[usize]) -> Outcome {
+        self.partition(&both_ways(&self.hosts(&targets[..1]), &self.hosts(members)))?;
+        for (&target, command) in
+            targets.iter().flat_map(|target| PROMOTIONS.map(|one| (target, one)))
+        {
+            let reply = self.servers.query(target, command).map(|reply| reply.text());
+            self.note(&format!("{command:?} to server {target}: {reply:?}"))?;
+        }
+        self.hold(BRIEF_MAX_MS);
+        Ok(())
+    }
+
+    /// Restarts one server after another with `program`, each time when all are in sync.
+    pub fn upgrade(&mut self, program: &Program) -> Outcome {
+        for server in self.servers.all() {
+            let shard = server / self.servers.layout.voters;
+            self.servers.healthy(shard)?;
+            self.clients_progress()?;
+            self.note(&format!("upgrading server {server}"))?;
+            self.deployment.upgrade(server, program)?;
+        }
+        Ok(())
     }
 
     fn drop_some(&mut self, members: &[usize]) -> Outcome {
