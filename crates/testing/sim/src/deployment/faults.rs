@@ -124,8 +124,9 @@ impl Fault {
             Fault::Kill | Fault::PowerCut | Fault::Pause | Fault::Isolation | Fault::SlowDisk => {
                 true
             }
+            // If it separates the two primaries of a cluster, neither reaches a majority of the primaries.
+            Fault::Partition => topology == Topology::LosslessGroup,
             Fault::HungLoops
-            | Fault::Partition
             | Fault::SlowDisks
             | Fault::StalledDisk
             | Fault::FullDisk
