@@ -86,11 +86,11 @@ impl FieldSource {
             Value::Missing => None,
             Value::Text(_) if matcher.has_expired(hit.position, Some(field)) => Some(Value::Null),
             Value::Null => Some(Value::Null),
-            copy => Some(self.convert(self.locator.load_copy(
-                copy,
-                matcher.options.format,
-                matcher.clock,
-            )?)),
+            copy => {
+                let value = self.locator.load_copy(copy, matcher.options.format, matcher.clock)?;
+                // A JSON null would look like an absent field.
+                Some(self.convert(value)).filter(|value| !matches!(value, Value::Null))
+            }
         }
     }
 }
@@ -191,7 +191,7 @@ impl Reader<'_> {
     /// Fills in the columns of `row` that come from its document. Call it once per row.
     pub(crate) fn load(&self, row: &mut [Value], sources: &[Source]) -> Result<()> {
         if row.iter().zip(sources).any(|(cell, source)| source.needs_document(cell)) {
-            self.read(row, sources)?;
+            return self.read(row, sources);
         }
         for (cell, source) in row.iter_mut().zip(sources) {
             if matches!((source, &*cell), (Source::Field(_), Value::Null)) {
@@ -205,7 +205,7 @@ impl Reader<'_> {
         let key = row[0].clone();
         self.loader.with(&key.to_text(), &self.run.clock, |document| {
             for (cell, source) in
-                row.iter_mut().zip(sources).filter(|(cell, source)| source.needs_document(cell))
+                row.iter_mut().zip(sources).filter(|(_, source)| source.may_need_document())
             {
                 *cell = self.value(document, source)?;
                 self.run.clock.spend(4)?;
@@ -218,30 +218,17 @@ impl Reader<'_> {
 
     fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
         let (Run { now, clock, .. }, format) = (self.run, self.selection.options.format);
-        Ok(match source {
-            Source::Field(field) => {
-                field.convert(field.locator.load(document, *now, format, clock)?)
-            }
-            _ => {
-                let Definition { language_field, score_field, payload_field, .. } =
-                    &*self.selection.definition;
-                let hidden = [language_field, score_field, payload_field];
-                let is_shown = |[name, _]: &&[Value; 2]| {
-                    hidden.iter().copied().flatten().all(|one| name.as_text() != Some(&one.text))
-                };
-                Value::Map(
-                    document
-                        .all(*now, format, clock)?
-                        .as_chunks()
-                        .0
-                        .iter()
-                        .filter(is_shown)
-                        .flatten()
-                        .cloned()
-                        .collect(),
-                )
-            }
-        })
+        if let Source::Field(field) = source {
+            return Ok(field.convert(field.locator.load(document, *now, format, clock)?));
+        }
+        let Definition { language_field, score_field, payload_field, .. } =
+            &*self.selection.definition;
+        let hidden = [language_field, score_field, payload_field];
+        let is_shown = |[name, _]: &&[Value; 2]| {
+            hidden.iter().copied().flatten().all(|one| name.as_text() != Some(&one.text))
+        };
+        let all = document.all(*now, format, clock)?;
+        Ok(Value::Map(all.as_chunks().0.iter().filter(is_shown).flatten().cloned().collect()))
     }
 }
 

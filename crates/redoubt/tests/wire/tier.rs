@@ -382,7 +382,9 @@ fn large_collections_are_loaded_one_at_a_time() {
     for (key, client) in clients.iter_mut().enumerate() {
         client.send(&request(&["zcard", &key.to_string()]));
     }
-    clients.iter_mut().for_each(|client| client.expect(b":15000\r\n"));
+    for client in &mut clients {
+        client.expect(b":15000\r\n");
+    }
     let peak = server.info("used_memory_peak");
     assert!(peak < MAXMEMORY * 3 / 2, "{peak}");
 }
@@ -597,7 +599,7 @@ fn queries_read_no_document_for_its_short_fields() {
     );
     for at in 0..12 {
         let (n, body) = (["1.50", "2", "2.0", "-7"][at % 4], format!("{at}").repeat(200));
-        let tag = ["\"Red\"", "[\"a\",\"B\"]", "true", "null"][at % 4];
+        let tag = ["\"Red\"", "[\"a\",\"B\"]", "true", "[]"][at % 4];
         compare(
             &mut clients,
             &format!(
@@ -628,6 +630,11 @@ fn queries_read_no_document_for_its_short_fields() {
             compare(&mut clients, &format!("{} dialect {dialect}", query.replace('I', index)));
             assert_eq!(servers[0].info("tier_reads") - before, reads, "{query} on {index}");
         }
+    }
+    compare(&mut clients, "json.set j:0 $.tag null");
+    for client in &mut clients {
+        let reply = ask(client, "ft.search j * inkeys 1 j:0 return 1 tag");
+        assert!(reply.contains("Null"), "a null is not an absent field: {reply}");
     }
 }
 

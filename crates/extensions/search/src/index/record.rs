@@ -127,9 +127,11 @@ impl Record {
                     }
                 }
                 let is_short = self.values.len() - start <= COPY_BYTES_MAX + 2 * HEADER_BYTES;
-                if is_short && !matches.is_empty() {
-                    let text = locator::array_text(&matches, &Clock::for_filter());
-                    text.into_iter().for_each(|text| self.push(number | MATCHES, Some(&text)));
+                if is_short
+                    && !matches.is_empty()
+                    && let Ok(text) = locator::array_text(&matches, &Clock::for_filter())
+                {
+                    self.push(number | MATCHES, Some(&text));
                 }
             }
         }
