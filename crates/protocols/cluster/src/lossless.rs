@@ -13,6 +13,7 @@ use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node, Role};
 use crate::slots::SlotSet;
 use crate::transfers::Phase;
+use crate::versions::SlotVersions;
 use crate::wire::{Extension, Header, MessageFlags};
 use base::{HostPort, Millis, NodeId, RunId};
 use std::sync::Arc;
@@ -189,24 +190,25 @@ impl Cluster {
 
     /// Records the versions in a heartbeat of `id`. A replica retains them for the time at which it is elected.
     pub(crate) fn process_versions(&mut self, id: NodeId, extensions: &[Extension]) {
-        for extension in extensions {
-            if let (Extension::Versions(theirs), Some(peer)) = (extension, self.peers.get_mut(&id))
-                && peer.versions != *theirs
-            {
-                peer.versions.clone_from(theirs);
-                self.find_superseded();
-            }
+        let none = SlotVersions::default();
+        let theirs = extensions
+            .iter()
+            .find_map(|one| if let Extension::Versions(all) = one { Some(all) } else { None });
+        let theirs = theirs.unwrap_or(&none);
+        if let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.versions != *theirs) {
+            peer.versions.clone_from(theirs);
+            self.find_superseded();
         }
     }
 
-    /// Stops serving the slots that another shard has owned with a higher version.
+    /// Stops serving the slots that a running shard owns with a higher version. Former owners do not count, because a
+    /// primary of an older release acquires slots without a version.
     fn find_superseded(&mut self) {
         let slots = self.ledger().map_or_else(SlotSet::default, |ledger| {
-            let each = self
-                .peers
-                .values()
-                .map(|peer| ledger.versions.superseded(&ledger.owned, &peer.versions));
-            each.fold(SlotSet::default(), |all, slots| all.or(&slots))
+            let running = self.peers.values().filter(|peer| matches!(peer.health, Health::Fine));
+            let each =
+                running.map(|peer| ledger.versions.superseded(&ledger.owned, &peer.versions));
+            each.fold(self.superseded.and(&ledger.owned), |all, slots| all.or(&slots))
         });
         let new = slots.without(&self.superseded);
         if !new.is_empty() {

@@ -51,6 +51,7 @@ pub(crate) enum UnsavedChanges {
 
 /// A cluster node, implemented as a state machine without I/O.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Cluster {
     pub(crate) settings: Settings,
     pub(crate) facts: Facts,

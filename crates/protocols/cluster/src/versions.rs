@@ -30,7 +30,7 @@ impl SlotVersions {
             let version = all.get(usize::from(slot)).copied().unwrap_or(0);
             match ranges.last_mut() {
                 Some(range) if (range.last + 1, range.version) == (slot, version) => {
-                    range.last = slot
+                    range.last = slot;
                 }
                 _ if version > 0 => ranges.push(VersionRange { first: slot, last: slot, version }),
                 _ => {}

@@ -236,14 +236,18 @@ fn a_recovered_shard_yields_a_slot_whose_new_owner_was_unreachable() {
     migrate(&first[0], &second[0]);
     second[0].wait("set hello new", |reply| reply == "OK");
     drop(first);
-    second.iter().for_each(|node| node.server.freeze());
+    for node in &second {
+        node.server.freeze();
+    }
     let survivor = start_with(
         dir,
         &["--port", &port, "--cluster-port", &bus, "--cluster-node-timeout", "500"],
     )
     .expect("a node");
     survivor.wait("lossless recover force", |reply| reply.starts_with("This server has the log"));
-    second.iter().for_each(|node| node.server.signal("CONT"));
+    for node in &second {
+        node.server.signal("CONT");
+    }
     survivor.ok("config set cluster-node-timeout 15000");
     survivor.wait("dbsize", |reply| reply == "Integer(0)");
     wait_for_owner(&[&[survivor], &second], &second[0], "new");

@@ -339,14 +339,6 @@ pub fn ask(client: &mut Client<TcpStream>, line: &str) -> String {
 }
 
 impl Client<TcpStream> {
-    /// Returns whether unread bytes have arrived.
-    pub fn has_input(&self) -> bool {
-        self.stream.set_nonblocking(true).unwrap();
-        let has_input = self.stream.peek(&mut [0]).is_ok();
-        self.stream.set_nonblocking(false).unwrap();
-        has_input || !self.buffer.is_empty()
-    }
-
     pub fn end_sending(&mut self) {
         self.stream.shutdown(Shutdown::Write).unwrap();
     }

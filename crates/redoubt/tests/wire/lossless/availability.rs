@@ -3,6 +3,7 @@
 use super::{assert_refused, elected, field, group, restart, say, wait_for};
 use crate::server::{Client, Server, ask, request};
 use std::fs;
+use std::net::TcpStream;
 
 #[test]
 fn a_primary_that_cannot_save_a_snapshot_switches_over() {
@@ -82,6 +83,13 @@ fn commands_that_wait_on_a_former_primary_are_forwarded_to_its_successor() {
     assert_eq!(say(primary, "get n"), "1");
 }
 
+fn has_input(client: &Client<TcpStream>) -> bool {
+    client.stream.set_nonblocking(true).unwrap();
+    let has_input = client.stream.peek(&mut [0]).is_ok();
+    client.stream.set_nonblocking(false).unwrap();
+    has_input
+}
+
 #[test]
 fn a_read_waits_only_for_the_writes_to_its_shards() {
     let servers = group(3);
@@ -100,7 +108,7 @@ fn a_read_waits_only_for_the_writes_to_its_shards() {
     held[3].send(b"dbsize\r\n");
     let commit = field(&servers[0], "commit_offset");
     assert_eq!(say(&servers[0], "get b"), "other");
-    let has_output = held.iter().chain([&monitor]).any(Client::has_input);
+    let has_output = held.iter().chain([&monitor]).any(has_input);
     assert_eq!(field(&servers[0], "commit_offset"), commit, "the read did not wait for the commit");
     assert!(!has_output, "a reply or a monitor reveals the write");
     held[1].expect(b"$3\r\nnew\r\n");

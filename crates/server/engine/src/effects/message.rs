@@ -71,7 +71,7 @@ impl Deferred {
         match self {
             Deferred::Publication(publication) => drop(Message::of(publication).send(node)),
             Deferred::MonitorLine(line) => {
-                node.connections().monitors().send(node.connections().loops(), line)
+                node.connections().monitors().send(node.connections().loops(), line);
             }
         }
     }

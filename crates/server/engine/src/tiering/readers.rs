@@ -105,7 +105,7 @@ impl Tier {
             thread::sleep(MEMORY_POLL);
         }
         let reading = Reading { tier: self, bytes };
-        // Only one client waits here, so the wait can last as long as the `tier` thread makes progress.
+        // This delays no writer, so it can last as long as the `tier` thread makes progress.
         let mut before = None;
         while bytes_above(node, READ_PERCENT_MAX) > 0 && before.replace(self.progress()) != before {
             self.await_memory(node, READ_PERCENT_MAX);
