@@ -79,7 +79,7 @@ impl FieldSource {
         }
     }
 
-    /// Returns the value from the copy in the index, or null if the document is known to lack it.
+    /// Returns the value from the copy in the index, or null if the document is known not to have the field.
     fn copy(&self, matcher: &Matcher<'_>, hit: Hit) -> Option<Value> {
         let (field, (part, document)) = (self.position?, matcher.contents.locate(hit.position));
         match part.segment.columns.get(field)?.copies.get(document) {

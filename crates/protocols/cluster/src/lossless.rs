@@ -216,9 +216,9 @@ impl Cluster {
                 Level::Warning,
                 format!("Giving up the slots {new}, which another shard has acquired later"),
             );
+            self.role_changed();
         }
         self.superseded = slots;
-        self.role_changed();
     }
 
     /// Returns the slots that the ledger of this primary must give up.
@@ -242,7 +242,7 @@ impl Cluster {
     }
 
     /// Returns the ledger of this node's shard, which is becoming lossless. If other shards exist, they have agreed to its slots,
-    /// which then supersede those of any shard that was given up before the Unix time `now_us`.
+    /// which then supersede those of any shard that was abandoned before the Unix time `now_us`.
     pub fn first_ledger(&self, id: RunId, now_us: u64) -> Ledger {
         let ledger = Ledger::new(id, self.own_slots());
         let has_others = self.peers.values().any(|peer| !peer.slots.is_empty());
@@ -266,7 +266,7 @@ impl Cluster {
             .or(self.unknown_voter.filter(is_running).map(|(id, _)| id))
     }
 
-    /// Returns whether the shard whose primary was `id` may have been given up: that node is forgotten, and all others are
+    /// Returns whether the shard whose primary was `id` may have been abandoned: that node is forgotten, and all others are
     /// running and have a primary.
     pub fn is_shard_forgotten(&self, now: Millis, id: NodeId) -> bool {
         self.node(id).is_none()

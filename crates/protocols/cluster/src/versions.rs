@@ -1,6 +1,6 @@
 //! The versions of slot ownership, which decide between two lossless shards whose ledgers both own a slot.
 //!
-//! That takes a disaster: a shard was recovered from an outdated log, or was given up and has returned. A migration gives
+//! That takes a disaster: a shard was recovered from an outdated log, or was abandoned and has returned. A migration gives
 //! its slots a higher version than the source had, so the later owner wins.
 
 use crate::slots::SlotSet;

@@ -48,7 +48,7 @@ pub enum ChangeError {
     /// No voter has the ID.
     #[error("no voter has this ID; see LOSSLESS STATUS")]
     UnknownVoter,
-    /// `LOSSLESS RELOCATE` lacks the address of this server, which has this ID.
+    /// `LOSSLESS RELOCATE` omits the address of this server, which has this ID.
     #[error("the list must include this voter, {0}")]
     OmitsItself(RunId),
     /// Two voters would have this address.

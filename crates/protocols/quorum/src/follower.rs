@@ -87,7 +87,7 @@ impl Quorum {
         }
     }
 
-    /// Drops the end of the log that the primary of the current term lacks, whose earlier terms end at `earlier`.
+    /// Drops the end of the log that is not in the current primary's log, whose earlier terms end at `earlier`.
     fn drop_uncommitted_tail(&self, host: &mut impl Host, earlier: &[Position]) {
         let facts = host.facts();
         let marker = self.marker(&facts).filter(|marker| marker.term < self.term());

@@ -170,7 +170,7 @@ impl Quorum {
             host.log("Leaving the lossless group because of LOSSLESS RESET".to_owned());
             self.fence(host, "it is being reset");
         }
-        // A recovered group that it cannot reach may lack some of its writes.
+        // A recovered group that it cannot reach may be missing some of its writes.
         if self.is_voter && self.marker(&host.facts()).is_some_and(|marker| !marker.is_final) {
             host.preserve_log();
         }

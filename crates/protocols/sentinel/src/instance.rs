@@ -63,7 +63,7 @@ pub(crate) struct Link {
     pub(crate) id: Option<LinkId>,
     /// Whether the connection is established.
     pub(crate) up: bool,
-    /// Whether the sentinel has told a Redoubt server on this connection that it is Redoubt too.
+    /// Whether the sentinel has sent its library name on this connection.
     pub(crate) is_identified: bool,
     /// The requests that await a reply, oldest first.
     pub(crate) pending: VecDeque<Purpose>,

@@ -29,6 +29,22 @@ fn primary(shard: &[Node]) -> &Node {
     &shard[elected(shard.iter().map(|node| &node.server))]
 }
 
+/// Removes the last voter from `shard`, once it has all writes of the first.
+fn take_survivor(shard: &mut Vec<Node>) -> Node {
+    let (survivor, end) = (shard.remove(2), shard[0].server.info("master_repl_offset"));
+    survivor.server.wait_for_info_that("master_repl_offset", |offset| offset >= end);
+    survivor
+}
+
+/// Kills `node`, and returns a function that starts it again with the same ports and the given options.
+fn stop(node: Node) -> impl FnOnce(&[&str]) -> Node {
+    let (port, bus, dir) = (node.server.port.to_string(), node.bus, node.server.kill());
+    move |options| {
+        let ports = ["--port", &port, "--cluster-port", &bus];
+        start_with(dir, &[&ports[..], options].concat()).expect("a node")
+    }
+}
+
 fn migrate(from: &Node, to: &Node) {
     from.ok(&format!(
         "cluster migrateslots slotsrange {SLOT} {SLOT} node {}",
@@ -92,17 +108,15 @@ fn a_forgotten_voter_is_met_again_when_it_is_elected() {
 fn the_old_voters_rejoin_a_recovered_shard() {
     let [mut first, second] = lossless_shards();
     first[0].wait("set hello world", |reply| reply == "OK");
-    let (survivor, end) = (first.remove(2), first[0].server.info("master_repl_offset"));
-    survivor.server.wait_for_info_that("master_repl_offset", |offset| offset >= end);
-    let stop = |node: Node| (node.server.port, node.bus, node.server.kill());
+    let survivor = take_survivor(&mut first);
     let stopped: Vec<_> = first.into_iter().map(stop).collect();
     survivor.wait("lossless recover force", |reply| reply.starts_with("This server has the log"));
     survivor.wait("set hello again", |reply| reply == "OK");
     let mut returned = Vec::new();
     // The old replica returns first, and then the old primary.
-    for (port, bus, dir) in stopped.into_iter().rev() {
-        let ports = ["--port", &port.to_string(), "--cluster-port", &bus];
-        let node = start_with(dir, &[&ports[..], &TIMEOUTS].concat()).expect("a node");
+    for restart in stopped.into_iter().rev() {
+        let node = restart(&TIMEOUTS);
+        let port = node.server.port;
         node.ok("lossless reset");
         survivor.wait(&format!("lossless add 127.0.0.1:{port}"), |reply| reply == "OK");
         returned.push(node);
@@ -205,8 +219,7 @@ fn a_shard_that_returns_after_its_slots_were_reassigned_gives_them_up() {
     let [first, second] = lossless_shards();
     first[0].wait("set hello old", |reply| reply == "OK");
     let ids: Vec<_> = first.iter().map(|node| node.ask("cluster myid")).collect();
-    let stopped: Vec<_> =
-        first.into_iter().map(|node| (node.server.port, node.bus, node.server.kill())).collect();
+    let stopped: Vec<_> = first.into_iter().map(stop).collect();
     let add = format!("cluster addslots {SLOT}");
     assert!(second[0].ask(&add).contains("already busy"));
     for (node, id) in second.iter().flat_map(|node| ids.iter().map(move |id| (node, id))) {
@@ -215,11 +228,7 @@ fn a_shard_that_returns_after_its_slots_were_reassigned_gives_them_up() {
     assert!(second[1].ask(&add).contains("not a primary"));
     second[0].ok("cluster addslotsrange 0 8191");
     second[0].wait("set hello new", |reply| reply == "OK");
-    let restart = |(port, bus, dir): (u16, String, _)| {
-        let ports = ["--port", &port.to_string(), "--cluster-port", &bus];
-        start_with(dir, &[&ports[..], &TIMEOUTS].concat()).expect("a node")
-    };
-    let returned: Vec<_> = stopped.into_iter().map(restart).collect();
+    let returned: Vec<_> = stopped.into_iter().map(|restart| restart(&TIMEOUTS)).collect();
     wait_for_owner(&[&returned, &second], &second[0], "new");
     let former = primary(&returned);
     former.wait("dbsize", |reply| reply == "Integer(0)");
@@ -230,20 +239,14 @@ fn a_shard_that_returns_after_its_slots_were_reassigned_gives_them_up() {
 fn a_recovered_shard_yields_a_slot_whose_new_owner_was_unreachable() {
     let [mut first, second] = lossless_shards();
     first[0].wait("set hello old", |reply| reply == "OK");
-    let (survivor, end) = (first.remove(2), first[0].server.info("master_repl_offset"));
-    survivor.server.wait_for_info_that("master_repl_offset", |offset| offset >= end);
-    let (port, bus, dir) = (survivor.server.port.to_string(), survivor.bus, survivor.server.kill());
+    let restart = stop(take_survivor(&mut first));
     migrate(&first[0], &second[0]);
     second[0].wait("set hello new", |reply| reply == "OK");
     drop(first);
     for node in &second {
         node.server.freeze();
     }
-    let survivor = start_with(
-        dir,
-        &["--port", &port, "--cluster-port", &bus, "--cluster-node-timeout", "500"],
-    )
-    .expect("a node");
+    let survivor = restart(&["--cluster-node-timeout", "500"]);
     survivor.wait("lossless recover force", |reply| reply.starts_with("This server has the log"));
     for node in &second {
         node.server.signal("CONT");

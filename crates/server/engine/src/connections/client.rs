@@ -103,8 +103,9 @@ pub struct ClientInfo {
     leaves: AtomicBool,
     /// The tenure in which the unsent replies must be committed, or 0 (`role::barrier`).
     commit_tenure: AtomicU64,
-    /// The number of those replies that wait for the end of the log, and the offset that the others wait for.
+    /// The number of those replies that wait for the end of the log. Only the event loop lowers it.
     wide_holds: AtomicU64,
+    /// The offset that the others wait for.
     narrow_hold: AtomicU64,
     /// The maintenance notifications that the client has requested (`maintenance::NotificationMode`).
     maintenance: AtomicU8,
@@ -203,16 +204,17 @@ impl ClientInfo {
 
     /// Replaces the last [`ClientInfo::hold_replies`] by a wait for `offset`.
     pub(crate) fn narrow_hold(&self, offset: base::Offset) {
-        let decrement = |count: u64| count.checked_sub(1);
-        if self.wide_holds.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement).is_ok() {
-            self.narrow_hold.fetch_max(offset.0, Ordering::Relaxed);
+        if let Some(count) = self.wide_holds.load(Ordering::Relaxed).checked_sub(1) {
+            let offset = self.narrow_hold.load(Ordering::Relaxed).max(offset.0);
+            self.narrow_hold.store(offset, Ordering::Relaxed);
+            self.wide_holds.store(count, Ordering::Relaxed);
         }
     }
 
     /// Makes the connection's replies wait for a commit in `tenure`, unless they wait for an earlier tenure.
     #[inline]
     pub(crate) fn hold_replies(&self, tenure: u64) {
-        self.wide_holds.fetch_add(1, Ordering::Relaxed);
+        self.wide_holds.store(self.wide_holds.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         if self.commit_tenure.load(Ordering::Relaxed) == 0 {
             self.commit_tenure.store(tenure, Ordering::Relaxed);
         }

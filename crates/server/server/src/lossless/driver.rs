@@ -199,7 +199,7 @@ fn recover(
     ))
 }
 
-/// Returns whether sentinels monitor the node, but none that would find an elected primary and tell the others.
+/// Returns whether sentinels monitor the node, but none that would find an elected primary and notify the others.
 fn has_only_redis_sentinels(node: &Node) -> bool {
     let clients = node.connections().clients().all();
     let mut sentinels = clients

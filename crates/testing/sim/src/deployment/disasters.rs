@@ -1,4 +1,4 @@
-//! Rounds in which the administrator gives up voters that then return. One group must remain, and each slot must have one owner.
+//! Rounds in which the administrator abandons voters that then return. One group must remain, and each slot must have one owner.
 
 use super::connection::field;
 use super::faults::Fault;
@@ -70,9 +70,9 @@ impl World<'_> {
     }
 
     /// Forgets a stopped shard and assigns its slots to the other one, which the returned shard must leave them to.
-    pub(super) async fn give_up_shard(&self, primary: HostId, primaries: &[HostId]) -> Checked {
+    pub(super) async fn abandon_shard(&self, primary: HostId, primaries: &[HostId]) -> Checked {
         self.round.borrow_mut().push(format!("{:?} of {primary}", Fault::LostShard));
-        let heir = primaries.iter().copied().find(|&node| node != primary).unwrap_or(primary);
+        let new_owner = primaries.iter().copied().find(|&node| node != primary).unwrap_or(primary);
         let (lost, mut ids) = (self.setup.shard_of(primary).nodes(), Vec::new());
         for &node in &lost {
             ids.push(self.query(node, "CLUSTER MYID").await);
@@ -88,7 +88,7 @@ impl World<'_> {
         self.history.borrow_mut().is_strict = false;
         self.history.borrow_mut().excuse_since(Duration::ZERO);
         let repair = async {
-            for node in self.setup.shard_of(heir).nodes() {
+            for node in self.setup.shard_of(new_owner).nodes() {
                 self.order(node, "CONFIG SET cluster-blacklist-ttl 5").await;
                 for id in &ids {
                     self.order(node, &format!("CLUSTER FORGET {id}")).await;
@@ -96,20 +96,20 @@ impl World<'_> {
             }
             ranges.is_empty()
                 || self
-                    .insist(heir, &format!("CLUSTER ADDSLOTSRANGE {}", ranges.join(" ")))
+                    .insist(new_owner, &format!("CLUSTER ADDSLOTSRANGE {}", ranges.join(" ")))
                     .await
                     .is_ok()
         }
         .shared();
         join_all(lost.iter().map(|&node| self.stop(node, repair.clone()))).await;
-        require(repair.await, || format!("node {heir} does not take the slots"))?;
+        require(repair.await, || format!("node {new_owner} does not take the slots"))?;
         self.sleep(10_000).await;
         for &node in &lost {
-            self.insist(heir, &format!("CLUSTER MEET {} {PORT}", address_of(node))).await?;
+            self.insist(new_owner, &format!("CLUSTER MEET {} {PORT}", address_of(node))).await?;
         }
         self.converge().await?;
         for &tag in self.setup.tags() {
-            let owner = self.discover(self.setup.admin(), heir, tag).await;
+            let owner = self.discover(self.setup.admin(), new_owner, tag).await;
             if owner.is_some_and(|node| lost.contains(&node)) {
                 return Err(Violation::Safety(format!("the returned shard has taken {tag} back")));
             }

@@ -68,7 +68,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Moves the files of each voter to the host of the next one, and tells the voters their addresses.
+    /// Moves the files of each voter to the host of the next one, and sends the voters their new addresses.
     pub(super) async fn relocate(&self, primary: HostId) -> Checked {
         self.round.borrow_mut().push(format!("{:?}", Fault::Relocation));
         let (members, mut voters) = (&self.setup.shard_of(primary).members, Vec::new());

@@ -29,7 +29,7 @@ pub enum Mutation {
     ShortHold,
     /// Heartbeats omit the ends of earlier terms
     NoTermEnds,
-    /// A recovered group does not tell the old voters that it has replaced theirs
+    /// A recovered group does not notify the old voters that it has replaced theirs
     SilentRecovery,
     /// The cluster bus does not carry the versions of slots
     NoSlotVersions,

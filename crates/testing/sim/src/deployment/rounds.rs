@@ -47,7 +47,7 @@ impl World<'_> {
                 Fault::Restart => self.restart_voters(primary).await?,
                 Fault::Relocation => self.relocate(primary).await?,
                 Fault::FalseRecovery => self.recover_needlessly(primary, &primaries).await?,
-                Fault::LostShard => self.give_up_shard(primary, &primaries).await?,
+                Fault::LostShard => self.abandon_shard(primary, &primaries).await?,
                 // No node can detect this, so the others must be intact.
                 Fault::OldDisk => {
                     self.run_round(None, &[(Fault::OldDisk, self.draw_node(primary))]).await?;
