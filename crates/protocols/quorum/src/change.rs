@@ -51,6 +51,9 @@ pub enum ChangeError {
     /// `LOSSLESS RELOCATE` omits the address of this server, which has this ID.
     #[error("the list must include this voter, {0}")]
     OmitsItself(RunId),
+    /// `LOSSLESS RELOCATE` has two addresses for the voter with this ID.
+    #[error("the voter {0} is listed twice")]
+    RepeatedVoter(RunId),
     /// Two voters would have this address.
     #[error("two voters would have the address {0}")]
     SharedAddress(HostPort),

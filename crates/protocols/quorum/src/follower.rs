@@ -78,11 +78,12 @@ impl Quorum {
             follower.promised_until.max(now + self.settings.election_timeout) + delay;
         self.become_voter(host, &facts);
         self.finish_log_recovery(host, &facts, heartbeat.commit);
-        let is_synced = facts.durable >= Some(facts.end);
+        let (is_synced, health) = (facts.durable >= Some(facts.end), host.health());
         ResponseBody::Accepted {
             lease_end: heartbeat.lease_end,
             is_voter: self.may_vote(),
-            is_idle: self.is_voter && is_synced && !host.health().is_receiving,
+            is_idle: self.is_voter && is_synced && !health.is_receiving,
+            is_disk_full: self.is_voter && health.is_disk_full,
             fault: self.reported_fault(host, &facts).unwrap_or_default(),
         }
     }

@@ -36,16 +36,27 @@ impl Quorum {
     /// Returns the reason why this server can neither become nor remain the primary.
     pub(crate) fn impairment(&self, host: &impl Host, facts: &Facts) -> Option<Impairment> {
         let now = host.now();
-        if !self.is_healthy(now, facts) {
-            Some(if facts.has_failed { Impairment::Failed } else { Impairment::Disk })
+        if facts.has_failed {
+            Some(Impairment::Failed)
         } else if host.health().unresponsive_for > self.settings.timeouts(HANG_TIMEOUTS) {
             Some(Impairment::Hung)
+        } else if !self.is_healthy(now, facts) {
+            Some(Impairment::Disk)
         } else if matches!(&self.role, Role::Leader(leader) if leader.stream.has_stalled(now, &self.settings))
         {
             Some(Impairment::Unreplicated)
         } else {
             None
         }
+    }
+
+    /// Returns whether this is the primary, and the disks that are not full are no majority. No successor could commit
+    /// its first marker, so only this primary can serve reads.
+    pub(crate) fn is_out_of_space(&self, host: &impl Host, marker: &Marker) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let full = leader.replicas.values().filter(|replica| replica.is_disk_full).count()
+            + usize::from(host.health().is_disk_full);
+        2 * full >= marker.voters.len()
     }
 
     /// Returns the fault that this member reports to its primary, which then prefers other successors.

@@ -45,6 +45,8 @@ pub struct Health {
     pub unresponsive_for: Millis,
     /// As the primary, the server rejects writes because its last snapshot has failed.
     pub rejects_writes: bool,
+    /// Writes to the append-only file fail, as on a full disk.
+    pub is_disk_full: bool,
     /// The server is in a full sync, or has recently received a part of the replication stream.
     pub is_receiving: bool,
 }

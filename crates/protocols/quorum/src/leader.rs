@@ -1,5 +1,6 @@
 //! The primary: it sends heartbeats, derives its lease from the responses, and steps down when it cannot commit.
 
+use crate::health::Impairment;
 use crate::host::{Facts, Host};
 use crate::machine::{Progress, Quorum, Role};
 use crate::marker::Marker;
@@ -25,6 +26,8 @@ pub(crate) struct Replica {
     pub(crate) is_voter: bool,
     /// The member neither receives nor syncs any part of the log.
     pub(crate) is_idle: bool,
+    /// The member's disk rejects writes.
+    pub(crate) is_disk_full: bool,
     /// The member has reported a fault.
     pub(crate) has_fault: bool,
     /// The server at the member's address is not that member.
@@ -162,7 +165,7 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else { return };
         let replica = leader.replicas.entry(response.from).or_default();
         match response.body {
-            ResponseBody::Accepted { lease_end, is_voter, is_idle, ref fault }
+            ResponseBody::Accepted { lease_end, is_voter, is_idle, is_disk_full, ref fault }
                 if response.term == term =>
             {
                 let lease_end = replica.lease_end.max(lease_end);
@@ -171,6 +174,7 @@ impl Quorum {
                     heard_at: Some(now),
                     is_voter,
                     is_idle,
+                    is_disk_full,
                     has_fault: !fault.is_empty(),
                     ..Replica::default()
                 };
@@ -203,6 +207,7 @@ impl Quorum {
         if is_cut_off {
             self.fence(host, "a majority of the voters is unreachable");
         } else if let Some(cause) = self.impairment(host, facts).filter(|_| marker.voters.len() > 1)
+            && (cause != Impairment::Disk || !self.is_out_of_space(host, &marker))
         {
             self.step_down(host, facts, cause);
         } else {
@@ -214,7 +219,7 @@ impl Quorum {
         }
     }
 
-    /// Returns whether the primary has been unable to commit for so long that it rejects commands.
+    /// Returns whether the primary has been unable to commit for so long that it drops the replies that wait for that.
     pub(crate) fn is_stalled(&self, now: Millis) -> bool {
         let limit = self.settings.timeouts(HOLD_TIMEOUTS);
         matches!(&self.role, Role::Leader(leader) if now.since(leader.commit.at) > limit)

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The protocol tolerates lost, delayed and duplicated messages. Older releases read `nothing abstains` as `nothing`,
-//! `unknown replaced` as `unknown`, and `+idle` as a part of the fault, which they use only for learners.
+//! `unknown replaced` as `unknown`, and `+idle` and `+full` as a part of the fault, which they use only for learners.
 
 use crate::marker::Position;
 use crate::words::{Words, one_line};
@@ -126,6 +126,8 @@ pub enum ResponseBody {
         is_voter: bool,
         /// The responder is a voter that neither receives nor syncs any part of the log.
         is_idle: bool,
+        /// The responder is a voter whose disk rejects writes.
+        is_disk_full: bool,
         /// The reason why the responder does not replicate or should not be the primary, or an empty string.
         fault: String,
     },
@@ -222,6 +224,7 @@ impl Response {
                 lease_end: words.millis()?,
                 is_voter: words.flag()?,
                 is_idle: words.take("+idle"),
+                is_disk_full: words.take("+full"),
                 fault: words.rest(),
             },
             "unknown" if words.take("replaced") => {
@@ -251,9 +254,10 @@ impl fmt::Display for Response {
             ResponseBody::Abstains(Position { term, end }) => {
                 write!(out, "nothing abstains {term} {end}")
             }
-            ResponseBody::Accepted { lease_end, is_voter, is_idle, fault } => {
+            ResponseBody::Accepted { lease_end, is_voter, is_idle, is_disk_full, fault } => {
                 let idle = if *is_idle { "+idle " } else { "" };
-                write!(out, "accepted {} {is_voter} {idle}{}", lease_end.0, one_line(fault))
+                let full = if *is_disk_full { "+full " } else { "" };
+                write!(out, "accepted {} {is_voter} {idle}{full}{}", lease_end.0, one_line(fault))
             }
             ResponseBody::Unknown => write!(out, "unknown"),
             ResponseBody::Replaced(Position { term, end }) => {

@@ -140,7 +140,10 @@ impl Quorum {
             return Err(ChangeError::NoGroup);
         };
         let mut relocated = Marker::clone(&marker);
-        for Voter { id, address } in moved {
+        for (at, Voter { id, address }) in moved.iter().enumerate() {
+            if moved.iter().take(at).any(|earlier| earlier.id == *id) {
+                return Err(ChangeError::RepeatedVoter(*id));
+            }
             let voter = relocated.voters.iter_mut().find(|voter| voter.id == *id);
             voter.ok_or(ChangeError::UnknownVoter)?.address.clone_from(address);
         }

@@ -93,8 +93,10 @@ pub struct Status {
     pub primary: Option<HostPort>,
     /// The primary can commit, as far as this server knows.
     pub has_quorum: bool,
-    /// This server is the primary, and has been unable to commit for so long that it rejects commands.
+    /// This server is the primary, and has been unable to commit for so long that it drops the replies that wait for that.
     pub is_stalled: bool,
+    /// This server is the primary, and serves only reads of committed data: it is stalled, or too many disks are full.
+    pub is_read_only: bool,
     /// The commit offset, as far as this server knows.
     pub commit: Offset,
     /// The voters.
@@ -129,6 +131,8 @@ impl Quorum {
             }
         });
         let is_stalled = self.is_stalled(now);
+        let is_read_only =
+            is_stalled || marker.as_ref().is_some_and(|marker| self.is_out_of_space(host, marker));
         let (primary, (commit, in_sync)) = if is_leader {
             (own.map(|own| own.address.clone()), (facts.commit, self.voters_in_sync(now, &facts)))
         } else if let Some(primary) = &self.follower.primary {
@@ -138,7 +142,7 @@ impl Quorum {
         };
         let voters: Vec<VoterStatus> = voters.collect();
         let can_commit = if is_leader {
-            !self.lacks_quorum(now, &facts)
+            !is_read_only && !self.lacks_quorum(now, &facts)
         } else {
             2 * in_sync > voters.len() as u64
         };
@@ -149,6 +153,7 @@ impl Quorum {
             has_quorum: primary.is_some() && commit > Offset(0) && can_commit,
             primary,
             is_stalled,
+            is_read_only,
             commit,
             voters,
             in_sync,

@@ -17,6 +17,7 @@ use crate::connections::blocking::DbKey;
 use crate::connections::tracking::Invalidation;
 pub use crate::event::Event;
 use crate::node::{Node, PanicGuard};
+use crate::role::last_writes::Written;
 use crate::telemetry::access_flags;
 use base::Offset;
 use keyspace::DbId;
@@ -473,7 +474,13 @@ impl Effects {
     /// expired keys found by a command such as `SCAN`.
     #[inline]
     pub(crate) fn perform(&mut self, node: &Node) -> Option<Offset> {
-        let end = self.log_and_publish(node, self.in_transaction, None);
+        self.perform_in(node, Written::Anywhere)
+    }
+
+    /// Like [`Effects::perform`], for effects that are limited to the shards of `written`.
+    #[inline]
+    pub(crate) fn perform_in(&mut self, node: &Node, written: Written<'_, '_>) -> Option<Offset> {
+        let end = self.log_and_publish(node, self.in_transaction, written);
         self.send_invalidations(node);
         end
     }
@@ -486,7 +493,8 @@ impl Effects {
         node: &Node,
         locks: Option<&keyspace::LockSet<'_>>,
     ) -> Option<Offset> {
-        let end = self.log_and_publish(node, true, locks);
+        let end =
+            self.log_and_publish(node, true, locks.map_or(Written::Anywhere, Written::Locked));
         self.send_invalidations(node);
         end
     }
@@ -497,7 +505,7 @@ impl Effects {
         &mut self,
         node: &Node,
         one: bool,
-        locks: Option<&keyspace::LockSet<'_>>,
+        written: Written<'_, '_>,
     ) -> Option<Offset> {
         let mut end = self.appended.take();
         if self.batched > 0 {
@@ -514,7 +522,7 @@ impl Effects {
             self.batched = 0;
         }
         if let Some(end) = end.filter(|_| node.commits_replies()) {
-            node.record_write(end, locks);
+            node.record_write(end, written);
         }
         (self.in_transaction, self.is_speculative) = (false, false);
         if !self.events.is_empty() || !self.messages.is_empty() {

@@ -7,7 +7,7 @@ mod admission;
 pub mod barrier;
 pub mod failover;
 pub mod fence;
-mod last_writes;
+pub(crate) mod last_writes;
 pub mod lossless;
 pub mod passive;
 pub mod pause;

@@ -202,7 +202,7 @@ fn prepare(
     enter_directory(&settings)
         .map_err(|error| ConfigError::Directory(settings.dir.string(), error))?;
     logging::start(&settings).map_err(ConfigError::Log)?;
-    signals::ignore_hangups().map_err(ConfigError::Hangups)?;
+    signals::ignore_signals().map_err(ConfigError::IgnoredSignals)?;
     logging::set_role(if loaded.sentinel_mode { b'X' } else { b'M' });
     supervisor.announce();
     banner::announce(&settings, path.as_deref(), loaded.sentinel_mode);

@@ -111,3 +111,27 @@ fn a_primary_holds_its_replies_for_busy_voters_up_to_a_limit() {
     group.host(0).refuses_replicas = false;
     assert!(group.commits(0));
 }
+
+#[test]
+fn a_primary_with_a_full_disk_steps_down_only_if_a_majority_has_free_space() {
+    for (count, full, steps_down) in [(3, 1, true), (3, 2, false), (5, 2, true), (5, 3, false)] {
+        let mut group = group(count, count);
+        for index in (0..full).rev() {
+            let host = group.host(index);
+            (host.has_disk_fault, host.health.is_disk_full) = (true, true);
+            group.run(Millis(200));
+        }
+        group.run(Millis(5_000));
+        let primary = group.primaries()[0];
+        assert_eq!(
+            (primary >= full, group.status(primary).is_read_only),
+            (steps_down, !steps_down)
+        );
+        for index in 0..full {
+            let host = group.host(index);
+            (host.has_disk_fault, host.health.is_disk_full) = (false, false);
+        }
+        group.run(Millis(200));
+        assert!(group.status(primary).has_quorum && group.commits(primary));
+    }
+}

@@ -69,6 +69,7 @@ fn responses_survive_a_round_trip() {
         lease_end: Millis(9),
         is_voter: true,
         is_idle: fault.len() < 10,
+        is_disk_full: !fault.is_empty(),
         fault: fault.to_owned(),
     };
     for body in [

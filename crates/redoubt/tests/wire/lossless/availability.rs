@@ -2,6 +2,7 @@
 
 use super::{assert_refused, elected, field, group, restart, say, wait_for};
 use crate::server::{Client, Server, ask, request};
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::fs;
 use std::net::TcpStream;
 
@@ -62,7 +63,11 @@ fn only_voters_are_admitted_beyond_maxclients() {
 #[test]
 fn commands_that_wait_on_a_former_primary_are_forwarded_to_its_successor() {
     let servers = group(3);
-    servers[1..].iter().for_each(Server::freeze);
+    for replica in &servers[1..] {
+        // The heartbeats that it reads when it continues must not start the long timeout again.
+        replica.connect().set("lossless-election-timeout", "1000");
+        replica.freeze();
+    }
     servers[0].connect().set("lossless-election-timeout", "100");
     wait_for(&servers[0], "primary", "");
     // It starts no further election, and holds commands for 5 s.
@@ -74,7 +79,6 @@ fn commands_that_wait_on_a_former_primary_are_forwarded_to_its_successor() {
     servers[0].freeze();
     for replica in &servers[1..] {
         replica.signal("CONT");
-        replica.connect().set("lossless-election-timeout", "500");
     }
     let primary = &servers[1 + elected(servers[1..].iter())];
     servers[0].signal("CONT");
@@ -112,4 +116,33 @@ fn a_read_waits_only_for_the_writes_to_its_shards() {
     assert_eq!(field(&servers[0], "commit_offset"), commit, "the read did not wait for the commit");
     assert!(!has_output, "a reply or a monitor reveals the write");
     held[1].expect(b"$3\r\nnew\r\n");
+}
+
+/// Limits the size of the files that `server` writes, which then fail as on a full disk.
+fn limit_files(server: &Server, bytes: Option<u64>) {
+    let pid = Pid::from_raw(server.pid().cast_signed());
+    prlimit(pid, Resource::Fsize, Rlimit { current: bytes, maximum: None }).unwrap();
+}
+
+#[test]
+fn reads_continue_while_a_majority_of_the_disks_is_full() {
+    for full in [0..3, 1..3] {
+        let servers = group(3);
+        assert_eq!(say(&servers[0], "mset a old b other"), "OK");
+        assert_eq!(say(&servers[0], &format!("set padding {}", "x".repeat(200_000))), "OK");
+        servers[full.clone()].iter().for_each(|server| limit_files(server, Some(200_000)));
+        let mut writer = servers[0].connect();
+        writer.send(&request(&["set", "a", "new"]));
+        wait_for(&servers[0], "has_quorum", "0");
+        servers[0].connect().set("lossless-election-timeout", "300");
+        assert_eq!(writer.rest(), b"", "the outcome of the write is unknown");
+        assert_eq!(say(&servers[0], "get b"), "other");
+        for line in ["get a", "mget a b", "dbsize", "set c v"] {
+            assert_refused(&servers[0], line, "MASTERDOWN The lossless primary cannot commit");
+        }
+        servers[0].connect().set("lossless-election-timeout", "20000");
+        servers[full].iter().for_each(|server| limit_files(server, None));
+        wait_for(&servers[0], "has_quorum", "1");
+        assert_eq!(say(&servers[0], "set c v"), "OK");
+    }
 }

@@ -23,6 +23,7 @@ fn voters_that_have_all_moved_need_no_recovery() {
         "must include this voter",
     );
     assert_refused(&moved[0], &format!("lossless relocate {group} h:1"), "no voter has this ID");
+    assert_refused(&moved[0], &format!("lossless relocate {0} {0}", voters[0]), "listed twice");
     for server in &moved {
         let relocate = || say(server, &format!("lossless relocate {}", voters.join(" ")));
         wait_until(|| relocate() == "OK", relocate);

@@ -11,6 +11,7 @@ use crate::keys::KeyLocation;
 use crate::memory::cold_store::ColdStore;
 use crate::node::Node;
 use crate::pipeline::Worker;
+use crate::role::last_writes::Written;
 use base::Millis;
 use keyspace::{DbId, ExpiredItem, SHARD_COUNT, Shard};
 use std::ops::Range;
@@ -184,7 +185,7 @@ impl Expirer {
         self.db = next_due(&shard, db);
         worker.effects.record_removals(node, &mut shard);
         // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
-        worker.effects.perform(node);
+        worker.effects.perform_in(node, Written::Shard(self.shard));
         if self.db.is_some() { ScanProgress::More } else { ScanProgress::Done }
     }
 }

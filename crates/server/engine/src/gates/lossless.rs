@@ -1,11 +1,12 @@
 //! The admission checks of lossless mode. They apply to clients' commands, not to those inside a script or transaction.
 
 use super::{Admission, LOADING, ORDER, SLOTS, accesses_keys, evaluate, runs_any};
-use crate::command::CommandEntry;
+use crate::command::{CommandEntry, Scope};
 use crate::connections::client::ClientFlag;
 use crate::connections::session::Session;
 use crate::error::CommandError;
 use crate::node::Node;
+use keyspace::Keyspace;
 use spec::Flag;
 
 /// Returns whether a command accesses data that this node may serve only as the primary.
@@ -29,10 +30,24 @@ pub(super) fn awaits_election(case: &Admission<'_>, active: u32) -> bool {
         && evaluate(&ORDER, case, active & (SLOTS | LOADING)).is_ok()
 }
 
+/// Returns whether the command reads only keys whose writes this primary has committed. The barrier checks that again.
+fn reads_committed_keys(case: &Admission<'_>) -> bool {
+    let Admission { node, session, command, request } = *case;
+    let is_read = command.flags.has(Flag::ReadOnly) && !command.flags.has(Flag::RunsScript);
+    is_read
+        && command.scope == Scope::Keys
+        && session.queue.is_none()
+        && !node.data().failure().has_failed()
+        && node.has_committed(command.keys(request).map(|(_, key)| Keyspace::shard_of(key)))
+}
+
 /// Rejects access to data while the group has no primary that can commit.
 pub(super) fn require_primary(case: &Admission<'_>) -> Result<(), CommandError> {
     let Admission { node, session, command, .. } = *case;
-    if !needs_primary(node, session, command) || node.data().is_loading() {
+    if !needs_primary(node, session, command)
+        || node.data().is_loading()
+        || reads_committed_keys(case)
+    {
         return Ok(());
     }
     let code = if node.data().slots().is_on() { "CLUSTERDOWN" } else { "MASTERDOWN" };
@@ -41,7 +56,9 @@ pub(super) fn require_primary(case: &Admission<'_>) -> Result<(), CommandError> 
             "{code} LOSSLESS DISABLE was interrupted, and the group waits for a majority that includes {primary}. If that server is lost, run LOSSLESS RECOVER"
         )));
     }
-    let cause = if node.role().is_voter() {
+    let cause = if node.role().lossless().status().is_read_only {
+        "The lossless primary cannot commit, and serves only reads of keys without pending writes. Check the disks of the voters"
+    } else if node.role().is_voter() {
         "The lossless group has no primary that can commit: an election is in progress, or a majority of its voters is unavailable"
     } else if node.data().slots().is_on() {
         "This server belongs to no lossless group. Run LOSSLESS BOOTSTRAP or LOSSLESS ADD on the shard's primary, or LOSSLESS DISABLE here"

@@ -17,6 +17,7 @@ use crate::memory::tinylfu::Observations;
 use crate::memory::usage::balance;
 use crate::node::Node;
 use crate::pipeline::Worker;
+use crate::role::last_writes::Written;
 use conf::MaxmemoryPolicy;
 use keyspace::{DbId, StoredEntry};
 
@@ -211,7 +212,7 @@ impl Evictor {
         effects.evicted(node, *db, key);
         effects.record_removals(node, &mut shard);
         // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
-        effects.perform(node);
+        effects.perform_in(node, Written::Shard(location.shard()));
         Some(freed + later.max(retained))
     }
 }

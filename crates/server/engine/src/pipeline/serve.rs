@@ -11,6 +11,7 @@ use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::gates::{self, Admission, Verdict};
 use crate::keys::KeyLocation;
+use crate::role::last_writes::Written;
 use base::{Millis, Offset};
 use keyspace::{Exclusive, LockSet};
 use smallvec::SmallVec;
@@ -196,7 +197,8 @@ impl<'n> Worker<'n> {
             reply = CommandError::of_panic(&*panic).reply();
             Outcome::Done
         });
-        let tag = self.effects.log_and_publish(self.node, true, None).unwrap_or(Offset(0));
+        let tag =
+            self.effects.log_and_publish(self.node, true, Written::Anywhere).unwrap_or(Offset(0));
         if matches!(outcome, Outcome::Blocked) {
             waiting.run_again_in(session.again_in);
             if !waiting.unclaim() {

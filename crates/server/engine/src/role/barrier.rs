@@ -109,8 +109,10 @@ pub struct Barrier {
     stable: Limit,
     /// The monotonic time before which no other primary can exist.
     lease_end: AtomicU64,
-    /// The tenure has ended, or cannot commit, so waiting is pointless.
-    is_abandoned: AtomicBool,
+    /// The tenure has ended, so neither the commit offset nor the lease advances.
+    has_ended: AtomicBool,
+    /// The tenure cannot commit, so waiting for that is pointless.
+    is_stalled: AtomicBool,
     dropped: AtomicU64,
 }
 
@@ -127,7 +129,8 @@ impl Default for Barrier {
             commit: Limit::new(0),
             stable: Limit::new(0),
             lease_end: AtomicU64::new(0),
-            is_abandoned: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
             dropped: AtomicU64::new(0),
         }
     }
@@ -144,11 +147,11 @@ impl Barrier {
     pub(super) fn check(&self, hold: Hold, now: Millis) -> Release {
         let (offset, needs_commit) = (hold.offset.0, hold.tenure != 0);
         // The order of the loads ensures that the progress of a new tenure or generation never counts for this one.
-        let is_abandoned = self.is_abandoned.load(SeqCst);
+        let is_beyond_commit = || self.committed().0 < offset.max(1);
+        let is_abandoned =
+            self.has_ended.load(SeqCst) || self.is_stalled.load(SeqCst) && is_beyond_commit();
         let is_uncommitted = needs_commit
-            && self.commit.wait_while(offset, || {
-                self.committed().0 < offset.max(1) || self.lease_end() <= hold.at
-            });
+            && self.commit.wait_while(offset, || is_beyond_commit() || self.lease_end() <= hold.at);
         let capped = offset.min(self.ceiling.load(SeqCst));
         let waits =
             is_uncommitted || self.floor.wait_while(capped, || self.must_hold(hold.offset, now));
@@ -258,12 +261,18 @@ impl Barrier {
         Offset(self.commit.offset.load(SeqCst))
     }
 
-    /// Starts the next tenure. The caller serializes this and the next three functions.
+    /// Starts the next tenure. The caller serializes this and the next four functions.
     pub(super) fn start_tenure(&self) {
         self.tenure.fetch_add(1, SeqCst);
         self.commit.offset.store(0, SeqCst);
         self.lease_end.store(0, SeqCst);
-        self.is_abandoned.store(false, SeqCst);
+        self.is_stalled.store(false, SeqCst);
+        self.has_ended.store(false, SeqCst);
+    }
+
+    /// Drops the replies that have not passed.
+    pub(super) fn end_tenure(&self) {
+        self.has_ended.store(true, SeqCst);
     }
 
     /// Raises the commit offset.
@@ -277,8 +286,8 @@ impl Barrier {
     }
 
     /// Sets whether uncommitted replies are dropped instead of held.
-    pub(super) fn set_abandoned(&self, is_abandoned: bool) -> bool {
-        !self.is_abandoned.swap(is_abandoned, SeqCst) && is_abandoned
+    pub(super) fn set_stalled(&self, is_stalled: bool) -> bool {
+        !self.is_stalled.swap(is_stalled, SeqCst) && is_stalled
     }
 
     /// Counts a connection that was closed instead of getting an uncommitted reply.
@@ -353,9 +362,11 @@ mod tests {
         assert!(barrier.check(hold, NOW) == Release::Wait && !waits(&barrier, 200));
         assert!(!barrier.publish_lease(NOW) && !barrier.publish_commit(Offset(199)));
         assert!(barrier.publish_commit(Offset(200)));
+        assert!(barrier.set_stalled(true));
         assert_eq!(barrier.check(hold, NOW), Release::Wait, "the lease has ended");
+        assert_eq!(barrier.check(Hold { offset: Offset(201), ..hold }, NOW), Release::Drop);
         assert!(barrier.publish_lease(NOW + Millis(1)));
-        barrier.set_abandoned(true);
+        barrier.end_tenure();
         assert_eq!(barrier.check(hold, NOW), Release::Send);
     }
 
@@ -363,7 +374,7 @@ mod tests {
     fn no_later_tenure_releases_a_reply() {
         let barrier = Barrier::default();
         let hold = start_tenure(&barrier);
-        assert!(barrier.set_abandoned(true));
+        barrier.end_tenure();
         assert_eq!(barrier.check(hold, NOW), Release::Drop);
         let next = start_tenure(&barrier);
         barrier.publish_lease(Millis(1_000));

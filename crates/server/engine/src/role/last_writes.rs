@@ -7,6 +7,14 @@ use base::Offset;
 use keyspace::{LockSet, SHARD_COUNT};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+/// The shards that a write may have changed.
+#[derive(Clone, Copy)]
+pub(crate) enum Written<'a, 'k> {
+    Anywhere,
+    Locked(&'a LockSet<'k>),
+    Shard(u16),
+}
+
 /// The ends of the last writes in the current tenure.
 #[derive(Debug)]
 pub(super) struct LastWrites {
@@ -28,18 +36,24 @@ impl LastWrites {
         self.by_shard.iter().chain([&self.anywhere]).for_each(|end| end.store(0, SeqCst));
     }
 
-    /// Records a write that ends at `end`, and has changed only the shards in `locks` if those are given.
-    pub(super) fn record(&self, end: Offset, locks: Option<&LockSet<'_>>) {
-        match locks.and_then(LockSet::indexes) {
-            Some(shards) => shards.for_each(|shard| self.of(shard).store(end.0, SeqCst)),
-            None => drop(self.anywhere.fetch_max(end.0, SeqCst)),
+    /// Records a write that ends at `end`.
+    pub(super) fn record(&self, end: Offset, written: Written<'_, '_>) {
+        let store = |shard| self.of(shard).store(end.0, SeqCst);
+        if let Written::Shard(shard) = written {
+            store(shard);
+        } else if let Written::Locked(locks) = written
+            && let Some(shards) = locks.indexes()
+        {
+            shards.for_each(store);
+        } else {
+            self.anywhere.fetch_max(end.0, SeqCst);
         }
     }
 
-    /// Returns the end of the last write to the shards in `locks`, unless those can be any.
-    pub(super) fn end(&self, locks: &LockSet<'_>) -> Option<Offset> {
-        let ends = locks.indexes()?.map(|shard| self.of(shard).load(SeqCst));
-        Some(Offset(ends.fold(self.anywhere.load(SeqCst), u64::max)))
+    /// Returns the end of the last write to `shards`.
+    pub(super) fn end(&self, shards: impl Iterator<Item = u16>) -> Offset {
+        let ends = shards.map(|shard| self.of(shard).load(SeqCst));
+        Offset(ends.fold(self.anywhere.load(SeqCst), u64::max))
     }
 
     fn of(&self, shard: u16) -> &AtomicU64 {

@@ -19,6 +19,7 @@ const LOG_FROZEN: u32 = gates::MUTE
     | gates::PAUSED_WRITES
     | gates::LOADING
     | gates::FAILED
+    | gates::NO_PRIMARY
     | gates::FENCED;
 
 impl Node {

@@ -1,6 +1,7 @@
 //! The node's interface to the reply barrier, for event loops and for threads that reply themselves.
 
 use super::barrier::{Hold, Release};
+use super::last_writes::Written;
 use crate::connections::client::ClientInfo;
 use crate::gates;
 use crate::node::Node;
@@ -35,15 +36,20 @@ impl Node {
     /// Makes the reply to a command that has read only the shards in `locks` wait for no other writes than theirs.
     #[inline(never)]
     pub(crate) fn narrow_hold(&self, client: &ClientInfo, locks: &LockSet<'_>) {
-        if let Some(end) = self.role().lossless.last_writes.end(locks) {
-            client.narrow_hold(end);
+        if let Some(shards) = locks.indexes() {
+            client.narrow_hold(self.role().lossless.last_writes.end(shards));
         }
     }
 
-    /// Records a write that ends at `end`, and has changed only the shards in `locks` if those are given.
+    /// Returns whether this is a lossless primary that has committed all writes to `shards`.
+    pub(crate) fn has_committed(&self, shards: impl Iterator<Item = u16>) -> bool {
+        self.commit_offset() >= self.role().lossless.last_writes.end(shards).max(Offset(1))
+    }
+
+    /// Records a write that ends at `end`.
     #[inline(never)]
-    pub(crate) fn record_write(&self, end: Offset, locks: Option<&LockSet<'_>>) {
-        self.role().lossless.last_writes.record(end, locks);
+    pub(crate) fn record_write(&self, end: Offset, written: Written<'_, '_>) {
+        self.role().lossless.last_writes.record(end, written);
     }
 
     /// Returns the hold that covers everything that commands have read so far, or `None` if no read has to wait.

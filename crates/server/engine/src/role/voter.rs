@@ -4,6 +4,7 @@
 //! of the log is final once a node has stopped replicating.
 
 use super::barrier::Barrier;
+use super::last_writes::Written;
 use super::lossless::{Records, Tenure};
 use super::replication::LinkState;
 use super::state::{Control, Event};
@@ -204,7 +205,7 @@ impl Node {
         let mut batch = Batch::new();
         batch.keyless(&[b"PING", record.as_bytes()]);
         batch.finish(Framing::Plain);
-        self.record_write(self.role().log.append(&batch), None);
+        self.record_write(self.role().log.append(&batch), Written::Anywhere);
         self.apply_record(record.as_bytes());
     }
 
@@ -238,7 +239,7 @@ impl Node {
             barrier.publish_commit(Offset(u64::MAX));
             barrier.publish_lease(Millis(u64::MAX));
         }
-        barrier.set_abandoned(true);
+        barrier.end_tenure();
         drop(inputs);
         self.connections().loops().wake();
     }
@@ -294,7 +295,7 @@ impl Node {
     /// Publishes the status of the state machine, which decides whether commands are rejected for lack of a primary.
     pub fn publish_quorum(&self, status: Status) {
         let (has_primary, is_stalled) =
-            (status.primary.is_some() && !status.is_stalled, status.is_stalled);
+            (status.primary.is_some() && !status.is_read_only, status.is_stalled);
         // A log that has the primary's marker is a prefix of the primary's log.
         let is_current = |marker: Arc<Marker>| {
             matches!(status.membership, Membership::Member { group, .. } if group == marker.group)
@@ -307,7 +308,7 @@ impl Node {
             self.connections().loops().wake();
         }
         *self.role().lossless.status.lock() = status;
-        self.in_tenure(|barrier, _| barrier.set_abandoned(is_stalled));
+        self.in_tenure(|barrier, _| barrier.set_stalled(is_stalled));
         if matches!(self.role().state().control, Control::Voters { is_available, .. } if is_available != has_primary)
         {
             self.apply_event(None, &Event::Available(has_primary));

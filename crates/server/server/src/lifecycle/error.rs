@@ -24,8 +24,8 @@ pub(crate) enum ConfigError {
     Directory(String, io::Error),
     #[error("Can't open the log file: {}", base::reason(.0))]
     Log(io::Error),
-    #[error("cannot ignore SIGHUP: {0}")]
-    Hangups(io::Error),
+    #[error("cannot ignore SIGHUP and SIGXFSZ: {0}")]
+    IgnoredSignals(io::Error),
 }
 
 /// A failed step of the startup.

@@ -10,20 +10,23 @@ use base::thread::{self, OnPanic};
 use conf::ShutdownOn;
 use engine::Node;
 use engine::services::ShutdownRequest;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 use std::io;
 use std::path::Path;
 use std::process;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-/// Ignores SIGHUP, which closing terminals and log rotation tools send, as Redis does.
+/// Ignores SIGHUP, which closing terminals and log rotation tools send, as Redis does. Also ignores SIGXFSZ, so that a
+/// write beyond the limit on the file size fails as on a full disk.
 ///
 /// # Errors
 /// Returns an error if the handler cannot be installed.
-pub(super) fn ignore_hangups() -> io::Result<()> {
+pub(super) fn ignore_signals() -> io::Result<()> {
     // The flag is never read.
-    signal_hook::flag::register(SIGHUP, Arc::default()).map(drop)
+    [SIGHUP, SIGXFSZ]
+        .into_iter()
+        .try_for_each(|signal| signal_hook::flag::register(signal, Arc::default()).map(drop))
 }
 
 /// Starts the thread that waits for signals.

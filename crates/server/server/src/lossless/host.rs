@@ -174,6 +174,7 @@ impl Host for ServerHost {
         let rejects_writes = node.persistence().saves().last_failed()
             && node.settings().stop_writes_on_bgsave_error.get()
             && !node.settings().save.get().is_empty();
+        let is_disk_full = node.persistence().append_only().refuses();
         let link = &node.role().replication().state().link;
         let is_receiving = match link.state {
             LinkState::Connect | LinkState::Connecting => false,
@@ -185,6 +186,7 @@ impl Host for ServerHost {
         Health {
             unresponsive_for: now.since(served_at.unwrap_or(now)),
             rejects_writes,
+            is_disk_full,
             is_receiving,
         }
     }
