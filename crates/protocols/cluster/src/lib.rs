@@ -14,6 +14,7 @@ mod command;
 mod confirmation;
 mod describe;
 mod desired_role;
+mod disputes;
 mod election;
 mod failure_detection;
 mod file;

@@ -4,17 +4,15 @@
 //! whenever another node wins them there. Only the true owner does that, so the slot map converges. Until it has, a
 //! client may be redirected in vain or wait, but is never served by the wrong node.
 //!
-//! After a disaster, two ledgers can own a slot. The one with the lower [version](crate::versions) gives it up.
+//! After a disaster, two shards can own a slot; see [`disputes`](crate::disputes).
 
-use crate::LinkId;
 use crate::action::Level;
 use crate::ledger::{Ledger, ShardRole};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node, Role};
 use crate::slots::SlotSet;
 use crate::transfers::Phase;
-use crate::versions::SlotVersions;
-use crate::wire::{Extension, Header, MessageFlags};
+use crate::wire::{Header, MessageFlags};
 use base::{HostPort, Millis, NodeId, RunId};
 use std::sync::Arc;
 
@@ -34,6 +32,7 @@ impl Cluster {
         let changes_mode = self.shard_role.is_some() != role.is_some();
         (self.shard_role, self.is_ledger_current) = (role, false);
         self.find_superseded();
+        self.find_contested();
         if changes_mode {
             self.broadcast_state(now);
         }
@@ -126,7 +125,12 @@ impl Cluster {
 
     fn claim_ledger(&mut self, now: Millis, ledger: &Ledger, may_claim: bool) {
         let (is_promotion, before) = (!self.myself.is_primary(), self.myself.slots.clone());
-        let owned = ledger.owned.without(&self.superseded);
+        let mut owned = ledger.owned.without(&self.superseded);
+        if !self.contested.is_empty() {
+            // The other shard may have failed or been forgotten. Two ledgers would outbid each other forever.
+            self.find_contested();
+            owned = owned.without(&self.slots_contested_by(|peer| peer.is_lossless));
+        }
         let gains = may_claim && (is_promotion || !owned.without(&before).is_empty());
         if gains {
             self.current_epoch =
@@ -168,67 +172,6 @@ impl Cluster {
             format!("Reconfiguring myself as a replica of the elected primary {primary}"),
         );
         self.become_replica(now, primary);
-    }
-
-    /// Returns the slots that the bus assigns to this node, but that it must not serve.
-    pub(crate) fn disputed_slots(&self) -> SlotSet {
-        let served = self.ledger().map(|ledger| ledger.owned.without(&self.superseded));
-        served.map_or_else(SlotSet::default, |served| self.myself.slots.without(&served))
-    }
-
-    /// Sets whether this primary has a lease, and its ledger is committed. Only then may other shards rely on its versions.
-    pub fn set_ledger_current(&mut self, is_current: bool) {
-        self.is_ledger_current = is_current;
-    }
-
-    /// Returns the versions to send on `link`.
-    pub(crate) fn versions_for(&self, link: LinkId) -> Option<Extension> {
-        let is_meant = self.is_ledger_current && self.links.get(&link)?.is_redoubt;
-        let ledger = self.ledger().filter(|ledger| is_meant && !ledger.versions.0.is_empty())?;
-        Some(Extension::Versions(ledger.versions.clone()))
-    }
-
-    /// Records the versions in a heartbeat of `id`. A replica retains them for the time at which it is elected.
-    pub(crate) fn process_versions(&mut self, id: NodeId, extensions: &[Extension]) {
-        let none = SlotVersions::default();
-        let theirs = extensions
-            .iter()
-            .find_map(|one| if let Extension::Versions(all) = one { Some(all) } else { None });
-        let theirs = theirs.unwrap_or(&none);
-        if let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.versions != *theirs) {
-            peer.versions.clone_from(theirs);
-            self.find_superseded();
-        }
-    }
-
-    /// Stops serving the slots that a running shard owns with a higher version. Former owners do not count, because a
-    /// primary of an older release acquires slots without a version.
-    fn find_superseded(&mut self) {
-        let slots = self.ledger().map_or_else(SlotSet::default, |ledger| {
-            let running = self.peers.values().filter(|peer| matches!(peer.health, Health::Fine));
-            let each =
-                running.map(|peer| ledger.versions.superseded(&ledger.owned, &peer.versions));
-            each.fold(self.superseded.and(&ledger.owned), |all, slots| all.or(&slots))
-        });
-        let new = slots.without(&self.superseded);
-        if !new.is_empty() {
-            self.log(
-                Level::Warning,
-                format!("Giving up the slots {new}, which another shard has acquired later"),
-            );
-            self.role_changed();
-        }
-        self.superseded = slots;
-    }
-
-    /// Returns the slots that the ledger of this primary must give up.
-    pub fn superseded_slots(&self) -> Option<&SlotSet> {
-        Some(&self.superseded).filter(|slots| self.is_ledger_current && !slots.is_empty())
-    }
-
-    /// Schedules the deletion of the keys in `slots`, before the ledger gives them up.
-    pub fn handle_yielded(&mut self, slots: &SlotSet) {
-        self.lose_slots(slots);
     }
 
     /// Records the heartbeat of a node that is not known, in case it is a lossless primary that was forgotten by mistake.

@@ -87,6 +87,8 @@ pub struct Cluster {
     pub(crate) is_ledger_current: bool,
     /// The slots of its ledger that another shard owns with a higher version.
     pub(crate) superseded: SlotSet,
+    /// The slots of its ledger that another shard serves too, without a version that decides between them.
+    pub(crate) contested: SlotSet,
     /// The last lossless primary with slots that has sent a heartbeat without being known, and when.
     pub(crate) unknown_voter: Option<(NodeId, Millis)>,
     /// The shard whose data this node has.
@@ -172,6 +174,7 @@ impl Cluster {
             shard_role: None,
             is_ledger_current: false,
             superseded: SlotSet::default(),
+            contested: SlotSet::default(),
             unknown_voter: None,
             data_of,
             stream_of: None,

@@ -75,6 +75,8 @@ pub struct Node {
     pub ledger_owns: bool,
     /// The versions of the slots that its lossless shard has last reported.
     pub versions: crate::SlotVersions,
+    /// The slots that it has last claimed without a version, if this node is in a lossless shard.
+    pub unversioned: SlotSet,
     /// The internal secret that a Redis 8 node has announced.
     pub internal_secret: Option<InternalSecret>,
     /// When the oldest ping without a reply was sent.
@@ -135,6 +137,7 @@ impl Node {
             knows_moves: false,
             is_lossless: false,
             ledger_owns: false,
+            unversioned: SlotSet::default(),
             versions: crate::SlotVersions::default(),
             internal_secret: None,
             pinged: None,

@@ -88,7 +88,7 @@ impl Cluster {
                 if !self.process_heartbeat(now, link, id, header, kind) {
                     return;
                 }
-                self.process_versions(id, &extensions);
+                self.process_versions(id, header, &extensions);
                 self.process_role(now, id, header);
                 self.process_slots(now, id, header);
                 self.process_gossip(now, Some(id), gossip);

@@ -39,6 +39,20 @@ impl SlotVersions {
         SlotVersions(ranges)
     }
 
+    /// Returns these versions of `slots`, with the slots of version 0 listed as well.
+    pub(crate) fn complete(&self, slots: &SlotSet) -> SlotVersions {
+        let mut all = self.clone();
+        all.raise(&slots.without(&self.slots(|version| version > 0)), 0);
+        all.0.sort_unstable_by_key(|range| range.first);
+        all
+    }
+
+    /// Returns the listed slots whose version passes `accepts`.
+    pub(crate) fn slots(&self, accepts: impl Fn(u64) -> bool) -> SlotSet {
+        let ranges = self.0.iter().filter(|range| accepts(range.version));
+        ranges.flat_map(|range| range.first..=range.last).collect()
+    }
+
     /// Gives `slots` a `version` that is higher than the one they have.
     pub(crate) fn raise(&mut self, slots: &SlotSet, version: u64) {
         self.0.extend(slots.ranges().into_iter().map(|(first, last)| VersionRange {
@@ -52,7 +66,7 @@ impl SlotVersions {
     pub(crate) fn superseded(&self, slots: &SlotSet, other: &SlotVersions) -> SlotSet {
         let is_owned =
             |range: &VersionRange| (range.first..=range.last).any(|slot| slots.contains(slot));
-        if !other.0.iter().any(is_owned) {
+        if !other.0.iter().filter(|range| range.version > 0).any(is_owned) {
             return SlotSet::default();
         }
         let (own, other) = (self.by_slot(), other.by_slot());

@@ -267,3 +267,55 @@ fn the_slots_of_a_running_shard_cannot_be_taken_by_forgetting_it() {
         reply.contains("is running, and its shard may own them")
     });
 }
+
+/// Waits until `node` reports these contested slots.
+fn wait_for_contested(node: &Node, slots: &str) {
+    wait_for(&node.server, "contested_slots", slots);
+}
+
+#[test]
+fn a_shard_does_not_serve_slots_that_an_asynchronous_shard_has_taken() {
+    let [first, second] = shards();
+    first[0].ok("lossless bootstrap");
+    first[0].wait("set hello old", |reply| reply == "OK");
+    let ids: Vec<_> = first.iter().map(|node| node.ask("cluster myid")).collect();
+    let stopped: Vec<_> = first.into_iter().map(stop).collect();
+    for (node, id) in second.iter().flat_map(|node| ids.iter().map(move |id| (node, id))) {
+        node.ask(&format!("cluster forget {id}"));
+    }
+    second[0].ok("cluster addslotsrange 0 8191");
+    second[0].wait("set hello new", |reply| reply == "OK");
+    let returned: Vec<_> = stopped.into_iter().map(|restart| restart(&TIMEOUTS)).collect();
+    let former = primary(&returned);
+    wait_for_contested(former, "0-8191");
+    let doctor = std::process::Command::new(crate::server::Server::program())
+        .args(["doctor", &format!("127.0.0.1:{}", former.server.port)])
+        .output();
+    let report = String::from_utf8(doctor.unwrap().stdout).unwrap();
+    assert!(report.contains("DELSLOTSRANGE 0 8191"), "{report}");
+    assert!(former.ask("cluster delslots 9000").contains("only slots that another shard contests"));
+    assert_eq!(former.ask("dbsize"), "Integer(1)");
+    former.ok("cluster delslotsrange 0 8191");
+    former.wait("dbsize", |reply| reply == "Integer(0)");
+    assert!(former.server.names().iter().any(|name| name.starts_with("appendonlydir.kept-")));
+    assert_eq!(second[0].ask("get hello"), "new");
+}
+
+#[test]
+fn two_ledgers_without_versions_retain_their_keys_until_one_concedes() {
+    let shards = ["one", "other"].map(|value| {
+        let shard = sharded(&[&[0, 1, 2]], &TIMEOUTS);
+        shard[0].ok("lossless bootstrap");
+        shard[0].wait(&format!("set hello {value}"), |reply| reply == "OK");
+        shard
+    });
+    let [first, second] = &shards;
+    let meet = format!("cluster meet 127.0.0.1 {} {}", second[0].server.port, second[0].bus);
+    first[0].ok(&meet);
+    for shard in &shards {
+        wait_for_contested(&shard[0], "0-16383");
+        assert_eq!(shard[0].ask("dbsize"), "Integer(1)");
+    }
+    first[0].ok("cluster delslotsrange 0 16383");
+    wait_for_owner(&[first, second], &second[0], "other");
+}

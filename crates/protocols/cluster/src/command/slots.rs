@@ -42,13 +42,22 @@ impl Cluster {
     }
 
     pub(super) fn remove_slots(&mut self, request: &Request<'_>) -> Done {
-        let slots = self.owned(&single(request)?)?;
-        Ok(self.free(request, &slots))
+        self.remove(request, &single(request)?)
     }
 
     pub(super) fn remove_slot_ranges(&mut self, request: &Request<'_>) -> Done {
-        let slots = self.owned(&ranges(request, "delslotsrange")?)?;
-        Ok(self.free(request, &slots))
+        self.remove(request, &ranges(request, "delslotsrange")?)
+    }
+
+    fn remove(&mut self, request: &Request<'_>, wanted: &[u16]) -> Done {
+        let slots = self.owned(wanted)?;
+        if self.shard_role.is_none() {
+            Ok(self.free(request, &slots))
+        } else if self.concede(&slots) {
+            Ok(ok())
+        } else {
+            Err("A lossless primary gives up only slots that another shard contests. Use CLUSTER MIGRATESLOTS".to_owned())
+        }
     }
 
     pub(super) fn flush_slots(&mut self, request: &Request<'_>) -> Done {

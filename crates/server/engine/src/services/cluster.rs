@@ -67,6 +67,9 @@ pub trait ClusterService: Send + Sync {
     /// Returns the slots that other lossless shards own, or `None` while this node is still contacting them.
     fn slots_of_other_ledgers(&self) -> Option<SlotSet>;
 
+    /// Returns the slots that this lossless primary does not serve, because another shard claims them too.
+    fn contested_slots(&self) -> SlotSet;
+
     /// Returns whether a slot migration from or to this node is in progress.
     fn is_migrating(&self) -> bool;
 

@@ -94,7 +94,7 @@ pub(super) fn intercept(shared: &Shared, arguments: &[&[u8]]) -> Option<Value> {
     }
     let migrates = is(0, &["migrateslots", "sendslots", "receiveslots"])
         || is(0, &["migration"]) && is(1, &["import"]);
-    let assigns = is(0, &["delslots", "delslotsrange", "flushslots", "replicate", "reset"]);
+    let assigns = is(0, &["flushslots", "replicate", "reset"]);
     let error = if is(0, &["setslot"]) && !is(2, &["stable"]) {
         "ERR Key-by-key slot migration is not supported in lossless mode. Use CLUSTER MIGRATESLOTS"
     } else if !node.role().is_voter() {

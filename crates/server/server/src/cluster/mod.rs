@@ -298,6 +298,10 @@ impl ClusterService for Handle {
         self.shared.machine.lock().slots_of_other_ledgers()
     }
 
+    fn contested_slots(&self) -> SlotSet {
+        self.shared.machine.lock().contested_slots().clone()
+    }
+
     fn first_ledger(&self, id: RunId) -> ::cluster::Ledger {
         self.shared.machine.lock().first_ledger(id, base::clock::unix_us())
     }

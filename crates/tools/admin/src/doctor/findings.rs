@@ -84,6 +84,7 @@ const RULES: &[Rule] = &[
     lossless::groups,
     lossless::outsiders,
     lossless::mixed_shards,
+    lossless::contested_slots,
     unreachable::failed_nodes,
     regions::modes,
     cluster::slots,

@@ -21,6 +21,7 @@ pub(super) const FIELDS: &[Field] = &[Lines(
         "lossless_voters_in_sync",
         "lossless_elections",
         "lossless_dropped_connections",
+        "lossless_contested_slots",
         "lossless_voter<n>:id=,address=,state=,lag_bytes=",
     ],
     |info, text| text.push_str(&section(info.node)),
@@ -40,6 +41,8 @@ pub(crate) fn section(node: &Node) -> String {
     // The node of a voter that is loading has not read its membership yet.
     let state = if node.data().is_loading() { "loading" } else { status.state.as_str() };
     let commit = if status.state == State::Primary { node.commit_offset() } else { status.commit };
+    let cluster = node.services().cluster().into_iter();
+    let contested = cluster.flat_map(|cluster| cluster.contested_slots().ranges());
     let fields = [
         ("enabled", "1".to_owned()),
         ("state", state.to_owned()),
@@ -58,6 +61,10 @@ pub(crate) fn section(node: &Node) -> String {
         ("voters_in_sync", status.in_sync.to_string()),
         ("elections", status.elections.to_string()),
         ("dropped_connections", node.role().barrier().dropped().to_string()),
+        (
+            "contested_slots",
+            contested.map(|(first, last)| format!("{first}-{last}")).collect::<Vec<_>>().join(","),
+        ),
     ];
     // Writing to a string cannot fail.
     let mut text = String::new();

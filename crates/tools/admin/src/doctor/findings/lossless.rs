@@ -10,7 +10,7 @@ mod split;
 mod voters;
 
 pub(super) use outsiders::outsiders;
-pub(super) use shards::mixed_shards;
+pub(super) use shards::{contested_slots, mixed_shards};
 pub(super) use split::splits;
 
 use super::{Finding, Step};

@@ -62,3 +62,23 @@ pub(in super::super) fn mixed_shards(topology: &Topology, findings: &mut Vec<Fin
         fix: others.iter().map(convert).collect(),
     });
 }
+
+/// Reports the slots that a lossless primary does not serve, because another shard claims them too.
+pub(in super::super) fn contested_slots(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in topology.primaries() {
+        let (at, slots) = (server.at(), server.text("lossless_contested_slots"));
+        if slots.is_empty() {
+            continue;
+        }
+        findings.push(Finding {
+            name: "lossless-contested-slots",
+            cause: format!("{at} and another shard both own the slots {slots}"),
+            evidence: vec![format!("{at} retains their keys, but does not serve them")],
+            fix: vec![Step::run(
+                "only on the shard whose keys are outdated: give the slots up, which deletes their keys",
+                at,
+                format!("CLUSTER DELSLOTSRANGE {}", slots.replace([',', '-'], " ")),
+            )],
+        });
+    }
+}
