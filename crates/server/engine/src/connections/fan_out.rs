@@ -2,7 +2,7 @@
 //!
 //! The node that receives the command sends it to the primary of each shard, preceded by `CLIENT FANOUT` with the slots
 //! that the shard must cover, and merges the partial replies. The forwarder ([`super::forward`]) does the I/O, so the
-//! connections have the client's ACL rules, database and protocol.
+//! connections have the client's ACL rules, database and protocol. A [`Merger`] can query the shards in several rounds.
 //!
 //! Invariants:
 //! - The slot sets of one attempt partition all slots, and a reply is merged only with replies of the same attempt.
@@ -10,8 +10,11 @@
 //!   or changing owner. Otherwise it returns TRYAGAIN, and the forwarder starts a new attempt.
 
 use crate::args::Request;
-use crate::budget::Budget;
+use crate::budget::{Budget, reply_later};
+use crate::connections::blocking::Waiter;
+use crate::connections::forward::Reply;
 use crate::error::{CommandError, CommandResult};
+use crate::node::Node;
 use cluster::{OpenSlot, Owner, Redirect, Routes, SlotSet};
 use keyspace::Slot;
 use resp::Value;
@@ -19,19 +22,117 @@ use resp::reply::Writer;
 use std::fmt;
 use std::sync::Arc;
 
+/// The number of times that a [`Merger`] can query the shards for one request.
+const ROUNDS_MAX: usize = 8;
+
+const TOO_MANY_ROUNDS: &str = "TRYAGAIN Cannot query all shards: their results keep changing";
+
 /// Writes the client's reply, given the partial reply of each shard. Runs on the forwarder thread.
 pub type Merge = fn(Vec<Value>, Request<'_>, &Budget<'_>, &mut Writer<'_>) -> CommandResult;
 
-type MergeClosure =
-    dyn Fn(Vec<Value>, Request<'_>, &Budget<'_>, &mut Writer<'_>) -> CommandResult + Send + Sync;
+/// The result of [`Merger::merge`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Merged {
+    /// The client's reply has been written.
+    Done,
+    /// Nothing has been written, and the shards must be queried in another round.
+    Again,
+}
+
+/// Decides what the shards are asked in each round of a fan-out, and combines their replies.
+pub trait Merger: Send + Sync {
+    /// Returns the request that the shards receive in this round, given that of the client.
+    fn arguments(&self, arguments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+        arguments
+    }
+
+    /// Returns whether only primaries may answer, even after READONLY.
+    fn needs_primaries(&self) -> bool {
+        false
+    }
+
+    /// Returns whether another round should follow after a shard has replied with `error`.
+    fn recovers_from(&self, _error: &str) -> bool {
+        false
+    }
+
+    /// Writes the client's reply, given the partial reply of each shard, or requests another round. `request` is that
+    /// of the client. Runs on the forwarder thread.
+    ///
+    /// # Errors
+    /// Returns the error for the client.
+    fn merge(
+        &self,
+        parts: Vec<Value>,
+        request: Request<'_>,
+        budget: &Budget<'_>,
+        out: &mut Writer<'_>,
+    ) -> Result<Merged, CommandError>;
+}
 
 /// A [`Merge`] function, or a closure of the same form.
-#[derive(Clone)]
-pub(crate) struct Merger(pub(crate) Arc<MergeClosure>);
+pub(crate) struct SingleRound<F>(pub(crate) F);
 
-impl fmt::Debug for Merger {
+impl<F> Merger for SingleRound<F>
+where
+    F: Fn(Vec<Value>, Request<'_>, &Budget<'_>, &mut Writer<'_>) -> CommandResult + Send + Sync,
+{
+    fn merge(
+        &self,
+        parts: Vec<Value>,
+        request: Request<'_>,
+        budget: &Budget<'_>,
+        out: &mut Writer<'_>,
+    ) -> Result<Merged, CommandError> {
+        self.0(parts, request, budget, out).map(|()| Merged::Done)
+    }
+}
+
+/// The state of a fan-out on the client's node.
+#[derive(Clone)]
+pub(crate) struct FanOut {
+    pub(crate) merger: Arc<dyn Merger>,
+    /// The number of rounds that have ended.
+    rounds: usize,
+}
+
+impl FanOut {
+    pub(crate) fn new(merger: Arc<dyn Merger>) -> FanOut {
+        FanOut { merger, rounds: 0 }
+    }
+
+    /// Ends a round. Returns the client's reply, or `None` if another round follows.
+    pub(crate) fn end_round(
+        &mut self,
+        node: &Node,
+        mut replies: Vec<Reply>,
+        waiting: &Waiter,
+    ) -> Option<Vec<u8>> {
+        self.rounds += 1;
+        let may_repeat = self.rounds < ROUNDS_MAX && waiting.is_waiting();
+        if let Some(at) = replies.iter().position(|reply| reply.value.is_error()) {
+            let mut errors = replies.iter().filter_map(|reply| reply.value.as_error());
+            let recovers = may_repeat && errors.any(|error| self.merger.recovers_from(&error));
+            return (!recovers).then(|| replies.swap_remove(at).bytes);
+        }
+        let (parts, _uncounted): (_, Vec<_>) =
+            replies.into_iter().map(|reply| (reply.value, reply.uncounted)).unzip();
+        let mut merged = Merged::Done;
+        let reply = reply_later(node, waiting, |budget, out| {
+            merged = self.merger.merge(parts, waiting.request.request(), budget, out)?;
+            Ok(())
+        });
+        match merged {
+            Merged::Done => Some(reply),
+            Merged::Again if may_repeat => None,
+            Merged::Again => Some(Reply::error(TOO_MANY_ROUNDS).bytes),
+        }
+    }
+}
+
+impl fmt::Debug for FanOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Merger")
+        f.debug_struct("FanOut").field("rounds", &self.rounds).finish_non_exhaustive()
     }
 }
 
@@ -51,6 +152,11 @@ impl Coverage {
     /// Returns whether the reply must include `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key).0))
+    }
+
+    /// Returns whether the reply must include the keys of `slot`.
+    pub fn contains_slot(&self, slot: u16) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.contains(slot))
     }
 }
 

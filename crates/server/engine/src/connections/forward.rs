@@ -16,9 +16,9 @@
 //! - Commands that concern the connection or this node are never forwarded. The exception is SELECT in a transaction, which is
 //!   applied to the client's session afterwards.
 
-use crate::budget::{Uncounted, reply_later};
+use crate::budget::Uncounted;
 use crate::connections::blocking::Waiter;
-use crate::connections::fan_out::Merger;
+use crate::connections::fan_out::FanOut;
 use crate::connections::login::Identity;
 use crate::connections::session::Session;
 use crate::node::Node;
@@ -109,7 +109,7 @@ pub(crate) enum Join {
     /// Each reply has the elements at these positions.
     Positions(Vec<Vec<usize>>),
     /// The replies are the partial replies of a fan-out.
-    Merge(Merger),
+    Merge(FanOut),
 }
 
 impl Reply {
@@ -146,26 +146,25 @@ impl Forward {
 }
 
 impl Join {
-    /// Combines the replies to the parts, given in order, into the client's reply.
+    /// Combines the replies to the parts, given in order, into the client's reply. Returns `None` if a fan-out needs
+    /// another round.
     pub(crate) fn combine(
-        &self,
+        &mut self,
         node: &Node,
         mut replies: Vec<Reply>,
         waiting: &Waiter,
-    ) -> Vec<u8> {
+    ) -> Option<Vec<u8>> {
+        if let Join::Merge(fan_out) = self {
+            return fan_out.end_round(node, replies, waiting);
+        }
         if let Some(at) = replies.iter().position(|reply| reply.value.is_error()) {
-            return replies.swap_remove(at).bytes;
+            return Some(replies.swap_remove(at).bytes);
         }
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out, waiting.protocol);
         match self {
-            Join::Any => return replies.pop().map(|reply| reply.bytes).unwrap_or_default(),
-            Join::Merge(Merger(merge)) => {
-                let (partials, _uncounted): (_, Vec<_>) =
-                    replies.into_iter().map(|reply| (reply.value, reply.uncounted)).unzip();
-                return reply_later(node, waiting, |budget, out| {
-                    merge(partials, waiting.request.request(), budget, out)
-                });
+            Join::Any | Join::Merge(_) => {
+                return Some(replies.pop().map(|reply| reply.bytes).unwrap_or_default());
             }
             Join::Sum => {
                 let counts = replies.iter().filter_map(|reply| reply.value.as_integer());
@@ -173,7 +172,7 @@ impl Join {
             }
             Join::Positions(positions) => {
                 let mut elements = vec![Value::Null; positions.iter().map(Vec::len).sum()];
-                for (reply, positions) in replies.into_iter().zip(positions) {
+                for (reply, positions) in replies.into_iter().zip(&*positions) {
                     let Value::Array(values) = reply.value else { continue };
                     for (value, &at) in values.into_iter().zip(positions) {
                         if let Some(element) = elements.get_mut(at) {
@@ -184,6 +183,6 @@ impl Join {
                 writer.value(&Value::Array(elements));
             }
         }
-        out
+        Some(out)
     }
 }

@@ -3,7 +3,7 @@
 use super::forward::block;
 use crate::args::Request;
 use crate::budget::Budget;
-use crate::connections::fan_out::{self, Coverage, Merger};
+use crate::connections::fan_out::{self, Coverage, FanOut, Merger, SingleRound};
 use crate::connections::forward::{Destination, Fallback, Forward, Join, Part};
 use crate::context::{Context, Outcome};
 use crate::error::{CommandError, CommandResult};
@@ -33,6 +33,20 @@ impl Context<'_> {
         + Send
         + Sync
         + 'static,
+        query: impl FnOnce(&mut Context<'_>, &Coverage) -> CommandResult,
+    ) -> CommandResult {
+        self.fan_out_with(request, Arc::new(SingleRound(merge)), query)
+    }
+
+    /// Like [`Context::fan_out`], with a `merger` that can change the request and query the shards several times.
+    /// If this node covers all slots, `query` answers the client's own request, and `merger` merges nothing.
+    ///
+    /// # Errors
+    /// Returns the error of `query`, or an error if not all slots can be covered.
+    pub fn fan_out_with(
+        &mut self,
+        request: Request<'_>,
+        merger: Arc<dyn Merger>,
         query: impl FnOnce(&mut Context<'_>, &Coverage) -> CommandResult,
     ) -> CommandResult {
         let node = self.node;
@@ -67,7 +81,8 @@ impl Context<'_> {
         }
         let (waiting, session) = block(self.session, self.command, request);
         *self.outcome = Outcome::Blocked;
-        let parts = (parts(&routes, request), Join::Merge(Merger(Arc::new(merge))));
+        let state = FanOut::new(merger);
+        let parts = (parts(&routes, request, &state), Join::Merge(state));
         node.forward(waiting, session, parts, Fallback::Redirect(UNRESTRICTED.to_owned()));
         Ok(())
     }
@@ -106,16 +121,21 @@ impl Node {
 
     /// Divides a fan-out request again, among the current owners of the slots.
     pub fn replan_fan_out(&self, forward: &mut Forward) {
-        forward.parts = parts(&self.data().slots().routes(), forward.waiting.request.request());
+        if let Join::Merge(state) = &forward.join {
+            let request = forward.waiting.request.request();
+            forward.parts = parts(&self.data().slots().routes(), request, state);
+        }
     }
 }
 
 /// Returns one part per owner.
-fn parts(routes: &Routes, request: Request<'_>) -> Vec<Part> {
+fn parts(routes: &Routes, request: Request<'_>, state: &FanOut) -> Vec<Part> {
+    let arguments = request.arguments().into_iter().map(<[u8]>::to_vec).collect();
+    let arguments = state.merger.arguments(arguments);
     let part = |(_, slots): (Owner, SlotSet)| {
         let mut bytes = Vec::new();
         resp::command_into(&mut bytes, &[&b"CLIENT"[..], b"FANOUT", slots.as_bytes()]);
-        resp::command_into(&mut bytes, &request.arguments());
+        resp::command_into(&mut bytes, &arguments);
         let destination = Destination::Shard(slots.iter().next().unwrap_or(0));
         Part { destination, request: bytes, queued: None }
     };

@@ -157,6 +157,10 @@ impl Node {
             waiting,
             session,
         });
+        self.send_forward(forward);
+    }
+
+    pub(super) fn send_forward(&self, forward: Box<Forward>) {
         let sent = match self.services().process() {
             Some(process) => process.forward(forward),
             None => Err(forward),

@@ -13,12 +13,17 @@ use base::Offset;
 
 impl Node {
     /// Completes a forwarded request, given the replies to its parts in their order. Called once for every request, even if the
-    /// client has disconnected.
-    pub fn complete_forward(&self, forward: Forward, result: Result<Vec<Reply>, Failure>) {
+    /// client has disconnected. The next round of a fan-out is sent as a new request.
+    pub fn complete_forward(&self, mut forward: Forward, result: Result<Vec<Reply>, Failure>) {
         let selected = result.as_ref().ok().and_then(|replies| forward.selected(replies));
-        let Forward { waiting, mut session, join, fallback, .. } = forward;
+        let combine = |replies| forward.join.combine(self, replies, &forward.waiting);
+        let Some(result) = result.map(combine).transpose() else {
+            self.replan_fan_out(&mut forward);
+            return self.send_forward(Box::new(forward));
+        };
+        let Forward { waiting, mut session, fallback, .. } = forward;
         let reply = match (result, fallback) {
-            (Ok(replies), _) => Some(join.combine(self, replies, &waiting)),
+            (Ok(reply), _) => Some(reply),
             (Err(Failure::Refused), Fallback::Redirect(text)) => Some(Reply::error(&text).bytes),
             (Err(Failure::Connection(text)), Fallback::Redirect(_)) => {
                 Some(Reply::error(&format!("IOERR {text}")).bytes)
