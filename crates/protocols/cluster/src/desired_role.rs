@@ -5,7 +5,7 @@
 
 use crate::machine::Cluster;
 use crate::moves::Move;
-use crate::node::Node;
+use crate::node::{Health, Node};
 use crate::routes::{Endpoint, NodeIndex, OpenSlot, Owner, Routes};
 use crate::settings::EndpointKind;
 use crate::wire::Address;
@@ -62,8 +62,27 @@ impl Cluster {
 
     /// Returns the address of the server that owns `slot`, which may be this node.
     pub fn server_of(&self, slot: u16) -> Option<HostPort> {
+        self.server_address(self.nodes().find(|node| node.slots.contains(slot))?)
+    }
+
+    /// Returns the address of the server that answers a query for `slot` if replicas may: this node for its own shard,
+    /// otherwise the healthy replica that `turn` selects, or the owner if it has none.
+    pub fn reader_of(&self, slot: u16, turn: u64) -> Option<HostPort> {
         let owner = self.nodes().find(|node| node.slots.contains(slot))?;
-        let (at, is_me) = (&owner.address, owner.id == self.myself.id);
+        if owner.id == self.myself.id || self.myself.follows(owner.id) {
+            return self.server_address(&self.myself);
+        }
+        // A replica reports offset 0 until its first sync has finished.
+        let is_healthy =
+            |node: &&Node| node.health == Health::Fine && node.offset > 0 && !node.is_lost();
+        let replicas: Vec<&Node> =
+            self.peers.values().filter(|node| node.follows(owner.id)).filter(is_healthy).collect();
+        let at = turn.checked_rem(replicas.len() as u64).and_then(|at| usize::try_from(at).ok());
+        self.server_address(at.and_then(|at| replicas.get(at).copied()).unwrap_or(owner))
+    }
+
+    fn server_address(&self, node: &Node) -> Option<HostPort> {
+        let (at, is_me) = (&node.address, node.id == self.myself.id);
         let ip = if is_me && at.ip.is_empty() { "127.0.0.1" } else { &at.ip };
         (!ip.is_empty()).then(|| HostPort::new(ip, at.port))
     }

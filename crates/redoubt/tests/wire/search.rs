@@ -1,6 +1,6 @@
 //! Search in running servers: concurrent clients, restarts, replicas, Redis's files and clusters.
 
-use crate::cluster::{Node, cluster, start_in};
+use crate::cluster::{Node, cluster, sharded, start_in};
 use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
 use std::collections::BTreeSet;
@@ -283,6 +283,44 @@ fn a_cluster_answers_like_one_server_during_resharding_and_failover() {
             }
         },
     );
+}
+
+#[test]
+fn replicas_answer_after_readonly_and_primaries_replace_them() {
+    let mut nodes = sharded(&[&[0, 2, 3], &[1]], &["--search-timeout", "0"]);
+    nodes[0].ok("ft.create i schema g tag");
+    nodes[0].ask("hset hello g x");
+    nodes[1].ask("hset foo g x");
+    for replica in &nodes[2..] {
+        replica.wait("dbsize", |size| size == "Integer(1)");
+    }
+    nodes[1].wait("cluster shards", |text| {
+        !text.contains(&format!("{:?}", Value::Bulk("loading".into())))
+    });
+    // Runs two queries, and returns the nodes that took part.
+    let readers = |nodes: &[Node], at: usize, mode: &str| {
+        let mut client = nodes[at].server.connect();
+        assert_eq!(ask(&mut client, mode), "OK");
+        for node in nodes {
+            node.ok("config resetstat");
+        }
+        for _ in 0..2 {
+            assert_eq!(flat(&mut client, "ft.search i @g:{x} limit 0 0"), "2");
+        }
+        let has_read = |at: &usize| nodes[*at].ask("info commandstats").contains("ft.search:");
+        (0..nodes.len()).filter(has_read).collect::<Vec<_>>()
+    };
+    assert_eq!(readers(&nodes, 1, "readwrite"), [0, 1]);
+    assert_eq!(readers(&nodes, 2, "readwrite"), [0, 1]);
+    assert_eq!(readers(&nodes, 0, "readonly"), [0, 1]);
+    assert_eq!(readers(&nodes, 1, "readonly"), [1, 2, 3]);
+    assert_eq!(readers(&nodes, 2, "readonly"), [1, 2]);
+    // One replica is dead, and the other cannot connect to its primary.
+    nodes.remove(3).server.kill();
+    nodes[2].ok("config set masteruser nobody masterauth wrong");
+    nodes[0].ask("client kill type replica");
+    nodes[2].wait("info replication", |text| text.contains("master_link_status:down"));
+    assert_eq!(readers(&nodes, 1, "readonly"), [0, 1, 2]);
 }
 
 #[test]

@@ -4,10 +4,15 @@
 //! that the shard must cover, and merges the partial replies. The forwarder ([`super::forward`]) does the I/O, so the
 //! connections have the client's ACL rules, database and protocol. A [`Merger`] can query the shards in several rounds.
 //!
+//! After READONLY, the receiving node covers its own shard, and a replica covers each other shard that has one. If that attempt
+//! fails in any way, the rest of the request uses the primaries.
+//!
 //! Invariants:
 //! - The slot sets of one attempt partition all slots, and a reply is merged only with replies of the same attempt.
 //! - A shard replies only if it owns its slots before and after it reads them, and none of them is migrating key by key
 //!   or changing owner. Otherwise it returns TRYAGAIN, and the forwarder starts a new attempt.
+//! - A replica counts the slots of its primary as its own only on request, and only while its link is up. It then has a
+//!   complete dataset, which may be stale.
 
 use crate::args::Request;
 use crate::budget::{Budget, reply_later};
@@ -94,11 +99,13 @@ pub(crate) struct FanOut {
     pub(crate) merger: Arc<dyn Merger>,
     /// The number of rounds that have ended.
     rounds: usize,
+    /// Selects the replica of each shard, the same in every round. `None` if only primaries may answer.
+    pub(crate) turn: Option<u64>,
 }
 
 impl FanOut {
-    pub(crate) fn new(merger: Arc<dyn Merger>) -> FanOut {
-        FanOut { merger, rounds: 0 }
+    pub(crate) fn new(merger: Arc<dyn Merger>, turn: Option<u64>) -> FanOut {
+        FanOut { merger, rounds: 0, turn }
     }
 
     /// Ends a round. Returns the client's reply, or `None` if another round follows.
@@ -141,9 +148,16 @@ impl fmt::Debug for FanOut {
 pub struct Coverage {
     /// The slots of a partial reply, or `None` if the reply is final.
     pub(crate) slots: Option<Box<SlotSet>>,
+    /// A replica may answer for the slots of its primary.
+    pub(crate) reads_replicas: bool,
 }
 
 impl Coverage {
+    /// Returns the coverage of a partial reply for `slots`, which a replica may give if `reads_replicas` is set.
+    pub fn partial(slots: SlotSet, reads_replicas: bool) -> Coverage {
+        Coverage { slots: Some(Box::new(slots)), reads_replicas }
+    }
+
     /// Returns whether the reply is passed to the [`Merge`] function instead of the client.
     pub fn is_partial(&self) -> bool {
         self.slots.is_some()
@@ -176,8 +190,12 @@ pub(crate) fn slots_by_owner(routes: &Routes) -> Vec<(Owner, SlotSet)> {
     groups
 }
 
-/// Checks that this node has every key of `slots`.
-pub(crate) fn check_ownership(routes: &Routes, slots: &SlotSet) -> CommandResult {
+/// Checks that this node has every key of `slots`. With `includes_primary`, it has those of its primary.
+pub(crate) fn check_ownership(
+    routes: &Routes,
+    slots: &SlotSet,
+    includes_primary: bool,
+) -> CommandResult {
     let is_migrating = |(slot, open): &(&u16, &OpenSlot)| {
         slots.contains(**slot) && matches!(open, OpenSlot::MigratingTo(_))
     };
@@ -187,7 +205,9 @@ pub(crate) fn check_ownership(routes: &Routes, slots: &SlotSet) -> CommandResult
              finish it with `redoubt cli --cluster fix`"
         )));
     }
-    if slots.iter().any(|slot| routes.owner(slot) != Owner::Me) || routes.held.meets(slots) {
+    let is_here =
+        |slot| routes.owner(slot) == Owner::Me || includes_primary && routes.is_in_own_shard(slot);
+    if !slots.iter().all(is_here) || routes.held.meets(slots) {
         return Err(CommandError::text(
             "TRYAGAIN Cannot query all shards while a slot is migrating or changing owner",
         ));
@@ -227,7 +247,20 @@ mod tests {
         routes.held.insert(1);
         routes.open.insert(2, OpenSlot::MigratingTo(0));
         let is_covered =
-            |slot: u16| check_ownership(&routes, &[0, slot].into_iter().collect()).is_ok();
+            |slot: u16| check_ownership(&routes, &[0, slot].into_iter().collect(), false).is_ok();
         assert_eq!([3, 1, 2, 100, 10_000].map(is_covered), [true, false, false, false, false]);
+    }
+
+    #[test]
+    fn a_replica_covers_the_slots_of_its_primary_on_request() {
+        let mut routes = Routes { primary: Some(0), ..Routes::default() };
+        routes.owners[..3].copy_from_slice(&[Owner::Other(0), Owner::Other(0), Owner::Other(1)]);
+        routes.open.insert(1, OpenSlot::MigratingTo(1));
+        for (slot, is_requested, expected) in
+            [(0, true, true), (0, false, false), (1, true, false), (2, true, false)]
+        {
+            let result = check_ownership(&routes, &[slot].into_iter().collect(), is_requested);
+            assert_eq!(result.is_ok(), expected, "slot {slot}");
+        }
     }
 }

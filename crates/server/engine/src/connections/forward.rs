@@ -55,6 +55,20 @@ pub enum Destination {
     Slot(u16),
     /// The owner of a slot, for a fan-out. The part starts with CLIENT FANOUT, and is never redirected.
     Shard(u16),
+    /// Like `Shard`, but the node may be a replica of the owner.
+    ShardReader {
+        /// The slot.
+        slot: u16,
+        /// Selects one of the replicas.
+        turn: u64,
+    },
+}
+
+impl Destination {
+    /// Returns whether the part belongs to a fan-out, and so starts with CLIENT FANOUT.
+    pub fn is_shard(self) -> bool {
+        matches!(self, Destination::Shard(_) | Destination::ShardReader { .. })
+    }
 }
 
 /// The part of a request that is sent to one node.
@@ -130,6 +144,14 @@ impl Forward {
     /// Returns whether the request is a fan-out, which only reads and may therefore be repeated.
     pub fn is_fan_out(&self) -> bool {
         matches!(self.join, Join::Merge(_))
+    }
+
+    /// Restricts the further attempts of a fan-out to primaries. Returns whether the last one could use replicas.
+    pub fn exclude_replicas(&mut self) -> bool {
+        if let Join::Merge(fan_out) = &mut self.join {
+            fan_out.turn = None;
+        }
+        self.parts.iter().any(|part| matches!(part.destination, Destination::ShardReader { .. }))
     }
 
     /// Returns whether the request is forwarded because of a switchover.

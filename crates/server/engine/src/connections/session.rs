@@ -196,8 +196,10 @@ pub struct Session {
     pub migration_link: Option<Box<MigrationLink>>,
     /// The purpose of a connection from another lossless server.
     pub lossless_link: Option<LosslessLink>,
-    /// The slots that the next fan-out command covers (`CLIENT FANOUT`).
-    pub fan_out: Option<Box<cluster::SlotSet>>,
+    /// The keys that the next fan-out command covers (`CLIENT FANOUT`).
+    pub fan_out: Option<super::fan_out::Coverage>,
+    /// The number of fan-outs that the client has started. It rotates them among replicas.
+    pub(crate) fan_outs: u64,
     /// The session's commands already ran on another node, so keys expire only when that node deletes them.
     pub is_replaying: bool,
     /// A migration that the last command started, to be passed to the server.
@@ -255,6 +257,7 @@ impl Session {
             migration_link: None,
             lossless_link: None,
             fan_out: None,
+            fan_outs: 0,
             leaving: None,
             delivered: None,
             debug: None,

@@ -11,8 +11,9 @@ use spec::Flag;
 
 /// Returns whether a command accesses data that this node may serve only as the primary.
 pub(crate) fn needs_primary(node: &Node, session: &Session, command: &CommandEntry) -> bool {
-    let reads_replicas =
-        session.info.has(ClientFlag::ReadsReplicas) || node.settings().lossless_replica_reads.get();
+    let reads_replicas = session.info.has(ClientFlag::ReadsReplicas)
+        || session.fan_out.as_ref().is_some_and(|coverage| coverage.reads_replicas)
+        || node.settings().lossless_replica_reads.get();
     let is_needed = if reads_replicas && node.role().is_replica() {
         |command: &CommandEntry| command.flags.has(Flag::Write)
     } else {
@@ -44,7 +45,11 @@ fn reads_committed_keys(case: &Admission<'_>) -> bool {
 /// Rejects access to data while the group has no primary that can commit.
 pub(super) fn require_primary(case: &Admission<'_>) -> Result<(), CommandError> {
     let Admission { node, session, command, .. } = *case;
-    if !needs_primary(node, session, command)
+    // The reply to PUBLISH would wait for a commit too.
+    let cannot_replicate = command.flags.has(Flag::MayReplicate)
+        && !session.executing
+        && node.role().lossless().status().is_read_only;
+    if !(cannot_replicate || needs_primary(node, session, command))
         || node.data().is_loading()
         || reads_committed_keys(case)
     {

@@ -3,6 +3,7 @@
 use super::forward::block;
 use crate::args::Request;
 use crate::budget::Budget;
+use crate::connections::client::ClientFlag;
 use crate::connections::fan_out::{self, Coverage, FanOut, Merger, SingleRound};
 use crate::connections::forward::{Destination, Fallback, Forward, Join, Part};
 use crate::context::{Context, Outcome};
@@ -51,24 +52,26 @@ impl Context<'_> {
     ) -> CommandResult {
         let node = self.node;
         let slots = node.data().slots();
-        let coverage = Coverage { slots: self.session.fan_out.take().filter(|_| self.may_block()) };
+        let reads_replicas = self.session.info.has(ClientFlag::ReadsReplicas);
+        let whole =
+            Coverage { slots: None, reads_replicas: reads_replicas && !merger.needs_primaries() };
+        let coverage = self.session.fan_out.take().filter(|_| self.may_block()).unwrap_or(whole);
         if !slots.is_on() {
             return query(self, &coverage);
         }
         let routes = slots.routes();
         fan_out::check_state(&routes, node.settings().cluster_allow_reads_when_down.get())?;
-        if let Some(own) = &coverage.slots {
-            fan_out::check_ownership(&routes, own)?;
+        if coverage.is_partial() {
+            node.check_coverage(&coverage)?;
             query(self, &coverage)?;
             if matches!(self.outcome, Outcome::Parked) {
                 // The request runs again, for the same slots.
-                self.session.fan_out = coverage.slots;
+                self.session.fan_out = Some(coverage);
                 return Ok(());
             }
             return self.check_coverage_if_done(&coverage);
         }
-        let all = SlotSet::all();
-        if fan_out::check_ownership(&routes, &all).is_ok() {
+        if node.check_coverage(&coverage).is_ok() {
             query(self, &coverage)?;
             return self.check_coverage_if_done(&coverage);
         }
@@ -79,9 +82,11 @@ impl Context<'_> {
         if self.session.info.login.is_restricted() {
             return Err(CommandError::text(UNRESTRICTED));
         }
+        self.session.fan_outs += 1;
+        let turn = self.session.info.id.wrapping_add(self.session.fan_outs);
         let (waiting, session) = block(self.session, self.command, request);
         *self.outcome = Outcome::Blocked;
-        let state = FanOut::new(merger);
+        let state = FanOut::new(merger, reads_replicas.then_some(turn));
         let parts = (parts(&routes, request, &state), Join::Merge(state));
         node.forward(waiting, session, parts, Fallback::Redirect(UNRESTRICTED.to_owned()));
         Ok(())
@@ -100,13 +105,16 @@ impl Node {
     /// Checks that this node still has every key of `coverage`.
     ///
     /// # Errors
-    /// Returns TRYAGAIN if a slot is migrating or has another owner.
+    /// Returns TRYAGAIN if a slot is migrating or has another owner, or if this replica may lack a complete dataset.
     pub fn check_coverage(&self, coverage: &Coverage) -> CommandResult {
         let slots = self.data().slots();
+        let includes_primary = coverage.reads_replicas
+            && self.role().replication().is_link_up()
+            && !self.data().is_loading();
         match &coverage.slots {
             _ if !slots.is_on() => Ok(()),
-            Some(own) => fan_out::check_ownership(&slots.routes(), own),
-            None => fan_out::check_ownership(&slots.routes(), &SlotSet::all()),
+            Some(own) => fan_out::check_ownership(&slots.routes(), own, includes_primary),
+            None => fan_out::check_ownership(&slots.routes(), &SlotSet::all(), includes_primary),
         }
     }
 
@@ -132,11 +140,16 @@ impl Node {
 fn parts(routes: &Routes, request: Request<'_>, state: &FanOut) -> Vec<Part> {
     let arguments = request.arguments().into_iter().map(<[u8]>::to_vec).collect();
     let arguments = state.merger.arguments(arguments);
+    let turn = state.turn.filter(|_| !state.merger.needs_primaries());
     let part = |(_, slots): (Owner, SlotSet)| {
         let mut bytes = Vec::new();
-        resp::command_into(&mut bytes, &[&b"CLIENT"[..], b"FANOUT", slots.as_bytes()]);
+        let mut prefix = vec![&b"CLIENT"[..], b"FANOUT", slots.as_bytes()];
+        prefix.extend(turn.map(|_| &b"REPLICA"[..]));
+        resp::command_into(&mut bytes, &prefix);
         resp::command_into(&mut bytes, &arguments);
-        let destination = Destination::Shard(slots.iter().next().unwrap_or(0));
+        let slot = slots.iter().next().unwrap_or(0);
+        let destination =
+            turn.map_or(Destination::Shard(slot), |turn| Destination::ShardReader { slot, turn });
         Part { destination, request: bytes, queued: None }
     };
     fan_out::slots_by_owner(routes).into_iter().map(part).collect()

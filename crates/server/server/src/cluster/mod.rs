@@ -355,6 +355,11 @@ impl Handle {
         self.shared.machine.lock().server_of(slot)
     }
 
+    /// Returns the address of the node that answers a query for `slot` after READONLY. `turn` selects among replicas.
+    pub(crate) fn reader_of(&self, slot: u16, turn: u64) -> Option<HostPort> {
+        self.shared.machine.lock().reader_of(slot, turn)
+    }
+
     /// Returns the address of the cluster member that a redirection names.
     pub(crate) fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
         self.shared.machine.lock().server_announced_as(announced)

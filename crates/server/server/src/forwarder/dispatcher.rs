@@ -138,7 +138,9 @@ impl<'n> Dispatcher<'n> {
                 let result = match part.destination {
                     // This node has been promoted.
                     Destination::Primary => Err(Failure::Refused),
-                    Destination::Slot(_) | Destination::Shard(_) => {
+                    Destination::Slot(_)
+                    | Destination::Shard(_)
+                    | Destination::ShardReader { .. } => {
                         Ok(vec![Reply::error("CLUSTERDOWN Hash slot not served")])
                     }
                 };
@@ -299,8 +301,14 @@ impl<'n> Dispatcher<'n> {
 
     fn finish(&mut self, id: u64, result: Result<Vec<Reply>, Failure>, offset: Offset) {
         // Several tasks of a job can fail.
-        let Some(job) = self.jobs.remove(&id) else { return };
+        let Some(mut job) = self.jobs.remove(&id) else { return };
         let now = clock::monotonic();
+        let is_error = |reply: &Reply| reply.value.is_error();
+        let has_failed = result.as_ref().map_or(true, |replies| replies.iter().any(is_error));
+        if has_failed && job.forward.exclude_replicas() {
+            self.restarts.push((now, Job { started_at: now, ..job }));
+            return;
+        }
         let elapsed = now.since(job.started_at);
         if job.forward.is_fan_out() && elapsed < RETRY_TIMEOUT && is_transient(&result) {
             // Every attempt queries all shards, so the delay grows.

@@ -8,7 +8,7 @@ use super::link::Link;
 use super::pool::Connection;
 use base::{HostPort, Millis, Offset, clock};
 use engine::Node;
-use engine::connections::forward::{Destination, Failure, Forward, Part, Reply};
+use engine::connections::forward::{Failure, Forward, Part, Reply};
 use net::peer::{LinkError, Peer};
 use net::wake::Ready;
 use resp::Value;
@@ -170,7 +170,7 @@ impl Exchange {
         let mut replies = replies.into_iter().skip(usize::from(has_asking));
         let result = |part: &&Part| {
             let mut own: Vec<Reply> = replies.by_ref().take(reply_count(part)).collect();
-            if matches!(part.destination, Destination::Shard(_)) && !own.is_empty() {
+            if part.destination.is_shard() && !own.is_empty() {
                 // If CLIENT FANOUT failed, the reply after it does not cover the requested slots.
                 let first = own.remove(0);
                 if first.value.is_error() {
@@ -214,7 +214,7 @@ impl Exchange {
 }
 
 fn reply_count(part: &Part) -> usize {
-    1 + part.queued.unwrap_or(0) + usize::from(matches!(part.destination, Destination::Shard(_)))
+    1 + part.queued.unwrap_or(0) + usize::from(part.destination.is_shard())
 }
 
 /// Returns the result of a part, given the replies to all its commands.

@@ -29,6 +29,7 @@ impl Router<'_> {
             Destination::Slot(slot) | Destination::Shard(slot) => {
                 self.cluster.get()?.server_of(slot)
             }
+            Destination::ShardReader { slot, turn } => self.cluster.get()?.reader_of(slot, turn),
         }
     }
 
@@ -37,7 +38,9 @@ impl Router<'_> {
         let is_up = match destination {
             Destination::Primary => self.node.role().replication().is_link_up(),
             Destination::Slot(_) => true,
-            Destination::Shard(_) => !self.node.data().slots().routes().is_down,
+            Destination::Shard(_) | Destination::ShardReader { .. } => {
+                !self.node.data().slots().routes().is_down
+            }
         };
         is_up && self.resolve(destination).as_ref() == address
     }

@@ -1,9 +1,10 @@
 //! CLIENT RESTRICT, FANOUT and WRITEOFFSET: the commands that a forwarding node sends on behalf of a client.
 //!
 //! Every authenticated user may run them, since none grants anything: RESTRICT only removes rights, FANOUT only narrows a
-//! query, and WRITEOFFSET only describes the connection's own writes.
+//! query or acts like READONLY, and WRITEOFFSET only describes the connection's own writes.
 
 use acl::Users;
+use engine::connections::fan_out::Coverage;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -54,7 +55,7 @@ pub(super) const FANOUT: Command = Command {
     spec: CommandSpec {
         name: "fanout",
         summary: "Internal: makes the next cluster-wide query return a partial reply for the given slots.",
-        args: &[Arg::bytes("slot-bitmap")],
+        args: &[Arg::bytes("slot-bitmap"), Arg::word("replica", "REPLICA").optional()],
         reply: &[ReplyShape::Status("OK")],
         ..ROW
     },
@@ -65,7 +66,12 @@ pub(super) const FANOUT: Command = Command {
 fn fan_out(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     require_login(cx)?;
     let bitmap = args.bytes()?.try_into().map_err(|_| CommandError::Syntax)?;
-    cx.session.fan_out = Some(Box::new(cluster::SlotSet::from_bytes(bitmap)));
+    let reads_replicas = args.take_token("replica");
+    if args.left() > 0 {
+        return Err(CommandError::Syntax);
+    }
+    cx.session.fan_out =
+        Some(Coverage::partial(cluster::SlotSet::from_bytes(bitmap), reads_replicas));
     cx.reply.ok();
     Ok(())
 }
