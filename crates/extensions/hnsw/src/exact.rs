@@ -66,6 +66,24 @@ impl Element {
         }
     }
 
+    /// Returns the values of the components in `blob`.
+    pub(crate) fn decode(self, blob: &[u8]) -> Vec<f64> {
+        fn all<const WIDTH: usize, T: Into<f64>>(
+            blob: &[u8],
+            one: fn([u8; WIDTH]) -> T,
+        ) -> Vec<f64> {
+            blob.as_chunks().0.iter().map(|&bytes| one(bytes).into()).collect()
+        }
+        match self {
+            Element::Float32 => all(blob, f32::from_le_bytes),
+            Element::Float64 => all(blob, f64::from_le_bytes),
+            Element::Bfloat16 => all(blob, bf16::from_le_bytes),
+            Element::Float16 => all(blob, f16::from_le_bytes),
+            Element::Int8 => all(blob, i8::from_le_bytes),
+            Element::Uint8 => all(blob, u8::from_le_bytes),
+        }
+    }
+
     /// Appends `value` as a component.
     pub fn push(self, value: f64, out: &mut Vec<u8>) {
         match self {

@@ -1,6 +1,6 @@
 //! The kinds of vectors that a graph can hold.
 
-use crate::{ExactSpace, Space, Vector};
+use crate::{AffineSpace, ExactSpace, Space, Vector};
 
 /// The encoding and the distance function of the vectors of a graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,6 +9,8 @@ pub enum Geometry {
     Quantized(Space),
     /// Vectors in the client's element type, as in a search index.
     Exact(ExactSpace),
+    /// Vectors with 8 bits per component, as in a search index with compression.
+    Affine(AffineSpace),
 }
 
 impl From<Space> for Geometry {
@@ -24,10 +26,21 @@ impl From<ExactSpace> for Geometry {
 }
 
 impl Geometry {
-    pub(crate) fn vector_bytes(self) -> usize {
+    /// Returns the size of an encoded vector.
+    pub fn vector_bytes(self) -> usize {
         match self {
             Geometry::Quantized(space) => space.vector_bytes(),
             Geometry::Exact(space) => space.vector_bytes(),
+            Geometry::Affine(space) => space.vector_bytes(),
+        }
+    }
+
+    /// Returns the distance of two encoded vectors as it is reported to clients. It can be infinite.
+    pub fn precise_distance(self, left: Vector<&[u8]>, right: Vector<&[u8]>) -> f64 {
+        match self {
+            Geometry::Quantized(space) => space.distance(left, right).into(),
+            Geometry::Exact(space) => space.distance(left, right),
+            Geometry::Affine(space) => space.distance(left, right).into(),
         }
     }
 
@@ -37,6 +50,7 @@ impl Geometry {
         match self {
             Geometry::Quantized(space) => space.distance(left, right),
             Geometry::Exact(space) => (space.distance(left, right) as f32).min(f32::MAX),
+            Geometry::Affine(space) => space.distance(left, right).min(f32::MAX),
         }
     }
 }

@@ -57,6 +57,22 @@ impl Graph {
         }
     }
 
+    /// Creates a graph without links that has a node for each row of `vectors`, which it does not copy. The rows must
+    /// have [`Geometry::vector_bytes`] bytes. A level that is missing is 0, and one that is too high is lowered.
+    pub fn with_vectors(
+        space: impl Into<Geometry>,
+        m: usize,
+        vectors: Pages<u8>,
+        levels: impl IntoIterator<Item = usize>,
+    ) -> Graph {
+        let mut graph = Graph { vectors, ..Graph::new(space, m) };
+        let mut levels = levels.into_iter();
+        for _ in 0..graph.len() {
+            graph.push_lists(levels.next().unwrap_or(0).min(LEVEL_MAX));
+        }
+        graph
+    }
+
     /// Returns the parameter M.
     pub fn m(&self) -> usize {
         self.m
@@ -154,8 +170,13 @@ impl Graph {
 
     /// Appends a node without links.
     fn push_node(&mut self, vector: &Vector, level: usize) -> NodeId {
-        let node = self.len();
         self.vectors.push().copy_from_slice(&vector.0);
+        self.push_lists(level)
+    }
+
+    /// Appends the empty lists of links for the first vector that has none.
+    fn push_lists(&mut self, level: usize) -> NodeId {
+        let node = self.bottom.len();
         self.bottom.push();
         self.upper.push()[0] = (level > 0).then(|| vec![0; level * (self.m + 1)].into());
         self.upper_lists += level;
@@ -163,24 +184,21 @@ impl Graph {
         node
     }
 
-    /// Appends a node with known links to earlier nodes, given from layer 0 upwards. Computes no distance, and skips
-    /// links that are not possible.
-    pub fn append(&mut self, vector: &Vector, layers: &[Vec<NodeId>]) -> NodeId {
-        let level = layers.len().saturating_sub(1).min(LEVEL_MAX);
-        let node = self.push_node(vector, level);
-        for (layer, targets) in layers.iter().enumerate().take(level + 1) {
-            for &target in targets {
-                let is_possible = target < node
-                    && (layer == 0 || self.level(target) >= layer)
-                    && self.free_slots(node, layer) > 0
-                    && self.free_slots(target, layer) > 0
-                    && !self.links(node, layer).contains(&target);
-                if is_possible {
-                    self.connect(node, target, layer);
-                }
-            }
+    /// Adds a saved link in both directions. Computes no distance. The arguments are untrusted, so a link that is not
+    /// possible is skipped.
+    pub fn restore_link(&mut self, node: NodeId, target: NodeId, layer: usize) {
+        let has_slot = |end: NodeId| {
+            end < self.len()
+                && (layer == 0 || self.level(end) >= layer)
+                && self.free_slots(end, layer) > 0
+        };
+        if node != target
+            && has_slot(node)
+            && has_slot(target)
+            && !self.links(node, layer).contains(&target)
+        {
+            self.connect(node, target, layer);
         }
-        node
     }
 
     /// Makes `node` the entry point if it ranks above the current one.

@@ -7,6 +7,7 @@
 //! Source: Malkov and Yashunin, "Efficient and robust approximate nearest neighbor search using Hierarchical
 //! Navigable Small World graphs".
 
+mod affine;
 mod distance;
 mod exact;
 mod geometry;
@@ -14,6 +15,7 @@ mod graph;
 mod pages;
 mod vector;
 
+pub use affine::AffineSpace;
 pub use exact::{Element, ExactSpace, Metric};
 pub use geometry::Geometry;
 pub use graph::{Graph, Insertion, InvalidGraph, LEVEL_MAX, Loader, Neighbor, NodeId};

@@ -5,16 +5,20 @@
 
 mod group;
 pub(crate) mod plan;
+mod progress;
 mod reducer;
+mod sketch;
+pub(crate) mod stream;
 
 use crate::clock::Clock;
 use crate::error::Result;
-use crate::execution::Table;
 use crate::expression::Expression;
-use crate::rows::{Output, Reader, Row, Source};
+use crate::rows::{self, Output, Row, Source};
 use crate::selection::{Window, keep_first};
+use crate::table::Table;
 use crate::value::Value;
 use group::{Grouping, Groups};
+use reducer::Reducer;
 use std::cmp::Ordering;
 
 /// The work of one step for one row, for a [`Clock`].
@@ -91,10 +95,54 @@ pub(crate) struct Pipeline {
     /// The columns of a document's row.
     pub(crate) sources: Vec<Source>,
     pub(crate) outputs: Vec<Output>,
+    /// The columns that precede the outputs with WITHRAWIDS and WITHSORTKEYS. They may be beyond the end of a row.
+    id_column: Option<usize>,
+    sort_column: Option<usize>,
     steps: Vec<Step>,
+    /// The columns of `sources` that a shard's steps use, and the others, which are read only for the rows that remain.
+    inputs: Vec<usize>,
+    deferred: Vec<usize>,
+    /// The first rows of the first order can be selected without running the steps before it.
+    has_direct_order: bool,
 }
 
 impl Pipeline {
+    /// Derives which columns are read at which point.
+    fn analyze(mut self) -> Pipeline {
+        let ((own, rest), mut used) = (self.split(), Vec::new());
+        for step in own.iter().chain(rest.first()) {
+            match step {
+                Step::Apply(expression, column) => {
+                    expression.add_columns(&mut used);
+                    used.push(*column);
+                }
+                Step::Filter(expression) => expression.add_columns(&mut used),
+                Step::Group(Grouping { keys, reducers, .. }) => {
+                    used.extend(
+                        keys.iter().copied().chain(reducers.iter().flat_map(Reducer::columns)),
+                    );
+                }
+                Step::Arrange(order) => used.extend(order.keys.iter().map(|key| key.0)),
+            }
+        }
+        used.sort_unstable();
+        let is_direct = |order: &Order| {
+            own.iter().all(|step| matches!(step, Step::Apply(..)))
+                && !order.keys.iter().any(|key| self.is_written(key.0))
+        };
+        self.has_direct_order =
+            matches!(rest.first(), Some(Step::Arrange(order)) if is_direct(order));
+        let read = (0..self.sources.len())
+            .filter(|&column| !matches!(self.sources[column], Source::Computed));
+        (self.inputs, self.deferred) = read.partition(|column| used.binary_search(column).is_ok());
+        self
+    }
+
+    /// Returns whether one of the leading steps computes `column`.
+    fn is_written(&self, column: usize) -> bool {
+        self.split().0.iter().any(|step| matches!(step, Step::Apply(_, own) if *own == column))
+    }
+
     /// Returns the leading steps that look at one row, and the others.
     fn split(&self) -> (&[Step], &[Step]) {
         self.steps.split_at(
@@ -105,48 +153,28 @@ impl Pipeline {
         )
     }
 
-    /// Returns the number of documents that matter, if only the first ones do.
-    pub(crate) fn documents_max(&self) -> usize {
-        match self.steps.first() {
-            Some(Step::Arrange(order)) if order.keys.is_empty() => order.window.end(),
-            _ => usize::MAX,
+    pub(crate) fn has_only_row_steps(&self) -> bool {
+        self.split().1.is_empty()
+    }
+
+    /// Returns the number of rows for which a shard loads documents that it needs only if the reply has those rows.
+    pub(crate) fn deferred_rows(&self) -> usize {
+        let loads = self.deferred.iter().any(|&column| self.sources[column].may_need_document());
+        match self.split().1.first() {
+            // The shards are asked for the rows by their keys.
+            Some(Step::Arrange(order)) if loads && !self.is_written(0) => order.window.end(),
+            _ => 0,
         }
     }
 
-    /// Loads `rows`, which stand for `total` documents, and runs the steps of a shard.
-    pub(crate) fn reduce(
-        &self,
-        mut rows: Vec<Row>,
-        mut total: usize,
-        reader: &Reader<'_>,
-    ) -> Result<Table> {
-        let ((own, rest), clock) = (self.split(), &reader.run.clock);
-        let is_known = |&(column, _): &(usize, bool)| {
-            let source = self.sources.get(column).unwrap_or(&Source::Computed);
-            !rows.iter().any(|row| source.needs_document(cell(row, column)))
-        };
-        if let Some(Step::Arrange(order)) = self.steps.first()
-            && order.keys.iter().all(is_known)
-        {
-            order.keep_first(&mut rows, clock)?;
-        }
-        let (mut kept, mut groups) = (Vec::new(), Groups::default());
-        for mut row in rows {
-            reader.load(&mut row, &self.sources)?;
-            clock.spend(STEP_WORK * (1 + own.len()))?;
-            match rest.first() {
-                _ if !run_on_row(own, &mut row, clock)? => total -= 1,
-                Some(Step::Group(grouping)) => groups.add(grouping, &row, clock)?,
-                Some(Step::Arrange(order)) => order.push(&mut kept, row, clock)?,
-                _ => kept.push(row),
-            }
-        }
-        match rest.first() {
-            Some(Step::Group(grouping)) => kept = groups.into_partial_rows(grouping, clock)?,
-            Some(Step::Arrange(order)) => order.keep_first(&mut kept, clock)?,
-            _ => {}
-        }
-        Ok(Table { total, rows: kept, ..Table::default() })
+    /// Returns a row in the form of a [`Page`](crate::page::Page).
+    pub(crate) fn shown(&self, row: &[Value], clock: &Clock<'_>) -> Result<Value> {
+        let fields = rows::shown(row, &self.outputs, clock)?;
+        let id = self.id_column.map(|column| cell(row, column).to_count().into());
+        Ok(match (id, self.sort_column.map(|column| cell(row, column).to_sort_key())) {
+            (None, None) => fields,
+            (id, sort_key) => id.into_iter().chain(sort_key).chain([fields]).collect(),
+        })
     }
 
     /// Runs the remaining steps on the results of [`Pipeline::reduce`].
@@ -157,6 +185,11 @@ impl Pipeline {
                 table.rows =
                     Groups::merge(grouping, &table.rows, clock)?.into_rows(grouping, clock)?;
                 table.total = table.rows.len();
+                run(rest, table, clock)
+            }
+            [Step::Arrange(order), rest @ ..] => {
+                order.apply(&mut table.rows, clock)?;
+                table.require_contents()?;
                 run(rest, table, clock)
             }
             rest => run(rest, table, clock),

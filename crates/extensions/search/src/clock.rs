@@ -10,10 +10,10 @@ use std::cell::Cell;
 
 /// The work between two readings of the time.
 const WORK_PER_READING: usize = 4_096;
-/// The time that a query may take on an event loop.
+/// The time that a query may take on an event loop, and on a worker thread while the others are taken.
 const EVENT_LOOP_US: u64 = 500;
-/// The work of one step above which a query leaves the event loop without trying.
-const EVENT_LOOP_WORK: usize = 50_000;
+const SHORT_WORKER_US: u64 = 20_000;
+const WORK_PER_US: usize = 100;
 /// The number of bytes that one unit of work copies, compares or hashes.
 pub(crate) const BYTES_PER_WORK: usize = 32;
 /// The size from which an allocation is checked in advance. The next reading covers smaller ones.
@@ -32,6 +32,23 @@ pub(crate) enum Thread {
     Transaction,
     /// A thread outside any request batch.
     Worker,
+    /// Such a thread, which must soon be free for other queries.
+    ShortWorker,
+}
+
+impl Thread {
+    /// Returns the time after which a query fails with [`Error::Busy`], to start again on another thread.
+    fn slice_us(self) -> Option<u64> {
+        match self {
+            Thread::EventLoop => Some(EVENT_LOOP_US),
+            Thread::ShortWorker => Some(SHORT_WORKER_US),
+            Thread::Batch | Thread::Transaction | Thread::Worker => None,
+        }
+    }
+
+    pub(crate) fn is_sliced(self) -> bool {
+        self.slice_us().is_some()
+    }
 }
 
 /// The limit that applies in addition to the time.
@@ -98,12 +115,18 @@ impl<'a> Clock<'a> {
 
     /// Grants the full time again. The wait for an index to catch up does not count as the query's time.
     pub(crate) fn restart(&self) {
-        let limit = match self.timeout_us {
-            _ if self.thread == Thread::EventLoop => EVENT_LOOP_US,
-            0 => u64::MAX,
-            limit => limit,
-        };
-        self.deadline_us.set(monotonic_us().saturating_add(limit));
+        match self.thread.slice_us() {
+            Some(slice_us) => self.deadline_us.set(monotonic_us() + slice_us),
+            None => self.extend(1),
+        }
+    }
+
+    /// Grants `count` times the timeout from now on, unless the query is limited to a slice of its thread.
+    pub(crate) fn extend(&self, count: usize) {
+        if !self.thread.is_sliced() && self.timeout_us > 0 {
+            self.deadline_us
+                .set(monotonic_us().saturating_add(self.timeout_us.saturating_mul(count as u64)));
+        }
     }
 
     /// Returns the time since the request arrived, in milliseconds.
@@ -149,27 +172,27 @@ impl<'a> Clock<'a> {
             (Allowance::Fixed(left), _) => {
                 left.set(left.get().checked_sub(work).ok_or(Error::TimedOut)?);
             }
-            (Allowance::Request(budget), Thread::EventLoop | Thread::Worker) => budget.check()?,
+            (
+                Allowance::Request(budget),
+                Thread::EventLoop | Thread::Worker | Thread::ShortWorker,
+            ) => budget.check()?,
             // The client chooses TIMEOUT, so that alone would not protect the clients that wait.
             (Allowance::Request(budget), Thread::Batch | Thread::Transaction) => {
                 budget.spend(work)?;
                 budget.check()?;
             }
         }
-        match self.thread {
-            Thread::EventLoop if work > EVENT_LOOP_WORK || is_over => Err(Error::Busy),
-            _ if is_over => Err(Error::TimedOut),
-            _ => Ok(()),
+        match is_over {
+            true if self.thread.is_sliced() => Err(Error::Busy),
+            true => Err(Error::TimedOut),
+            false => self.expect(work),
         }
     }
 
-    /// Leaves the event loop if `work`, which is accounted for later, is too much for it.
+    /// Leaves the thread if `work`, which is accounted for later, is too much for its slice.
     pub(crate) fn expect(&self, work: usize) -> Result<()> {
-        if self.thread == Thread::EventLoop && work > EVENT_LOOP_WORK {
-            Err(Error::Busy)
-        } else {
-            Ok(())
-        }
+        let is_too_much = |slice_us| work / WORK_PER_US > slice_us as usize;
+        if self.thread.slice_us().is_some_and(is_too_much) { Err(Error::Busy) } else { Ok(()) }
     }
 }
 

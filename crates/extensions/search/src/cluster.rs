@@ -10,6 +10,7 @@ use crate::arguments::{Bytes, borrowed};
 use crate::authorization::Permissions;
 use crate::catalog::Catalog;
 use crate::error::{Code, Error, Result};
+use crate::purge::{APPLY, purge};
 use crate::state::State;
 use crate::workers;
 use base::Millis;
@@ -27,8 +28,6 @@ use std::sync::{Arc, OnceLock};
 /// The commands between nodes.
 const GET: &str = "FT._CATALOG";
 const JOIN: &str = "FT._JOIN";
-const APPLY: &str = "FT._APPLY";
-const PURGE: &str = "FT._PURGE";
 /// Marks a periodic [`JOIN`].
 pub(crate) const PERIODIC: &str = "PERIODIC";
 
@@ -204,15 +203,21 @@ impl Shards<'_> {
                 }
             }
             drop(catalog);
-            let db = db.to_string().into_bytes();
             if let Some(name) = purged {
-                let request = [PURGE.into(), db.clone(), name];
                 for &owner in &owners {
-                    self.exchange.call_checked(owner, &request).map_err(failure)?;
+                    let reply = purge(db, &name, |request| self.exchange.call(owner, request))
+                        .map_err(failure)?;
+                    if let Some(cause) = reply.as_error() {
+                        return Err(Code::Generic
+                            .error(format_args!(
+                                "Cannot delete the documents of the index on {owner}: {cause}"
+                            ))
+                            .into());
+                    }
                 }
             }
             let first = owners.first().copied().unwrap_or(Primary::Local);
-            let request = [&[APPLY.into(), db], &words[..]].concat();
+            let request = [&[APPLY.into(), db.to_string().into()], &words[..]].concat();
             let reply = self.exchange.call(first, &request).map_err(failure)?;
             self.reconcile(&all, None).map_err(|error| {
                 Error::Reply(format!(

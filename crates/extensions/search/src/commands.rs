@@ -19,6 +19,7 @@ use crate::cursors::{CursorOptions, Cursors};
 use crate::error::{Error, Result};
 use crate::execution::{Query, execute};
 use crate::index::Index;
+use crate::round::Round;
 use crate::selection::Common;
 use crate::state::State;
 use conf::Settings;
@@ -90,6 +91,9 @@ fn query<Q: Query + 'static>(
 ) -> CommandResult {
     let (request, words) = (args.request(), args.request().arguments());
     let Some(target) = Target::find(cx, args)? else { return Ok(()) };
-    let query = parse(&target, Arguments(&words[2..]))?;
-    execute(cx, request, target.index, Arc::new(query))
+    let mut arguments = Arguments(&words[2..]);
+    let round =
+        if cx.session.fan_out.is_some() { Round::parse(&mut arguments)? } else { Round::Whole };
+    let query = parse(&target, arguments)?;
+    execute(cx, request, target.index, (Box::new(query), round))
 }

@@ -1,21 +1,23 @@
-//! The open cursors of a node. A cursor holds the complete result of its query, so later writes do not affect it.
+//! The open cursors of a node. A cursor returns the result that its query had when it started.
+//!
+//! In a cluster, the cursor of a client has one on each shard. A client's ID is odd, and that on the shards is the even
+//! number before it.
 
+use crate::aggregate::stream::Stream;
 use crate::arguments::{Arguments, Bytes};
 use crate::clock::{Clock, Thread};
 use crate::error::{Code, Error, Result};
 use crate::index::Index;
-use crate::schema::locator::JsonFormat;
+use crate::page::Page;
 use crate::settings;
 use crate::value::Value;
 use ahash::AHashMap;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use conf::Settings;
-use engine::budget::{Budget, Uncounted};
+use engine::Node;
+use engine::budget::Uncounted;
 use engine::connections::login::{Identity, Login};
-use resp::reply::Writer;
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 /// The number of rows per read, unless COUNT is given.
@@ -23,75 +25,27 @@ const COUNT_DEFAULT: usize = 1_000;
 /// Cursors may use 1 in this many bytes of `maxmemory`. No keys are evicted for them, so that is in addition to it.
 const MEMORY_RATIO: usize = 4;
 
-/// Rows in the format of FT.AGGREGATE.
-pub(crate) struct Page {
-    pub(crate) total: usize,
-    /// The names and values of each row.
-    pub(crate) rows: VecDeque<Value>,
-    pub(crate) warnings: Vec<Value>,
-    pub(crate) format: JsonFormat,
+/// Where the rows come from that a cursor has not computed yet.
+pub(crate) enum Rest {
+    Nothing,
+    Local(Box<Stream>),
+    /// The cursors of this number of shards.
+    Shards(usize),
+    /// The cursor was closed while it was idle, for this reason.
+    Failed(Error),
 }
 
-/// Writes the RESP3 reply of FT.SEARCH or FT.AGGREGATE. `write_results` writes the array of results.
-pub(crate) fn write_envelope(
-    out: &mut Writer<'_>,
-    total: usize,
-    warnings: &[Value],
-    format: JsonFormat,
-    write_results: impl FnOnce(&mut Writer<'_>),
-) {
-    out.map(5);
-    out.simple("attributes");
-    out.array(0);
-    out.simple("format");
-    out.simple(if format == JsonFormat::Expanded { "EXPAND" } else { "STRING" });
-    out.simple("results");
-    write_results(out);
-    out.simple("total_results");
-    Value::from(total).write(out);
-    out.simple("warning");
-    out.array(warnings.len());
-    for warning in warnings {
-        out.simple(warning.to_text());
-    }
-}
-
-impl Page {
-    pub(crate) fn write(&self, out: &mut Writer<'_>) {
-        if !out.is_resp3() {
-            out.array(1 + self.rows.len());
-            Value::from(self.total).write(out);
-            return self.rows.iter().for_each(|row| row.write(out));
-        }
-        write_envelope(out, self.total, &self.warnings, self.format, |out| {
-            out.array(self.rows.len());
-            for row in &self.rows {
-                out.map(2);
-                out.simple("extra_attributes");
-                row.write(out);
-                out.simple("values");
-                out.array(0);
-            }
-        });
-    }
-
-    fn measure(&self, clock: &Clock<'_>) -> Result<usize> {
-        self.rows.iter().map(|row| row.measure(clock)).sum()
-    }
-
-    fn split_off(&mut self, count: usize) -> Page {
-        let rows = self.rows.drain(..count.min(self.rows.len())).collect();
-        Page { total: self.total, rows, warnings: self.warnings.clone(), format: self.format }
-    }
-}
-
-struct Cursor {
-    rest: Page,
-    options: CursorOptions,
+pub(crate) struct Cursor {
+    pub(crate) id: u64,
+    /// The rows that are ready.
+    pub(crate) page: Page,
+    pub(crate) rest: Rest,
+    pub(crate) options: CursorOptions,
+    /// The number of reads between the client's cursor and those of the shards, which reveals a lost reply.
+    pub(crate) exchanges: u64,
     expires_at: Millis,
-    /// The size of the remaining rows.
-    bytes: usize,
-    /// Exempts these bytes from eviction.
+    page_bytes: usize,
+    /// Exempts the rows and the intermediate results from eviction.
     uncounted: Option<Uncounted>,
 }
 
@@ -99,14 +53,14 @@ struct Cursor {
 #[derive(Clone)]
 pub(crate) struct CursorOptions {
     index: Weak<Index>,
-    count: usize,
+    pub(crate) count: usize,
     idle: Millis,
     open_max: usize,
-    /// The limit for the rows of all cursors.
+    /// The limit for the memory of all cursors.
     bytes_max: usize,
     user: Bytes,
-    /// The rules under which the rows were selected.
-    identity: Identity,
+    /// The rules under which the rows are selected.
+    pub(crate) identity: Identity,
 }
 
 impl CursorOptions {
@@ -143,145 +97,165 @@ impl CursorOptions {
     }
 }
 
-pub(crate) struct Cursors {
-    all: Mutex<AHashMap<u64, Cursor>>,
-    /// No cursor expires before this monotonic time. It changes only while `all` is locked.
-    soonest_ms: AtomicU64,
+/// Returns a new ID for the cursor of a client. JavaScript represents integers exactly up to 53 bits.
+pub(crate) fn new_id() -> u64 {
+    base::random::system_u64() >> 11 | 1
 }
+
+/// Returns the ID that the shards use for the client's cursor `id`.
+pub(crate) fn shard_id(id: u64) -> u64 {
+    id & !1
+}
+
+fn dropped() -> Error {
+    Code::Dropped.error("The index was dropped while the cursor was idle")
+}
+
+impl Cursor {
+    /// Returns a cursor whose first rows are those of `page`.
+    pub(crate) fn new(id: u64, page: Page, rest: Rest, options: &CursorOptions) -> Cursor {
+        let page_bytes = page.measure(&Clock::unlimited(Thread::Batch)).unwrap_or(0);
+        Cursor {
+            id,
+            page,
+            rest,
+            options: options.clone(),
+            exchanges: 0,
+            expires_at: Millis(0),
+            page_bytes,
+            uncounted: None,
+        }
+    }
+
+    pub(crate) fn index(&self) -> Result<Arc<Index>> {
+        self.options.index.upgrade().ok_or_else(dropped)
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        !self.page.rows.is_empty()
+            || match &self.rest {
+                Rest::Nothing => false,
+                Rest::Local(stream) => stream.is_open(),
+                Rest::Shards(open) => *open > 0,
+                Rest::Failed(_) => true,
+            }
+    }
+
+    pub(crate) fn extend(&mut self, rows: impl IntoIterator<Item = Value>) {
+        let clock = Clock::unlimited(Thread::Batch);
+        for row in rows {
+            self.page_bytes += row.measure(&clock).unwrap_or(0);
+            self.page.rows.push_back(row);
+        }
+    }
+
+    /// Removes the first `count` rows that are ready.
+    pub(crate) fn split_off(&mut self, count: usize) -> Page {
+        let page = self.page.split_off(count);
+        self.page_bytes -= page.measure(&Clock::unlimited(Thread::Batch)).unwrap_or(0);
+        page
+    }
+
+    fn stream(&self) -> Option<&Stream> {
+        if let Rest::Local(stream) = &self.rest { Some(stream) } else { None }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.page_bytes + self.stream().map_or(0, Stream::heap_bytes)
+    }
+
+    fn retained_bytes(&self) -> usize {
+        self.stream().map_or(0, Stream::retained_bytes)
+    }
+
+    fn is_of_client(&self) -> bool {
+        self.id != shard_id(self.id)
+    }
+}
+
+/// A cursor is dropped without this lock, because that takes the lock of its index.
+pub(crate) struct Cursors(Mutex<AHashMap<u64, Cursor>>);
 
 impl Default for Cursors {
     fn default() -> Cursors {
-        Cursors {
-            all: Mutex::new(Rank::Leaf, AHashMap::new()),
-            soonest_ms: AtomicU64::new(u64::MAX),
-        }
+        Cursors(Mutex::new(Rank::Leaf, AHashMap::new()))
     }
 }
 
 impl Cursors {
-    /// Writes the first rows of `page` and the ID of a cursor for the others, or 0.
-    pub(crate) fn start(
-        &self,
-        mut page: Page,
-        options: &CursorOptions,
-        clock: &Clock<'_>,
-        out: &mut Writer<'_>,
-    ) -> Result<()> {
-        let first = page.split_off(options.count);
-        let [id] = if page.rows.is_empty() { [0] } else { self.open([page], options, clock)? };
-        write_page(&first, id, out);
-        Ok(())
-    }
-
-    /// Opens a cursor for each page, or for none. Returns their IDs.
-    pub(crate) fn open<const N: usize>(
-        &self,
-        pages: [Page; N],
-        options: &CursorOptions,
-        clock: &Clock<'_>,
-    ) -> Result<[u64; N]> {
+    /// Registers all of the `new` cursors of one query, or none.
+    pub(crate) fn open<const N: usize>(&self, node: &Node, new: [Cursor; N]) -> Result<()> {
         self.remove_idle();
-        let (mut new, expires_at) = (Vec::new(), base::clock::monotonic() + options.idle);
-        for rest in pages {
-            let bytes = rest.measure(clock)?;
-            new.push(Cursor { rest, options: options.clone(), expires_at, bytes, uncounted: None });
-        }
-        let mut all = self.all.lock();
-        if all.values().chain(&new).map(|one| one.bytes).sum::<usize>() > options.bytes_max {
-            return Code::Limit.fail("Cursors would use more than a quarter of maxmemory. Delete other cursors, or load fewer rows or fields");
-        }
-        if all.values().filter(|one| one.options.index.ptr_eq(&options.index)).count() + N
-            > options.open_max
-        {
+        let Some(first) = new.first() else { return Ok(()) };
+        let open_max = first.options.open_max;
+        if first.is_of_client() && self.count(Some(&*first.index()?)) + N > open_max {
             return Code::Limit.fail(format_args!(
-                "INDEX_CURSOR_LIMIT of {} has been reached for an index",
-                options.open_max
+                "INDEX_CURSOR_LIMIT of {open_max} has been reached for an index"
             ));
         }
-        // JavaScript clients represent integers exactly up to 53 bits.
-        let ids = [(); N].map(|()| base::random::system_u64() >> 11 | 1);
-        for (id, mut cursor) in ids.into_iter().zip(new) {
-            cursor.uncounted =
-                clock.budget().map(|budget| Uncounted::new(budget.node(), cursor.bytes));
-            all.insert(id, cursor);
-        }
-        self.soonest_ms.fetch_min(expires_at.0, Relaxed);
-        Ok(ids)
+        self.store(node, new)
     }
 
-    /// Writes the next rows of a cursor. An error closes it.
-    pub(crate) fn read(
-        &self,
-        id: u64,
-        user: &[u8],
-        count: Option<usize>,
-        authorize: impl FnOnce(&Index, &Identity) -> Result<()>,
-        budget: &Budget<'_>,
-        out: &mut Writer<'_>,
-    ) -> Result<()> {
-        let now = base::clock::monotonic();
-        let mut cursor = self
-            .take(id, user)
-            .filter(|one| one.expires_at > now)
-            .ok_or_else(|| Error::no_cursor(id))?;
-        let index = cursor.options.index.upgrade().ok_or_else(|| {
-            Code::Dropped.error("The index was dropped while the cursor was idle")
-        })?;
-        authorize(&index, &cursor.options.identity)?;
-        index.touch();
-        cursor.options.count = count.unwrap_or(cursor.options.count);
-        cursor.expires_at = now + cursor.options.idle;
-        let page = cursor.rest.split_off(cursor.options.count);
-        let is_open = !cursor.rest.rows.is_empty();
-        write_page(&page, if is_open { id } else { 0 }, out);
-        // If the reply is discarded, the next read must not continue after its rows.
-        budget.check()?;
-        cursor.bytes -= page.measure(&Clock::unlimited(Thread::Batch))?;
-        drop(page);
-        cursor.uncounted = Some(Uncounted::new(budget.node(), cursor.bytes));
-        let mut all = self.all.lock();
-        self.soonest_ms.fetch_min(cursor.expires_at.0, Relaxed);
-        all.extend(is_open.then_some((id, cursor)));
+    /// Stores cursors until their next read.
+    pub(crate) fn store<const N: usize>(&self, node: &Node, mut new: [Cursor; N]) -> Result<()> {
+        for cursor in &mut new {
+            cursor.expires_at = base::clock::monotonic() + cursor.options.idle;
+            cursor.uncounted = Some(Uncounted::new(node, cursor.heap_bytes()));
+        }
+        let mut all = self.0.lock();
+        let bytes_max = new.first().map_or(usize::MAX, |first| first.options.bytes_max);
+        if bytes_max < usize::MAX
+            && all.values().chain(&new).map(Cursor::heap_bytes).sum::<usize>() > bytes_max
+        {
+            return Code::Limit.fail("Cursors would use more than a quarter of maxmemory. Delete other cursors, or sort or group fewer rows");
+        }
+        // A query that is repeated on a shard replaces its cursor.
+        let _replaced = new.map(|cursor| all.insert(cursor.id, cursor));
+        drop(all);
         Ok(())
     }
 
-    pub(crate) fn remove(&self, id: u64, user: &[u8]) -> bool {
-        self.take(id, user).is_some()
-    }
-
-    /// A cursor exists only for the user that opened it.
-    fn take(&self, id: u64, user: &[u8]) -> Option<Cursor> {
-        let mut all = self.all.lock();
+    /// Removes a cursor, which exists only for the user that opened it.
+    pub(crate) fn take(&self, id: u64, user: &[u8]) -> Option<Cursor> {
+        let mut all = self.0.lock();
         all.get(&id).filter(|cursor| cursor.options.user == user)?;
-        all.remove(&id)
+        let cursor = all.remove(&id);
+        drop(all);
+        cursor.filter(|cursor| cursor.expires_at > base::clock::monotonic())
     }
 
     /// Removes the cursors that have been idle for too long, and returns their number.
     pub(crate) fn remove_idle(&self) -> usize {
         let now = base::clock::monotonic();
-        if now.0 < self.soonest_ms.load(Relaxed) {
-            return 0;
-        }
-        let mut all = self.all.lock();
-        let removed: Vec<_> = all.extract_if(|_, one| one.expires_at <= now).collect();
-        let soonest_ms = all.values().map(|one| one.expires_at.0).min();
-        self.soonest_ms.store(soonest_ms.unwrap_or(u64::MAX), Relaxed);
-        drop(all);
+        let removed: Vec<_> = self.0.lock().extract_if(|_, one| one.expires_at <= now).collect();
         removed.len()
     }
 
-    /// Returns the number of cursors of an index, or of all.
-    pub(crate) fn count(&self, index: Option<&Index>) -> usize {
-        self.all
-            .lock()
-            .values()
-            .filter(|one| index.is_none_or(|index| std::ptr::eq(one.options.index.as_ptr(), index)))
-            .count()
+    /// Releases the snapshots of dropped indexes, and the largest one if all retain too much of what writes have replaced.
+    pub(crate) fn release_snapshots(&self) {
+        let (mut released, mut all) = (Vec::new(), self.0.lock());
+        let bytes: usize = all.values().map(|one| one.heap_bytes() + one.retained_bytes()).sum();
+        let is_over = |one: &&mut Cursor| bytes > one.options.bytes_max && one.retained_bytes() > 0;
+        if let Some(largest) =
+            all.values_mut().filter(is_over).max_by_key(|one| one.retained_bytes())
+        {
+            let text = "The cursor was closed, because the documents that have changed since its query take more than a quarter of maxmemory. Read it sooner, or export smaller ranges";
+            released
+                .push(std::mem::replace(&mut largest.rest, Rest::Failed(Code::Limit.error(text))));
+        }
+        for cursor in all
+            .values_mut()
+            .filter(|one| one.stream().is_some() && one.options.index.strong_count() == 0)
+        {
+            released.push(std::mem::replace(&mut cursor.rest, Rest::Failed(dropped())));
+        }
     }
-}
 
-fn write_page(page: &Page, id: u64, out: &mut Writer<'_>) {
-    out.array(2);
-    page.write(out);
-    out.integer(id.cast_signed());
+    /// Returns the number of the clients' cursors of an index, or of all.
+    pub(crate) fn count(&self, index: Option<&Index>) -> usize {
+        let is_of_index = |one: &&Cursor| {
+            index.is_none_or(|index| std::ptr::eq(one.options.index.as_ptr(), index))
+        };
+        self.0.lock().values().filter(|one| one.is_of_client()).filter(is_of_index).count()
+    }
 }

@@ -1,8 +1,10 @@
 //! The errors of search commands. Client libraries match on the codes and texts, which are those of Redis 8.8.
 
+use crate::arguments::Bytes;
 use engine::CommandError;
 use engine::budget::Exceeded;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
@@ -19,6 +21,8 @@ pub(crate) enum Error {
     Busy,
     /// The database was replaced while the query ran, which must start again.
     Restart,
+    /// The reply needs the contents of these keys, which the shards have not sent.
+    NeedsContents(BTreeSet<Bytes>),
     /// The query ran out of time.
     TimedOut,
     /// The request has exceeded its budget.
@@ -115,7 +119,7 @@ impl Error {
             Error::Reply(text) => text.clone(),
             Error::TimedOut => Code::Timeout.error(TIMEOUT).text(),
             Error::Exceeded(exceeded) => CommandError::from(*exceeded).wire(),
-            Error::Busy | Error::Restart => CommandError::Internal.wire(),
+            Error::Busy | Error::Restart | Error::NeedsContents(_) => CommandError::Internal.wire(),
         }
     }
 }

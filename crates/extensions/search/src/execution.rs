@@ -2,32 +2,30 @@
 //!
 //! Each shard reduces its documents to a [`Table`], and one node combines the tables. A single node does both.
 
+use crate::arguments::Bytes;
 use crate::authorization::Permissions;
 use crate::clock::{Clock, Thread};
 use crate::error::{Code, Error, Result, TIMEOUT};
 use crate::index::Index;
-use crate::index::view::{Loader, View};
-use crate::query::matcher::{KeyFilter, Matcher};
-use crate::rows::Row;
+use crate::round::Round;
+use crate::run::Run;
+use crate::scope::Scope;
 use crate::selection::Selection;
 use crate::settings;
 use crate::state::State;
+use crate::table::Table;
 use crate::value::Value;
 use base::Millis;
 use base::clock::monotonic_us;
+use base::lock::{Mutex, Rank};
 use engine::args::Request;
 use engine::budget::{Budget, Uncounted};
-use engine::connections::fan_out::Coverage;
-use engine::connections::key_read::KeyPermissions;
+use engine::connections::fan_out::{Merged, Merger};
 use engine::{CommandError, CommandResult, Context, Node};
 use resp::reply::Writer;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-/// How long a query waits for the scan of existing keys, on a worker thread and with other clients waiting.
-const SCAN_PATIENCE_MS: u64 = 5_000;
-const SCAN_PATIENCE_EXCLUSIVE_MS: u64 = 500;
 
 /// How often a query starts again because its database has been replaced.
 const RESTARTS_MAX: usize = 8;
@@ -35,67 +33,17 @@ const RESTARTS_MAX: usize = 8;
 /// The size from which a parsed query is exempted from eviction while it waits for a worker thread or for other shards.
 const UNCOUNTED_BYTES_MIN: usize = 64 << 10;
 
-const PARTIAL: &str = "Index contains partial data due to indexing in progress";
-const PAUSED: &str =
-    "Index contains partial data, because indexing waits for free memory (see maxmemory)";
-const TRUNCATED: &str = "Max prefix expansions limit was reached";
-
-/// The result of a query on one shard.
-#[derive(Debug, Default)]
-pub(crate) struct Table {
-    pub(crate) total: usize,
-    pub(crate) rows: Vec<Row>,
-    /// The reasons why the result is incomplete.
-    pub(crate) warnings: Vec<Value>,
-    /// The profile of each shard.
-    pub(crate) profiles: Vec<Value>,
-}
-
-impl Table {
-    /// Writes the table for the node that merges the shards.
-    fn encode(self, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
-        for row in &self.rows {
-            Value::measure_all(row, clock)?;
-        }
-        let rows = self.rows.into_iter().map(Value::from_iter).collect();
-        Value::from_iter([
-            self.total.into(),
-            rows,
-            Value::from_iter(self.warnings),
-            Value::from_iter(self.profiles),
-        ])
-        .encode(out);
-        Ok(())
-    }
-
-    /// Adds the table of another shard.
-    fn append(&mut self, encoded: &resp::Value, clock: &Clock<'_>) -> Result<()> {
-        let decode = |part| Value::decode(part).ok_or(CommandError::Internal);
-        // Each list starts with its tag.
-        let Some([_, total, rows, warnings, profiles]) = encoded.as_array() else {
-            return Err(CommandError::Internal.into());
-        };
-        let (warnings, profiles) = (decode(warnings)?, decode(profiles)?);
-        self.total += decode(total)?.to_count();
-        for row in rows.as_array().ok_or(CommandError::Internal)?.iter().skip(1) {
-            let row = decode(row)?;
-            row.measure(clock)?;
-            self.rows.push(row.items().to_vec());
-        }
-        let new: Vec<_> =
-            warnings.items().iter().filter(|one| !self.warnings.contains(one)).cloned().collect();
-        self.warnings.extend(new);
-        self.profiles.extend_from_slice(profiles.items());
-        Ok(())
-    }
-}
-
 pub(crate) trait Query: Send + Sync {
     /// Computes the table of this node's documents.
     fn collect(&self, run: &Run<'_>) -> Result<Table>;
 
     /// Writes the reply, given the concatenated tables of all shards.
     fn reply(&self, table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()>;
+
+    /// Returns what the shards of a cluster are first asked for.
+    fn first_round(&self) -> Round {
+        Round::Whole
+    }
 
     fn timeout_ms(&self) -> u64 {
         0
@@ -112,114 +60,53 @@ pub(crate) trait Query: Send + Sync {
     }
 }
 
-/// One attempt to run a query on this node.
-pub(crate) struct Run<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) index: &'a Index,
-    pub(crate) clock: Clock<'a>,
-    /// The time against which keys and fields expire.
-    pub(crate) now: Millis,
-    /// Other shards contribute to the reply.
-    pub(crate) is_distributed: bool,
-    admits: Option<KeyFilter<'a>>,
-    has_forbidden_keys: bool,
-    budget: &'a Budget<'a>,
-    warnings: RefCell<Vec<&'static str>>,
-}
-
-impl<'a> Run<'a> {
-    /// Returns the index with all acknowledged writes.
-    pub(crate) fn open(&self) -> Result<(View<'a>, Loader<'a>)> {
-        let patience_ms = if self.clock.thread == Thread::Transaction {
-            SCAN_PATIENCE_EXCLUSIVE_MS
-        } else {
-            SCAN_PATIENCE_MS
-        };
-        let opened = self.view(patience_ms)?;
-        if opened.0.is_partial {
-            self.warn(if self.index.is_scan_paused(self.node) { PAUSED } else { PARTIAL });
-        }
-        Ok(opened)
-    }
-
-    /// Brings the index up to date. The memory that this allocates belongs to the index, not to the request.
-    pub(crate) fn view(&self, patience_ms: u64) -> Result<(View<'a>, Loader<'a>)> {
-        self.budget.unmetered(|| self.index.view(self.node, &self.clock, patience_ms))
-    }
-
-    /// Passes a matcher for `selection` to `evaluate`.
-    pub(crate) fn with_matcher<T>(
-        &self,
-        view: &View<'_>,
-        selection: &Selection,
-        evaluate: impl FnOnce(&Matcher<'_>) -> Result<T>,
-    ) -> Result<T> {
-        let matcher = Matcher {
-            contents: view,
-            definition: &selection.definition,
-            options: &selection.options,
-            clock: &self.clock,
-            expired: view.expired(self.now),
-            admits: self.admits,
-            has_forbidden_keys: self.has_forbidden_keys,
-            distances: RefCell::default(),
-            is_truncated: false.into(),
-        };
-        self.clock.spend(8 * matcher.expired.len())?;
-        let result = evaluate(&matcher)?;
-        if matcher.is_truncated.get() {
-            self.warn(TRUNCATED);
-        }
-        Ok(result)
-    }
-
-    /// Returns whether `key` is in the slots that this node replies for, and the user may read it.
-    pub(crate) fn admits(&self, key: &[u8]) -> bool {
-        self.admits.is_none_or(|admits| admits(key))
-    }
-
-    fn warn(&self, warning: &'static str) {
-        let mut warnings = self.warnings.borrow_mut();
-        if !warnings.contains(&warning) {
-            warnings.push(warning);
-        }
-    }
+/// A query that has been parsed.
+struct Parsed {
+    query: Box<dyn Query>,
+    began_us: u64,
+    /// What this node requests from the shards.
+    round: Mutex<Round>,
+    _uncounted: Option<Uncounted>,
 }
 
 /// Everything that a query needs on any thread.
 struct Job {
-    query: Arc<dyn Query>,
+    parsed: Arc<Parsed>,
     index: Arc<Index>,
-    coverage: Coverage,
-    permissions: Option<KeyPermissions>,
-    began_us: u64,
+    scope: Arc<Scope>,
+    /// What this shard has been asked for.
+    round: Round,
 }
 
-/// Runs `query` and replies, now or later.
+/// Runs `query` and replies, now or later. `round` comes from the node that merges the shards.
 pub(crate) fn execute(
     cx: &mut Context<'_>,
     request: Request<'_>,
     index: Arc<Index>,
-    query: Arc<dyn Query>,
+    (query, round): (Box<dyn Query>, Round),
 ) -> CommandResult {
-    let (state, began_us, merged) = (State::of(cx.node)?, monotonic_us(), Arc::clone(&query));
+    let state = State::of(cx.node)?;
     // The parsed query can outlive this call.
-    let uncounted = Some(cx.budget.used_bytes())
-        .filter(|&bytes| bytes > UNCOUNTED_BYTES_MIN)
-        .map(|bytes| Arc::new(Uncounted::new(cx.node, bytes)));
-    let retained = uncounted.clone();
-    let merge = move |parts: Vec<resp::Value>,
-                      _: Request<'_>,
-                      budget: &Budget<'_>,
-                      out: &mut Writer<'_>| {
-        let _retained = &retained;
-        Ok(merge(&*merged, &parts, began_us, budget, out)?)
-    };
-    cx.fan_out(request, merge, |cx, coverage| {
+    let bytes = Some(cx.budget.used_bytes()).filter(|&bytes| bytes > UNCOUNTED_BYTES_MIN);
+    let parsed = Arc::new(Parsed {
+        began_us: monotonic_us(),
+        round: Mutex::new(
+            Rank::Leaf,
+            if cx.node.data().slots().is_on() { query.first_round() } else { Round::Whole },
+        ),
+        query,
+        _uncounted: bytes.map(|bytes| Uncounted::new(cx.node, bytes)),
+    });
+    cx.fan_out_with(request, Arc::clone(&parsed) as _, |cx, coverage| {
         index.uses.fetch_add(1, Ordering::Relaxed);
         index.touch();
         let permissions = Permissions::of(cx, request).into_filter(cx.node, &index);
-        let job = Job { query, index, coverage: coverage.clone(), permissions, began_us };
+        let job = Job {
+            parsed,
+            index,
+            scope: Arc::new(Scope { coverage: coverage.clone(), permissions }),
+            round,
+        };
         let (thread, start) = (state.thread_of(cx), cx.reply.position());
         cx.unlock_shards();
         let result = job.run(cx.budget, thread, Some(cx.now), &mut cx.reply);
@@ -230,34 +117,75 @@ pub(crate) fn execute(
             return Ok(result?);
         }
         let waiter = cx.answer_later(request);
-        state.workers.answer(cx.node, waiter, move |budget, out| {
-            let (_uncounted, job) = (uncounted, job);
-            job.run(budget, Thread::Worker, None, out)?;
-            budget.node().check_coverage(&job.coverage)
+        state.workers.answer(cx.node, waiter, move |budget, thread, out| {
+            job.run(budget, thread, None, out)?;
+            Ok(budget.node().check_coverage(&job.scope.coverage)?)
         });
         Ok(())
     })
 }
 
-/// Combines the tables of all shards, and replies. TIMEOUT applies to this separately.
-fn merge(
-    query: &dyn Query,
-    parts: &[resp::Value],
-    began_us: u64,
-    budget: &Budget<'_>,
-    out: &mut Writer<'_>,
-) -> Result<()> {
-    budget.check()?;
-    let clock = |timeout_ms| Clock::new(Thread::Batch, timeout_ms, began_us, budget);
-    let (timed, start, mut table) = (clock(query.timeout_ms()), out.position(), Table::default());
-    let appended = parts.iter().try_for_each(|part| table.append(part, &timed));
-    match appended.and_then(|()| query.reply(table, &timed, out)) {
-        Err(Error::TimedOut) => {
-            out.truncate(start);
-            let table = timed_out(budget.node(), query.has_warnings(out.is_resp3()))?;
-            query.reply(table, &clock(0), out)
+impl Parsed {
+    /// Combines the tables of all shards, and replies. TIMEOUT applies to this separately.
+    fn reply(
+        &self,
+        parts: &[resp::Value],
+        round: Round,
+        budget: &Budget<'_>,
+        out: &mut Writer<'_>,
+    ) -> Result<()> {
+        budget.check()?;
+        let (query, clock) = (&self.query, |timeout_ms| {
+            Clock::new(Thread::Batch, timeout_ms, self.began_us, budget)
+        });
+        let (timed, start, mut table) =
+            (clock(query.timeout_ms()), out.position(), Table { round, ..Table::default() });
+        let appended = parts.iter().try_for_each(|part| table.append(part, &timed));
+        match appended.and_then(|()| query.reply(table, &timed, out)) {
+            Err(Error::TimedOut) => {
+                out.truncate(start);
+                let table = timed_out(budget.node(), query.has_warnings(out.is_resp3()))?;
+                query.reply(table, &clock(0), out)
+            }
+            other => other,
         }
-        other => other,
+    }
+}
+
+impl Merger for Parsed {
+    fn arguments(&self, mut arguments: Vec<Bytes>) -> Vec<Bytes> {
+        arguments.splice(2..2, self.round.lock().arguments());
+        arguments
+    }
+
+    fn needs_primaries(&self) -> bool {
+        matches!(*self.round.lock(), Round::Cursor(_))
+    }
+
+    /// A shard of an older release takes a round for a query with unknown arguments.
+    fn recovers_from(&self, error: &str) -> bool {
+        error.contains("Unknown argument")
+            && std::mem::take(&mut *self.round.lock()) != Round::Whole
+    }
+
+    fn merge(
+        &self,
+        parts: Vec<resp::Value>,
+        _: Request<'_>,
+        budget: &Budget<'_>,
+        out: &mut Writer<'_>,
+    ) -> std::result::Result<Merged, CommandError> {
+        let round = self.round.lock().clone();
+        let is_first = matches!(&round, Round::Contents(keys) if keys.is_empty());
+        match self.reply(&parts, round, budget, out) {
+            Err(Error::NeedsContents(keys)) => {
+                // After the first round, a write has changed the result.
+                *self.round.lock() =
+                    if is_first { Round::Contents(Arc::new(keys)) } else { Round::Whole };
+                Ok(Merged::Again)
+            }
+            other => Ok(other.map(|()| Merged::Done)?),
+        }
     }
 }
 
@@ -281,24 +209,17 @@ impl Job {
         out: &mut Writer<'_>,
     ) -> Result<()> {
         budget.check()?;
-        let (node, start) = (budget.node(), out.position());
-        let admits = |key: &[u8]| {
-            self.coverage.contains(key)
-                && self.permissions.as_ref().is_none_or(|own| own.may_read(node, key))
-        };
-        let has_forbidden_keys = self.permissions.is_some();
-        let is_distributed = self.coverage.is_partial();
-        let has_warnings = self.query.has_warnings(out.is_resp3());
-        let clock = |timeout_ms| Clock::new(thread, timeout_ms, self.began_us, budget);
+        let (node, start, query) = (budget.node(), out.position(), &self.parsed.query);
+        let has_warnings = query.has_warnings(out.is_resp3());
+        let clock = |timeout_ms| Clock::new(thread, timeout_ms, self.parsed.began_us, budget);
         for _ in 0..=RESTARTS_MAX {
             let run = Run {
                 node,
                 index: &self.index,
-                clock: clock(self.query.timeout_ms()),
+                clock: clock(query.timeout_ms()),
                 now: now.unwrap_or_else(base::clock::unix),
-                is_distributed,
-                has_forbidden_keys,
-                admits: (is_distributed || has_forbidden_keys).then_some(&admits as _),
+                scope: &self.scope,
+                round: &self.round,
                 budget,
                 warnings: RefCell::default(),
             };
@@ -319,7 +240,7 @@ impl Job {
     }
 
     fn collect(&self, run: &Run<'_>, has_warnings: bool) -> Result<Table> {
-        let (mut table, warnings) = (self.query.collect(run)?, run.warnings.take());
+        let (mut table, warnings) = (self.parsed.query.collect(run)?, run.warnings.take());
         if let Some(warning) = warnings.first() {
             State::of(run.node)?.incomplete_results.fetch_add(1, Ordering::Relaxed);
             if !has_warnings {
@@ -331,14 +252,14 @@ impl Job {
     }
 
     fn write(&self, table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
-        // Finishing is usually cheaper than starting again on a worker thread.
-        if clock.thread == Thread::EventLoop {
+        // Finishing is usually cheaper than starting again on another thread.
+        if clock.thread.is_sliced() {
             clock.restart();
         }
-        if self.coverage.is_partial() {
+        if self.scope.coverage.is_partial() {
             table.encode(clock, out)
         } else {
-            self.query.reply(table, clock, out)
+            self.parsed.query.reply(table, clock, out)
         }
     }
 }

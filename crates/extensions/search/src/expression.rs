@@ -47,10 +47,35 @@ pub(crate) fn parsed_bytes(text: &[u8]) -> usize {
 impl Expression {
     /// Computes the value for one row.
     pub(crate) fn evaluate(&self, row: &[Value], clock: &Clock<'_>) -> Result<Value> {
+        self.compute(row, false, clock)
+    }
+
+    /// Tests the FILTER of an index, in which a missing operand makes only its own condition false.
+    pub(crate) fn holds(&self, row: &[Value], clock: &Clock<'_>) -> Result<bool> {
+        Ok(self.compute(row, true, clock)?.is_true())
+    }
+
+    /// Appends the columns that the expression reads.
+    pub(crate) fn add_columns(&self, columns: &mut Vec<usize>) {
+        let mut add = |operand: &Expression| operand.add_columns(columns);
+        match self {
+            Expression::Literal(_) => {}
+            Expression::Property(_, column) => columns.push(*column),
+            Expression::Not(operand) | Expression::Exists(operand) => add(operand),
+            Expression::Chain(first, others) => {
+                others.iter().map(|one| &one.1).chain([&**first]).for_each(add)
+            }
+            Expression::Call(_, operands) => operands.iter().for_each(add),
+            Expression::Case(operands) => operands.iter().for_each(add),
+        }
+    }
+
+    fn compute(&self, row: &[Value], allows_missing: bool, clock: &Clock<'_>) -> Result<Value> {
+        let operand_of = |operand: &Expression| operand.compute(row, allows_missing, clock);
         let value = match self {
             Expression::Literal(value) => value.clone(),
             Expression::Property(name, column) => match row.get(*column) {
-                Some(value) if !value.is_missing() => value.clone(),
+                Some(value) if allows_missing || !value.is_missing() => value.clone(),
                 _ => {
                     return Code::NoValue.fail(format_args!(
                         "Could not find the value for a parameter name, consider using EXISTS if applicable for {}",
@@ -58,7 +83,7 @@ impl Expression {
                     ));
                 }
             },
-            Expression::Not(operand) => (!operand.evaluate(row, clock)?.is_true()).into(),
+            Expression::Not(operand) => (!operand_of(operand)?.is_true()).into(),
             Expression::Exists(operand) => match operand.evaluate(row, clock) {
                 Err(Error::Reply(_)) => false.into(),
                 other => (!other?.is_absent()).into(),
@@ -77,12 +102,12 @@ impl Expression {
             }
             Expression::Chain(first, operations) => {
                 clock.spend(operations.len())?;
-                let mut value = first.evaluate(row, clock)?;
+                let mut value = operand_of(first)?;
                 for (operator, operand) in operations {
                     value = match operator {
                         Operator::And if !value.is_true() => false.into(),
                         Operator::Or if value.is_true() => true.into(),
-                        _ => operator.apply(&value, &operand.evaluate(row, clock)?)?,
+                        _ => operator.apply(&value, &operand_of(operand)?)?,
                     };
                 }
                 value
@@ -100,6 +125,7 @@ impl Operator {
         Ok(match self {
             Operator::And => (left.is_true() && right.is_true()).into(),
             Operator::Or => (left.is_true() || right.is_true()).into(),
+            _ if left.is_missing() || right.is_missing() => Value::Missing,
             Operator::Equal => order(left, right).is_ok_and(Ordering::is_eq).into(),
             Operator::Unequal => (!order(left, right).is_ok_and(Ordering::is_eq)).into(),
             Operator::Order(holds) => holds(order(left, right)?).into(),

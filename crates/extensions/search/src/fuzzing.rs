@@ -3,7 +3,7 @@
 use crate::arguments::Arguments;
 use crate::catalog::Catalog;
 use crate::clock::Clock;
-use crate::query::expansion::Expander;
+use crate::query::expansion::{Expander, Expansions};
 use crate::query::explain::explain;
 use crate::query::parser::{Parameters, Syntax, parse_query};
 use crate::schema::definition::Definition;
@@ -29,7 +29,8 @@ pub fn query(input: &[u8]) -> bool {
     let is_valid = |dialect| {
         let syntax = Syntax { definition, parameters, dialect, keeps_stop_words: false, clock };
         let language = definition.language;
-        let expander = Expander { definition, language, is_verbatim: false, phonetic: None, clock };
+        let expander =
+            Expander { definition, language, expansions: Expansions::All, phonetic: None, clock };
         parse_query(text, syntax)
             .and_then(|mut root| {
                 expander.expand(&mut root).and_then(|()| explain(&root, definition, clock))

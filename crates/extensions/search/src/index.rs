@@ -6,8 +6,9 @@
 //! Invariants:
 //! - The contents are applied up to a *cut*: a point in the queue at which no command, transaction or script is halfway
 //!   through its changes. A query therefore sees transactions whole.
-//! - A query reads the contents at a cut that it has made after its arrival, so it sees every acknowledged write.
-//! - A query loads documents as they were at that cut. While it runs, the queue retains the values that writes replace.
+//! - A query takes a snapshot at a cut that it has made after its arrival, so it sees every acknowledged write. It holds
+//!   the index's lock only for that.
+//! - A query loads documents as they were at that cut. While it runs, [`images`] has the values that writes replace.
 //! - A query inside a transaction or script also sees its own writes. The contents are then *provisional*, and other
 //!   queries wait for the next cut.
 
@@ -16,32 +17,38 @@ mod compaction;
 pub(crate) mod contents;
 pub(crate) mod dictionary;
 pub(crate) mod documents;
+mod images;
+pub(crate) mod integers;
 pub(crate) mod maintenance;
+pub(crate) mod numbers;
 pub(crate) mod postings;
 mod queue;
 mod record;
 pub(crate) mod router;
 mod saved_graph;
+pub(crate) mod scan;
 pub(crate) mod segment;
+mod strings;
+pub(crate) mod texts;
 pub(crate) mod vectors;
 pub(crate) mod view;
+mod writer;
 
 use crate::arguments::Bytes;
 use crate::schema::definition::Definition;
-use crate::schema::locator::KeyType;
 use base::Millis;
 use base::lock::{Mutex, Rank, RwLock};
-use contents::Contents;
 use engine::Node;
-use keyspace::{ColdValue, DbId, Entry, Keyspace, ObserverLoad, Residence, SHARD_COUNT, Stub};
-use queue::{Queue, Scan, Update};
-use record::Record;
+use keyspace::{DbId, Keyspace, ObserverLoad, SHARD_COUNT};
+use queue::Queue;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use vectors::Vectors;
+use writer::Writer;
 
-/// The number of bucket chains that a scan visits before it unlocks a shard.
-const SCAN_STEP_BUCKETS: usize = 16;
+/// The number of a document in its segment.
+pub(crate) type DocId = u16;
 
 /// The chunks of the saved graph of each field.
 pub(crate) type SavedGraphs = BTreeMap<usize, Vec<Bytes>>;
@@ -49,10 +56,58 @@ pub(crate) type SavedGraphs = BTreeMap<usize, Vec<Bytes>>;
 /// The contents, and the point in the queue that they reflect.
 #[derive(Debug, Default)]
 struct Applied {
-    contents: Contents,
+    writer: Writer,
     epoch: u64,
     end: u64,
     is_provisional: bool,
+    /// By how many vectors writes are ahead of the linking. Those from a scan do not count.
+    written_vectors: usize,
+}
+
+impl Applied {
+    fn unlinked_vectors(&self) -> usize {
+        self.writer.contents.vectors.values().map(Vectors::unlinked).sum()
+    }
+}
+
+/// Memory that only running queries retain. Eviction counts it as freed until this is dropped.
+#[derive(Debug)]
+struct Reclaimable {
+    load: Arc<ObserverLoad>,
+    bytes: AtomicUsize,
+}
+
+impl Reclaimable {
+    fn new(load: &Arc<ObserverLoad>, bytes: usize) -> Reclaimable {
+        load.change_reclaimable(0, bytes);
+        Reclaimable { load: Arc::clone(load), bytes: bytes.into() }
+    }
+
+    fn add(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.load.change_reclaimable(0, bytes);
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Reclaimable {
+    fn drop(&mut self) {
+        self.load.change_reclaimable(self.bytes(), 0);
+    }
+}
+
+/// Reserves space for `more` items. Doubling would make the memory of a node jump.
+fn reserve<T>(items: &mut Vec<T>, more: usize) {
+    if items.capacity() - items.len() < more {
+        items.reserve_exact(more + items.len() / 8 + 4);
+    }
+}
+
+fn capacity_bytes<T>(items: &Vec<T>) -> usize {
+    items.capacity() * size_of::<T>()
 }
 
 /// The figures of an index that INFO can read without waiting for its lock.
@@ -111,25 +166,20 @@ impl Index {
     }
 
     pub(crate) fn definition(&self) -> Arc<Definition> {
-        self.versioned_definition().0
+        Arc::clone(&self.queue.lock().definition)
     }
 
-    fn versioned_definition(&self) -> (Arc<Definition>, u64) {
-        let queue = self.queue.lock();
-        (Arc::clone(&queue.definition), queue.generation)
-    }
-
-    /// Switches to a definition that extends the current one. If `scans` is set, existing keys are indexed again as far
-    /// as necessary. The caller has exclusive access.
+    /// Switches to a definition that extends the current one. If `scans` is set, existing keys are indexed again for new
+    /// fields. The caller has exclusive access.
     pub(crate) fn redefine(&self, definition: &Arc<Definition>, scans: bool) {
         let mut queue = self.queue.lock();
-        if definition.indexes_more_than(&queue.definition) {
-            queue.generation += 1;
-            if scans {
-                queue.start_scan();
+        let old = std::mem::replace(&mut queue.definition, Arc::clone(definition)).fields.len();
+        if definition.fields.len() > old && scans {
+            if queue.scan.is_none() {
+                queue.complete_fields = Some(old);
             }
+            queue.start_scan();
         }
-        queue.definition = Arc::clone(definition);
     }
 
     pub(crate) fn set_saved_graphs(&self, graphs: SavedGraphs) {
@@ -146,7 +196,8 @@ impl Index {
     pub(crate) fn save_graphs(&self, mut write: impl FnMut(usize, &[u8])) {
         let applied = self.applied.read();
         let saved = Arc::clone(&self.saved_graphs.lock());
-        let live = applied.contents.vectors.iter().filter(|(field, _)| !saved.contains_key(field));
+        let live =
+            applied.writer.contents.vectors.iter().filter(|(field, _)| !saved.contains_key(field));
         let graphs: Vec<_> =
             live.map(|(field, vectors)| (*field, vectors.graph().clone())).collect();
         drop(applied);
@@ -185,101 +236,6 @@ impl Index {
     pub(crate) fn expires_at(&self) -> Option<Millis> {
         let limit_ms = self.definition().temporary_s?.saturating_mul(1000);
         Some(Millis(self.used_at_ms.load(Ordering::Relaxed).saturating_add(limit_ms)))
-    }
-
-    /// Scans existing keys until the queue holds `bytes_max` or `is_over` holds. Returns whether the scan has ended. The
-    /// caller holds no shard lock.
-    pub(crate) fn scan(
-        &self,
-        keyspace: &Keyspace,
-        bytes_max: usize,
-        is_over: impl Fn() -> bool,
-    ) -> bool {
-        loop {
-            let queue = self.queue.lock();
-            let (scan, bytes) = (queue.scan, queue.bytes());
-            drop(queue);
-            match scan {
-                None => return true,
-                Some(_) if bytes >= bytes_max || is_over() => return false,
-                Some(scan) => self.scan_step(keyspace, scan),
-            }
-        }
-    }
-
-    fn scan_step(&self, keyspace: &Keyspace, scan: Scan) {
-        // The documents that have been read from disk for this step, without a lock. `None` marks a failed read, which
-        // has failed the node.
-        let mut loaded: Vec<(Stub, Option<Entry>)> = Vec::new();
-        loop {
-            let cold = self.try_scan_step(keyspace, scan, &loaded);
-            if cold.is_empty() {
-                return;
-            }
-            loaded.extend(cold.iter().map(|value| (value.stub(), value.read().ok())));
-        }
-    }
-
-    /// Queues the documents of one step or, if some are on disk and not in `loaded`, returns these instead.
-    fn try_scan_step(
-        &self,
-        keyspace: &Keyspace,
-        scan: Scan,
-        loaded: &[(Stub, Option<Entry>)],
-    ) -> Vec<ColdValue> {
-        let shard = keyspace.lock(scan.shard);
-        let (definition, generation) = self.versioned_definition();
-        let (mut records, mut cold, mut cursor) = (Vec::new(), Vec::new(), scan.cursor);
-        let mut unreadable = Vec::new();
-        for _ in 0..SCAN_STEP_BUCKETS {
-            cursor = shard.scan(self.db, cursor, |entry| {
-                if !definition.covers(entry.key())
-                    || KeyType::of(entry) != Some(definition.key_type)
-                {
-                    return;
-                }
-                let copy;
-                let entry = match entry.residence() {
-                    Residence::Resident(entry) => entry,
-                    Residence::Cold(value) => {
-                        let document = match loaded.iter().find(|(known, _)| *known == value.stub())
-                        {
-                            None => return cold.push(value.detach()),
-                            Some((_, None)) => return unreadable.push(entry.key().to_vec()),
-                            Some((_, Some(document))) => document,
-                        };
-                        // The expiry may have changed since the read.
-                        let mut document = document.copied(entry.key());
-                        document.set_expire_at(entry.expire_at());
-                        copy = document;
-                        &copy
-                    }
-                };
-                let record = Record::of(entry, &definition, generation);
-                records.extend(record.map(|record| (entry.key().to_vec(), record)));
-            });
-            if cursor == 0 {
-                break;
-            }
-        }
-        let mut queue = self.queue.lock();
-        if queue.scan != Some(scan) || queue.generation != generation {
-            return Vec::new();
-        }
-        if !cold.is_empty() {
-            return cold;
-        }
-        queue.awaits_scan = false;
-        queue.unreadable.extend(unreadable);
-        for (key, record) in records {
-            queue.push(&key, Update::Record(record));
-        }
-        queue.scan = Some(Scan { shard: scan.shard + u16::from(cursor == 0), cursor })
-            .filter(|next| next.shard < SHARD_COUNT);
-        if queue.scan.is_none() {
-            queue.complete_at = queue.end;
-        }
-        Vec::new()
     }
 }
 

@@ -2,9 +2,8 @@
 //!
 //! A round visits only the indexes that have changed or have work left, so idle indexes cost nothing.
 
-use crate::arguments::Bytes;
 use crate::catalog::IndexName;
-use crate::index::maintenance::Activity;
+use crate::index::maintenance::{Activity, advance_scans};
 use crate::state::{Indexes, State};
 use base::Millis;
 use base::thread::OnPanic;
@@ -68,6 +67,7 @@ impl Indexer {
     pub(crate) fn round(&mut self, node: &Node) -> Activity {
         let Ok(state) = State::of(node) else { return Activity::Idle };
         state.cursors.remove_idle();
+        state.cursors.release_snapshots();
         let indexes = state.indexes();
         if self.indexes.as_ptr() != Arc::as_ptr(&indexes) {
             self.indexes = Arc::downgrade(&indexes);
@@ -77,6 +77,8 @@ impl Indexer {
                 all.filter_map(|(name, index)| Some((index.expires_at()?, name.clone()))).collect();
         }
         self.active.extend(self.wakeups.1.try_iter());
+        let active = self.active.iter().filter_map(|name| indexes.all.get(name));
+        _ = catch_unwind(AssertUnwindSafe(|| advance_scans(node, active)));
         let mut busiest = Activity::Idle;
         self.active.retain(|name| {
             let Some(index) = indexes.all.get(name) else { return false };
@@ -104,8 +106,7 @@ impl Indexer {
                 // A failure is retried after another idle period.
                 index.touch();
                 if !crate::cluster::has_peers(node) {
-                    let command = [Bytes::from("FT.DROPINDEX"), name.1.clone(), "DD".into()];
-                    self.client.call(node, name.0, &command);
+                    _ = crate::purge::drop_index(node, &self.client, name.0, &name.1);
                 }
             }
             let next = index.expires_at().filter(|at| *at >= now);

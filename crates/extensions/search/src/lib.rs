@@ -6,8 +6,9 @@
 //! | `authorization` | The key permissions that reading and changing an index require |
 //! | `index` | The contents of an index, and how they follow the keyspace |
 //! | `text`, `query`, `expression` | Words, the query language, and the expressions of APPLY and FILTER |
-//! | `selection`, `rows`, `aggregate` | From a request to the rows of its result |
-//! | `execution`, `workers`, `indexer` | The threads that queries and indexing run on |
+//! | `selection`, `run`, `scope`, `ranking`, `rows`, `aggregate` | From a request to the rows of its result |
+//! | `table`, `round`, `page`, `cursors` | Those rows between shards, in replies, and between the reads of a cursor |
+//! | `execution`, `workers`, `indexer`, `purge` | The threads that queries, indexing and deletions run on |
 //! | `snapshot`, `cluster` | Definitions and vector graphs in snapshots, and definitions on other shards |
 //!
 //! Only definitions are replicated. Every node builds its own indexes from its keys.
@@ -34,15 +35,22 @@ mod expression;
 pub mod fuzzing;
 mod index;
 mod indexer;
+mod page;
+mod purge;
 mod query;
+mod ranking;
+mod round;
 mod rows;
+mod run;
 mod schema;
+mod scope;
 mod selection;
 mod settings;
 mod shape;
 mod snapshot;
 mod state;
 mod suggestions;
+mod table;
 #[cfg(test)]
 mod tests;
 mod text;

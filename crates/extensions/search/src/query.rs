@@ -4,14 +4,18 @@ mod columns;
 pub(crate) mod expansion;
 pub(crate) mod explain;
 mod filters;
+pub(crate) mod hits;
 mod lexer;
 pub(crate) mod matcher;
 mod nearest;
 pub(crate) mod parser;
+pub(crate) mod plan;
 mod proximity;
 pub(crate) mod scorer;
+mod terms;
 
 use crate::arguments::Bytes;
+use crate::schema::definition::Definition;
 use crate::schema::field::FieldMask;
 use crate::shape::{Relation, Shape};
 use crate::text::pattern::Pattern;
@@ -176,6 +180,58 @@ impl Node {
         words
     }
 
+    /// Returns the keys of INKEYS.
+    pub(crate) fn keys(&self) -> Vec<&Bytes> {
+        let mut keys = Vec::new();
+        self.walk(&mut |node| {
+            if let Kind::Keys(own) = &node.kind {
+                keys.extend(own);
+            }
+            true
+        });
+        keys
+    }
+
+    /// Returns the number of leading fields that include all those that the query names. A word without a field names all
+    /// TEXT fields only if `includes_new_fields` holds.
+    pub(crate) fn fields(
+        &self,
+        definition: &Definition,
+        includes_new_fields: impl Fn() -> bool,
+    ) -> usize {
+        let (mut count, mut mask, mut has_plain_word) = (0, 0, false);
+        self.walk(&mut |node| {
+            match &node.kind {
+                Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_)
+                    if node.mask == FieldMask::MAX =>
+                {
+                    has_plain_word = true
+                }
+                Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_) => mask |= node.mask,
+                Kind::Tags(field)
+                | Kind::Range(field, _)
+                | Kind::Circle(field, _)
+                | Kind::Shape(field, ..)
+                | Kind::Missing(field) => {
+                    count = count.max(field + 1);
+                }
+                Kind::Vector(query) => count = count.max(query.field + 1),
+                _ => {}
+            }
+            !matches!(node.kind, Kind::Tags(_))
+        });
+        if has_plain_word && includes_new_fields() {
+            mask = FieldMask::MAX;
+        }
+        count.max(
+            definition
+                .fields
+                .iter()
+                .rposition(|field| field.mask & mask != 0)
+                .map_or(0, |last| last + 1),
+        )
+    }
+
     /// Returns the vector queries, this node's first.
     pub(crate) fn vector_queries(&self) -> Vec<&VectorQuery> {
         let mut queries = Vec::new();
@@ -190,9 +246,20 @@ impl Node {
 }
 
 impl Range {
+    #[inline]
     pub(crate) fn contains(self, value: f64) -> bool {
-        let Range { min, max } = self;
-        (value > min.value || value >= min.value && !min.is_exclusive)
-            && (value < max.value || value <= max.value && !max.is_exclusive)
+        !self.is_above(value) && !self.is_below(value)
+    }
+
+    /// Returns whether the range starts after `value`.
+    #[inline]
+    pub(crate) fn is_above(self, value: f64) -> bool {
+        if self.min.is_exclusive { value <= self.min.value } else { value < self.min.value }
+    }
+
+    /// Returns whether the range ends before `value`.
+    #[inline]
+    pub(crate) fn is_below(self, value: f64) -> bool {
+        if self.max.is_exclusive { value >= self.max.value } else { value > self.max.value }
     }
 }

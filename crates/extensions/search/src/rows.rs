@@ -1,21 +1,31 @@
-//! Builds the rows of a result, in two phases: values from the index under its lock, and then values from the documents.
+//! Builds the rows of a result. A value comes from a column of the index if that has it, and otherwise from the document.
 
 use crate::arguments::Bytes;
 use crate::clock::Clock;
 use crate::error::Result;
-use crate::execution::Run;
-use crate::index::view::Loader;
-use crate::query::Node;
+use crate::index::contents::Position;
+use crate::index::integers::Integers;
+use crate::index::numbers::Numbers;
+use crate::index::segment::Column;
+use crate::index::texts::{Text, Texts};
+use crate::index::view::{Loader, View};
 use crate::query::matcher::{Hit, Matcher};
+use crate::query::plan::Plan;
+use crate::run::Run;
 use crate::schema::definition::Definition;
-use crate::schema::field::FieldType;
-use crate::schema::locator::{Document, Locator};
+use crate::schema::field::{Field, FieldType};
+use crate::schema::locator::{Document, KeyType, Locator};
 use crate::selection::Selection;
 use crate::text::language::display;
 use crate::value::Value;
+use smallvec::SmallVec;
+use std::cell::RefCell;
 
 /// The work of loading a document, for a clock.
 const LOAD_WORK: usize = 60;
+/// The number of entries in the cache of a [`Reader`], and the size of its longest text.
+const CACHE_ENTRIES: usize = 1_024;
+const CACHED_BYTES_MAX: usize = 128;
 
 /// The first value of a row is the name of its key.
 pub(crate) type Row = Vec<Value>;
@@ -24,10 +34,14 @@ pub(crate) type Row = Vec<Value>;
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     Key,
+    /// A number that identifies the document on its node.
+    Id,
     Score,
     Payload,
     Distance(Bytes),
-    /// The value of a sortable field.
+    /// The value of a sortable NUMERIC field.
+    Number(usize),
+    /// The text of another sortable field.
     Stored(usize),
     /// The words of the query that the document contains.
     MatchedTerms,
@@ -61,13 +75,266 @@ impl Source {
         })
     }
 
+    /// Returns the source of the value by which a sortable field is sorted.
+    pub(crate) fn sortable((position, field): (usize, &Field)) -> Source {
+        if field.kind == FieldType::Numeric {
+            Source::Number(position)
+        } else {
+            Source::Stored(position)
+        }
+    }
+
     pub(crate) fn may_need_document(&self) -> bool {
         matches!(self, Source::Field(_) | Source::Document)
     }
 
-    /// Returns whether the document must be read for `cell`, which [`indexed`] has returned.
-    pub(crate) fn needs_document(&self, cell: &Value) -> bool {
-        cell.is_missing() && self.may_need_document()
+    /// Returns the number of leading fields whose columns `sources` depend on.
+    pub(crate) fn fields(sources: &[Source]) -> usize {
+        let end = |source: &Source| {
+            if let Source::Number(field) | Source::Stored(field) = source { field + 1 } else { 0 }
+        };
+        sources.iter().map(end).max().unwrap_or(0)
+    }
+}
+
+/// Reads the values of the matches of one plan.
+pub(crate) struct Reader<'a> {
+    pub(crate) run: &'a Run<'a>,
+    pub(crate) matcher: Matcher<'a>,
+    pub(crate) plan: &'a Plan,
+    loader: &'a Loader,
+    /// The values of recent codes of columns, if many rows are read.
+    cache: RefCell<Vec<(u64, Value)>>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(
+        run: &'a Run<'a>,
+        (view, loader): &'a (View, Loader),
+        selection: &'a Selection,
+        plan: &'a Plan,
+    ) -> Reader<'a> {
+        Reader {
+            run,
+            matcher: run.matcher(view, selection),
+            plan,
+            loader,
+            cache: RefCell::default(),
+        }
+    }
+
+    /// Prepares for reading about `rows` rows.
+    pub(crate) fn expect(&self, rows: usize) {
+        if rows > CACHE_ENTRIES / 4 {
+            self.cache.borrow_mut().resize(CACHE_ENTRIES, (0, Value::Missing));
+        }
+    }
+
+    pub(crate) fn key(&self, hit: Hit) -> &'a [u8] {
+        self.matcher.view.key_at(hit.position)
+    }
+
+    /// Returns a row with all columns.
+    pub(crate) fn row(&self, hit: Hit, sources: &[Source]) -> Result<Row> {
+        let mut row = vec![Value::Missing; sources.len()];
+        self.fill(hit, sources.iter().zip(0..), &mut row).map(|()| row)
+    }
+
+    /// Sets the given columns of `row`. Reads the document at most once.
+    #[inline]
+    pub(crate) fn fill<'s>(
+        &self,
+        hit: Hit,
+        columns: impl Iterator<Item = (&'s Source, usize)>,
+        row: &mut [Value],
+    ) -> Result<()> {
+        let (clock, mut unread) = (self.matcher.clock, SmallVec::<[_; 4]>::new());
+        for (source, column) in columns {
+            clock.spend(2)?;
+            match self.indexed(source, hit)? {
+                Some(value) => row[column] = value,
+                None => unread.push((source, column)),
+            }
+        }
+        if unread.is_empty() {
+            return Ok(());
+        }
+        let store = (&**self.run.index, self.run.node.data().keyspace());
+        self.loader.with(store, self.key(hit), clock, |document| {
+            for (source, column) in unread {
+                row[column] = self.value(document, source)?;
+                clock.spend(4)?;
+                row[column].measure(clock)?;
+            }
+            Ok(())
+        })?;
+        clock.spend(LOAD_WORK)
+    }
+
+    #[inline]
+    fn column(&self, part: u16, field: usize) -> Option<&'a Column> {
+        self.matcher.part(part).segment.columns.get(field)
+    }
+
+    /// Returns the column whose first numbers are the values of `source` in `part`, if there is one.
+    pub(crate) fn numbers(&self, source: &Source, part: u16) -> Option<&'a Numbers> {
+        let column = match source {
+            _ if self.matcher.has_expired_fields(part) => return None,
+            Source::Number(field) => self.column(part, *field)?,
+            Source::Field(field) if field.is_number => {
+                self.column(part, field.position?).filter(|column| !column.is_irregular)?
+            }
+            _ => return None,
+        };
+        Some(&column.numbers)
+    }
+
+    /// Returns the column whose texts are the values of `source` in `part`, if there is one.
+    pub(crate) fn texts(&self, source: &Source, part: u16) -> Option<&'a Texts> {
+        match source {
+            _ if self.matcher.has_expired_fields(part) => None,
+            Source::Stored(field) => Some(&self.column(part, *field)?.stored),
+            Source::Field(field)
+                if !field.is_number && self.matcher.definition.key_type == KeyType::Hash =>
+            {
+                self.copies(field, part)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the copies of a field other than a number, if `part` has one for every document.
+    fn copies(&self, field: &FieldSource, part: u16) -> Option<&'a Texts> {
+        let column =
+            self.column(part, field.position?).filter(|column| column.numbers.len() == 0)?;
+        Some(&column.copies).filter(|copies| copies.known == self.matcher.part(part).len())
+    }
+
+    /// Returns codes for the documents of `part` such that equal codes have equal values of `source`, if there are any.
+    pub(crate) fn codes(&self, source: &Source, part: u16) -> Option<&'a Integers> {
+        let texts = || match source {
+            Source::Field(field) if !self.matcher.has_expired_fields(part) => {
+                self.copies(field, part)
+            }
+            _ => self.texts(source, part),
+        };
+        self.numbers(source, part).map(|numbers| &numbers.codes).or_else(|| Some(&texts()?.codes))
+    }
+
+    /// Returns the value of `source`, or `None` if only the document has it.
+    #[inline]
+    fn indexed(&self, source: &Source, hit: Hit) -> Result<Option<Value>> {
+        let (Position { part, document }, matcher) = (hit.position, &self.matcher);
+        let live = |field: usize| {
+            self.column(part, field).filter(|_| !matcher.has_expired(hit.position, Some(field)))
+        };
+        let value = match source {
+            Source::Key => Some(self.key(hit).into()),
+            Source::Id => {
+                Some(Value::Integer(i64::from(matcher.part(part).segment.slot(document)) + 1))
+            }
+            Source::Score => Some(Value::Number(hit.score)),
+            Source::Payload => matcher.part(part).segment.payloads.bytes(document).map(Value::from),
+            Source::Distance(name) => self
+                .plan
+                .distances
+                .get(name)
+                .and_then(|all| all.get(&hit.position))
+                .copied()
+                .map(Value::Number),
+            Source::Number(field) => {
+                live(*field).and_then(|column| column.numbers.first(document)).map(Value::Number)
+            }
+            Source::Stored(field) => live(*field).and_then(|column| {
+                let text = column.stored.bytes(document)?;
+                self.cached((2 * field, &column.stored), hit.position, text.len(), || {
+                    Some(text.into())
+                })
+            }),
+            Source::MatchedTerms | Source::Explanation => Some(self.terms(source, hit)?),
+            Source::Field(field) => return Ok(self.copy(field, hit.position)),
+            Source::Document => return Ok(None),
+            Source::Computed => None,
+        };
+        Ok(Some(value.unwrap_or_default()))
+    }
+
+    /// Returns the value of a field from its copy, or `None` if there is none.
+    fn copy(&self, source: &FieldSource, position: Position) -> Option<Value> {
+        let (field, matcher) = (source.position?, &self.matcher);
+        let column = self.column(position.part, field)?;
+        let (format, number) = (matcher.options.format, column.numbers.first(position.document));
+        match (column.copies.get(position.document), number) {
+            _ if matcher.has_expired(position, Some(field)) => Some(Value::Missing),
+            (Text::Absent, _) => Some(Value::Missing),
+            (_, Some(number))
+                if source.is_number && matcher.definition.key_type == KeyType::Hash =>
+            {
+                Some(Value::Number(number))
+            }
+            (Text::Number, Some(number)) => {
+                source.locator.load_number(number, format, matcher.clock)
+            }
+            (Text::Bytes(text), _) => {
+                let load = || source.locator.load_copy(text, format, matcher.clock);
+                self.cached((2 * field + 1, &column.copies), position, text.len(), load)
+                    .map(|value| source.convert(value))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the value that `load` builds from the `bytes` of a document in the column with this ID.
+    #[inline]
+    fn cached(
+        &self,
+        (id, texts): (usize, &Texts),
+        position: Position,
+        bytes: usize,
+        load: impl FnOnce() -> Option<Value>,
+    ) -> Option<Value> {
+        let code = texts.codes.get(position.document.into());
+        let (tag, mut cache) =
+            ((id as u64) << 48 | u64::from(position.part) << 32 | code, self.cache.borrow_mut());
+        let Some(entry) = cache
+            .get_mut((code as usize + 331 * id) % CACHE_ENTRIES)
+            .filter(|_| bytes <= CACHED_BYTES_MAX)
+        else {
+            return load();
+        };
+        if entry.0 != tag {
+            *entry = (tag, load()?);
+        }
+        Some(entry.1.clone())
+    }
+
+    fn terms(&self, source: &Source, hit: Hit) -> Result<Value> {
+        let terms = self.matcher.term_scores(self.plan, hit)?.into_iter();
+        self.matcher.clock.spend(16 * (1 + terms.len()))?;
+        if let Source::MatchedTerms = source {
+            return Ok(terms.map(|(term, _)| display(term).as_str().into()).collect());
+        }
+        let total = format!("Final {} : {:.2}", self.matcher.options.scorer.name(), hit.score);
+        let parts =
+            terms.map(|(term, score)| format!("{}: {score:.2}", display(term)).as_str().into());
+        Ok([total.as_str().into(), parts.collect()].into_iter().collect())
+    }
+
+    fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
+        let (Run { now, clock, .. }, format) = (self.run, self.matcher.options.format);
+        if let Source::Field(field) = source {
+            return Ok(field.convert(field.locator.load(document, *now, format, clock)?));
+        }
+        let Definition { language_field, score_field, payload_field, .. } = self.matcher.definition;
+        let hidden = [language_field, score_field, payload_field];
+        let is_shown = |[name, _]: &&[Value; 2]| {
+            hidden.iter().copied().flatten().all(|one| name.as_text() != Some(&one.text))
+        };
+        let all = document.all(*now, format, clock)?;
+        if hidden.iter().all(|locator| locator.is_none()) {
+            return Ok(Value::Map(all.into()));
+        }
+        Ok(Value::Map(all.as_chunks().0.iter().filter(is_shown).flatten().cloned().collect()))
     }
 }
 
@@ -77,158 +344,6 @@ impl FieldSource {
             Value::Text(_) if self.is_number => value.to_number().map_or(value, Value::Number),
             other => other,
         }
-    }
-
-    /// Returns the value from the copy in the index, or null if the document is known not to have the field.
-    fn copy(&self, matcher: &Matcher<'_>, hit: Hit) -> Option<Value> {
-        let (field, (part, document)) = (self.position?, matcher.contents.locate(hit.position));
-        match part.segment.columns.get(field)?.copies.get(document) {
-            Value::Missing => None,
-            Value::Text(_) if matcher.has_expired(hit.position, Some(field)) => Some(Value::Null),
-            Value::Null => Some(Value::Null),
-            copy => {
-                let value = self.locator.load_copy(copy, matcher.options.format, matcher.clock)?;
-                // A JSON null would look like an absent field.
-                Some(self.convert(value)).filter(|value| !matches!(value, Value::Null))
-            }
-        }
-    }
-}
-
-/// Returns the value of a source that is in the index.
-pub(crate) fn indexed(matcher: &Matcher<'_>, source: &Source, hit: Hit) -> Value {
-    let (part, document) = matcher.contents.locate(hit.position);
-    match source {
-        Source::Key => Value::Text(matcher.contents.key_at(hit.position).clone()),
-        Source::Score => Value::Number(hit.score),
-        Source::Payload => part.segment.payloads.get(document).clone(),
-        Source::Distance(name) => {
-            let distances = matcher.distances.borrow();
-            distances
-                .get(name)
-                .and_then(|all| all.get(&hit.position))
-                .map_or(Value::Missing, |&distance| Value::Number(distance))
-        }
-        Source::Stored(field) if !matcher.has_expired(hit.position, Some(*field)) => part
-            .segment
-            .columns
-            .get(*field)
-            .map(|column| column.stored.get(document).clone())
-            .unwrap_or_default(),
-        Source::Field(field) => field.copy(matcher, hit).unwrap_or_default(),
-        _ => Value::Missing,
-    }
-}
-
-/// Returns one row per hit, with the values that are in the index.
-pub(crate) fn read(
-    matcher: &Matcher<'_>,
-    root: &Node,
-    hits: &[Hit],
-    sources: &[Source],
-) -> Result<Vec<Row>> {
-    let (clock, work) = (matcher.clock, 8 + sources.len());
-    clock.expect(hits.len() * work)?;
-    clock.reserve(hits.len() * (size_of::<Row>() + sources.len() * size_of::<Value>()))?;
-    let mut rows: Vec<Row> = Vec::with_capacity(hits.len());
-    for &hit in hits {
-        clock.spend(work)?;
-        rows.push(sources.iter().map(|source| indexed(matcher, source, hit)).collect());
-    }
-    for (column, source) in sources
-        .iter()
-        .enumerate()
-        .filter(|(_, one)| matches!(one, Source::MatchedTerms | Source::Explanation))
-    {
-        let mut terms = term_scores(matcher, root, hits)?;
-        for (row, hit) in rows.iter_mut().zip(hits) {
-            let own = terms.remove(&hit.position).unwrap_or_default().into_iter();
-            clock.spend(16 * (1 + own.len()))?;
-            row[column] = if let Source::Explanation = source {
-                let total = format!("Final {} : {:.2}", matcher.options.scorer.name(), hit.score);
-                let parts = own.map(|(term, score)| format!("{term}: {score:.2}").as_str().into());
-                [total.as_str().into(), parts.collect()].into_iter().collect()
-            } else {
-                own.map(|(term, _)| term.as_str().into()).collect()
-            };
-        }
-    }
-    Ok(rows)
-}
-
-/// Returns the matching words of each document, with their scores.
-fn term_scores(
-    matcher: &Matcher<'_>,
-    root: &Node,
-    hits: &[Hit],
-) -> Result<ahash::AHashMap<u32, Vec<(String, f64)>>> {
-    let (mut ordered, mut terms) = (hits.to_vec(), ahash::AHashMap::<u32, Vec<_>>::new());
-    ordered.sort_unstable_by_key(|hit| hit.position);
-    for word in root.words() {
-        for term in matcher.expand(None, word)? {
-            let mut found = Vec::new();
-            matcher.term(None, term, word.mask, Some(&ordered), &mut found)?;
-            matcher.clock.allocate(found.len() * (size_of::<(String, f64)>() + term.len()))?;
-            for hit in found {
-                terms
-                    .entry(hit.position)
-                    .or_default()
-                    .push((display(term), hit.score * word.weight));
-            }
-        }
-    }
-    Ok(terms)
-}
-
-/// Reads values from documents.
-pub(crate) struct Reader<'a> {
-    pub(crate) run: &'a Run<'a>,
-    pub(crate) loader: &'a Loader<'a>,
-    pub(crate) selection: &'a Selection,
-}
-
-impl Reader<'_> {
-    /// Fills in the columns of `row` that come from its document. Call it once per row.
-    pub(crate) fn load(&self, row: &mut [Value], sources: &[Source]) -> Result<()> {
-        if row.iter().zip(sources).any(|(cell, source)| source.needs_document(cell)) {
-            return self.read(row, sources);
-        }
-        for (cell, source) in row.iter_mut().zip(sources) {
-            if matches!((source, &*cell), (Source::Field(_), Value::Null)) {
-                *cell = Value::Missing;
-            }
-        }
-        Ok(())
-    }
-
-    fn read(&self, row: &mut [Value], sources: &[Source]) -> Result<()> {
-        let key = row[0].clone();
-        self.loader.with(&key.to_text(), &self.run.clock, |document| {
-            for (cell, source) in
-                row.iter_mut().zip(sources).filter(|(_, source)| source.may_need_document())
-            {
-                *cell = self.value(document, source)?;
-                self.run.clock.spend(4)?;
-                cell.measure(&self.run.clock)?;
-            }
-            Ok(())
-        })?;
-        self.run.clock.spend(LOAD_WORK)
-    }
-
-    fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
-        let (Run { now, clock, .. }, format) = (self.run, self.selection.options.format);
-        if let Source::Field(field) = source {
-            return Ok(field.convert(field.locator.load(document, *now, format, clock)?));
-        }
-        let Definition { language_field, score_field, payload_field, .. } =
-            &*self.selection.definition;
-        let hidden = [language_field, score_field, payload_field];
-        let is_shown = |[name, _]: &&[Value; 2]| {
-            hidden.iter().copied().flatten().all(|one| name.as_text() != Some(&one.text))
-        };
-        let all = document.all(*now, format, clock)?;
-        Ok(Value::Map(all.as_chunks().0.iter().filter(is_shown).flatten().cloned().collect()))
     }
 }
 

@@ -4,4 +4,5 @@ pub(crate) mod definition;
 pub(crate) mod field;
 pub(crate) mod format;
 pub(crate) mod locator;
+pub(crate) mod synonyms;
 pub(crate) mod vector;

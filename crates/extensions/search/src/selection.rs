@@ -3,7 +3,7 @@
 use crate::arguments::{Arguments, Bytes, parse};
 use crate::clock::Clock;
 use crate::error::{Code, Result, show};
-use crate::query::expansion::Expander;
+use crate::query::expansion::{Expander, Expansions};
 use crate::query::matcher::Options;
 use crate::query::parser::{Parameters, Syntax, parse_query};
 use crate::query::scorer::Scorer;
@@ -34,6 +34,9 @@ pub(crate) struct Common {
     pub(crate) dialect: usize,
     pub(crate) timeout_ms: u64,
     pub(crate) is_verbatim: bool,
+    expansions: Expansions,
+    /// Set by WITHCOUNT and WITHOUTCOUNT.
+    counts: Option<bool>,
     is_resp3: bool,
     is_expanded: bool,
     keeps_stop_words: bool,
@@ -63,6 +66,8 @@ impl Common {
             dialect: number(settings::DIALECT),
             timeout_ms: number(settings::TIMEOUT) as u64,
             is_verbatim: false,
+            expansions: Expansions::All,
+            counts: None,
             is_resp3,
             is_expanded: false,
             keeps_stop_words: false,
@@ -89,8 +94,8 @@ impl Common {
                 self.options.tanh_factor =
                     arguments.within("BM25STD_TANH_FACTOR", 1.0, 10_000.0)?;
             }
-            b"EXPANDER" => _ = arguments.word("EXPANDER")?,
-            b"WITHCOUNT" | b"WITHOUTCOUNT" => {}
+            b"EXPANDER" => self.expansions = Expansions::parse(arguments.word("EXPANDER")?),
+            b"WITHCOUNT" | b"WITHOUTCOUNT" => self.counts = Some(name == b"WITHCOUNT"),
             b"SCORER" => {
                 let name = arguments.word("SCORER")?;
                 self.options.scorer = Scorer::parse(name).ok_or_else(|| {
@@ -184,6 +189,11 @@ impl Common {
         Ok(())
     }
 
+    /// Returns whether the reply has the number of all matches.
+    pub(crate) fn counts(&self) -> bool {
+        self.counts.unwrap_or(self.dialect < 4)
+    }
+
     fn json_format(&self) -> JsonFormat {
         match self.dialect {
             _ if self.is_expanded => JsonFormat::Expanded,
@@ -215,7 +225,7 @@ impl Common {
         Expander {
             definition,
             language: self.language,
-            is_verbatim: self.is_verbatim,
+            expansions: if self.is_verbatim { Expansions::None } else { self.expansions },
             phonetic: None,
             clock,
         }
@@ -263,6 +273,7 @@ pub(crate) struct Window {
 
 impl Window {
     pub(crate) const DEFAULT: Window = Window { offset: 0, count: 10 };
+    pub(crate) const ALL: Window = Window { offset: 0, count: usize::MAX };
 
     pub(crate) fn parse(arguments: &mut Arguments<'_>, max: usize) -> Result<Window> {
         let mut number = || {

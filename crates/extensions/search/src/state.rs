@@ -5,8 +5,8 @@ use crate::catalog::{Catalog, Definitions, IndexName};
 use crate::clock::Thread;
 use crate::cluster::Coordinator;
 use crate::cursors::Cursors;
-use crate::index::Index;
 use crate::index::router::Router;
+use crate::index::{Index, maintenance};
 use crate::workers::Workers;
 use crate::{indexer, snapshot};
 use ahash::AHashMap;
@@ -60,7 +60,7 @@ impl Default for State {
 /// Builds the loaded indexes, so that the first query is complete, and enables the background threads.
 pub(crate) fn serve(node: &Arc<Node>) {
     let Ok(state) = State::of(node) else { return };
-    state.indexes().all.values().for_each(|index| index.build(node));
+    maintenance::build(node, &state.indexes().all.values().collect::<Vec<_>>());
     state.server.get_or_init(|| Arc::downgrade(node));
     state.start_threads();
 }

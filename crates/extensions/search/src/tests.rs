@@ -3,14 +3,16 @@
 mod catalog;
 mod limits;
 mod nesting;
+mod options;
 mod permissions;
 mod queries;
 mod random;
+mod segments;
 mod vectors;
 
 use crate::EXTENSION;
 use crate::index::Index;
-use crate::index::maintenance::Activity;
+use crate::index::maintenance::{Activity, advance_scans};
 use crate::state::State;
 use keyspace::DbId;
 use resp::Value;
@@ -40,7 +42,11 @@ fn index(node: &TestNode) -> Arc<Index> {
 
 /// Does the work of the indexer thread.
 fn maintain(node: &TestNode) {
-    while index(node).maintain(node.node()) == Activity::Work {}
+    let round = |index| {
+        advance_scans(node.node(), [&index].into_iter());
+        index.maintain(node.node())
+    };
+    while round(index(node)) == Activity::Work {}
 }
 
 /// Returns the keys of a RESP2 reply with NOCONTENT.

@@ -3,4 +3,5 @@
 pub(crate) mod highlight;
 pub(crate) mod language;
 pub(crate) mod pattern;
+mod tagalog;
 pub(crate) mod tokenizer;

@@ -80,6 +80,11 @@ impl Value {
         if let Value::Shown(pair) = self { &pair[0] } else { self }
     }
 
+    /// Returns the value that replies show.
+    pub(crate) fn shown(&self) -> &Value {
+        if let Value::Shown(pair) = self { &pair[1] } else { self }
+    }
+
     pub(crate) fn is_missing(&self) -> bool {
         matches!(self, Value::Missing)
     }
@@ -182,9 +187,22 @@ impl Value {
 
     /// Compares sort keys. An absent value comes last in both directions.
     pub(crate) fn compare_keys(&self, other: &Value, is_descending: bool) -> Ordering {
+        if let (Value::Number(left), Value::Number(right)) = (self, other) {
+            let order = (left + 0.0).total_cmp(&(right + 0.0));
+            return if is_descending { order.reverse() } else { order };
+        }
         self.is_absent()
             .cmp(&other.is_absent())
             .then_with(|| if is_descending { other.compare(self) } else { self.compare(other) })
+    }
+
+    /// Returns the value as WITHSORTKEYS shows it.
+    pub(crate) fn to_sort_key(&self) -> Value {
+        match self.plain() {
+            Value::Number(number) => format!("#{number}").as_str().into(),
+            Value::Text(text) => [b"$", &text[..]].concat()[..].into(),
+            _ => Value::Null,
+        }
     }
 
     /// Writes the value for a client.

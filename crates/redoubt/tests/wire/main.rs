@@ -56,6 +56,7 @@ mod requests;
 mod scripts;
 mod search;
 mod search_limits;
+mod search_streams;
 mod server;
 mod settings;
 mod standby;

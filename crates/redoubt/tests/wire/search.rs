@@ -13,7 +13,7 @@ const REDIS_8: &[u8] = include_bytes!("../../../extensions/search/samples/search
 const SEARCH_2: &[u8] = include_bytes!("../../../extensions/search/samples/search-2.10.rdb");
 
 /// Runs a space-separated command, and returns the strings and numbers of its reply.
-fn flat(client: &mut Client<TcpStream>, line: &str) -> String {
+pub(crate) fn flat(client: &mut Client<TcpStream>, line: &str) -> String {
     fn texts(value: &Value) -> Vec<String> {
         match value {
             Value::Array(items) => items.iter().flat_map(texts).collect(),
@@ -27,7 +27,7 @@ fn flat(client: &mut Client<TcpStream>, line: &str) -> String {
 }
 
 /// Writes documents with a group, a number and a vector of 4 bytes.
-fn fill(client: &mut Client<TcpStream>, count: usize) {
+pub(crate) fn fill(client: &mut Client<TcpStream>, count: usize) {
     for n in 0..count {
         let (key, group, vector) =
             (format!("d:{n}"), format!("g{}", n % 7), format!("{:04}", n * 37 % 10_000));
@@ -36,10 +36,10 @@ fn fill(client: &mut Client<TcpStream>, count: usize) {
     (0..count).for_each(|_| assert_eq!(client.reply(), Value::Integer(3)));
 }
 
-const CREATE: &str = "ft.create i prefix 1 d: schema g tag n numeric v vector hnsw 8 type uint8 dim 4 distance_metric l2 ef_construction 20";
+pub(crate) const CREATE: &str = "ft.create i prefix 1 d: schema g tag n numeric v vector hnsw 8 type uint8 dim 4 distance_metric l2 ef_construction 20";
 
 /// Runs `action` while `background` is repeated on another thread.
-fn during(mut background: impl FnMut() + Send, action: impl FnOnce()) {
+pub(crate) fn during(mut background: impl FnMut() + Send, action: impl FnOnce()) {
     struct Stop<'a>(&'a AtomicBool);
     impl Drop for Stop<'_> {
         fn drop(&mut self) {
@@ -223,7 +223,7 @@ const QUERIES: [&str; 5] = [
 ];
 
 /// Returns a cluster with an index, and the replies of a single server with the same documents.
-fn indexed_cluster() -> (Vec<Node>, Vec<String>) {
+pub(crate) fn indexed_cluster() -> (Vec<Node>, Vec<String>) {
     let (nodes, single) = (cluster(), Server::start(&["--search-timeout", "0"]));
     for node in &nodes {
         node.ok("config set cluster-forward yes search-timeout 0");

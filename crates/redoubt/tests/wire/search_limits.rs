@@ -108,7 +108,8 @@ fn check_no_eviction(server: &Server) {
     server.wait_for_info("search_total_num_docs_in_indexes", 3_000);
     client.set("maxmemory", &(server.info("used_memory") + (3 << 20)).to_string());
     let queries = std::thread::spawn(move || {
-        check(&mut client, "ft.aggregate i * load * withcursor count 1", "quarter of maxmemory");
+        let grouping = "ft.aggregate i * load 1 body groupby 1 @body withcursor count 1";
+        check(&mut client, grouping, "quarter of maxmemory");
         assert!(client.call(&["ft.search", "i", "*", "limit", "0", "1000"]).as_array().is_some());
         ask(&mut client, "ft.aggregate i * load * limit 0 600 withcursor count 1");
     });

@@ -51,6 +51,15 @@ pub fn kind_of(entry: &Entry) -> Kind {
     Kind::of_tag(entry.tag()).0
 }
 
+/// Returns the size of a key and its value, including the parts that are on disk.
+pub fn memory_bytes(entry: &Entry) -> usize {
+    let boxed = match entry.value() {
+        ValueRef::Boxed(object) => object.memory_bytes() + object.cold_bytes(),
+        _ => 0,
+    };
+    entry.allocated_bytes() + boxed
+}
+
 /// Returns the value of `entry` if it is an opaque module value.
 pub fn opaque(entry: &Entry) -> Option<&Opaque> {
     match entry.value() {

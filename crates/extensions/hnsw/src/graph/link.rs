@@ -15,13 +15,15 @@ const BRIDGE_RATIO: f32 = 1.5;
 /// The number of former neighbors that are considered for each node after a removal.
 const REPAIR_CANDIDATES: usize = 64;
 
-/// A new node and the candidates for its links. It is valid until the graph that it was prepared on changes.
+/// A new node and the candidates for its links. It is valid until a node is removed from the graph that it was
+/// prepared on.
 #[derive(Debug)]
 pub struct Insertion {
     vector: Vector,
-    level: usize,
-    /// Layers from the highest, each with its candidates.
-    layers: Vec<(usize, Vec<Neighbor>)>,
+    /// The candidates in each layer of the node, from layer 0 upwards.
+    layers: Vec<Vec<Neighbor>>,
+    /// The number of nodes in the graph that was searched.
+    searched: NodeId,
 }
 
 impl Graph {
@@ -33,7 +35,7 @@ impl Graph {
     /// Performs the search of [`Graph::insert`], which is most of its work.
     pub fn prepare(&self, vector: Vector, hash: u64, ef: usize) -> Insertion {
         let level = (hash.trailing_zeros() / LEVEL_BITS) as usize;
-        let mut layers = Vec::new();
+        let mut layers = vec![Vec::new(); level + 1];
         if !self.is_empty() {
             let top = level.min(self.top_level());
             let mut start = self.descend(vector.view(), top);
@@ -42,16 +44,31 @@ impl Graph {
                 let candidates =
                     self.search_layer(vector.view(), start, layer, limits, &mut |_| true);
                 start = candidates[0];
-                layers.push((layer, candidates));
+                layers[layer] = candidates;
             }
         }
-        Insertion { vector, level, layers }
+        Insertion { vector, layers, searched: self.len() }
+    }
+
+    /// Returns a node with the same bytes as the vector of `insertion`, among its candidates and the nodes that were
+    /// appended since it was prepared.
+    pub fn find_equal(&self, insertion: &Insertion) -> Option<NodeId> {
+        let candidates = insertion.layers.iter().flatten().map(|candidate| candidate.node());
+        let mut nodes = candidates.chain(insertion.searched..self.len());
+        nodes.find(|&node| self.vector(node) == insertion.vector.view())
     }
 
     /// Appends and links a node that was prepared on this graph or on an equal one.
-    pub fn commit(&mut self, insertion: Insertion) -> NodeId {
-        let node = self.push_node(&insertion.vector, insertion.level);
-        for (layer, candidates) in insertion.layers {
+    ///
+    /// The nodes that were appended since then are also candidates, at the cost of one distance each. A batch can
+    /// therefore be prepared in parallel, even if its vectors are nearest to each other.
+    pub fn commit(&mut self, Insertion { vector, layers, searched }: Insertion) -> NodeId {
+        let recent: Vec<_> =
+            (searched..self.len()).map(|other| self.measure(vector.view(), other)).collect();
+        let node = self.push_node(&vector, layers.len() - 1);
+        for (layer, mut candidates) in layers.into_iter().enumerate().rev() {
+            candidates.extend(recent.iter().filter(|other| self.level(other.node()) >= layer));
+            candidates.sort_unstable();
             self.link(node, layer, &candidates);
         }
         node

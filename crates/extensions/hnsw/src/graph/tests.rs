@@ -1,7 +1,7 @@
 //! Tests of the graph against exact scans and its invariants.
 
 use super::*;
-use crate::{Quantization, Space};
+use crate::{AffineSpace, Element, ExactSpace, Metric, Quantization, Space};
 
 struct Sequence(u64);
 
@@ -128,4 +128,112 @@ fn distances_follow_the_angle() {
             assert!((distance - expected).abs() < 1e-4, "{quantization:?}: {distance}");
         }
     }
+}
+
+/// Inserts `vectors` in batches that are each prepared on one graph. Equal vectors share a node.
+fn insert_batches(graph: &mut Graph, vectors: &[Vector], random: &mut Sequence) -> Vec<NodeId> {
+    let mut nodes = Vec::new();
+    for batch in vectors.chunks(48) {
+        let prepare = |vector: &Vector| graph.prepare(vector.clone(), random.next(), 40);
+        for insertion in batch.iter().map(prepare).collect::<Vec<_>>() {
+            nodes.push(graph.find_equal(&insertion).unwrap_or_else(|| graph.commit(insertion)));
+        }
+    }
+    check(graph);
+    nodes
+}
+
+#[test]
+fn the_nodes_of_a_batch_are_linked_to_each_other() {
+    let space = ExactSpace { dimensions: 1, element: Element::Uint8, metric: Metric::L2 };
+    let vectors: Vec<_> = (0..200).map(|value| space.encode(&[value]).unwrap()).collect();
+    let mut graph = Graph::new(space, 4);
+    insert_batches(&mut graph, &vectors, &mut Sequence(4));
+    assert!((1..200).all(|node| graph.links(node, 0).contains(&(node - 1))));
+}
+
+#[test]
+fn repeated_vectors_share_a_node() {
+    let (space, mut random) =
+        (Space { dimensions: 16, quantization: Quantization::None }, Sequence(5));
+    let distinct: Vec<_> = (0..80).map(|_| random.vector(space)).collect();
+    let vectors: Vec<_> = (0..1_600).map(|_| distinct[random.below(80) as usize].clone()).collect();
+    let mut graph = Graph::new(space, 16);
+    let nodes = insert_batches(&mut graph, &vectors, &mut random);
+    assert_eq!(graph.len(), 80);
+    for (vector, node) in vectors.iter().zip(nodes).take(200) {
+        assert_eq!(graph.search(vector.view(), 10)[0].node(), node);
+    }
+}
+
+#[test]
+fn recall_is_high_with_filters_of_any_selectivity() {
+    let mut random = Sequence(6);
+    let graph = build(Quantization::Q8, 600, &mut random);
+    for period in [1, 2, 10, 60] {
+        let (mut filter, mut hits) = (|node: NodeId| node.is_multiple_of(period), 0);
+        for _ in 0..10 {
+            let query = random.vector(space_of(&graph));
+            let found = graph.search_filtered(query.view(), 40, usize::MAX, &mut filter);
+            hits += graph
+                .scan(query.view(), 10, &mut filter)
+                .iter()
+                .filter(|one| found.contains(one))
+                .count();
+        }
+        assert!(hits >= 95, "1 in {period}: {hits}%");
+    }
+}
+
+#[test]
+fn recall_is_high_with_compression() {
+    for metric in [Metric::L2, Metric::InnerProduct, Metric::Cosine] {
+        let (exact, mut random) =
+            (ExactSpace { dimensions: 32, element: Element::Float32, metric }, Sequence(7));
+        let mut value =
+            |_| (f32::from(u16::try_from(random.below(10_000)).unwrap()) / 1e4 - 0.4).to_le_bytes();
+        let blobs: Vec<Vec<u8>> =
+            (0..420).map(|_| (0..32).flat_map(&mut value).collect()).collect();
+        let originals: Vec<_> = blobs.iter().map(|blob| exact.encode(blob).unwrap()).collect();
+        let vectors: Vec<_> =
+            blobs.iter().map(|blob| AffineSpace(exact).encode(blob).unwrap()).collect();
+        let mut graph = Graph::new(Geometry::Affine(AffineSpace(exact)), 16);
+        insert_batches(&mut graph, &vectors[..400], &mut random);
+        let hits = (400..420).map(|query| {
+            let distance =
+                |node: usize| exact.distance(originals[query].view(), originals[node].view());
+            let mut distances: Vec<_> = (0..400).map(distance).collect();
+            distances.sort_by(f64::total_cmp);
+            let found = graph.search(vectors[query].view(), 60);
+            found[..10].iter().filter(|hit| distance(hit.node() as usize) <= distances[9]).count()
+        });
+        let percent = hits.sum::<usize>() / 2;
+        assert!(percent >= 95, "{metric:?}: {percent}%");
+    }
+}
+
+#[test]
+fn saved_links_restore_a_graph_and_impossible_ones_are_skipped() {
+    let saved = build(Quantization::Q8, 200, &mut Sequence(8));
+    let levels = (0..200).map(|node| saved.level(node));
+    let mut graph = Graph::with_vectors(saved.space, saved.m, saved.vectors.clone(), levels);
+    for (node, target, layer) in [(0, 0, 0), (0, 200, 0), (200, 0, 0), (0, 1, usize::MAX)] {
+        graph.restore_link(node, target, layer);
+    }
+    let lists =
+        || (0..200).flat_map(|node| (0..=saved.level(node)).map(move |layer| (node, layer)));
+    // Each link is offered twice, once from each end.
+    for (node, layer) in lists() {
+        for &target in saved.links(node, layer) {
+            graph.restore_link(node, target, layer);
+        }
+    }
+    for (node, layer) in lists() {
+        let (links, expected) = (graph.links(node, layer), saved.links(node, layer));
+        assert!(links.len() == expected.len() && expected.iter().all(|link| links.contains(link)));
+    }
+    assert_eq!(graph.entry, saved.entry);
+    // Node 0 has fewer slots than there are other nodes.
+    (1..200).for_each(|target| graph.restore_link(0, target, 0));
+    check(&graph);
 }

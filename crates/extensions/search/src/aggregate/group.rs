@@ -1,17 +1,26 @@
 //! GROUPBY. A row whose key is a list belongs to the group of each item.
 
 use super::cell;
-use super::reducer::{Accumulator, Reducer};
+use super::reducer::{Accumulator, Moments, Reducer, Statistic};
 use crate::clock::Clock;
-use crate::error::Result;
-use crate::rows::Row;
+use crate::error::{Code, Result};
+use crate::index::DocId;
+use crate::index::contents::Position;
+use crate::index::integers::Integers;
+use crate::index::numbers::Numbers;
+use crate::query::matcher::Hit;
+use crate::rows::{Reader, Row, Source};
 use crate::value::Value;
 use ahash::AHashMap;
+
+/// The codes below this are looked up in an array.
+const DENSE_CODES: u64 = 1 << 17;
 
 #[derive(Debug)]
 pub(super) struct Grouping {
     pub(super) keys: Vec<usize>,
     pub(super) reducers: Vec<Reducer>,
+    pub(super) groups_max: usize,
 }
 
 /// Groups, in the order of their first rows.
@@ -20,24 +29,68 @@ pub(super) struct Groups {
     numbers: AHashMap<Row, usize>,
     all: Vec<(Row, Vec<Accumulator>)>,
     key: Row,
+    /// An estimate.
+    heap_bytes: usize,
+}
+
+/// Divides `documents` into classes with equal codes in all `columns`. Returns the class of each document, and the first
+/// document of each class.
+fn classify(columns: &[&Integers], documents: &[DocId]) -> (Vec<DocId>, Vec<DocId>) {
+    let (mut classes, mut firsts) =
+        (vec![0; documents.len()], documents.iter().copied().take(1).collect::<Vec<_>>());
+    for column in columns {
+        let (mut dense, mut sparse) = (Vec::new(), AHashMap::new());
+        firsts.clear();
+        column.gather(documents, |at, code| {
+            let class = if classes[at] == 0 && code < DENSE_CODES {
+                dense.resize(dense.len().max(code as usize + 1), None);
+                &mut dense[code as usize]
+            } else {
+                sparse.entry((classes[at], code)).or_default()
+            };
+            classes[at] = *class.get_or_insert_with(|| {
+                firsts.push(documents[at]);
+                (firsts.len() - 1) as DocId
+            });
+        });
+    }
+    (classes, firsts)
 }
 
 impl Groups {
-    fn accumulators(&mut self, grouping: &Grouping) -> &mut [Accumulator] {
-        let number = self.numbers.get(&self.key).copied().unwrap_or_else(|| {
-            self.numbers.insert(self.key.clone(), self.all.len());
-            self.all
-                .push((self.key.clone(), grouping.reducers.iter().map(Reducer::start).collect()));
-            self.all.len() - 1
-        });
-        &mut self.all[number].1
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.heap_bytes
     }
 
-    pub(super) fn add(
+    /// Returns the states of the group of `self.key`.
+    fn accumulators(
+        &mut self,
+        grouping: &Grouping,
+        clock: &Clock<'_>,
+    ) -> Result<&mut [Accumulator]> {
+        let bytes = Value::measure_all(&self.key, clock)?;
+        let number = self.numbers.get(&self.key).copied().unwrap_or(self.all.len());
+        if number == self.all.len() {
+            if number >= grouping.groups_max {
+                return Code::Limit.fail(format_args!(
+                    "Aggregate GROUPBY exceeded MAX_AGGREGATE_GROUPS limit of {number} groups"
+                ));
+            }
+            self.numbers.insert(self.key.clone(), number);
+            self.all
+                .push((self.key.clone(), grouping.reducers.iter().map(Reducer::start).collect()));
+            self.heap_bytes += 2 * bytes + (1 + grouping.reducers.len()) * size_of::<Accumulator>();
+        }
+        Ok(&mut self.all[number].1)
+    }
+
+    /// Passes the states of each group of `row` to `visit`.
+    fn each_group(
         &mut self,
         grouping: &Grouping,
         row: &[Value],
         clock: &Clock<'_>,
+        mut visit: impl FnMut(&mut [Accumulator]) -> Result<()>,
     ) -> Result<()> {
         let choices = |&column: &usize| match cell(row, column).plain() {
             Value::List(items) if !items.is_empty() => &items[..],
@@ -52,8 +105,7 @@ impl Groups {
             && let key @ [_] = choices(column)
             && let Some(&number) = self.numbers.get(key)
         {
-            let mut states = self.all[number].1.iter_mut().zip(&grouping.reducers);
-            states.try_for_each(|(state, reducer)| reducer.add(state, row, clock))?;
+            visit(&mut self.all[number].1)?;
             return clock.spend(4 * (1 + grouping.reducers.len()));
         }
         let combinations =
@@ -65,13 +117,87 @@ impl Groups {
                 self.key.push(items[combination % items.len()].clone());
                 combination /= items.len();
             }
-            Value::measure_all(&self.key, clock)?;
-            self.accumulators(grouping)
-                .iter_mut()
-                .zip(&grouping.reducers)
-                .try_for_each(|(state, reducer)| reducer.add(state, row, clock))?;
+            visit(self.accumulators(grouping, clock)?)?;
         }
         Ok(())
+    }
+
+    pub(super) fn add(
+        &mut self,
+        grouping: &Grouping,
+        row: &[Value],
+        clock: &Clock<'_>,
+    ) -> Result<()> {
+        let retaining = grouping
+            .reducers
+            .iter()
+            .filter(|one| !matches!(one, Reducer::Statistic(..) | Reducer::First(..)));
+        self.heap_bytes += retaining.count() * size_of::<Value>();
+        self.each_group(grouping, row, clock, |states| {
+            states
+                .iter_mut()
+                .zip(&grouping.reducers)
+                .try_for_each(|(state, reducer)| reducer.add(state, row, clock))
+        })
+    }
+
+    /// Adds `documents` of `part` one column at a time. Returns false, and adds nothing, unless all reducers are statistics
+    /// and the index has all columns.
+    pub(super) fn add_columns(
+        &mut self,
+        grouping: &Grouping,
+        (reader, sources): (&Reader<'_>, &[Source]),
+        part: u16,
+        documents: &[DocId],
+    ) -> Result<bool> {
+        let input = |reducer: &Reducer| match *reducer {
+            Reducer::Statistic(Statistic::Count, _) => Some((Statistic::Count, None)),
+            Reducer::Statistic(statistic, column) => {
+                Some((statistic, Some(reader.numbers(&sources[column], part)?)))
+            }
+            _ => None,
+        };
+        let keys: Option<Vec<_>> =
+            grouping.keys.iter().map(|&column| reader.codes(&sources[column], part)).collect();
+        let Some((keys, inputs)) =
+            keys.zip(grouping.reducers.iter().map(input).collect::<Option<Vec<_>>>())
+        else {
+            return Ok(false);
+        };
+        let clock = reader.matcher.clock;
+        clock.spend(documents.len() / 2 * (keys.len() + inputs.len()))?;
+        let (classes, firsts) = classify(&keys, documents);
+        clock.allocate(inputs.len() * firsts.len() * size_of::<Moments>())?;
+        let reduce = |(statistic, numbers): (Statistic, Option<&Numbers>)| {
+            let mut all = vec![Moments::EMPTY; firsts.len()];
+            let mut add = |at: usize, value| all[usize::from(classes[at])].add(statistic, value);
+            match numbers {
+                Some(numbers) => numbers.codes.gather(documents, |at, code| {
+                    Numbers::decode(code).into_iter().for_each(|value| add(at, value))
+                }),
+                None => (0..documents.len()).for_each(|at| add(at, 0.0)),
+            }
+            all
+        };
+        let (results, mut row): (Vec<_>, _) =
+            (inputs.into_iter().map(reduce).collect(), vec![Value::Missing; sources.len()]);
+        for (class, &document) in firsts.iter().enumerate() {
+            let hit = Hit { position: Position { part, document }, score: 0.0 };
+            reader.fill(
+                hit,
+                grouping.keys.iter().map(|&column| (&sources[column], column)),
+                &mut row,
+            )?;
+            self.each_group(grouping, &row, clock, |states| {
+                for (state, all) in states.iter_mut().zip(&results) {
+                    if let Accumulator::Moments(moments) = state {
+                        moments.merge(all[class]);
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(true)
     }
 
     /// Combines the results of [`Groups::into_partial_rows`].
@@ -80,9 +206,8 @@ impl Groups {
         for (key, states) in rows.iter().filter_map(|row| row.split_at_checked(grouping.keys.len()))
         {
             clock.spend(8)?;
-            Value::measure_all(key, clock)?;
             key.clone_into(&mut groups.key);
-            let own = groups.accumulators(grouping).iter_mut().zip(&grouping.reducers);
+            let own = groups.accumulators(grouping, clock)?.iter_mut().zip(&grouping.reducers);
             own.zip(states)
                 .try_for_each(|((state, reducer), other)| reducer.merge(state, other, clock))?;
         }

@@ -13,11 +13,16 @@ use crate::schema::definition::{Definition, KEY_PROPERTY};
 use crate::schema::field::option;
 use crate::schema::locator::KeyType;
 use crate::selection::Window;
+use crate::settings;
+use conf::Settings;
 
 /// The maximum number of columns and of steps.
 const PARTS_MAX: usize = 4_096;
 /// The maximum number of steps that nest values in others, which bounds every recursion over a value.
 const NESTING_STEPS_MAX: usize = 32;
+
+/// The hidden property of WITHRAWIDS.
+const ID_PROPERTY: &[u8] = b"\0id";
 
 /// The name, the arguments and the alias of a reducer.
 type Reduce<'a> = (&'a [u8], Arguments<'a>, Option<&'a [u8]>);
@@ -33,7 +38,12 @@ enum Clause<'a> {
 
 /// The steps of a request.
 #[derive(Default)]
-pub(crate) struct Clauses<'a>(Vec<Clause<'a>>);
+pub(crate) struct Clauses<'a> {
+    all: Vec<Clause<'a>>,
+    /// The options WITHRAWIDS and WITHSORTKEYS.
+    pub(crate) has_ids: bool,
+    pub(crate) has_sort_keys: bool,
+}
 
 impl<'a> Clauses<'a> {
     /// Parses the step `name`, which is in upper case. Returns false if it is not a step.
@@ -44,12 +54,12 @@ impl<'a> Clauses<'a> {
         rows_max: usize,
     ) -> Result<bool> {
         match name {
-            b"LOAD" if arguments.take("*") => self.0.push(Clause::Load(None)),
-            b"LOAD" => self.0.push(Clause::Load(Some(arguments.counted("LOAD")?))),
-            b"FILTER" => self.0.push(Clause::Filter(arguments.word("FILTER")?)),
+            b"LOAD" if arguments.take("*") => self.all.push(Clause::Load(None)),
+            b"LOAD" => self.all.push(Clause::Load(Some(arguments.counted("LOAD")?))),
+            b"FILTER" => self.all.push(Clause::Filter(arguments.word("FILTER")?)),
             b"APPLY" => {
                 let text = arguments.word("APPLY")?;
-                self.0.push(Clause::Apply(text, arguments.alias()?.unwrap_or(text)));
+                self.all.push(Clause::Apply(text, arguments.alias()?.unwrap_or(text)));
             }
             b"GROUPBY" => {
                 let (keys, mut reducers) = (arguments.counted("GROUPBY")?, Vec::new());
@@ -57,7 +67,7 @@ impl<'a> Clauses<'a> {
                     let name = arguments.word("REDUCE")?;
                     reducers.push((name, arguments.counted(&show(name))?, arguments.alias()?));
                 }
-                self.0.push(Clause::Group(keys, reducers));
+                self.all.push(Clause::Group(keys, reducers));
             }
             b"LIMIT" => self.arrange(None, Some(Window::parse(arguments, rows_max)?))?,
             b"SORTBY" => {
@@ -73,7 +83,7 @@ impl<'a> Clauses<'a> {
             }
             _ => return Ok(false),
         }
-        if self.0.len() > PARTS_MAX {
+        if self.all.len() > PARTS_MAX {
             return Code::Limit.fail(format_args!("A pipeline is limited to {PARTS_MAX} steps"));
         }
         Ok(true)
@@ -82,7 +92,7 @@ impl<'a> Clauses<'a> {
     /// Returns the last SORTBY or LIMIT after the last GROUPBY.
     fn last_arrangement(&mut self) -> Option<&mut Clause<'a>> {
         let last = self
-            .0
+            .all
             .iter_mut()
             .rfind(|clause| matches!(clause, Clause::Arrange(..) | Clause::Group(..)));
         last.filter(|clause| matches!(clause, Clause::Arrange(..)))
@@ -99,7 +109,7 @@ impl<'a> Clauses<'a> {
             Some(Clause::Arrange(own_keys, own_window)) => {
                 (*own_keys, *own_window) = (keys.or(*own_keys), window.or(*own_window));
             }
-            _ => self.0.push(Clause::Arrange(keys, window)),
+            _ => self.all.push(Clause::Arrange(keys, window)),
         }
         Ok(())
     }
@@ -107,12 +117,12 @@ impl<'a> Clauses<'a> {
     /// Limits the result to the default number of rows, unless it has a limit.
     pub(crate) fn limit_by_default(&mut self) {
         if self.last_arrangement().is_none() {
-            self.0.push(Clause::Arrange(None, None));
+            self.all.push(Clause::Arrange(None, None));
         }
     }
 
     pub(crate) fn has_load(&self) -> bool {
-        self.0.iter().any(|clause| matches!(clause, Clause::Load(_)))
+        self.all.iter().any(|clause| matches!(clause, Clause::Load(_)))
     }
 }
 
@@ -124,16 +134,22 @@ pub(crate) struct Planner<'a> {
     /// The names of the current columns, each with whether a reply shows it. `None` stands for all fields.
     columns: Vec<(Option<Bytes>, bool)>,
     is_grouped: bool,
+    groups_max: usize,
 }
 
 impl<'a> Planner<'a> {
-    pub(crate) fn new(definition: &'a Definition, clock: &'a Clock<'a>) -> Planner<'a> {
+    pub(crate) fn new(
+        definition: &'a Definition,
+        settings: &Settings,
+        clock: &'a Clock<'a>,
+    ) -> Planner<'a> {
         Planner {
             definition,
             clock,
             sources: vec![Source::Key],
             columns: vec![(Some(KEY_PROPERTY.to_vec()), false)],
             is_grouped: false,
+            groups_max: settings::number(settings, settings::AGGREGATE_GROUPS),
         }
     }
 
@@ -163,7 +179,7 @@ impl<'a> Planner<'a> {
             Some((number, field))
                 if field.has(option::SORTABLE) && (!is_explicit || is_exact(field.options)) =>
             {
-                Source::Stored(number)
+                Source::sortable((number, field))
             }
             _ => Source::field(self.definition, name, true),
         }
@@ -181,10 +197,9 @@ impl<'a> Planner<'a> {
         };
         while let Some(word) = list.next() {
             let name = word.strip_prefix(b"@").unwrap_or(word);
-            let provided = self
-                .find(name)
-                .map(|column| &self.sources[column])
-                .filter(|source| !matches!(source, Source::Stored(_) | Source::Computed));
+            let provided = self.find(name).map(|column| &self.sources[column]).filter(|source| {
+                !matches!(source, Source::Number(_) | Source::Stored(_) | Source::Computed)
+            });
             let source = provided.cloned().unwrap_or_else(|| self.source(name, true));
             self.provide(list.alias()?.unwrap_or(name), source, true);
             self.check_width()?;
@@ -207,8 +222,10 @@ impl<'a> Planner<'a> {
     }
 
     fn group(&mut self, keys: Arguments<'_>, reduces: Vec<Reduce<'_>>) -> Result<Step> {
-        let (mut names, mut grouping) =
-            (Vec::new(), Grouping { keys: Vec::new(), reducers: Vec::new() });
+        let (mut names, mut grouping) = (
+            Vec::new(),
+            Grouping { keys: Vec::new(), reducers: Vec::new(), groups_max: self.groups_max },
+        );
         for key in keys.0 {
             let Some(name) = key.strip_prefix(b"@") else {
                 return Code::Argument.fail(format_args!(
@@ -246,7 +263,10 @@ impl<'a> Planner<'a> {
 
     pub(crate) fn plan(mut self, clauses: Clauses<'_>) -> Result<Pipeline> {
         let mut steps = Vec::new();
-        for clause in clauses.0 {
+        if clauses.has_ids {
+            self.provide(ID_PROPERTY, Source::Id, false);
+        }
+        for clause in clauses.all {
             steps.push(match clause {
                 Clause::Load(list) => {
                     self.load(list)?;
@@ -273,7 +293,22 @@ impl<'a> Planner<'a> {
                 "A pipeline is limited to {NESTING_STEPS_MAX} GROUPBY steps with COLLECT or RANDOM_SAMPLE"
     ));
         }
-        Ok(Pipeline { outputs: self.outputs()?, sources: self.sources, steps })
+        let sort_column = steps.iter().rev().find_map(|step| match step {
+            Step::Arrange(order) => Some(order.keys.first().map(|key| key.0)),
+            Step::Group(_) => Some(None),
+            _ => None,
+        });
+        let pipeline = Pipeline {
+            outputs: self.outputs()?,
+            id_column: clauses.has_ids.then(|| self.find(ID_PROPERTY).unwrap_or(usize::MAX)),
+            sort_column: clauses.has_sort_keys.then(|| sort_column.flatten().unwrap_or(usize::MAX)),
+            sources: self.sources,
+            steps,
+            inputs: Vec::new(),
+            deferred: Vec::new(),
+            has_direct_order: false,
+        };
+        Ok(pipeline.analyze())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The functions of REDUCE. The states of several shards can be merged, and all results are exact.
 
-use super::{Order, cell};
+use super::{Order, cell, sketch};
 use crate::arguments::{Arguments, Bytes, named};
 use crate::clock::Clock;
 use crate::error::{Code, Result, show};
@@ -26,6 +26,9 @@ pub(super) enum Reducer {
     Statistic(Statistic, usize),
     CountDistinct(usize),
     ToList(usize),
+    /// Builds a sketch, or counts the distinct values in sketches.
+    Sketch(usize),
+    SketchCount(usize),
     Quantile(usize, f64),
     First(usize, Order),
     Sample(usize, Order),
@@ -53,11 +56,32 @@ pub(super) enum Accumulator {
 }
 
 impl Moments {
-    const EMPTY: Moments =
+    pub(super) const EMPTY: Moments =
         Moments { count: 0.0, sum: 0.0, squares: 0.0, min: f64::INFINITY, max: f64::NEG_INFINITY };
 
+    /// Adds a value, as far as `statistic` needs it.
+    #[inline]
+    pub(super) fn add(&mut self, statistic: Statistic, value: f64) {
+        match statistic {
+            Statistic::Deviation => {
+                return self.merge(Moments {
+                    count: 1.0,
+                    sum: value,
+                    squares: 0.0,
+                    min: value,
+                    max: value,
+                });
+            }
+            Statistic::Count => {}
+            Statistic::Sum | Statistic::Average => self.sum += value,
+            Statistic::Min => self.min = self.min.min(value),
+            Statistic::Max => self.max = self.max.max(value),
+        }
+        self.count += 1.0;
+    }
+
     /// Chan's formula, which does not lose precision to a large mean.
-    fn merge(&mut self, other: Moments) {
+    pub(super) fn merge(&mut self, other: Moments) {
         if self.count > 0.0 && other.count > 0.0 {
             let distance = other.sum / other.count - self.sum / self.count;
             self.squares +=
@@ -113,6 +137,8 @@ impl Reducer {
             "COUNT" => Reducer::Statistic(Count, 0),
             "COLLECT" => Reducer::parse_collect(&mut list, columns)?,
             "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Reducer::CountDistinct(property()?),
+            "HLL" => Reducer::Sketch(property()?),
+            "HLL_SUM" => Reducer::SketchCount(property()?),
             "TOLIST" => Reducer::ToList(property()?),
             "QUANTILE" => {
                 let (column, fraction) = (property()?, list.within(what, 0.0, 1.0)?);
@@ -172,17 +198,37 @@ impl Reducer {
             } else if list.take("LIMIT") {
                 window = Some(Window::parse(list, usize::MAX)?);
             } else {
-                let all = if keys.is_empty() {
-                    Window { offset: 0, count: usize::MAX }
-                } else {
-                    Window::DEFAULT
-                };
+                let all = if keys.is_empty() { Window::ALL } else { Window::DEFAULT };
                 let outputs =
                     outputs.ok_or_else(|| Code::Argument.error("COLLECT requires FIELDS"))?;
                 return Ok(Reducer::Collect(
                     outputs,
                     Order { keys, window: window.unwrap_or(all) },
                 ));
+            }
+        }
+    }
+
+    /// Returns the columns that the reducer reads.
+    pub(super) fn columns(&self) -> Vec<usize> {
+        use Reducer::{
+            Collect, CountDistinct, First, Quantile, Sample, Sketch, SketchCount, ToList,
+        };
+        let with_keys = |order: &Order, columns: Vec<usize>| {
+            order.keys.iter().map(|key| key.0).chain(columns).collect()
+        };
+        match self {
+            Reducer::Statistic(Statistic::Count, _) => Vec::new(),
+            Reducer::Statistic(_, column)
+            | CountDistinct(column)
+            | ToList(column)
+            | Sketch(column)
+            | SketchCount(column)
+            | Quantile(column, _)
+            | Sample(column, _) => vec![*column],
+            First(column, order) => with_keys(order, vec![*column]),
+            Collect(outputs, order) => {
+                with_keys(order, outputs.iter().map(|output| output.1).collect())
             }
         }
     }
@@ -208,9 +254,10 @@ impl Reducer {
     pub(super) fn start(&self) -> Accumulator {
         match self {
             Reducer::Statistic(..) => Accumulator::Moments(Moments::EMPTY),
-            Reducer::CountDistinct(_) | Reducer::ToList(_) => {
-                Accumulator::Distinct(AHashMap::new())
-            }
+            Reducer::CountDistinct(_)
+            | Reducer::ToList(_)
+            | Reducer::Sketch(_)
+            | Reducer::SketchCount(_) => Accumulator::Distinct(AHashMap::new()),
             Reducer::Quantile(..) => Accumulator::Numbers(Vec::new()),
             Reducer::First(..) | Reducer::Sample(..) | Reducer::Collect(..) => {
                 Accumulator::Rows(Vec::new())
@@ -235,22 +282,19 @@ impl Reducer {
                 moments.count += 1.0;
                 return Ok(());
             }
-            (Reducer::Statistic(_, column), Accumulator::Moments(moments)) => {
+            (Reducer::Statistic(statistic, column), Accumulator::Moments(moments)) => {
                 let input = cell(row, *column);
-                for one in items(input).iter().filter_map(Value::to_number) {
-                    moments.merge(Moments {
-                        count: 1.0,
-                        sum: one,
-                        squares: 0.0,
-                        min: one,
-                        max: one,
-                    });
-                }
+                items(input)
+                    .iter()
+                    .filter_map(Value::to_number)
+                    .for_each(|one| moments.add(*statistic, one));
                 return input.measure(clock).map(drop);
             }
             (
                 Reducer::CountDistinct(column)
                 | Reducer::ToList(column)
+                | Reducer::Sketch(column)
+                | Reducer::SketchCount(column)
                 | Reducer::Quantile(column, _),
                 _,
             ) => {
@@ -357,6 +401,8 @@ impl Reducer {
             (Reducer::CountDistinct(_), Accumulator::Distinct(seen)) => {
                 Value::Number(seen.len() as f64)
             }
+            (Reducer::Sketch(_), Accumulator::Distinct(seen)) => sketch::build(seen.keys()),
+            (Reducer::SketchCount(_), Accumulator::Distinct(seen)) => sketch::estimate(seen.keys()),
             (Reducer::Quantile(_, fraction), Accumulator::Numbers(mut all)) => {
                 clock.spend(all.len())?;
                 all.sort_unstable_by(f64::total_cmp);

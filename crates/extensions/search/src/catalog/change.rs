@@ -129,7 +129,7 @@ impl Catalog {
                 let (mut definition, mut terms) = (self.copy_of(db, name)?, Arguments(terms));
                 let skips_scan = terms.take("SKIPINITIALSCAN");
                 for term in terms.0 {
-                    definition.synonyms.entry(folded(term)).or_default().insert(group.to_vec());
+                    definition.synonyms.add(&folded(term), group);
                 }
                 self.insert(db, definition);
                 Ok(changed(SYNONYMS, arguments, skips_scan))

@@ -43,9 +43,10 @@ fn definition_commands(new: &Definition, old: Option<&Definition>) -> Vec<Vec<By
         )],
     };
     let mut groups: BTreeMap<&Bytes, Vec<Bytes>> = BTreeMap::new();
-    for (word, own) in &new.synonyms {
+    for (word, own) in &new.synonyms.by_word {
         let is_new = |group: &&Bytes| {
-            old.and_then(|old| old.synonyms.get(word)).is_none_or(|known| !known.contains(*group))
+            old.and_then(|old| old.synonyms.by_word.get(word))
+                .is_none_or(|known| !known.contains(*group))
         };
         own.iter().filter(is_new).for_each(|group| {
             groups.entry(group).or_insert_with(|| vec![group.clone()]).push(word.clone());

@@ -7,15 +7,20 @@ use crate::catalog::change::verb;
 use crate::clock::{Clock, Thread};
 use crate::cluster::{self, PERIODIC};
 use crate::error::{Code, Error, Result};
+use crate::index::scan::scan;
+use crate::index::view::Needs;
 use crate::schema::definition::Definition;
-use crate::snapshot;
 use crate::state::State;
+use crate::{purge, snapshot, workers};
 use engine::args::Request;
+use engine::pipeline::InternalClient;
 use engine::{Args, CommandError, CommandResult, Context};
 use keyspace::DbId;
 
 /// The size of a database up to which a command indexes the existing keys itself.
 const INLINE_SCAN_KEYS_MAX: usize = 1_000;
+/// How long the deletion of one batch of documents helps a scan that has not found them all.
+const BATCH_PATIENCE_MS: u64 = 1;
 
 fn check_internal(cx: &Context<'_>, request: Request<'_>) -> Result<()> {
     Permissions::of(cx, request).check_internal(cx.node)
@@ -48,11 +53,32 @@ pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let catalog = state.catalog.lock().clone();
     permissions.check_change(cx.node, &catalog, db, &words)?;
     if let Some(name) = catalog.purged_by(db, &words)? {
-        delete_documents(cx, db, &name)?;
+        let is_large = state.index(db, &name).is_some_and(|index| {
+            index.statistics().documents > purge::BATCH_DOCUMENTS || index.scan_progress().is_some()
+        });
+        if is_large && !is_replayed && cx.may_block() && drop_later(cx, request, &name) {
+            return Ok(());
+        }
+        delete_documents(cx, db, &name, None)?;
     }
     // A dictionary that this copy shares would be copied by the change.
     drop(catalog);
     apply(cx, db, &words, !is_replayed)
+}
+
+/// Drops the index `name` and its documents on a worker thread. Returns false if the node has no threads.
+fn drop_later(cx: &mut Context<'_>, request: Request<'_>, name: &[u8]) -> bool {
+    let Some((node, state)) = cx.node.shared().zip(State::of(cx.node).ok()) else { return false };
+    let (waiter, db, name) = (cx.answer_later(request), cx.keys.db, name.to_vec());
+    let client = std::sync::Arc::clone(&waiter);
+    let task = move || {
+        let result = purge::drop_index(&node, &InternalClient::default(), db, &name);
+        workers::answer(&node, client, |_, out| result.map(|()| out.ok()));
+    };
+    if !state.workers.submit(cx.node, task) {
+        workers::answer(cx.node, waiter, |_, _| Err(workers::no_thread()));
+    }
+    true
 }
 
 /// Applies a command to this node's catalog, and replies.
@@ -82,19 +108,17 @@ fn install(
     cx.keys.release();
     // A staging node passes on only its catalog, and an index that awaits its scan costs nothing.
     state.install(keyspace, !skips_scan || cx.node.is_staging());
-    let mut is_small = None;
-    for index in state
-        .indexes()
+    let indexes = state.indexes();
+    let mut scanning = indexes
         .all
         .values()
         .filter(|index| index.db == cx.keys.db && index.scan_progress().is_some())
+        .peekable();
+    if scanning.peek().is_some()
+        && !cx.node.is_staging()
+        && keyspace.census().of(cx.keys.db).keys <= INLINE_SCAN_KEYS_MAX
     {
-        if !cx.node.is_staging()
-            && *is_small
-                .get_or_insert_with(|| keyspace.census().of(index.db).keys <= INLINE_SCAN_KEYS_MAX)
-        {
-            index.scan(keyspace, usize::MAX, || false);
-        }
+        scan(keyspace, scanning, usize::MAX, || false);
     }
     for (db, words) in steps {
         cx.effects.changed_silently();
@@ -103,11 +127,21 @@ fn install(
     Ok(())
 }
 
-fn delete_documents(cx: &mut Context<'_>, db: DbId, name: &[u8]) -> Result<()> {
-    let Some(index) = State::of(cx.node)?.index(db, name) else { return Ok(()) };
+/// Deletes all documents of an index, or a batch of them. Returns whether more may follow.
+fn delete_documents(
+    cx: &mut Context<'_>,
+    db: DbId,
+    name: &[u8],
+    batch: Option<usize>,
+) -> Result<bool> {
+    let Some(index) = State::of(cx.node)?.index(db, name) else { return Ok(false) };
     cx.keys.release();
-    let (view, loader) = index.view(cx.node, &Clock::unlimited(Thread::Transaction), u64::MAX)?;
-    let keys: Vec<_> = view.positions().map(|position| view.key_at(position).clone()).collect();
+    let needs =
+        Needs { patience_ms: batch.map_or(u64::MAX, |_| BATCH_PATIENCE_MS), ..Needs::default() };
+    let (view, loader) = index.view(cx.node, &Clock::unlimited(Thread::Transaction), needs)?;
+    let keys: Vec<_> = view.keys().take(batch.unwrap_or(usize::MAX)).map(<[u8]>::to_vec).collect();
+    let has_more = keys.len() < view.len
+        || view.is_partial && !(keys.is_empty() && index.is_scan_paused(cx.node));
     drop((view, loader));
     let own = std::mem::replace(&mut cx.keys.db, db);
     for key in keys {
@@ -116,7 +150,7 @@ fn delete_documents(cx: &mut Context<'_>, db: DbId, name: &[u8]) -> Result<()> {
         }
     }
     cx.keys.db = own;
-    Ok(())
+    Ok(has_more)
 }
 
 fn database(cx: &Context<'_>, args: &mut Args<'_>) -> std::result::Result<DbId, CommandError> {
@@ -133,11 +167,18 @@ pub(super) fn apply_for_peer(cx: &mut Context<'_>, args: &mut Args<'_>) -> Comma
     apply(cx, db, &args.arguments().collect::<Vec<_>>(), true)
 }
 
-/// Runs `FT._PURGE db index`.
+/// Runs `FT._PURGE db index [count]`.
 pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let db = database(cx, args)?;
-    delete_documents(cx, db, args.bytes()?)?;
-    cx.reply.ok();
+    let (db, name) = (database(cx, args)?, args.bytes()?);
+    let batch = args
+        .next()
+        .map(|count| parse(count).ok_or_else(|| CommandError::text("ERR Bad value for count")))
+        .transpose()?;
+    let has_more = delete_documents(cx, db, name, batch)?;
+    match batch {
+        Some(_) => cx.reply.integer(has_more.into()),
+        None => cx.reply.ok(),
+    }
     Ok(())
 }
 

@@ -6,16 +6,21 @@ use crate::aggregate::plan::{Clauses, Planner};
 use crate::aggregate::{Order, Pipeline};
 use crate::arguments::{Arguments, Bytes, is, parse};
 use crate::clock::Clock;
-use crate::cursors::{CursorOptions, Cursors, Page};
+use crate::cursors::{self, Cursor, CursorOptions, Cursors, Rest};
 use crate::error::{Code, Error, Result, TIMEOUT, show};
-use crate::execution::{Query, Run, Table};
+use crate::execution::Query;
+use crate::page::Page;
 use crate::query::{Kind, Node, Reach, VectorQuery};
+use crate::ranking::Top;
 use crate::rows::{self, Reader, Row, Source};
+use crate::run::Run;
 use crate::schema::definition::KEY_PROPERTY;
 use crate::schema::field::FieldType;
-use crate::selection::{Common, Selection, Window, keep_first};
+use crate::selection::{Common, Selection, Window};
 use crate::settings;
+use crate::table::Table;
 use crate::value::Value;
+use engine::CommandError;
 use hnsw::Metric;
 use resp::reply::Writer;
 use std::sync::Arc;
@@ -72,6 +77,8 @@ fn require(arguments: &mut Arguments<'_>, keyword: &str) -> Result<()> {
 
 impl<'a> Head<'a> {
     fn parse(arguments: &mut Arguments<'a>, common: &mut Common) -> Result<Head<'a>> {
+        // The number of queries is optional.
+        arguments.take("2");
         require(arguments, "SEARCH")?;
         let (text, mut text_alias) = (arguments.word("SEARCH")?, None);
         loop {
@@ -216,7 +223,7 @@ impl Hybrid {
         }
         let (selections, metric) = head.selections(&common, &target.clock)?;
         let ([text, vector, combined], is_plain) = (head.aliases, !clauses.has_load());
-        let mut planner = Planner::new(&common.definition, &target.clock);
+        let mut planner = Planner::new(&common.definition, target.settings, &target.clock);
         planner.provide(KEY_PROPERTY, Source::Key, is_plain);
         let columns = [
             planner.provide(text.unwrap_or(HIDDEN_TEXT_SCORE), Source::Score, text.is_some()),
@@ -300,37 +307,17 @@ impl Hybrid {
 
 impl Query for Hybrid {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let ((view, loader), sources, mut rows) = (run.open()?, &self.pipeline.sources, Vec::new());
+        let (sources, mut rows) = (&self.pipeline.sources, Vec::new());
+        let snapshot = run.open(&self.selections.each_ref(), Source::fields(sources))?;
         for (side, selection) in self.selections.iter().enumerate() {
-            rows.extend(run.with_matcher(&view, selection, |matcher| {
-                let key = |hit| {
-                    if side == 0 {
-                        -rows::indexed(matcher, &Source::Score, hit).to_number().unwrap_or(0.0)
-                    } else {
-                        rows::indexed(matcher, &sources[VECTOR_SCORE], hit)
-                            .to_number()
-                            .unwrap_or(0.0)
-                    }
-                };
-                let mut hits: Vec<_> = matcher
-                    .search(&selection.root)?
-                    .into_iter()
-                    .map(|hit| (key(hit), hit))
-                    .collect();
-                keep_first(&mut hits, self.counts[side], |one, other| {
-                    one.0.total_cmp(&other.0).then(one.1.position.cmp(&other.1.position))
-                });
-                rows::read(
-                    matcher,
-                    &selection.root,
-                    &hits.into_iter().map(|one| one.1).collect::<Vec<_>>(),
-                    sources,
-                )
-            })?);
+            let plan = run.plan(&snapshot.0, selection, side == 0)?;
+            let reader = Reader::new(run, &snapshot, selection, &plan);
+            let mut top = Top::new(vec![(TEXT_SCORE + side, side == 0)], self.counts[side], false);
+            top.search(&reader, sources, false)?;
+            for hit in top.into_hits() {
+                rows.push(reader.row(hit, sources)?);
+            }
         }
-        drop(view);
-        let reader = Reader { run, loader: &loader, selection: &self.selections[0] };
-        rows.iter_mut().try_for_each(|row| reader.load(row, sources))?;
         Ok(Table { rows, ..Table::default() })
     }
 
@@ -344,13 +331,16 @@ impl Query for Hybrid {
         };
         if let Some((cursors, options)) = &self.cursor {
             let page = |rows: Vec<Value>| Page {
-                total: rows.len(),
+                total: Some(rows.len()),
                 rows: rows.into(),
                 warnings: table.warnings.clone(),
                 format: self.selections[0].options.format,
             };
-            let ids =
-                cursors.open([page(shown(&lists[0])?), page(shown(&lists[1])?)], options, clock)?;
+            let pages = [page(shown(&lists[0])?), page(shown(&lists[1])?)];
+            let new =
+                pages.map(|page| Cursor::new(cursors::new_id(), page, Rest::Nothing, options));
+            let ids = new.each_ref().map(|cursor| cursor.id);
+            cursors.open(clock.budget().ok_or(CommandError::Internal)?.node(), new)?;
             Value::map(
                 ["SEARCH", "VSIM"].into_iter().zip(ids.map(|id| Value::Integer(id.cast_signed()))),
             )

@@ -4,15 +4,18 @@ use super::Target;
 use crate::arguments::{Arguments, name_of};
 use crate::clock::Clock;
 use crate::error::Result;
-use crate::execution::{Query, Run, Table};
-use crate::index::contents::{Contents, Part};
+use crate::execution::Query;
+use crate::index::contents::Part;
 use crate::index::vectors::Vectors;
+use crate::index::view::{Needs, View};
+use crate::run::Run;
 use crate::schema::definition::{Definition, FLAGS, flag};
 use crate::schema::field::{Field, FieldType, OPTIONS};
 use crate::schema::locator::{KEY_TYPES, Locator};
 use crate::schema::vector::{ALGORITHMS, Algorithm, ELEMENTS, METRICS};
 use crate::settings;
 use crate::state::State;
+use crate::table::Table;
 use crate::value::Value;
 use resp::reply::Writer;
 use std::sync::Arc;
@@ -58,14 +61,14 @@ enum Figure {
 
 const FIGURES: usize = Figure::Unlinked as usize + 1;
 
-fn figures(run: &Run<'_>, contents: &Contents) -> Result<[usize; FIGURES]> {
+fn figures(run: &Run<'_>, contents: &View) -> Result<[usize; FIGURES]> {
     let sum = |of: fn(&Part) -> usize| contents.parts.iter().map(of).sum::<usize>();
     let (cursors, progress) = (&State::of(run.node)?.cursors, run.index.scan_progress());
-    let expired = contents.expired(run.now).iter().filter(|one| one.1.is_none()).count();
+    let expired = contents.expired.iter().filter(|one| one.1.is_none()).count();
     Ok([
-        contents.len() - expired,
+        contents.len - expired,
         contents.appended,
-        sum(|part| part.segment.words.around(b"").len()),
+        sum(|part| part.segment.words.len()),
         sum(|part| {
             part.segment.words.postings()
                 + part
@@ -75,9 +78,9 @@ fn figures(run: &Run<'_>, contents: &Contents) -> Result<[usize; FIGURES]> {
                     .map(|one| one.tags.postings() + one.numbers.len())
                     .sum::<usize>()
         }),
-        sum(|part| part.segment.heap_bytes()),
+        sum(|part| part.segment.heap_bytes() - part.segment.table_bytes()),
         contents.vectors.values().map(Vectors::heap_bytes).sum(),
-        contents.table_bytes(),
+        contents.table_bytes + sum(|part| part.segment.table_bytes()),
         sum(|part| part.segment.columns.iter().map(|one| one.stored.heap_bytes()).sum()),
         contents.failures.count,
         progress.is_some().into(),
@@ -186,6 +189,9 @@ fn write_field(field: &Field, out: &mut Writer<'_>) {
                 ],
             };
             pairs.extend(tuning.iter().map(|&(name, number)| (name, number.into())));
+            if options.algorithm == Algorithm::Vamana {
+                pairs.push(("compression", options.compression_name().into()));
+            }
         }
         FieldType::Numeric | FieldType::Geo => {}
     }
@@ -212,11 +218,11 @@ fn write_field(field: &Field, out: &mut Writer<'_>) {
 
 impl Query for Info {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let (view, _) = run.view(0)?;
-        let last = view.failures.last.as_ref().filter(|(key, _)| run.admits(key));
+        let (view, _) = run.view(Needs { now: run.now, ..Needs::default() })?;
+        let last = view.failures.last.as_ref().filter(|(key, _)| run.scope.admits(run.node, key));
         let failure = last
             .into_iter()
-            .flat_map(|(key, error)| [error.as_str().into(), Value::Text(key.clone())]);
+            .flat_map(|(key, error)| [Value::from(&**error), Value::Text(key.clone())]);
         Ok(Table {
             rows: vec![figures(run, &view)?.into_iter().map(Value::from).chain(failure).collect()],
             ..Table::default()

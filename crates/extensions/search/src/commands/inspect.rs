@@ -10,7 +10,7 @@ use crate::schema::locator::{Document, JsonFormat};
 use crate::settings::LEGACY_NAMES;
 use crate::state::State;
 use crate::value::Value;
-use engine::{Args, CommandResult, Context};
+use engine::{Args, CommandError, CommandResult, Context};
 
 pub(super) fn list(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
     let state = State::of(cx.node)?;
@@ -25,6 +25,32 @@ pub(super) fn list(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
+/// Runs SEARCH.CLUSTERINFO.
+pub(super) fn shards(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
+    let disabled = || CommandError::text("ERR This instance has cluster support disabled");
+    let all = cx.node.services().cluster().ok_or_else(disabled)?.shards();
+    let shards = all.iter().filter(|shard| !shard.slots.is_empty()).filter_map(|shard| {
+        let (primary, ranges) = (shard.nodes.first()?, shard.slots.ranges().into_iter());
+        Some(Value::map([
+            (
+                "slots",
+                ranges.flat_map(<[u16; 2]>::from).map(|slot| Value::Integer(slot.into())).collect(),
+            ),
+            ("id", shard.id.to_string().as_str().into()),
+            ("host", primary.host.as_str().into()),
+            ("port", Value::Integer(primary.port.into())),
+        ]))
+    });
+    let shards: Value = shards.collect();
+    Value::map([
+        ("num_partitions", shards.items().len().into()),
+        ("cluster_type", "redis_oss".into()),
+        ("shards", shards),
+    ])
+    .write(&mut cx.reply);
+    Ok(())
+}
+
 pub(super) fn dictionary(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let words = State::of(cx.node)?.dictionary(args.bytes()?).unwrap_or_default();
     cx.reply.set(words.len());
@@ -35,7 +61,7 @@ pub(super) fn dictionary(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandRe
 pub(super) fn synonyms(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let Some(target) = Target::find(cx, args)? else { return Ok(()) };
     let definition = target.index.definition();
-    let pairs = definition.synonyms.iter().flat_map(|(word, groups)| {
+    let pairs = definition.synonyms.by_word.iter().flat_map(|(word, groups)| {
         [word[..].into(), groups.iter().map(|group| group[..].into()).collect()]
     });
     Value::Map(pairs.collect()).write(&mut cx.reply);

@@ -7,10 +7,12 @@ use super::search::Search;
 use crate::arguments::{Arguments, is};
 use crate::clock::Clock;
 use crate::error::{Code, Result};
-use crate::execution::{Query, Run, Table};
+use crate::execution::Query;
 use crate::query::explain::explain;
 use crate::query::matcher::Matcher;
 use crate::query::{Kind, Node};
+use crate::run::Run;
+use crate::table::Table;
 use crate::value::Value;
 use base::clock::monotonic_us;
 use resp::reply::Writer;
@@ -44,11 +46,7 @@ impl Profile {
 
     fn measure(&self, matcher: &Matcher<'_>, node: &Node) -> Result<Value> {
         let start_us = monotonic_us();
-        let matches = matcher
-            .evaluate(node, None)?
-            .iter()
-            .filter(|hit| matcher.is_visible(hit.position))
-            .count();
+        let matches = matcher.count_all(&matcher.plan(node, false)?)?;
         let time = milliseconds_since(start_us);
         let kind = match node.kind {
             Kind::Nothing => "EMPTY",
@@ -104,10 +102,9 @@ impl Query for Profile {
         let start_us = monotonic_us();
         let mut table = self.query.collect(run)?;
         let time = milliseconds_since(start_us);
-        let (view, _) = run.open()?;
-        let selections = self.query.selections().into_iter();
-        let trees = selections
-            .map(|one| run.with_matcher(&view, one, |matcher| self.measure(matcher, &one.root)));
+        let selections = self.query.selections();
+        let (view, _) = run.open(&selections, 0)?;
+        let trees = selections.iter().map(|one| self.measure(&run.matcher(&view, one), &one.root));
         let mut trees = trees.collect::<Result<Vec<_>>>()?;
         let pipeline = Value::map([
             ("Type", "Pipeline".into()),

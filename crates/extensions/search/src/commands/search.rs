@@ -4,16 +4,21 @@ use super::Target;
 use crate::aggregate::Order;
 use crate::arguments::{Arguments, Bytes};
 use crate::clock::Clock;
-use crate::cursors::write_envelope;
 use crate::error::{Code, Error, Result, show};
-use crate::execution::{Query, Run, Table};
+use crate::execution::Query;
+use crate::page::write_envelope;
 use crate::query::expansion::matches_word;
-use crate::query::matcher::{Hit, Matcher};
+use crate::query::matcher::Hit;
+use crate::ranking::Top;
+use crate::round::Round;
 use crate::rows::{self, Output, Reader, Row, Source};
+use crate::run::Run;
 use crate::schema::definition::{KEY_PROPERTY, flag};
-use crate::schema::field::option;
-use crate::selection::{Common, Selection, Window, keep_first};
+use crate::schema::field::{FieldType, option};
+use crate::schema::locator::KeyType;
+use crate::selection::{Common, Selection, Window};
 use crate::settings;
+use crate::table::Table;
 use crate::text::highlight::{self, Summary, Tags};
 use crate::value::Value;
 use resp::reply::Writer;
@@ -25,9 +30,11 @@ const DISTANCE: usize = 3;
 const PAYLOAD: usize = 4;
 const EXPLANATION: usize = 5;
 const CONTENT: usize = 6;
+/// It follows only with WITHRAWIDS.
+const ID: usize = 7;
 
-const FLAGS: [&str; 5] =
-    ["NOCONTENT", "WITHSCORES", "WITHPAYLOADS", "WITHSORTKEYS", "EXPLAINSCORE"];
+const FLAGS: [&str; 6] =
+    ["NOCONTENT", "WITHSCORES", "WITHPAYLOADS", "WITHSORTKEYS", "WITHRAWIDS", "EXPLAINSCORE"];
 
 /// HIGHLIGHT or SUMMARIZE, with the fields that it is limited to.
 type Decoration<T> = Option<(Vec<Bytes>, T)>;
@@ -35,7 +42,7 @@ type Decoration<T> = Option<(Vec<Bytes>, T)>;
 #[derive(Default)]
 struct Options<'a> {
     /// The options of [`FLAGS`].
-    flags: [bool; 5],
+    flags: [bool; 6],
     window: Option<Window>,
     sort: Option<(&'a [u8], bool)>,
     returned: Option<Arguments<'a>>,
@@ -46,8 +53,10 @@ struct Options<'a> {
 pub(super) struct Search {
     selection: Selection,
     timeout_ms: u64,
-    flags: [bool; 5],
+    flags: [bool; 6],
     window: Window,
+    /// The reply has the number of all matches, and not only of its own.
+    counts: bool,
     /// Whether the sort key descends, if there is one.
     descends: Option<bool>,
     sources: Vec<Source>,
@@ -125,15 +134,28 @@ impl<'a> Options<'a> {
         selection: &Selection,
         clock: &Clock<'_>,
     ) -> Result<(Vec<Source>, Vec<Output>)> {
-        let [omits_content, _, has_payloads, _, explains] = self.flags;
+        let [omits_content, _, has_payloads, .., explains] = self.flags;
         let (definition, distances) = (&selection.definition, selection.distance_names()?);
+        let is_hash = definition.key_type == KeyType::Hash;
         let source = |name: &[u8]| match distances.iter().find(|one| *one == name) {
             Some(name) => Source::Distance(name.clone()),
             None if name == KEY_PROPERTY => Source::Key,
-            None => Source::field(definition, name, false),
+            None => match definition.field(name) {
+                // As in Redis, a sortable number is returned in its normal form.
+                Some((at, field))
+                    if is_hash
+                        && field.has(option::SORTABLE)
+                        && matches!(field.kind, FieldType::Numeric) =>
+                {
+                    Source::Number(at)
+                }
+                _ => Source::field(definition, name, false),
+            },
         };
         let sort_key = self.sort.map(|(name, _)| match (definition.field(name), source(name)) {
-            (Some((number, field)), _) if field.has(option::SORTABLE) => Ok(Source::Stored(number)),
+            (Some((number, field)), _) if field.has(option::SORTABLE) => {
+                Ok(Source::sortable((number, field)))
+            }
             (Some(_), Source::Field(_)) => Ok(Source::field(definition, name, true)),
             (None, Source::Field(_)) => Code::NoProperty
                 .fail(format_args!("Property `{}` not loaded nor in schema", show(name))),
@@ -182,7 +204,7 @@ impl Search {
             settings::number(target.settings, settings::SEARCH_RESULTS),
         )?;
         options.flags[0] |= options.returned.is_some_and(|list| list.is_empty());
-        let [_, has_scores, _, _, explains] = options.flags;
+        let [_, has_scores, .., explains] = options.flags;
         if explains && !has_scores {
             return Code::Argument.fail("EXPLAINSCORE must be accompanied with WITHSCORES");
         }
@@ -202,6 +224,7 @@ impl Search {
             timeout_ms,
             flags,
             window,
+            counts: common.counts() || window.count == 0,
             descends: sort.map(|sort| sort.1),
             sources,
             outputs,
@@ -210,49 +233,38 @@ impl Search {
         })
     }
 
-    /// Retains the first `count` hits, in order. Equal ones are in the order of their writes, or its reverse for DESC.
-    fn keep_first(
-        &self,
-        hits: &mut Vec<Hit>,
-        count: usize,
-        matcher: &Matcher<'_>,
-        reader: &Reader<'_>,
-    ) -> Result<()> {
-        let is_by_distance = self.selection.root.nearest().is_some();
-        if count == 0 || self.descends.is_none() && !is_by_distance {
-            keep_first(hits, count, |one, other| {
-                other.score.total_cmp(&one.score).then(one.position.cmp(&other.position))
-            });
-            return Ok(());
+    /// Returns the order of the result. Equal rows are in the order of their writes, or its reverse for DESC.
+    fn order(&self) -> Order {
+        let keys = match self.descends {
+            Some(descends) => vec![(SORT_KEY, descends)],
+            None if self.selection.root.nearest().is_some() => {
+                vec![(SCORE, true), (DISTANCE, false)]
+            }
+            None => vec![(SCORE, true)],
+        };
+        Order { keys, window: self.window }
+    }
+
+    /// Returns the number of rows that a shard contributes. Each of its nearest documents may be among those of all shards.
+    fn shard_rows(&self) -> usize {
+        self.selection.root.nearest().unwrap_or(self.window.end())
+    }
+
+    fn row(&self, reader: &Reader<'_>, hit: Hit, is_before_offset: bool) -> Result<Row> {
+        let (has_contents, clock) =
+            (reader.run.needs_contents(reader.key(hit), is_before_offset), &reader.run.clock);
+        let mut row =
+            reader.row(hit, if has_contents { &self.sources } else { &self.sources[..CONTENT] })?;
+        let content = if has_contents && !self.outputs.is_empty() {
+            self.decorate(rows::shown(&row, &self.outputs, clock)?, clock)?
+        } else {
+            Value::Missing
+        };
+        row.splice(CONTENT.., [content]);
+        if let [.., true, _] = self.flags {
+            row.extend(reader.row(hit, &[Source::Id])?);
         }
-        let source = &self.sources[if self.descends.is_some() { SORT_KEY } else { DISTANCE }];
-        let sources = [
-            if source.may_need_document() { Source::Key } else { Source::Computed },
-            source.clone(),
-        ];
-        matcher.clock.spend(8 * hits.len())?;
-        let keyed = hits.iter().map(|&hit| {
-            let mut row = sources.each_ref().map(|source| rows::indexed(matcher, source, hit));
-            reader.load(&mut row, &sources)?;
-            let [_, key] = row;
-            Ok((key, hit))
-        });
-        let mut keyed = keyed.collect::<Result<Vec<_>>>()?;
-        keep_first(&mut keyed, count, |(one_key, one), (other_key, other)| match self.descends {
-            Some(true) => {
-                one_key.compare_keys(other_key, true).then(other.position.cmp(&one.position))
-            }
-            Some(false) => {
-                one_key.compare_keys(other_key, false).then(one.position.cmp(&other.position))
-            }
-            None => other
-                .score
-                .total_cmp(&one.score)
-                .then(one_key.compare(other_key))
-                .then(one.position.cmp(&other.position)),
-        });
-        *hits = keyed.into_iter().map(|(_, hit)| hit).collect();
-        Ok(())
+        Ok(row)
     }
 
     /// Applies HIGHLIGHT and SUMMARIZE to the names and values of a row.
@@ -297,7 +309,8 @@ impl Search {
     }
 
     fn write_row(&self, row: &[Value], out: &mut Writer<'_>) {
-        let [omits_content, has_scores, has_payloads, has_sort_keys, explains] = self.flags;
+        let [omits_content, has_scores, has_payloads, has_sort_keys, has_ids, explains] =
+            self.flags;
         let name = |out: &mut Writer<'_>, name: &str| out.is_resp3().then(|| out.simple(name));
         name(out, "id");
         row[0].write(out);
@@ -307,17 +320,17 @@ impl Search {
             out.double(row[SCORE].to_number().unwrap_or(0.0));
             explains.then(|| row[EXPLANATION].write(out));
         }
+        if has_ids {
+            name(out, "id");
+            row.get(ID).unwrap_or(&Value::Null).write(out);
+        }
         if has_payloads {
             name(out, "payload");
             row[PAYLOAD].write(out);
         }
         if has_sort_keys {
             name(out, "sortkey");
-            match row[SORT_KEY].plain() {
-                Value::Number(number) => out.bulk(format!("#{number}")),
-                Value::Text(text) => out.bulk([b"$", &text[..]].concat()),
-                _ => out.null(),
-            }
+            row[SORT_KEY].to_sort_key().write(out);
         }
         if !omits_content {
             name(out, "extra_attributes");
@@ -329,54 +342,38 @@ impl Search {
 
 impl Query for Search {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let (view, loader) = run.open()?;
-        let root = &self.selection.root;
-        let reader = Reader { run, loader: &loader, selection: &self.selection };
-        let (total, mut rows) = run.with_matcher(&view, &self.selection, |matcher| {
-            let mut hits = matcher.search(root)?;
-            // Each of this shard's nearest documents may be among the nearest of all shards.
-            let (total, count) = (
-                hits.len(),
-                root.nearest().filter(|_| run.is_distributed).unwrap_or(self.window.end()),
-            );
-            self.keep_first(&mut hits, count, matcher, &reader)?;
-            Ok((total, rows::read(matcher, root, &hits, &self.sources)?))
-        })?;
-        drop(view);
-        // The rows before the window serve only as its offset.
-        let skipped = if run.is_distributed { 0 } else { self.window.offset };
-        for (at, row) in rows.iter_mut().enumerate() {
-            reader.load(
-                row,
-                &self.sources[..if at < skipped { CONTENT } else { self.sources.len() }],
-            )?;
-            let content =
-                self.decorate(rows::shown(row, &self.outputs, &run.clock)?, &run.clock)?;
-            row.splice(CONTENT.., [content]);
-        }
-        Ok(Table { total, rows, ..Table::default() })
+        let snapshot = run.open(&[&self.selection], Source::fields(&self.sources))?;
+        let count = if run.is_distributed() { self.shard_rows() } else { self.window.end() };
+        let plan = run.plan(
+            &snapshot.0,
+            &self.selection,
+            count > 0 && (self.flags[1] || self.descends.is_none()),
+        )?;
+        let reader = Reader::new(run, &snapshot, &self.selection, &plan);
+        let mut top = Top::new(self.order().keys, count, self.descends == Some(true));
+        let total = top.search(&reader, &self.sources, self.counts)?;
+        let rows = top
+            .into_hits()
+            .into_iter()
+            .enumerate()
+            .map(|(rank, hit)| self.row(&reader, hit, rank < self.window.offset));
+        Ok(Table { total, rows: rows.collect::<Result<_>>()?, ..Table::default() })
     }
 
-    fn reply(
-        &self,
-        Table { mut total, mut rows, warnings, .. }: Table,
-        clock: &Clock<'_>,
-        out: &mut Writer<'_>,
-    ) -> Result<()> {
-        clock.spend(16 * rows.len())?;
-        rows.retain(|row: &Row| row.len() > CONTENT);
-        if let Some(count) = self.selection.root.nearest().filter(|&count| total > count) {
+    fn reply(&self, mut table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
+        clock.spend(16 * table.rows.len())?;
+        table.rows.retain(|row| row.len() > CONTENT);
+        if let Some(count) = self.selection.root.nearest().filter(|&count| table.total > count) {
             Order { keys: vec![(DISTANCE, false)], window: Window { offset: 0, count } }
-                .apply(&mut rows, clock)?;
-            total = count;
+                .apply(&mut table.rows, clock)?;
+            table.total = count;
         }
-        let keys = self.descends.map_or_else(
-            || vec![(SCORE, true), (DISTANCE, false)],
-            |descends| vec![(SORT_KEY, descends)],
-        );
-        Order { keys, window: self.window }.apply(&mut rows, clock)?;
+        self.order().apply(&mut table.rows, clock)?;
+        table.require_contents()?;
+        let Table { total, rows, warnings, .. } = table;
+        let total = if self.counts { total } else { rows.len() };
         let width =
-            1 + usize::from(!self.flags[0]) + self.flags[1..4].iter().filter(|&&flag| flag).count();
+            1 + usize::from(!self.flags[0]) + self.flags[1..5].iter().filter(|&&flag| flag).count();
         if out.is_resp3() {
             write_envelope(out, total, &warnings, self.selection.options.format, |out| {
                 out.array(rows.len());
@@ -393,6 +390,11 @@ impl Query for Search {
             }
         }
         Ok(())
+    }
+
+    fn first_round(&self) -> Round {
+        let loads = self.sources[CONTENT..].iter().any(Source::may_need_document);
+        Round::for_rows(if loads { self.shard_rows() } else { 0 })
     }
 
     fn timeout_ms(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use crate::arguments::{parse, parse_float};
 use crate::error::{Code, Error};
-use crate::suggestions::{Suggestion, Suggestions};
+use crate::suggestions::{Suggestion, Suggestions, trim};
 use crate::text::pattern::BYTES_MAX;
 use crate::value::Value;
 use engine::effects::Event;
@@ -73,6 +73,7 @@ pub(super) fn length(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
 pub(super) fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, prefix) = (args.key()?, args.bytes()?);
     let (mut is_fuzzy, mut has_scores, mut has_payloads, mut count) = (false, false, false, 5);
+    let mut trims = false;
     while let Some(word) = args.next() {
         match &word.to_ascii_uppercase()[..] {
             b"FUZZY" => is_fuzzy = true,
@@ -83,18 +84,22 @@ pub(super) fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                     .filter(|&count| count > 0)
                     .ok_or_else(|| Code::Argument.error("Invalid value for MAX"))?;
             }
-            b"OPTIMIZE" | b"TRIM" => {}
+            b"TRIM" => trims = true,
+            b"OPTIMIZE" => {}
             _ => return Err(Error::unknown_argument(word).into()),
         }
     }
     if prefix.len() > BYTES_MAX {
         return Err(CommandError::text("Invalid query"));
     }
-    let found = cx
+    let mut found = cx
         .keys
         .read_extension::<Suggestions>(key)?
         .map(|all| all.complete(prefix, is_fuzzy, count))
         .unwrap_or_default();
+    if trims {
+        trim(&mut found);
+    }
     cx.reply.array(found.len() * (1 + usize::from(has_scores) + usize::from(has_payloads)));
     for (score, text, payload) in found {
         cx.reply.bulk(text);

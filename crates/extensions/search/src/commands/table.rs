@@ -33,6 +33,7 @@ pub(crate) const ALL: &[&Command] = &[
     &EXPLAIN,
     &EXPLAINCLI,
     &LIST,
+    &CLUSTER_INFO,
     &SYNDUMP,
     &DICTDUMP,
     &CONFIG,
@@ -354,7 +355,7 @@ const CURSOR_READ: Command = command(
         complexity: "O(N) for N rows",
         args: &[INDEX, CURSOR_ID, Arg::integer("count").token("COUNT").optional()],
         reply: &[ReplyShape::Array("The rows, and the ID of the cursor or 0.")],
-        ..READS
+        ..QUERIES
     },
     cursor::read,
 );
@@ -413,6 +414,17 @@ const LIST: Command = command(
         ..READS
     },
     inspect::list,
+);
+
+const CLUSTER_INFO: Command = command(
+    CommandSpec {
+        name: "search.clusterinfo",
+        summary: "Returns the shards that a query is sent to.",
+        args: &[],
+        reply: &[ReplyShape::Map("The number of shards, and the slots, ID and address of each.")],
+        ..READS
+    },
+    inspect::shards,
 );
 
 const SYNDUMP: Command = command(
@@ -616,8 +628,11 @@ const PURGE: Command = command(
     CommandSpec {
         name: "ft._purge",
         summary: "Deletes this node's documents of an index on behalf of another node.",
-        args: &[Arg::integer("database"), INDEX],
-        reply: OK,
+        args: &[Arg::integer("database"), INDEX, Arg::integer("count").optional()],
+        reply: &[
+            ReplyShape::Status("OK."),
+            ReplyShape::Integer("With a count, 1 if more documents may follow, otherwise 0."),
+        ],
         ..INTERNAL
     },
     define::purge,

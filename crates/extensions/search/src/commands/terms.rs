@@ -4,33 +4,20 @@ use super::Target;
 use crate::arguments::{Arguments, Bytes};
 use crate::clock::Clock;
 use crate::error::{Code, Error, Result, show};
-use crate::execution::{Query, Run, Table};
+use crate::execution::Query;
 use crate::query::Kind;
-use crate::query::matcher::Matcher;
+use crate::run::Run;
 use crate::schema::field::{FieldMask, FieldType};
 use crate::selection::Selection;
+use crate::table::Table;
 use crate::text::pattern::{BYTES_MAX, Form, Pattern};
 use crate::value::Value;
 use resp::reply::Writer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Returns the terms that match `pattern`, each with its number of visible documents.
-fn count_terms<'a>(
-    matcher: &Matcher<'a>,
-    field: Option<usize>,
-    pattern: &Pattern,
-    mask: FieldMask,
-) -> Result<Vec<(&'a [u8], usize)>> {
-    let mut counts = Vec::new();
-    for term in matcher.matching_terms(field, pattern)? {
-        let mut hits = Vec::new();
-        matcher.term(field, term, mask, None, &mut hits)?;
-        counts.push((term, hits.iter().filter(|hit| matcher.is_visible(hit.position)).count()));
-    }
-    counts.retain(|one| one.1 > 0);
-    Ok(counts)
-}
+/// The reply of FULLSCOREINFO for a word that needs no correction.
+const EXISTS: &str = "term exists in index";
 
 pub(super) struct TagValues {
     selection: Selection,
@@ -53,12 +40,13 @@ impl TagValues {
 impl Query for TagValues {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
         let all = Pattern { form: Form::Prefix, text: Vec::new() };
-        let rows = run.with_matcher(&run.open()?.0, &self.selection, |matcher| {
-            Ok(count_terms(matcher, Some(self.field), &all, !0)?
-                .into_iter()
-                .map(|(tag, _)| vec![tag.into()])
-                .collect())
-        })?;
+        let (view, _) = run.open(&[], self.field + 1)?;
+        let tags = run.matcher(&view, &self.selection).count_terms(
+            Some(self.field),
+            FieldMask::MAX,
+            &all,
+        )?;
+        let rows = tags.into_iter().map(|(tag, _)| vec![tag[..].into()]).collect();
         Ok(Table { rows, ..Table::default() })
     }
 
@@ -77,6 +65,8 @@ pub(super) struct SpellCheck {
     /// The words to check, with their fields.
     words: BTreeMap<Bytes, FieldMask>,
     distance: usize,
+    /// FULLSCOREINFO: the reply has all words, and numbers of documents instead of their shares.
+    is_full: bool,
     timeout_ms: u64,
     included: Vec<Arc<BTreeSet<Bytes>>>,
 }
@@ -84,7 +74,7 @@ pub(super) struct SpellCheck {
 impl SpellCheck {
     pub(super) fn parse(target: &Target<'_>, mut arguments: Arguments<'_>) -> Result<SpellCheck> {
         let (text, mut common) = (arguments.word("query")?, target.common());
-        let (mut distance, mut dictionaries) = (1, [Vec::new(), Vec::new()]);
+        let (mut distance, mut is_full, mut dictionaries) = (1, false, [Vec::new(), Vec::new()]);
         while let Some(word) = arguments.next() {
             match &word.to_ascii_uppercase()[..] {
                 b"DISTANCE" => {
@@ -95,6 +85,7 @@ impl SpellCheck {
                     };
                     distance = arguments.within("DISTANCE", 1, 4).map_err(invalid)?;
                 }
+                b"FULLSCOREINFO" => is_full = true,
                 b"TERMS" => {
                     let (list, name) = (
                         arguments.choice("TERMS", &[("INCLUDE", 0), ("EXCLUDE", 1)])?,
@@ -123,6 +114,7 @@ impl SpellCheck {
             words: words.collect(),
             selection,
             distance,
+            is_full,
             timeout_ms: common.timeout_ms,
             included,
         })
@@ -145,8 +137,8 @@ impl SpellCheck {
             if let [own, term, count] = &row[..]
                 && own.as_text() == Some(word)
             {
-                *scores.entry(term.to_text().into_owned()).or_default() +=
-                    count.to_count() as f64 / table.total.max(1) as f64;
+                *scores.entry(term.to_text().into_owned()).or_default() += count.to_count() as f64
+                    / if self.is_full { 1.0 } else { table.total.max(1) as f64 };
             }
         }
         if scores.contains_key(word) {
@@ -172,33 +164,40 @@ impl Query for SpellCheck {
     }
 
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let ((view, _), mut rows) = (run.open()?, Vec::new());
-        run.with_matcher(&view, &self.selection, |matcher| {
-            for (word, mask) in &self.words {
-                let counts = count_terms(matcher, None, &self.pattern(word), *mask)?;
-                rows.extend(
-                    counts
-                        .into_iter()
-                        .map(|(term, count)| vec![word[..].into(), term.into(), count.into()]),
-                );
-            }
-            Ok(())
-        })?;
-        Ok(Table { total: view.len(), rows, ..Table::default() })
+        let ((view, _), mut rows) = (run.open(&[&self.selection], 0)?, Vec::new());
+        for (word, mask) in &self.words {
+            let counts = run.matcher(&view, &self.selection).count_terms(
+                None,
+                *mask,
+                &self.pattern(word),
+            )?;
+            rows.extend(
+                counts
+                    .into_iter()
+                    .map(|(term, count)| vec![word[..].into(), term[..].into(), count.into()]),
+            );
+        }
+        Ok(Table { total: view.len, rows, ..Table::default() })
     }
 
     fn reply(&self, table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()> {
         let mut misspelled = Vec::new();
         for word in self.words.keys() {
-            misspelled.extend(self.suggestions(word, &table, clock)?.map(|all| (word, all)));
+            let suggestions = self.suggestions(word, &table, clock)?;
+            misspelled
+                .extend((self.is_full || suggestions.is_some()).then_some((word, suggestions)));
         }
         let is_resp3 = out.is_resp3();
         if is_resp3 {
-            out.map(1);
+            out.map(1 + usize::from(self.is_full));
+            self.is_full.then(|| out.simple("total_docs"));
+        } else {
+            out.array(misspelled.len() + usize::from(self.is_full));
+        }
+        self.is_full.then(|| Value::from(table.total).write(out));
+        if is_resp3 {
             out.simple("results");
             out.map(misspelled.len());
-        } else {
-            out.array(misspelled.len());
         }
         for (word, suggestions) in misspelled {
             if !is_resp3 {
@@ -206,6 +205,10 @@ impl Query for SpellCheck {
                 out.bulk("TERM");
             }
             out.bulk(word);
+            let Some(suggestions) = suggestions else {
+                out.simple(EXISTS);
+                continue;
+            };
             out.array(suggestions.len());
             for (term, score) in suggestions {
                 out.map(1);

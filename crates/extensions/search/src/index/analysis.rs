@@ -1,18 +1,21 @@
 //! Turns a record into postings.
 
+use super::DocId;
 use super::dictionary::Dictionary;
-use super::postings::push_number;
+use super::postings::Class;
 use super::record::Record;
-use super::segment::{Measures, Segment};
+use super::segment::{Column, Measures, Segment};
+use super::texts::Text;
 use crate::arguments::Bytes;
 use crate::error::{Code, Result};
 use crate::schema::definition::flag;
 use crate::schema::field::{Field, FieldMask, FieldType, option};
+use crate::schema::locator::KeyType;
 use crate::settings;
 use crate::shape::{Shape, parse_position};
 use crate::text::language::{self, Language};
 use crate::text::tokenizer::{Words, fold, folded, tags};
-use crate::value::Value;
+use crate::value::format_number;
 use conf::Settings;
 use hnsw::Vector;
 use smallvec::SmallVec;
@@ -48,7 +51,7 @@ pub(super) fn parse(record: &Record) -> Result<Values<'_>> {
                 Parsed::Shape(Arc::new(Shape::parse(bytes, *is_spherical)?), bytes)
             }
             FieldType::Vector(options) => {
-                Parsed::Vector(options.space.encode(bytes).ok_or_else(|| {
+                Parsed::Vector(options.encode(bytes).ok_or_else(|| {
                     let (len, expected) = (bytes.len(), options.space.blob_bytes());
                     Code::VectorSize.error(format_args!(
                         "Could not add vector with blob size {len} (expected size {expected})"
@@ -83,13 +86,14 @@ pub(super) struct Analyzer {
     stems: Vec<Option<(Language, Option<u32>)>>,
     occurrences: Vec<Occurrence>,
     buffer: Bytes,
+    distances: Vec<u32>,
     position: u32,
     length: u32,
     stem_min: usize,
     phonetic_min: usize,
     value_gap: u32,
-    /// Documents may be on disk, so queries need copies of their short values.
-    stores_copies: bool,
+    /// Documents may be on disk, so queries need copies of the short values of all types.
+    has_tier: bool,
 }
 
 impl Analyzer {
@@ -97,30 +101,33 @@ impl Analyzer {
         self.stem_min = settings::number(settings, settings::STEM_MIN);
         self.phonetic_min = settings::number(settings, settings::PHONETIC_MIN);
         self.value_gap = settings::number(settings, settings::VALUE_GAP) as u32;
-        self.stores_copies = settings.has_tier();
+        self.has_tier = settings.has_tier();
     }
 
     /// Prepares for a new segment.
     pub(super) fn reset(&mut self) {
-        (self.stems, self.occurrences, self.buffer) = Default::default();
+        (self.stems, self.occurrences, self.buffer, self.distances) = Default::default();
     }
 
-    /// Appends a document to `segment`.
+    /// Adds the values of the next document to `segment`.
     pub(super) fn add(
         &mut self,
         segment: &mut Segment,
         record: &Record,
         values: &Values<'_>,
     ) -> Measures {
-        let (document, fields) = (segment.measures.len() as u32, &record.definition.fields);
+        let (document, fields) = (segment.len() as DocId, &record.definition.fields);
         (self.position, self.length) = (0, 0);
         let mut last_text = None;
         for (number, value) in values {
-            let field = &fields[*number];
+            let (field, column) = (&fields[*number], &mut segment.columns[*number]);
             if field.has(option::SORTABLE) {
-                segment.column_mut(*number).stored.push(document, sortable(field, value));
+                store_sortable(column, document, field, value);
             }
             match (value, field.kind) {
+                (Parsed::Number(value) | Parsed::Point(value, _), _) => {
+                    column.numbers.push(document, *value)
+                }
                 _ if field.has(option::NO_INDEX) => {}
                 (Parsed::Text(text), FieldType::Text { weight }) => {
                     if last_text.replace(number) == Some(number) {
@@ -130,7 +137,6 @@ impl Analyzer {
                     self.add_words(&mut segment.words, record, field, weight, text);
                 }
                 (Parsed::Text(text), FieldType::Tag { separator, is_case_sensitive }) => {
-                    let dictionary = &mut segment.column_mut(*number).tags;
                     for tag in tags(text, separator)
                         .filter(|tag| !tag.is_empty() || field.has(option::INDEX_EMPTY))
                     {
@@ -138,32 +144,71 @@ impl Analyzer {
                         if !is_case_sensitive {
                             fold(&mut self.buffer);
                         }
-                        let term = dictionary.intern(&self.buffer);
-                        dictionary.push(term, document, &[]);
+                        let term = column.tags.intern(&self.buffer);
+                        column.tags.push(term, document, Class::TAG, &[]);
                     }
                 }
-                (Parsed::Number(value) | Parsed::Point(value, _), _) => {
-                    segment.column_mut(*number).numbers.push((*value, document));
-                }
-                (Parsed::Shape(shape, _), _) => {
-                    segment.column_mut(*number).push_shape(Arc::clone(shape), document);
-                }
+                (Parsed::Shape(shape, _), _) => column.push_shape(document, Arc::clone(shape)),
                 _ => {}
             }
         }
-        for (number, field) in fields.iter().enumerate() {
-            if field.has(option::INDEX_MISSING) && values.iter().all(|(own, _)| *own != number) {
-                segment.column_mut(number).missing.push(document);
-            }
-        }
-        if self.stores_copies {
-            store_copies(segment, record, values, document);
+        self.store_copies(segment, record, values, document);
+        if !record.payload.is_absent() {
+            segment.payloads.push(document, Text::Bytes(&record.payload.shown().to_text()));
         }
         let frequency_max = self.write_postings(&mut segment.words, record, document);
-        let measures = Measures { length: self.length, frequency_max, score: record.score };
-        segment.measures.push(measures);
-        segment.payloads.push(document, record.payload.clone());
-        measures
+        Measures { length: self.length, frequency_max, score: record.score }
+    }
+
+    /// Records the short values of a document, and the fields that it does not have.
+    fn store_copies(
+        &self,
+        segment: &mut Segment,
+        record: &Record,
+        values: &Values<'_>,
+        document: DocId,
+    ) {
+        let is_json = record.definition.key_type == KeyType::Json;
+        // Both are in the order of the fields.
+        let (mut copies, mut values) = (record.copies().peekable(), values.iter().peekable());
+        for (number, (field, column)) in
+            record.definition.fields.iter().zip(&mut segment.columns).enumerate()
+        {
+            let is_present =
+                std::iter::from_fn(|| values.next_if(|value| value.0 == number)).count() > 0;
+            let mut copy = match copies.next_if(|copy| copy.0 == number) {
+                Some((_, text)) => Text::Bytes(text),
+                None if is_present => Text::Unknown,
+                None => Text::Absent,
+            };
+            if !is_present && field.has(option::INDEX_MISSING) {
+                column.missing.push(document);
+            }
+            match field.kind {
+                FieldType::Numeric if is_present => {
+                    let scalar = match copy {
+                        Text::Bytes(text) if !is_json => Some(text),
+                        Text::Bytes([b'[', text @ .., b']'])
+                            if !text.iter().any(|byte| b"[,n".contains(byte)) =>
+                        {
+                            Some(text)
+                        }
+                        _ => None,
+                    };
+                    column.is_irregular |= is_json && scalar.is_none();
+                    if scalar.is_some()
+                        && scalar == column.numbers.first(document).map(format_number).as_deref()
+                    {
+                        copy = Text::Number;
+                    }
+                }
+                FieldType::Numeric | FieldType::Tag { .. } => {}
+                FieldType::Vector(_) => continue,
+                _ if !self.has_tier => continue,
+                _ => {}
+            }
+            column.copies.push(document, copy);
+        }
     }
 
     fn add_words(
@@ -200,9 +245,6 @@ impl Analyzer {
                 && let Some(sound) = language::sound(&word)
             {
                 self.note(dictionary.intern(&sound), frequency, field);
-            }
-            for group in record.definition.synonyms.get(&word).into_iter().flatten() {
-                self.note(dictionary.intern(&language::synonym(group)), frequency, field);
             }
         }
         self.buffer = word;
@@ -241,51 +283,40 @@ impl Analyzer {
         &mut self,
         dictionary: &mut Dictionary,
         record: &Record,
-        document: u32,
+        document: DocId,
     ) -> u32 {
-        let (definition, payload, mut frequency_max) = (&record.definition, &mut self.buffer, 0);
+        let (definition, mut frequency_max) = (&record.definition, 0);
         self.occurrences.sort_unstable_by_key(|one| (one.term, one.position));
         for group in self.occurrences.chunk_by(|one, other| one.term == other.term) {
             let frequency = group.iter().fold(0, |sum: u32, one| sum.saturating_add(one.frequency));
             frequency_max = frequency_max.max(frequency);
-            payload.clear();
-            push_number(
-                payload,
-                if definition.has(flag::NO_FREQUENCIES) { 1 } else { frequency.into() },
+            let (stored, mut previous) =
+                (group.iter().filter(|_| !definition.has(flag::NO_OFFSETS)), 0);
+            self.distances.clear();
+            self.distances.extend(
+                stored.map(|one| one.position - std::mem::replace(&mut previous, one.position)),
             );
-            push_number(payload, group.iter().fold(0, |mask, one| mask | one.mask));
-            let mut previous = 0;
-            for one in group.iter().filter(|_| !definition.has(flag::NO_OFFSETS)) {
-                push_number(
-                    payload,
-                    (one.position - std::mem::replace(&mut previous, one.position)).into(),
-                );
-            }
-            dictionary.push(group[0].term, document, payload);
+            let class = Class {
+                mask: group.iter().fold(0, |mask, one| mask | one.mask),
+                frequency: if definition.has(flag::NO_FREQUENCIES) { 1 } else { frequency },
+                positions: self.distances.len() as u32,
+            };
+            dictionary.push(group[0].term, document, class, &self.distances);
         }
         self.occurrences.clear();
         frequency_max
     }
 }
 
-fn store_copies(segment: &mut Segment, record: &Record, values: &Values<'_>, document: u32) {
-    let fields = &record.definition.fields;
-    let is_copied = |number: usize| !matches!(fields[number].kind, FieldType::Vector(_));
-    for (number, text) in record.copies().filter(|(number, _)| is_copied(*number)) {
-        segment.column_mut(number).copies.push(document, text.into());
-    }
-    for number in (0..fields.len()).filter(|&number| is_copied(number)) {
-        if values.iter().all(|(own, _)| *own != number) {
-            segment.column_mut(number).copies.push(document, Value::Null);
-        }
-    }
-}
-
-fn sortable(field: &Field, value: &Parsed<'_>) -> Value {
+/// Records the text by which a document is sorted. A number is in its own column.
+fn store_sortable(column: &mut Column, document: DocId, field: &Field, value: &Parsed<'_>) {
     match value {
-        Parsed::Number(number) => Value::Number(*number),
-        Parsed::Text(text) if !field.has(option::UNNORMALIZED) => folded(text)[..].into(),
-        Parsed::Text(text) | Parsed::Point(_, text) | Parsed::Shape(_, text) => (*text).into(),
-        Parsed::Vector(_) | Parsed::Null => Value::Missing,
+        Parsed::Text(text) if !field.has(option::UNNORMALIZED) => {
+            column.stored.push(document, Text::Bytes(&folded(text)))
+        }
+        Parsed::Text(text) | Parsed::Point(_, text) | Parsed::Shape(_, text) => {
+            column.stored.push(document, Text::Bytes(text))
+        }
+        Parsed::Number(_) | Parsed::Vector(_) | Parsed::Null => {}
     }
 }

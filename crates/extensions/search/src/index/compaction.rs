@@ -1,62 +1,79 @@
-//! Merges segments, which also frees the postings of deleted documents. A merge is planned and installed under the
+//! Merges segments, which packs them and frees the postings of deleted documents. A merge is planned and installed under the
 //! index's lock, and built without it.
 
-use super::contents::{Contents, DELETED, Part};
+use super::DocId;
+use super::contents::{Contents, Part};
 use super::segment::Segment;
+use super::vectors::Vectors;
+use super::writer::Writer;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The maximum size of a merged segment, which bounds the time of a merge.
-const DOCUMENTS_MAX: usize = 65_536;
+/// The maximum size of a merged segment, which bounds the time of a merge and of one step of a query.
+const DOCUMENTS_MAX: usize = 1 << DocId::BITS;
 /// A segment is rewritten when more than 1 in this many of its documents are deleted.
 const WASTE_RATIO: usize = 8;
+/// The ratio during a scan, which replaces all documents.
+const SCAN_WASTE_RATIO: usize = 2;
 /// The number of deleted documents that are not worth a rewrite.
 const WASTE_MIN: usize = 32;
 /// The number of changes that are not worth a merge of an idle index.
 const IDLE_CHANGES_MIN: usize = 1_024;
 
-fn is_wasteful(part: &Part) -> bool {
-    part.deleted > WASTE_MIN && part.deleted * WASTE_RATIO > part.len()
+/// How an index is being changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Load {
+    Idle,
+    Writes,
+    Scan,
 }
 
 /// Adjacent parts, each with the new numbers of its documents.
 pub(super) struct Merge {
     parts: Range<usize>,
-    sources: Vec<(Arc<Segment>, Vec<Option<u32>>)>,
+    sources: Vec<(Arc<Segment>, Vec<Option<DocId>>)>,
 }
 
 impl Merge {
-    pub(super) fn source_bytes(&self) -> usize {
-        self.sources.iter().map(|(segment, _)| segment.heap_bytes()).sum()
+    pub(super) fn segments(&self) -> impl Iterator<Item = &Segment> {
+        self.sources.iter().map(|(segment, _)| &**segment)
     }
 
     pub(super) fn build(&self) -> Segment {
-        Segment::merge(
-            &self
-                .sources
-                .iter()
-                .map(|(segment, numbers)| (&**segment, &numbers[..]))
-                .collect::<Vec<_>>(),
-        )
+        let sources = self.sources.iter().map(|(segment, numbers)| (&**segment, &numbers[..]));
+        Segment::merge(&sources.collect::<Vec<_>>())
     }
 }
 
 impl Contents {
-    /// Returns the parts that should be merged next. `is_idle` is set if no key is being written.
-    pub(super) fn merge_candidate(&self, is_idle: bool) -> Option<Range<usize>> {
-        let is_due = |part: &Part| is_wasteful(part) || part.is_sealed && !part.segment.is_sorted;
-        let Some(last) = self.parts.iter().position(is_due) else {
-            return (0..self.parts.len()).filter(|_| is_idle).find_map(|at| self.idle_merge(at));
+    /// Returns the parts that should be merged next.
+    pub(super) fn merge_candidate(&self, load: Load) -> Option<Range<usize>> {
+        let ratio = if load == Load::Scan { SCAN_WASTE_RATIO } else { WASTE_RATIO };
+        let is_raw = |part: &Part| part.is_sealed && !part.segment.is_packed;
+        let is_wasteful =
+            |part: &Part| part.deleted_count > WASTE_MIN && part.deleted_count * ratio > part.len();
+        // Raw segments come first, because queries can leave many small ones.
+        let due =
+            self.parts.iter().position(is_raw).or_else(|| self.parts.iter().position(is_wasteful));
+        let Some(mut first) = due else {
+            return (0..self.parts.len())
+                .filter(|_| load == Load::Idle)
+                .find_map(|at| self.idle_merge(at));
         };
+        let (mut end, mut live) = (first + 1, self.parts[first].live());
+        while let Some(next) =
+            self.parts.get(end).filter(|next| is_raw(next) && live + next.live() <= DOCUMENTS_MAX)
+        {
+            (end, live) = (end + 1, live + next.live());
+        }
         // A segment absorbs its predecessors while they are at most twice as large, so a document is merged O(log N) times.
-        let (mut first, mut live) = (last, self.parts[last].live());
         while let Some(before) = first.checked_sub(1).map(|at| self.parts[at].live())
             && before <= 2 * live.max(WASTE_MIN)
             && before + live <= DOCUMENTS_MAX
         {
             (first, live) = (first - 1, live + before);
         }
-        Some(first..last + 1)
+        Some(first..end)
     }
 
     /// Returns the part `first` and the successors that fit into it, if that merge has enough changes to pay for it.
@@ -64,7 +81,7 @@ impl Contents {
     fn idle_merge(&self, first: usize) -> Option<Range<usize>> {
         let base = &self.parts[first];
         let (mut end, mut live) = (first + 1, base.live());
-        let mut changes = if base.segment.is_sorted { base.deleted } else { base.len() };
+        let mut changes = if base.segment.is_packed { base.deleted_count } else { base.len() };
         while let Some(next) =
             self.parts.get(end).filter(|next| live + next.live() <= DOCUMENTS_MAX)
         {
@@ -73,16 +90,27 @@ impl Contents {
         (changes > IDLE_CHANGES_MIN && changes * WASTE_RATIO > live).then_some(first..end)
     }
 
+    /// Estimates the memory of deleted documents, which merges and graph repairs will free.
+    pub(super) fn reclaimable_bytes(&self) -> usize {
+        let postings = self
+            .parts
+            .iter()
+            .map(|part| part.heap_bytes() / part.len().max(1) * part.deleted_count);
+        postings.chain(self.vectors.values().map(Vectors::reclaimable_bytes)).sum()
+    }
+}
+
+impl Writer {
     /// Plans the next merge.
-    pub(super) fn plan_merge(&mut self, is_idle: bool) -> Option<Merge> {
-        let parts = self.merge_candidate(is_idle)?;
-        if !self.parts[parts.end - 1].is_sealed {
+    pub(super) fn plan_merge(&mut self, load: Load) -> Option<Merge> {
+        let parts = self.contents.merge_candidate(load)?;
+        if !self.contents.parts[parts.end - 1].is_sealed {
             self.seal();
         }
-        let mut numbers = 0..;
-        let sources = self.parts[parts.clone()].iter().map(|part| {
+        let mut numbers = 0..=DocId::MAX;
+        let sources = self.contents.parts[parts.clone()].iter().map(|part| {
             let new =
-                part.slots.iter().map(|&slot| (slot != DELETED).then(|| numbers.next()).flatten());
+                part.documents().map(|old| part.is_live(old).then(|| numbers.next()).flatten());
             (Arc::clone(&part.segment), new.collect())
         });
         Some(Merge { sources: sources.collect(), parts })
@@ -90,39 +118,21 @@ impl Contents {
 
     /// Replaces the parts of `merge`, unless the index has been rebuilt in the meantime.
     pub(super) fn install_merge(&mut self, merge: &Merge, segment: Segment) {
-        let Some(old) = self.parts.get(merge.parts.clone()) else { return };
-        if !old
-            .iter()
-            .zip(&merge.sources)
-            .all(|(part, (source, _))| Arc::ptr_eq(&part.segment, source))
-        {
+        let is_source =
+            |(part, source): (&Part, &Segment)| std::ptr::eq(&raw const *part.segment, source);
+        let old = self.contents.parts.get(merge.parts.clone());
+        let Some(old) = old.filter(|old| old.iter().zip(merge.segments()).all(is_source)) else {
             return;
-        }
-        let (id, mut slots) = (old[0].id, Vec::with_capacity(segment.measures.len()));
+        };
+        let mut merged =
+            Part { id: old[0].id, segment: Arc::new(segment), is_sealed: true, ..Part::default() };
         for (part, (_, numbers)) in old.iter().zip(&merge.sources) {
-            slots.extend(
-                part.slots.iter().zip(numbers).filter_map(|(&slot, new)| new.and(Some(slot))),
-            );
+            part.deleted.ones().filter_map(|old| numbers[old]).for_each(|new| merged.delete(new));
         }
-        let mut deleted = slots.len();
-        for (number, &slot) in (0..).zip(&slots).filter(|(_, slot)| **slot != DELETED) {
-            self.documents.get_mut(slot).location = (id, number);
-            deleted -= 1;
+        let contents = Arc::make_mut(&mut self.contents);
+        for document in merged.documents().filter(|&document| merged.is_live(document)) {
+            contents.set_location(merged.segment.slot(document), merged.id, document);
         }
-        let part =
-            Part { id, base: 0, segment: Arc::new(segment), slots, deleted, is_sealed: true };
-        self.parts.splice(merge.parts.clone(), Some(part).filter(|part| part.len() > 0));
-        let mut base = 0;
-        for part in &mut self.parts {
-            part.base = base;
-            base += part.len() as u32;
-        }
-    }
-
-    /// Estimates the memory of deleted documents, which merges and graph repairs will free.
-    pub(super) fn reclaimable_bytes(&self) -> usize {
-        let postings =
-            self.parts.iter().map(|part| part.heap_bytes() / part.len().max(1) * part.deleted);
-        postings.chain(self.vectors.values().map(super::vectors::Vectors::reclaimable_bytes)).sum()
+        contents.splice(merge.parts.clone(), Some(merged).filter(|part| part.len() > 0));
     }
 }

@@ -1,6 +1,10 @@
-//! The table of documents. A key retains its slot while it is rewritten, and while segments are merged.
+//! The table of documents, which only the writer of an index uses. A key retains its slot while it is rewritten, and while
+//! segments are merged. The keys themselves are in the segments.
 
+use super::contents::Contents;
 use super::record::Expiry;
+use super::strings::hash;
+use super::{capacity_bytes, reserve};
 use ahash::AHashMap;
 use base::Millis;
 use hashbrown::HashTable;
@@ -13,75 +17,42 @@ pub(crate) type Key = Arc<[u8]>;
 /// The position of a document in the table.
 pub(crate) type Slot = u32;
 
-/// The ID of a document's part of the index, and its number there.
-pub(super) type Location = (u32, u32);
-
-#[derive(Debug, Default)]
-pub(super) struct Document {
-    pub(super) key: Key,
-    pub(super) fingerprint: u64,
-    pub(super) location: Location,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Documents {
-    slots: Vec<Document>,
+    /// The [`Record::fingerprint`](super::record::Record::fingerprint) of each slot.
+    pub(super) fingerprints: Vec<u64>,
     free: Vec<Slot>,
     by_key: HashTable<Slot>,
-    hasher: ahash::RandomState,
-    key_bytes: usize,
     expiries: AHashMap<Slot, SmallVec<[Expiry; 1]>>,
     by_time: BTreeSet<(Expiry, Slot)>,
 }
 
+fn key_of(contents: &Contents, slot: Slot) -> &[u8] {
+    contents.key_at(contents.position_of(slot))
+}
+
 impl Documents {
-    pub(super) fn len(&self) -> usize {
-        self.by_key.len()
+    pub(super) fn find(&self, contents: &Contents, key: &[u8]) -> Option<Slot> {
+        self.by_key.find(hash(key), |&slot| key_of(contents, slot) == key).copied()
     }
 
-    pub(super) fn get(&self, slot: Slot) -> &Document {
-        &self.slots[slot as usize]
-    }
-
-    pub(super) fn get_mut(&mut self, slot: Slot) -> &mut Document {
-        &mut self.slots[slot as usize]
-    }
-
-    pub(super) fn find(&self, key: &[u8]) -> Option<Slot> {
-        self.by_key.find(self.hasher.hash_one(key), |&slot| *self.get(slot).key == *key).copied()
-    }
-
-    /// Adds a key that is not in the table.
-    pub(super) fn insert(&mut self, key: &Key) -> Slot {
-        let Documents { slots, free, by_key, hasher, .. } = self;
-        let slot = free.pop().unwrap_or_else(|| {
-            if slots.len() == slots.capacity() {
-                slots.reserve_exact(slots.len() / 8 + 16);
-            }
-            slots.push(Document::default());
-            slots.len() as Slot - 1
+    /// Adds a key that is not in the table. The caller then adds its document to `contents`.
+    pub(super) fn insert(&mut self, contents: &Contents, key: &[u8]) -> Slot {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            reserve(&mut self.fingerprints, 1);
+            self.fingerprints.push(0);
+            self.fingerprints.len() as Slot - 1
         });
-        slots[slot as usize].key = Arc::clone(key);
-        by_key.insert_unique(hasher.hash_one(&**key), slot, |&slot| {
-            hasher.hash_one(&*slots[slot as usize].key)
-        });
-        self.key_bytes += key.len();
+        self.by_key.insert_unique(hash(key), slot, |&slot| hash(key_of(contents, slot)));
         slot
     }
 
-    pub(super) fn remove(&mut self, slot: Slot) {
-        let Document { key, .. } = std::mem::take(self.get_mut(slot));
-        if let Ok(entry) =
-            self.by_key.find_entry(self.hasher.hash_one(&*key), |&other| other == slot)
-        {
+    pub(super) fn remove(&mut self, key: &[u8], slot: Slot) {
+        if let Ok(entry) = self.by_key.find_entry(hash(key), |&other| other == slot) {
             entry.remove();
         }
         self.set_expiries(slot, &[]);
-        self.key_bytes -= key.len();
         self.free.push(slot);
-        if self.by_key.is_empty() {
-            *self = Documents::default();
-        }
     }
 
     pub(super) fn set_expiries(&mut self, slot: Slot, expiries: &[Expiry]) {
@@ -94,9 +65,8 @@ impl Documents {
         }
     }
 
-    /// Sets or removes the expiry of `key` if it is a document, and retains the expiries of its fields.
-    pub(super) fn set_key_expiry(&mut self, key: &[u8], at: Option<Millis>) {
-        let Some(slot) = self.find(key) else { return };
+    /// Sets or removes the expiry of a key, and retains the expiries of its fields.
+    pub(super) fn set_key_expiry(&mut self, slot: Slot, at: Option<Millis>) {
         let fields =
             self.expiries.get(&slot).into_iter().flatten().filter(|(_, field)| field.is_some());
         let expiries: SmallVec<[Expiry; 1]> =
@@ -111,9 +81,8 @@ impl Documents {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        const KEY_OVERHEAD: usize = 24;
         const EXPIRY_BYTES: usize = 80;
-        let tables = self.slots.capacity() * size_of::<Document>() + self.by_key.allocation_size();
-        tables + self.key_bytes + self.len() * KEY_OVERHEAD + self.by_time.len() * EXPIRY_BYTES
+        let slots = capacity_bytes(&self.fingerprints) + capacity_bytes(&self.free);
+        slots + self.by_key.allocation_size() + self.by_time.len() * EXPIRY_BYTES
     }
 }

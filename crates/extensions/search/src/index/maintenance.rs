@@ -1,15 +1,23 @@
-//! The background work of an index. One thread does it, in steps that leave queries their turn.
+//! The background work of an index. One thread does it, and holds the index's lock only to install the results.
 
-use super::contents::Contents;
+use super::compaction::Load;
+use super::scan::scan;
 use super::view::SCAN_BATCH_BYTES;
-use super::{Index, Statistics, saved_graph};
+use super::{Applied, Index, Statistics, saved_graph};
 use crate::clock::{Clock, Thread};
+use crate::settings;
 use base::clock::monotonic_us;
 use engine::Node;
 use std::sync::Arc;
 
 /// How long each kind of work runs before the others get their turn.
 const TURN_US: u64 = 10_000;
+/// The size of the changes that a scan queues at startup, when no query waits for them.
+const BUILD_BATCH_BYTES: usize = 1 << 20;
+/// The number of nodes that are unlinked from a graph while queries wait for the lock.
+const UNLINKS_MAX: usize = 8;
+/// What each unlinked vector beyond the limit adds to the backlog at which writers wait.
+const BACKLOG_BYTES_PER_VECTOR: usize = 1 << 10;
 
 /// What a round of maintenance has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,39 +34,59 @@ fn turn() -> impl Fn() -> bool {
     move || monotonic_us() > deadline_us
 }
 
+/// Indexes all existing keys as far as memory allows, and restores the saved graphs.
+pub(crate) fn build(node: &Node, indexes: &[&Arc<Index>]) {
+    let is_scanning = || indexes.iter().any(|index| index.scan_progress().is_some());
+    while is_scanning() && node.has_memory_for_background() {
+        scan(node.data().keyspace(), indexes.iter().copied(), BUILD_BATCH_BYTES, || false);
+        for index in indexes {
+            index.catch_up(node);
+            while index.merge_segments(node, Load::Scan) {}
+        }
+    }
+    for index in indexes {
+        index.restore_graphs(node);
+    }
+}
+
+/// Continues the scans of `indexes` for one turn, unless they must wait for memory.
+pub(crate) fn advance_scans<'a>(node: &Node, indexes: impl Iterator<Item = &'a Arc<Index>>) {
+    let mut scanning = indexes.filter(|index| index.scan_progress().is_some()).peekable();
+    if scanning.peek().is_some() && node.has_memory_for_background() {
+        scan(node.data().keyspace(), scanning, SCAN_BATCH_BYTES, turn());
+    }
+}
+
 impl Index {
-    /// Indexes all existing keys, and restores the saved graphs.
-    pub(crate) fn build(&self, node: &Node) {
-        drop(self.view(node, &Clock::unlimited(Thread::Worker), u64::MAX));
-        self.restore_graphs();
+    /// Applies the queue. Returns whether it had changes, or `None` if a script is halfway through some.
+    fn catch_up(&self, node: &Node) -> Option<bool> {
+        let cut = self.cut(node, Thread::Worker)?;
+        let has_changes = cut > self.applied.read().end;
+        if has_changes {
+            self.apply(node, cut, &Clock::unlimited(Thread::Worker)).ok()?;
+        }
+        Some(has_changes)
     }
 
-    /// Does a limited amount of each kind of work. The caller must not be inside a request batch.
+    /// Does a limited amount of each kind of work other than a scan. The caller must not be inside a request batch.
     pub(crate) fn maintain(&self, node: &Node) -> Activity {
-        let is_paused = self.is_scan_paused(node);
-        let has_scanned = !is_paused && self.scan(node.data().keyspace(), SCAN_BATCH_BYTES, turn());
-        let Some(cut) = self.cut(node, Thread::Worker) else { return Activity::Writes };
-        let has_changes = cut > self.applied.read().end;
-        if has_changes && self.apply(node, cut, &Clock::unlimited(Thread::Worker)).is_err() {
-            return Activity::Writes;
-        }
+        let Some(has_changes) = self.catch_up(node) else { return Activity::Writes };
+        let load = match self.scan_progress() {
+            Some(_) if !self.is_scan_paused(node) => Load::Scan,
+            None if !has_changes => Load::Idle,
+            _ => Load::Writes,
+        };
         // Linking would duplicate the work of a saved graph.
-        let has_linked = self.restore_graphs() && self.link_vectors();
-        let has_merged = self.merge_segments(has_scanned && !has_changes);
-        if has_linked {
-            self.publish(&self.applied.read().contents);
-        }
-        if !has_scanned && !is_paused || has_linked || has_merged {
-            Activity::Work
-        } else if has_changes || is_paused {
-            Activity::Writes
-        } else {
-            Activity::Idle
+        let has_linked = self.restore_graphs(node) && self.link_vectors(node);
+        match (has_linked | self.merge_segments(node, load), load) {
+            (true, _) | (_, Load::Scan) => Activity::Work,
+            (false, Load::Writes) => Activity::Writes,
+            (false, Load::Idle) => Activity::Idle,
         }
     }
 
     /// Restores the saved graphs once the scan has found their vectors. Returns whether none is left.
-    fn restore_graphs(&self) -> bool {
+    fn restore_graphs(&self, node: &Node) -> bool {
         let saved = Arc::clone(&self.saved_graphs.lock());
         if saved.is_empty() {
             return true;
@@ -68,78 +96,96 @@ impl Index {
         }
         for (field, chunks) in saved.iter() {
             if let Some(nodes) = saved_graph::decode(chunks)
-                && let Some(vectors) = self.applied.write().contents.vectors.get_mut(field)
+                && let Some(vectors) =
+                    Arc::make_mut(&mut self.applied.write().writer.contents).vectors.get_mut(field)
             {
                 vectors.restore(&nodes);
             }
         }
         *self.saved_graphs.lock() = Arc::default();
-        self.publish(&self.applied.read().contents);
+        self.publish(node, &self.applied.read());
         true
     }
 
     /// Links new vectors and unlinks deleted ones. Returns whether there were any.
-    fn link_vectors(&self) -> bool {
+    fn link_vectors(&self, node: &Node) -> bool {
         let (is_over, mut has_worked) = (turn(), false);
         while !is_over() {
             let applied = self.applied.read();
-            let mut all = applied.contents.vectors.iter();
+            let mut all = applied.writer.contents.vectors.iter();
             let Some((&field, vectors)) =
-                all.find(|(_, one)| one.has_deleted_nodes() || one.unlinked() > 0)
+                all.find(|(_, one)| one.has_orphans() || one.unlinked() > 0)
             else {
                 break;
             };
-            let (link, epoch) = (
-                (!vectors.has_deleted_nodes()).then(|| vectors.prepare_link()).flatten(),
-                applied.epoch,
-            );
+            let (copy, epoch) = ((!vectors.has_orphans()).then(|| vectors.clone()), applied.epoch);
             drop(applied);
+            let links = copy.map(|vectors| vectors.link(settings::threads(node)));
             let mut applied = self.applied.write();
-            let is_current = applied.epoch == epoch;
-            match (applied.contents.vectors.get_mut(&field).filter(|_| is_current), link) {
-                (Some(vectors), Some(link)) => vectors.commit_link(link),
-                (Some(vectors), None) => vectors.unlink_one(),
+            let (is_current, before) = (applied.epoch == epoch, applied.unlinked_vectors());
+            match (
+                Arc::make_mut(&mut applied.writer.contents)
+                    .vectors
+                    .get_mut(&field)
+                    .filter(|_| is_current),
+                links,
+            ) {
+                (Some(vectors), Some(links)) => vectors.install(links),
+                (Some(vectors), None) => (0..UNLINKS_MAX).for_each(|_| vectors.unlink_one()),
                 (None, _) => {}
             }
+            let linked = before.saturating_sub(applied.unlinked_vectors());
+            applied.written_vectors = applied.written_vectors.saturating_sub(linked);
             has_worked = true;
+        }
+        if has_worked {
+            self.publish(node, &self.applied.read());
         }
         has_worked
     }
 
     /// Performs one merge. Returns whether one was due.
-    fn merge_segments(&self, is_idle: bool) -> bool {
-        let is_due = self.applied.read().contents.merge_candidate(is_idle).is_some();
-        let Some(merge) =
-            is_due.then(|| self.applied.write().contents.plan_merge(is_idle)).flatten()
+    fn merge_segments(&self, node: &Node, load: Load) -> bool {
+        let is_due = self.applied.read().writer.contents.merge_candidate(load).is_some();
+        let Some(merge) = is_due.then(|| self.applied.write().writer.plan_merge(load)).flatten()
         else {
             return false;
         };
-        // The old and the new segments exist together for a moment, which must not cause evictions.
-        let bytes = merge.source_bytes();
-        self.load.change_reclaimable(0, bytes);
+        // The old segments exist next to the new one, until the last query has finished. That must not cause evictions.
+        merge.segments().for_each(|segment| segment.retire(&self.load));
         let segment = merge.build();
-        self.applied.write().contents.install_merge(&merge, segment);
+        self.applied.write().writer.install_merge(&merge, segment);
         drop(merge);
-        self.publish(&self.applied.read().contents);
-        self.load.change_reclaimable(bytes, 0);
+        self.publish(node, &self.applied.read());
         true
     }
 
-    pub(super) fn publish(&self, contents: &Contents) {
+    /// Updates the statistics, and the totals that eviction and writers depend on.
+    pub(super) fn publish(&self, node: &Node, applied: &Applied) {
+        let contents = &applied.writer.contents;
         let new = Statistics {
-            documents: contents.len(),
-            bytes: contents.heap_bytes(),
+            documents: contents.len,
+            bytes: applied.writer.heap_bytes(),
             failures: contents.failures.count,
-            unlinked_vectors: contents
-                .vectors
-                .values()
-                .map(super::vectors::Vectors::unlinked)
-                .sum(),
+            unlinked_vectors: applied.unlinked_vectors(),
             reclaimable_bytes: contents.reclaimable_bytes(),
         };
         let old = std::mem::replace(&mut *self.statistics.lock(), new);
         self.load.change_reclaimable(old.reclaimable_bytes, new.reclaimable_bytes);
-        self.queue.lock().document_bytes =
+        // Nothing is linked until the saved graphs are restored.
+        let written = applied.written_vectors.min(new.unlinked_vectors);
+        let excess = if written > 0 && self.saved_graphs.lock().is_empty() {
+            written.saturating_sub(settings::number(node.settings(), settings::UNLINKED_VECTORS))
+        } else {
+            0
+        };
+        let (was_full, mut queue) = (self.load.is_full(), self.queue.lock());
+        queue.document_bytes =
             new.bytes.saturating_sub(new.reclaimable_bytes) / new.documents.max(1);
+        queue.set_linking_bytes(excess * BACKLOG_BYTES_PER_VECTOR);
+        drop(queue);
+        if was_full && !self.load.is_full() {
+            node.connections().loops().wake();
+        }
     }
 }

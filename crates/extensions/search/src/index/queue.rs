@@ -1,19 +1,20 @@
 //! The changes that an index has yet to apply. Changes are numbered in the order of their arrival.
 
 use super::documents::Key;
+use super::images::Readers;
 use super::record::Record;
 use crate::schema::definition::Definition;
-use ahash::AHashMap;
 use base::Millis;
 use fixedbitset::FixedBitSet;
-use keyspace::{ColdValue, Entry, Keyspace, ObserverLoad, SHARD_COUNT, StoredEntry};
-use smallvec::SmallVec;
+use keyspace::{ColdValue, Keyspace, ObserverLoad, SHARD_COUNT, StoredEntry};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// What a change does to the document of its key.
 pub(super) enum Update {
     Record(Record),
+    /// A record from the scan of the existing keys.
+    Scanned(Record),
     Deletion,
     /// Only the expiry of the key changes.
     Expiry(Option<Millis>),
@@ -37,24 +38,15 @@ pub(super) struct Change {
 impl Change {
     fn bytes(&self) -> usize {
         let heap_bytes = match &self.update {
-            Update::Record(record) => record.heap_bytes(),
+            Update::Record(record) | Update::Scanned(record) => record.heap_bytes(),
             Update::Deletion | Update::Expiry(_) => 0,
         };
         size_of::<Change>() + self.key.len() + heap_bytes
     }
 }
 
-/// The value that a key had before the change with this number.
-type Image = (u64, Arc<Preserved>);
-
-/// A copy of a value that a write has replaced.
-pub(super) enum Preserved {
-    Resident(Entry),
-    Cold(ColdValue),
-}
-
 /// The progress of a scan of the existing keys.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Scan {
     pub(super) shard: u16,
     pub(super) cursor: u64,
@@ -62,8 +54,6 @@ pub(super) struct Scan {
 
 pub(super) struct Queue {
     pub(super) definition: Arc<Definition>,
-    /// See [`Record::fingerprint`].
-    pub(super) generation: u64,
     /// The number of times that the database has been replaced. Each time, the index is rebuilt.
     pub(super) epoch: u64,
     /// The number of the next change.
@@ -73,6 +63,10 @@ pub(super) struct Queue {
     /// The shards of the changes after the cut.
     pub(super) touched: FixedBitSet,
     pub(super) scan: Option<Scan>,
+    /// The number of scans that have started.
+    pub(super) scans: u64,
+    /// If the last scan is only for new fields, the number of the others.
+    pub(super) complete_fields: Option<usize>,
     /// The number of changes after which the index has all existing keys, once the scan has ended.
     pub(super) complete_at: u64,
     /// The index is empty and its scan has not begun, so the scan will find the result of every change.
@@ -84,10 +78,9 @@ pub(super) struct Queue {
     /// The memory that the deletions among the changes will free, and the estimate for one deletion.
     reclaimable_bytes: usize,
     pub(super) document_bytes: usize,
-    /// The end of the queue at the arrival of each running query.
-    readers: Vec<u64>,
-    /// The former values of keys, while queries are running.
-    images: AHashMap<Key, SmallVec<[Image; 1]>>,
+    /// The part of the vectors' backlog that makes writers wait.
+    linking_bytes: usize,
+    pub(super) readers: Readers,
     load: Arc<ObserverLoad>,
     /// Called once, when the index next has work for the indexer thread.
     pub(super) waker: Option<Box<dyn FnOnce() + Send>>,
@@ -97,12 +90,13 @@ impl Queue {
     pub(super) fn new(definition: Arc<Definition>, load: Arc<ObserverLoad>) -> Queue {
         Queue {
             definition,
-            generation: 0,
             epoch: 0,
             end: 0,
             cut: 0,
             touched: FixedBitSet::with_capacity(SHARD_COUNT.into()),
             scan: None,
+            scans: 0,
+            complete_fields: None,
             complete_at: 0,
             awaits_scan: false,
             unreadable: BTreeSet::new(),
@@ -110,8 +104,8 @@ impl Queue {
             bytes: 0,
             reclaimable_bytes: 0,
             document_bytes: 0,
-            readers: Vec::new(),
-            images: AHashMap::new(),
+            linking_bytes: 0,
+            readers: Readers::default(),
             load,
             waker: None,
         }
@@ -130,6 +124,10 @@ impl Queue {
 
     fn set_bytes(&mut self, bytes: usize) {
         self.load.change_backlog(std::mem::replace(&mut self.bytes, bytes), bytes);
+    }
+
+    pub(super) fn set_linking_bytes(&mut self, bytes: usize) {
+        self.load.change_backlog(std::mem::replace(&mut self.linking_bytes, bytes), bytes);
     }
 
     /// Withdraws the estimates of changes whose effect is now known.
@@ -193,7 +191,20 @@ impl Queue {
 
     pub(super) fn start_scan(&mut self) {
         (self.scan, self.complete_at) = (Some(Scan::default()), u64::MAX);
+        self.scans += 1;
         self.wake();
+    }
+
+    pub(super) fn advance_scan(&mut self, position: Scan) {
+        self.scan = Some(position).filter(|position| position.shard < SHARD_COUNT);
+        if self.scan.is_none() {
+            self.complete_at = self.end;
+        }
+    }
+
+    /// Returns whether a scan is running, and has yet to index the first `fields` fields of some keys.
+    pub(super) fn is_scanning(&self, fields: usize) -> bool {
+        self.scan.is_some() && self.complete_fields.is_none_or(|complete| complete < fields)
     }
 
     /// Discards everything, so that the index is built anew.
@@ -203,54 +214,21 @@ impl Queue {
         self.set_bytes(0);
         self.set_reclaimable(0);
         self.start_scan();
+        self.complete_fields = None;
         (self.epoch, self.end, self.awaits_scan) = (self.epoch + 1, self.end + 1, true);
-    }
-
-    pub(super) fn add_reader(&mut self) -> u64 {
-        self.readers.push(self.end);
-        self.end
-    }
-
-    pub(super) fn remove_reader(&mut self, arrival: u64) {
-        let Some(at) = self.readers.iter().position(|&one| one == arrival) else { return };
-        self.readers.remove(at);
-        match self.readers.first() {
-            None => self.images = AHashMap::new(),
-            Some(&oldest) if oldest > arrival => self.images.retain(|_, versions| {
-                versions.retain(|(number, _)| *number >= oldest);
-                !versions.is_empty()
-            }),
-            Some(_) => {}
-        }
     }
 
     /// Retains the value of `entry` for running queries, before the change that is pushed next. `cold` refers to the
     /// value if it is on disk.
     pub(super) fn preserve(&mut self, entry: StoredEntry<'_>, cold: Option<ColdValue>) {
-        if self.readers.is_empty() {
-            return;
-        }
-        let versions = self.images.entry(entry.key().into()).or_default();
-        // Queries see only cuts, so they need only the first value after each.
-        if versions.last().is_none_or(|(number, _)| *number < self.cut) {
-            let resident =
-                entry.resident().map(|entry| Preserved::Resident(entry.copied(entry.key())));
-            versions.extend(
-                resident.or(cold.map(Preserved::Cold)).map(|value| (self.end, Arc::new(value))),
-            );
-        }
-    }
-
-    /// Returns the value that `key` had at `cut`, if it has changed since.
-    pub(super) fn image(&self, key: &[u8], cut: u64) -> Option<Arc<Preserved>> {
-        let versions = self.images.get(key)?;
-        versions.iter().find(|(number, _)| *number >= cut).map(|(_, entry)| Arc::clone(entry))
+        self.readers.preserve(entry, cold, self.end, self.cut);
     }
 }
 
 impl Drop for Queue {
     fn drop(&mut self) {
         self.set_bytes(0);
+        self.set_linking_bytes(0);
         self.set_reclaimable(0);
     }
 }

@@ -36,8 +36,6 @@ pub(super) type Expiry = (Millis, Option<u16>);
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) definition: Arc<Definition>,
-    /// Changes whenever the definition indexes a document differently.
-    generation: u64,
     /// The values in the order of their fields. A JSON number is a little-endian `f64`.
     values: Bytes,
     pub(super) language: Language,
@@ -50,11 +48,7 @@ pub(super) struct Record {
 
 impl Record {
     /// Returns the record of `entry`, or `None` if it is not a document of the index.
-    pub(super) fn of(
-        entry: &Entry,
-        definition: &Arc<Definition>,
-        generation: u64,
-    ) -> Option<Record> {
+    pub(super) fn of(entry: &Entry, definition: &Arc<Definition>) -> Option<Record> {
         let document = Document::of(entry).filter(|one| one.key_type() == definition.key_type)?;
         let failure =
             match definition.filter.as_ref().map(|filter| passes(filter, entry.key(), document)) {
@@ -71,7 +65,6 @@ impl Record {
         let language = optional(&definition.language_field).as_text().and_then(Language::parse);
         let mut record = Record {
             definition: Arc::clone(definition),
-            generation,
             values: Vec::with_capacity(128),
             language: language.unwrap_or(definition.language),
             score: optional(&definition.score_field).to_number().unwrap_or(definition.score) as f32,
@@ -128,6 +121,7 @@ impl Record {
                 }
                 let is_short = self.values.len() - start <= COPY_BYTES_MAX + 2 * HEADER_BYTES;
                 if is_short
+                    && !matches!(field.kind, FieldType::Vector(_))
                     && !matches.is_empty()
                     && let Ok(text) = locator::array_text(&matches, &Clock::for_filter())
                 {
@@ -221,8 +215,8 @@ impl Record {
     /// Returns a hash of everything but the expiries. A write that leaves it unchanged needs no indexing.
     pub(super) fn fingerprint(&self) -> u64 {
         let hash = twox_hash::XxHash3_64::oneshot_with_seed;
-        let seed =
-            self.generation << 40 ^ self.language.number() << 32 ^ u64::from(self.score.to_bits());
+        let fields = self.definition.fields.len() as u64;
+        let seed = fields << 40 ^ self.language.number() << 32 ^ u64::from(self.score.to_bits());
         hash(hash(seed, &self.payload.to_text()), &self.values)
     }
 
@@ -244,7 +238,7 @@ fn passes(filter: &Filter, key: &[u8], document: Document<'_>) -> Result<bool> {
         clock.allocate(value.measure(&clock)?)?;
         row.push(value);
     }
-    Ok(filter.expression.evaluate(&row, &clock)?.is_true())
+    filter.expression.holds(&row, &clock)
 }
 
 /// Returns whether `array` is one vector, and not a list of values.

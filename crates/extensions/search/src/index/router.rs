@@ -8,20 +8,26 @@ use crate::arguments::Bytes;
 use crate::schema::definition::Definition;
 use crate::schema::locator::KeyType;
 use ahash::AHashMap;
-use keyspace::{ColdEntry, Db, DbId, KeyObserver, Keyspace, Residence, StoredEntry};
+use keyspace::{ColdEntry, Db, DbId, Entry, KeyObserver, Keyspace, Residence, StoredEntry};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-struct Route {
-    index: Arc<Index>,
+pub(super) struct Route {
+    pub(super) index: Arc<Index>,
     definition: Arc<Definition>,
-    generation: u64,
+}
+
+impl Route {
+    /// Returns the record of `entry`, or `None` if it is not a document of the index.
+    pub(super) fn record(&self, entry: &Entry) -> Option<Record> {
+        Record::of(entry, &self.definition)
+    }
 }
 
 #[derive(Default)]
 pub(crate) struct Router {
-    routes: Vec<Route>,
+    pub(super) routes: Vec<Route>,
     by_prefix: AHashMap<Bytes, Vec<usize>>,
     prefix_lengths: Vec<usize>,
     /// While the router registers, the keyspace reports keys that the indexes already know.
@@ -29,14 +35,10 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// Registers a router for `indexes`, if there are any. The caller has exclusive access.
-    pub(crate) fn attach<'a>(
-        keyspace: &Keyspace,
-        indexes: impl Iterator<Item = &'a Arc<Index>>,
-    ) -> Option<Arc<dyn KeyObserver>> {
+    pub(super) fn new<'a>(indexes: impl Iterator<Item = &'a Arc<Index>>) -> Router {
         let mut router = Router::default();
         for index in indexes {
-            let (definition, generation) = index.versioned_definition();
+            let definition = index.definition();
             // A key must match only one prefix of each index.
             let mut shorter: Option<&Bytes> = None;
             for prefix in definition.prefixes.iter().collect::<BTreeSet<_>>() {
@@ -45,27 +47,46 @@ impl Router {
                     shorter = Some(prefix);
                 }
             }
-            router.routes.push(Route { index: Arc::clone(index), definition, generation });
+            router.routes.push(Route { index: Arc::clone(index), definition });
         }
         router.prefix_lengths =
             Vec::from_iter(router.by_prefix.keys().map(Vec::len).collect::<BTreeSet<_>>());
-        let router = Some(Arc::new(router)).filter(|router| !router.routes.is_empty())?;
+        router
+    }
+
+    /// Registers a router for `indexes`, if there are any. The caller has exclusive access.
+    pub(crate) fn attach<'a>(
+        keyspace: &Keyspace,
+        indexes: impl Iterator<Item = &'a Arc<Index>>,
+    ) -> Option<Arc<dyn KeyObserver>> {
+        let router =
+            Some(Arc::new(Router::new(indexes))).filter(|router| !router.routes.is_empty())?;
         let observer: Arc<dyn KeyObserver> = router.clone();
         keyspace.add_observer(&observer);
         router.is_attached.store(true, Ordering::Release);
         Some(observer)
     }
 
-    fn each_route(&self, db: DbId, entry: StoredEntry<'_>, visit: impl FnMut(&Route)) {
-        let Some(key_type) = KeyType::of(entry) else { return };
-        let prefixes = self.prefix_lengths.iter().map_while(|&len| entry.key().get(..len));
+    /// Iterates over the routes that cover `entry`, with their numbers.
+    pub(super) fn routes_of<'a>(
+        &'a self,
+        db: DbId,
+        entry: StoredEntry<'a>,
+    ) -> impl Iterator<Item = (usize, &'a Route)> {
+        let (key, key_type) = (entry.key(), KeyType::of(entry));
+        let prefixes =
+            self.prefix_lengths.iter().map_while(move |&len| key_type.and(key.get(..len)));
         let routes = prefixes
             .filter_map(|prefix| self.by_prefix.get(prefix))
             .flatten()
-            .map(|&at| &self.routes[at]);
-        routes
-            .filter(|route| route.index.db == db && route.definition.key_type == key_type)
-            .for_each(visit);
+            .map(|&at| (at, &self.routes[at]));
+        routes.filter(move |(_, route)| {
+            route.index.db == db && Some(route.definition.key_type) == key_type
+        })
+    }
+
+    fn each_route(&self, db: DbId, entry: StoredEntry<'_>, visit: impl FnMut(&Route)) {
+        self.routes_of(db, entry).map(|(_, route)| route).for_each(visit);
     }
 }
 
@@ -93,7 +114,7 @@ impl KeyObserver for Router {
                 route.index.queue.lock().unreadable.insert(entry.key().to_vec());
                 return;
             };
-            if let Some(record) = Record::of(entry, &route.definition, route.generation) {
+            if let Some(record) = route.record(entry) {
                 route.index.queue.lock().push(entry.key(), Update::Record(record));
             }
         });

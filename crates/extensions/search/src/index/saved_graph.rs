@@ -8,7 +8,7 @@
 //!
 //! Numbers are little-endian. Links are reciprocal, so only those to earlier nodes are saved.
 
-use super::vectors::hash;
+use super::vectors::{SavedNode, hash};
 use crate::arguments::Bytes;
 use hnsw::{Graph, LEVEL_MAX, NodeId};
 
@@ -31,8 +31,8 @@ pub(super) fn encode(graph: &Graph, mut write: impl FnMut(&[u8])) {
     }
 }
 
-/// Returns the hash and the links of each node, or `None` if the data is malformed.
-pub(super) fn decode(chunks: &[Bytes]) -> Option<Vec<(u64, Vec<Vec<NodeId>>)>> {
+/// Returns the nodes, or `None` if the data is malformed.
+pub(super) fn decode(chunks: &[Bytes]) -> Option<Vec<SavedNode>> {
     fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
         rest.split_off(..N)?.first_chunk().copied()
     }

@@ -1,17 +1,17 @@
-//! The inverted index of a run of documents, which are numbered from 0. Only the newest segment grows. The others are
-//! immutable, so they can be merged without a lock.
+//! The inverted index and the columns of a run of documents, which are numbered from 0. Only the newest segment grows, and
+//! only while no query reads it. The others are immutable, so they are queried and merged without a lock.
 
 use super::dictionary::Dictionary;
+use super::documents::Slot;
+use super::integers::Integers;
+use super::numbers::Numbers;
+use super::strings::Strings;
+use super::texts::Texts;
+use super::{DocId, Reclaimable, capacity_bytes};
 use crate::shape::Shape;
-use crate::value::Value;
-use ahash::AHashMap;
-use std::sync::Arc;
-
-/// The number of distinct texts per field that a merge deduplicates.
-const SHARED_TEXTS_MAX: usize = 1_024;
-
-/// The first value with each text.
-type SharedTexts<'a> = AHashMap<&'a [u8], &'a Value>;
+use fixedbitset::FixedBitSet;
+use keyspace::ObserverLoad;
+use std::sync::{Arc, OnceLock};
 
 /// The properties of a document that scorers use.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,130 +23,128 @@ pub(crate) struct Measures {
 }
 
 /// The values of one field other than its words.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Column {
     pub(crate) tags: Dictionary,
-    /// Numbers or geohashes, with their documents. A merge sorts them.
-    pub(crate) numbers: Vec<(f64, u32)>,
-    pub(crate) shapes: Vec<(Arc<Shape>, u32)>,
+    pub(crate) numbers: Numbers,
+    /// The shapes, by document.
+    pub(crate) shapes: Vec<(DocId, Arc<Shape>)>,
     /// The documents without the field, if it has INDEXMISSING.
-    pub(crate) missing: Vec<u32>,
-    /// The value of each document, if the field is sortable.
-    pub(crate) stored: Stored,
-    /// With tiered storage, a copy of each short value, and null for a document without the field.
-    pub(crate) copies: Stored,
+    pub(crate) missing: Vec<DocId>,
+    /// The text to sort by, if the field is sortable.
+    pub(crate) stored: Texts,
+    /// A copy of each short value as it is in the document, so that a query need not read that.
+    pub(crate) copies: Texts,
+    /// The value of the NUMERIC field in some document may be other than a single number.
+    pub(crate) is_irregular: bool,
     shape_bytes: usize,
 }
 
-/// One optional value per document.
-#[derive(Debug, Default)]
-pub(crate) struct Stored {
-    values: Vec<Value>,
-    text_bytes: usize,
-}
-
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Segment {
     pub(crate) words: Dictionary,
+    /// A column for each field that the definition had when the documents were added.
     pub(crate) columns: Vec<Column>,
-    pub(crate) measures: Vec<Measures>,
-    pub(crate) payloads: Stored,
+    pub(crate) keys: Strings,
+    pub(crate) lengths: Integers,
+    pub(crate) payloads: Texts,
+    /// The lowest length and the highest score of any document.
+    pub(crate) length_min: u32,
+    pub(crate) score_max: f32,
     /// The segment is the result of a merge.
-    pub(crate) is_sorted: bool,
+    pub(crate) is_packed: bool,
+    /// Set once the segment has been replaced, which queries may still read.
+    retired: OnceLock<Arc<Reclaimable>>,
+    slots: Integers,
+    frequencies: Integers,
+    /// The bits of each document's score.
+    pub(crate) scores: Integers,
+    hash_slots: OnceLock<FixedBitSet>,
 }
 
 /// A segment, and the new number of each of its documents that is not deleted.
-pub(super) type Source<'a> = (&'a Segment, &'a [Option<u32>]);
-
-impl Stored {
-    pub(crate) fn get(&self, document: u32) -> &Value {
-        self.values.get(document as usize).unwrap_or(&Value::Missing)
-    }
-
-    /// Sets the value of the newest document, unless it has one.
-    pub(super) fn push(&mut self, document: u32, value: Value) {
-        if !value.is_missing() && self.values.len() <= document as usize {
-            self.text_bytes +=
-                value.as_text().map_or(0, |text| text.len() + 2 * size_of::<usize>());
-            self.values.resize(document as usize, Value::Missing);
-            self.values.push(value);
-        }
-    }
-
-    /// Appends the values of a merged segment. Equal texts share one allocation through `shared`.
-    fn append<'a>(
-        &mut self,
-        source: &'a Stored,
-        numbers: &[Option<u32>],
-        shared: &mut SharedTexts<'a>,
-    ) {
-        for (value, number) in source.values.iter().zip(numbers) {
-            let Some(document) = *number else { continue };
-            let text = value.as_text();
-            if let Some(&equal) = text.and_then(|text| shared.get(text)) {
-                self.values.resize(document as usize, Value::Missing);
-                self.values.push(equal.clone());
-            } else {
-                shared.extend(text.filter(|_| shared.len() < SHARED_TEXTS_MAX).zip(Some(value)));
-                self.push(document, value.clone());
-            }
-        }
-        self.values.shrink_to_fit();
-    }
-
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.text_bytes + self.values.capacity() * size_of::<Value>()
-    }
-}
+pub(super) type Source<'a> = (&'a Segment, &'a [Option<DocId>]);
 
 impl Column {
-    pub(super) fn push_shape(&mut self, shape: Arc<Shape>, document: u32) {
+    pub(super) fn push_shape(&mut self, document: DocId, shape: Arc<Shape>) {
         self.shape_bytes += size_of::<Shape>() + shape.len() * size_of::<[f64; 2]>();
-        self.shapes.push((shape, document));
+        self.shapes.push((document, shape));
     }
 
-    fn merge(sources: &[Source<'_>], field: usize) -> Column {
+    fn merge(sources: &[Source<'_>], field: usize, lengths: &Integers) -> Column {
         let columns = || {
             sources
                 .iter()
                 .filter_map(|(segment, numbers)| Some((segment.columns.get(field)?, *numbers)))
         };
-        let tags = Dictionary::merge(columns().map(|(column, numbers)| (&column.tags, numbers)));
-        let mut merged = Column { tags, ..Column::default() };
-        let mut shared = SharedTexts::new();
+        let tags: Vec<_> = columns().map(|(column, numbers)| (&column.tags, numbers)).collect();
+        let mut merged = Column {
+            tags: Dictionary::merge(&tags, lengths),
+            numbers: Numbers::merge(columns().map(|(column, numbers)| (&column.numbers, numbers))),
+            stored: Texts::merge(columns().map(|(column, numbers)| (&column.stored, numbers))),
+            copies: Texts::merge(columns().map(|(column, numbers)| (&column.copies, numbers))),
+            is_irregular: tags.len() < sources.len()
+                || columns().any(|(column, _)| column.is_irregular),
+            ..Column::default()
+        };
         for (column, numbers) in columns() {
-            let new = |old: &u32| numbers[*old as usize];
-            merged
-                .numbers
-                .extend(column.numbers.iter().filter_map(|(value, old)| Some((*value, new(old)?))));
+            let new = |old: &DocId| numbers[usize::from(*old)];
             merged.missing.extend(column.missing.iter().filter_map(new));
-            for (shape, old) in &column.shapes {
+            for (old, shape) in &column.shapes {
                 if let Some(document) = new(old) {
-                    merged.push_shape(Arc::clone(shape), document);
+                    merged.push_shape(document, Arc::clone(shape));
                 }
             }
-            merged.stored.append(&column.stored, numbers, &mut shared);
-            merged.copies.append(&column.copies, numbers, &mut shared);
         }
-        merged.numbers.sort_by(|one, other| one.0.total_cmp(&other.0));
-        merged.numbers.shrink_to_fit();
         merged
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let lists = self.numbers.capacity() * size_of::<(f64, u32)>()
-            + self.missing.capacity() * size_of::<u32>();
-        let values = self.stored.heap_bytes() + self.copies.heap_bytes();
-        lists + self.tags.heap_bytes() + self.shape_bytes + values
+        let lists = self.tags.heap_bytes() + capacity_bytes(&self.missing) + self.shape_bytes;
+        lists + self.numbers.heap_bytes() + self.stored.heap_bytes() + self.copies.heap_bytes()
     }
 }
 
 impl Segment {
-    pub(super) fn column_mut(&mut self, field: usize) -> &mut Column {
-        if self.columns.len() <= field {
-            self.columns.resize_with(field + 1, Column::default);
+    pub(super) fn new(fields: usize) -> Segment {
+        Segment { columns: vec![Column::default(); fields], ..Segment::default() }
+    }
+
+    /// Returns the number of documents, including deleted ones.
+    pub(crate) fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    #[inline]
+    pub(crate) fn key(&self, document: DocId) -> &[u8] {
+        self.keys.get(document.into())
+    }
+
+    #[inline]
+    pub(crate) fn slot(&self, document: DocId) -> Slot {
+        self.slots.get(document.into()) as Slot
+    }
+
+    #[inline]
+    pub(crate) fn measures(&self, document: DocId) -> Measures {
+        let get = |column: &Integers| column.get(document.into()) as u32;
+        Measures {
+            length: get(&self.lengths),
+            frequency_max: get(&self.frequencies),
+            score: f32::from_bits(get(&self.scores)),
         }
-        &mut self.columns[field]
+    }
+
+    /// Completes the newest document.
+    pub(super) fn push(&mut self, key: &[u8], slot: Slot, measures: Measures) {
+        self.length_min =
+            measures.length.min(if self.len() == 0 { u32::MAX } else { self.length_min });
+        self.score_max = self.score_max.max(measures.score);
+        self.keys.push(key);
+        self.slots.push(slot.into());
+        self.lengths.push(measures.length.into());
+        self.frequencies.push(measures.frequency_max.into());
+        self.scores.push(measures.score.to_bits().into());
     }
 
     /// Returns the dictionary of a TAG field, or with `None` that of the words.
@@ -154,40 +152,56 @@ impl Segment {
         field.map_or(Some(&self.words), |field| self.columns.get(field).map(|column| &column.tags))
     }
 
-    /// Returns numbers of a field that include all from `min` to `max`.
-    pub(crate) fn numbers_around(&self, field: usize, min: f64, max: f64) -> &[(f64, u32)] {
-        let all = self.columns.get(field).map_or(&[][..], |column| &column.numbers);
-        if !self.is_sorted {
-            return all;
-        }
-        let rest = &all[all.partition_point(|one| one.0 < min)..];
-        &rest[..rest.partition_point(|one| one.0 <= max)]
+    /// Returns the cluster's hash slots of the keys, unless the segment can still grow.
+    pub(crate) fn hash_slots(&self) -> Option<&FixedBitSet> {
+        let slot = |at| usize::from(keyspace::Slot::of(self.keys.get(at)).0);
+        self.is_packed.then(|| self.hash_slots.get_or_init(|| (0..self.len()).map(slot).collect()))
+    }
+
+    /// Exempts the segment from eviction, because it is freed when its last query ends.
+    pub(super) fn retire(&self, load: &Arc<ObserverLoad>) {
+        self.retired.get_or_init(|| Arc::new(Reclaimable::new(load, self.heap_bytes())));
+    }
+
+    /// Returns the memory of a segment that only queries retain, and otherwise 0.
+    pub(crate) fn retired_bytes(&self) -> usize {
+        self.retired.get().map_or(0, |retired| retired.bytes())
     }
 
     pub(super) fn merge(sources: &[Source<'_>]) -> Segment {
-        let fields = sources.iter().map(|(segment, _)| segment.columns.len()).max().unwrap_or(0);
-        let mut merged = Segment {
-            words: Dictionary::merge(
-                sources.iter().map(|(segment, numbers)| (&segment.words, *numbers)),
-            ),
-            columns: (0..fields).map(|field| Column::merge(sources, field)).collect(),
-            is_sorted: true,
-            ..Segment::default()
-        };
+        let mut merged = Segment { is_packed: true, ..Segment::default() };
         for (segment, numbers) in sources {
-            merged.measures.extend(
-                segment.measures.iter().zip(*numbers).filter_map(|(one, new)| new.and(Some(*one))),
-            );
-            merged.payloads.append(&segment.payloads, numbers, &mut SharedTexts::new());
+            for (old, _) in (0..=DocId::MAX).zip(*numbers).filter(|(_, new)| new.is_some()) {
+                merged.push(segment.key(old), segment.slot(old), segment.measures(old));
+            }
         }
-        merged.measures.shrink_to_fit();
+        merged.keys.shrink();
+        for column in
+            [&mut merged.slots, &mut merged.lengths, &mut merged.frequencies, &mut merged.scores]
+        {
+            column.shrink();
+        }
+        let words: Vec<_> =
+            sources.iter().map(|(segment, numbers)| (&segment.words, *numbers)).collect();
+        let fields = sources.iter().map(|(segment, _)| segment.columns.len()).max().unwrap_or(0);
+        merged.words = Dictionary::merge(&words, &merged.lengths);
+        merged.columns =
+            (0..fields).map(|field| Column::merge(sources, field, &merged.lengths)).collect();
+        merged.payloads =
+            Texts::merge(sources.iter().map(|(segment, numbers)| (&segment.payloads, *numbers)));
         merged
     }
 
+    /// Returns the size of the keys and of the other properties of the documents.
+    pub(crate) fn table_bytes(&self) -> usize {
+        let numbers = [&self.slots, &self.lengths, &self.frequencies, &self.scores];
+        self.keys.heap_bytes()
+            + self.payloads.heap_bytes()
+            + numbers.map(Integers::heap_bytes).iter().sum::<usize>()
+    }
+
     pub(crate) fn heap_bytes(&self) -> usize {
-        let own = self.words.heap_bytes()
-            + self.measures.capacity() * size_of::<Measures>()
-            + self.payloads.heap_bytes();
-        own + self.columns.iter().map(Column::heap_bytes).sum::<usize>()
+        let columns = self.columns.iter().map(Column::heap_bytes).sum::<usize>();
+        self.words.heap_bytes() + self.table_bytes() + capacity_bytes(&self.columns) + columns
     }
 }

@@ -1,113 +1,155 @@
-//! Evaluates the conditions on numbers, locations, shapes and missing fields.
+//! Evaluates the conditions on numbers, locations and shapes.
 
-use super::matcher::{Hit, Matcher, Within, member};
-use super::{Circle, Range};
+use super::matcher::{Matcher, Within};
+use super::plan::Filter;
+use super::{Bound, Circle, Range};
 use crate::error::Result;
-use crate::index::contents::Part;
+use crate::index::DocId;
+use crate::index::contents::Position;
+use crate::index::numbers::Numbers;
+use crate::index::segment::Column;
 use crate::shape::{Relation, Shape};
+use fixedbitset::FixedBitSet;
+use smallvec::SmallVec;
 use values::geo;
 
-impl Matcher<'_> {
-    /// Returns the documents that `find` reports for each part, unless `field` has expired in them.
-    fn filter(
-        &self,
-        field: Option<usize>,
-        within: Within<'_>,
-        find: impl Fn(&Part, &mut Vec<u32>) -> Result<()>,
-    ) -> Result<Vec<Hit>> {
-        let (mut positions, mut found) = (Vec::new(), Vec::new());
-        for (part, _) in self.parts(within) {
-            find(part, &mut found)?;
-            self.clock.spend(2 * found.len())?;
-            positions.extend(
-                found
-                    .drain(..)
-                    .filter(|&document| part.is_live(document))
-                    .map(|document| part.base + document),
-            );
-        }
-        positions.retain(|&position| !self.has_expired(position, field));
-        Ok(self.select(positions, within))
+/// The work of computing the distance to a location, for a clock.
+const DISTANCE_WORK: usize = 16;
+
+type Ranks = SmallVec<[std::ops::Range<usize>; 9]>;
+
+impl Filter {
+    pub(super) fn circle(circle: Circle) -> Filter {
+        let shape = geo::Shape::Circle { radius: circle.radius };
+        let search = geo::Search { center: circle.center, shape, unit: circle.unit.1 };
+        let bound = |hash: u64, is_exclusive| Bound { value: hash as f64, is_exclusive };
+        let cells = search
+            .ranges()
+            .into_iter()
+            .map(|cell| Range { min: bound(cell.start, false), max: bound(cell.end, true) });
+        Filter::Circle(search, cells.collect())
     }
 
-    pub(super) fn select(&self, mut positions: Vec<u32>, within: Within<'_>) -> Vec<Hit> {
-        let scorer = self.options.scorer;
-        let score = if scorer.is_standard() { 0.0 } else { scorer.term(self.corpus(), 1, 0) };
-        positions.sort_unstable();
-        positions.dedup();
-        let mut is_within = member(within);
-        positions
-            .into_iter()
-            .filter(|&position| is_within(position))
-            .map(|position| Hit { position, score })
+    /// Returns the ranks of the values that can match, or `None` if all must be tested.
+    fn ranks(&self, numbers: &Numbers) -> Option<Ranks> {
+        let ranges = match self {
+            Filter::Range(range) => std::slice::from_ref(range),
+            Filter::Circle(_, cells) => cells,
+            Filter::Shape(..) => return None,
+        };
+        ranges
+            .iter()
+            .map(|range| {
+                numbers.ranks(|value| range.is_above(value), |value| range.is_below(value))
+            })
             .collect()
     }
 
-    pub(super) fn range(&self, field: usize, range: Range, within: Within<'_>) -> Result<Vec<Hit>> {
-        self.filter(Some(field), within, |part, found| {
-            let numbers = part.segment.numbers_around(field, range.min.value, range.max.value);
-            self.clock.spend(numbers.len() / 4)?;
-            found.extend(numbers.iter().filter(|one| range.contains(one.0)).map(|one| one.1));
-            Ok(())
-        })
-    }
-
-    pub(super) fn circle(
-        &self,
-        field: usize,
-        circle: Circle,
-        within: Within<'_>,
-    ) -> Result<Vec<Hit>> {
-        let search = geo::Search {
-            center: circle.center,
-            shape: geo::Shape::Circle { radius: circle.radius },
-            unit: circle.unit.1,
-        };
-        let cells = search.ranges();
-        self.filter(Some(field), within, |part, found| {
-            for cell in &cells {
-                let (min, max) = (cell.start as f64, cell.end as f64);
-                for (hash, document) in part
-                    .segment
-                    .numbers_around(field, min, max)
-                    .iter()
-                    .filter(|one| (min..max).contains(&one.0))
-                {
-                    self.clock.spend(16)?;
-                    found.extend(search.reach(geo::Position::of_score(*hash)).map(|_| document));
-                }
+    #[inline]
+    fn accepts(&self, value: f64) -> bool {
+        match self {
+            Filter::Range(range) => range.contains(value),
+            Filter::Circle(search, cells) => {
+                cells.iter().any(|cell| cell.contains(value))
+                    && search.reach(geo::Position::of_score(value)).is_some()
             }
-            Ok(())
+            Filter::Shape(..) => false,
+        }
+    }
+}
+
+impl Matcher<'_> {
+    /// Returns the number of values in `part` that can match, if a sorted column gives that.
+    pub(super) fn candidates(&self, field: usize, filter: &Filter, part: u16) -> Option<usize> {
+        let ranks = filter.ranks(&self.part(part).segment.columns.get(field)?.numbers)?;
+        Some(ranks.iter().map(ExactSizeIterator::len).sum())
+    }
+
+    /// Returns the documents in `within` that meet the condition, unless `field` has expired in them.
+    pub(super) fn filter(
+        &self,
+        field: usize,
+        filter: &Filter,
+        part: u16,
+        within: Within<'_>,
+    ) -> Result<Vec<DocId>> {
+        let Some(column) = self.part(part).segment.columns.get(field) else {
+            return Ok(Vec::new());
+        };
+        let mut found = match filter {
+            Filter::Shape(relation, shape) => self.shapes(column, *relation, shape, within)?,
+            _ => self.numbers(&column.numbers, filter, part, within)?,
+        };
+        if self.has_expired_fields(part) {
+            found.retain(|&document| !self.has_expired(Position { part, document }, Some(field)));
+        }
+        Ok(found)
+    }
+
+    /// Tests the documents in `within` or collects the sorted values in range, whichever are fewer.
+    fn numbers(
+        &self,
+        numbers: &Numbers,
+        filter: &Filter,
+        part: u16,
+        within: Within<'_>,
+    ) -> Result<Vec<DocId>> {
+        /// The number of documents that are tested faster than a range is found.
+        const TESTED_MIN: usize = 32;
+        let (part, is_circle) = (self.part(part), matches!(filter, Filter::Circle(..)));
+        let (tested, work) =
+            (within.map_or(part.len(), <[DocId]>::len), if is_circle { DISTANCE_WORK } else { 1 });
+        let count = |ranks: &Ranks| ranks.iter().map(ExactSizeIterator::len).sum::<usize>();
+        let ranks = (tested > TESTED_MIN).then(|| filter.ranks(numbers)).flatten();
+        let Some(ranks) = ranks.filter(|ranks| count(ranks) < tested) else {
+            self.clock.spend(tested * work / 2)?;
+            let mut found = within.map_or_else(|| part.documents().collect(), <[DocId]>::to_vec);
+            found.retain(|&document| numbers.any(document, |value| filter.accepts(value)));
+            return Ok(found);
+        };
+        self.clock.spend(count(&ranks) * work / 2 + part.len() / 512)?;
+        let mut found = FixedBitSet::with_capacity(part.len());
+        for rank in ranks.into_iter().flatten() {
+            if !is_circle || numbers.ranked(rank).is_some_and(|(_, hash)| filter.accepts(hash)) {
+                found.insert(numbers.ranked_document(rank).into());
+            }
+        }
+        Ok(match within {
+            Some(within) => {
+                within.iter().copied().filter(|&document| found.contains(document.into())).collect()
+            }
+            None => found.ones().map(|document| document as DocId).collect(),
         })
     }
 
-    pub(super) fn shapes(
+    fn shapes(
         &self,
-        field: usize,
+        column: &Column,
         relation: Relation,
         shape: &Shape,
         within: Within<'_>,
-    ) -> Result<Vec<Hit>> {
-        self.filter(Some(field), within, |part, found| {
-            let Some(column) = part.segment.columns.get(field) else { return Ok(()) };
-            for (own, document) in &column.shapes {
-                let work = if own.is_near(shape) { 32 * (own.len() + shape.len()) } else { 1 };
-                self.clock.spend(work)?;
+    ) -> Result<Vec<DocId>> {
+        let mut found = Vec::new();
+        let mut test = |shapes: &[(DocId, std::sync::Arc<Shape>)]| {
+            for (document, own) in shapes {
+                self.clock.spend(if own.is_near(shape) {
+                    32 * (own.len() + shape.len())
+                } else {
+                    1
+                })?;
                 found.extend(own.relates(relation, shape).then_some(*document));
             }
-            Ok(())
-        })
-    }
-
-    pub(super) fn missing(&self, field: usize, within: Within<'_>) -> Result<Vec<Hit>> {
-        self.filter(None, within, |part, found| {
-            found.extend(
-                part.segment.columns.get(field).into_iter().flat_map(|column| &column.missing),
-            );
-            let expired = self.expired.iter().filter(|one| one.1 == Some(field as u16));
-            let documents = expired.filter_map(|one| one.0.checked_sub(part.base));
-            found.extend(documents.filter(|&document| (document as usize) < part.len()));
-            Ok(())
-        })
+            Result::Ok(())
+        };
+        let of = |document: DocId| {
+            let rest = &column.shapes[column.shapes.partition_point(|one| one.0 < document)..];
+            &rest[..rest.partition_point(|one| one.0 == document)]
+        };
+        match within {
+            Some(within) => within.iter().try_for_each(|&document| test(of(document)))?,
+            None => test(&column.shapes)?,
+        }
+        found.dedup();
+        Ok(found)
     }
 }

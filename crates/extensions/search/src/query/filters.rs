@@ -212,7 +212,7 @@ impl VectorQuery {
         if let Reach::Radius(radius @ ..0.0) = reach {
             return Code::BadQuery.fail(format_args!("Error parsing vector similarity query: negative radius ({radius}) given in a range query"));
         }
-        let vector = options.space.encode(blob).ok_or_else(|| {
+        let vector = options.encode(blob).ok_or_else(|| {
             Code::BadQuery.error(format_args!(
                 "Error parsing vector similarity query: query vector blob size ({}) does not match index's expected size ({}).",
                 blob.len(),

@@ -1,38 +1,47 @@
-//! Evaluates a query one node at a time. Each node yields its matches in the order of their positions.
+//! Evaluates a [`Plan`] one segment at a time, so a caller can stop or resume between segments, and needs memory for only one.
 //!
-//! An intersection evaluates its cheapest child first, and limits the others to the matches so far.
+//! Each operator handles all documents of the segment in one call. An intersection evaluates its cheapest child first, and
+//! limits the others to the matches so far: posting lists then skip blocks, and columns test single documents.
 
+use super::hits::{Hits, Union, intersect};
+use super::plan::{Operation, Operator, Plan};
 use super::scorer::{Corpus, Scorer, hamming};
-use super::{Kind, Node, Range};
 use crate::arguments::Bytes;
 use crate::clock::Clock;
 use crate::error::Result;
-use crate::index::contents::{Contents, Part};
-use crate::index::postings::{Occurrences, Postings};
+use crate::index::DocId;
+use crate::index::contents::{Part, Position};
+use crate::index::view::View;
 use crate::schema::definition::Definition;
 use crate::schema::field::FieldMask;
 use crate::schema::locator::JsonFormat;
-use crate::text::language::is_derived;
-use crate::text::pattern::{Form, Pattern};
-use ahash::AHashMap;
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use crate::scope::Scope;
 
-/// The length up to which the deleted documents of a posting list are counted, and not estimated.
-const EXACT_COUNT_MAX: usize = 256;
+/// The relative margin of a bound whose rounding can differ from that of a score.
+const MARGIN: f64 = 1e-9;
+/// The number of matches up to which an intersection does not look for a narrower filter.
+const NARROW_MATCHES: usize = 64;
+/// The number of matches from which checking the slots of a whole segment is cheaper than checking their keys.
+const SLOT_CHECK_MATCHES: usize = 256;
 
 /// A matching document.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hit {
-    pub(crate) position: u32,
+    pub(crate) position: Position,
     pub(crate) score: f64,
 }
 
-/// The documents that a node is limited to, or `None` for all.
-pub(super) type Within<'a> = Option<&'a [Hit]>;
+/// The documents that an operator is limited to, in ascending order, or `None` for all.
+pub(crate) type Within<'a> = Option<&'a [DocId]>;
 
-/// Returns whether a key is in the slots that a query covers.
-pub(crate) type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
+/// The scores that a caller needs.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Scoring {
+    None,
+    All,
+    /// Only the scores above this one. Other matches may be omitted, or have too low a score.
+    Above(f64),
+}
 
 /// The options of a request that affect matches and scores.
 #[derive(Clone, Debug)]
@@ -49,103 +58,172 @@ pub(crate) struct Options {
     pub(crate) format: JsonFormat,
 }
 
+#[derive(Clone, Copy)]
 pub(crate) struct Matcher<'a> {
-    pub(crate) contents: &'a Contents,
+    pub(crate) view: &'a View,
     pub(crate) definition: &'a Definition,
     pub(crate) options: &'a Options,
     pub(crate) clock: &'a Clock<'a>,
-    /// The result of [`Contents::expired`].
-    pub(crate) expired: Vec<(u32, Option<u16>)>,
-    /// `None` if the query covers all slots.
-    pub(crate) admits: Option<KeyFilter<'a>>,
-    /// The user may not read some documents, so a score must not reveal whether they contain a term.
-    pub(crate) has_forbidden_keys: bool,
-    /// The distances of the vector queries that yield one, by name and position.
-    pub(crate) distances: RefCell<AHashMap<Bytes, AHashMap<u32, f64>>>,
-    /// A pattern matched more terms than the limit.
-    pub(crate) is_truncated: Cell<bool>,
+    pub(crate) node: &'a engine::Node,
+    pub(crate) scope: &'a Scope,
 }
 
-/// Returns a test for membership in `within`, for ascending positions.
-pub(super) fn member(mut within: Within<'_>) -> impl FnMut(u32) -> bool {
-    move |position| {
-        let Some(rest) = &mut within else { return true };
-        while rest.first().is_some_and(|hit| hit.position < position) {
-            *rest = &rest[1..];
-        }
-        rest.first().is_some_and(|hit| hit.position == position)
+impl Scoring {
+    /// Returns `score` if scores are needed.
+    pub(super) fn of(self, score: f64) -> Option<f64> {
+        (self != Scoring::None).then_some(score)
+    }
+
+    /// Returns the scoring without a threshold.
+    fn complete(self) -> Scoring {
+        if self == Scoring::None { self } else { Scoring::All }
+    }
+
+    /// Returns what a score needs that is added to at most `others`, and then multiplied by at most `factor`.
+    fn before(self, factor: f64, others: f64) -> Scoring {
+        let Scoring::Above(floor) = self else { return self };
+        let floor = if (factor, others) == (1.0, 0.0) {
+            floor
+        } else {
+            floor / factor * (1.0 - MARGIN) - others
+        };
+        if floor > 0.0 { Scoring::Above(floor) } else { Scoring::All }
     }
 }
 
-/// Sorts `hits` and combines those of the same document.
-fn unite(mut hits: Vec<Hit>, combine: fn(f64, f64) -> f64) -> Vec<Hit> {
-    hits.sort_by_key(|hit| hit.position);
-    hits.dedup_by(|next, kept| {
-        if next.position == kept.position {
-            kept.score = combine(kept.score, next.score);
-        }
-        next.position == kept.position
-    });
-    hits
+/// Returns a bound on the sum of scores, in whichever order they are added.
+fn add_bounds(one: f64, other: f64) -> f64 {
+    if one.min(other) > 0.0 { (one + other) * (1.0 + MARGIN) } else { one + other }
 }
 
-/// Adds the scores of `source` to the same documents in `target`.
-fn add_scores(target: &mut [Hit], source: &[Hit]) {
-    let mut source = source.iter().peekable();
-    for hit in target {
-        while source.next_if(|other| other.position < hit.position).is_some() {}
-        hit.score += source
-            .peek()
-            .filter(|other| other.position == hit.position)
-            .map_or(0.0, |other| other.score);
-    }
+/// Returns the documents of `all` that are in `part` and in `within`.
+fn listed(all: &[Position], part: u16, within: Within<'_>) -> Vec<DocId> {
+    let rest = &all[all.partition_point(|position| position.part < part)..];
+    let own =
+        rest.iter().take_while(|position| position.part == part).map(|position| position.document);
+    own.filter(|document| within.is_none_or(|within| within.binary_search(document).is_ok()))
+        .collect()
 }
 
 impl<'a> Matcher<'a> {
-    /// Returns the visible documents that match `root`, with their final scores.
-    pub(crate) fn search(&self, root: &Node) -> Result<Vec<Hit>> {
-        let mut hits = self.evaluate(root, None)?;
-        self.clock.spend(hits.len() * if self.admits.is_some() { 16 } else { 1 })?;
-        hits.retain(|hit| self.is_visible(hit.position));
-        let Options { scorer, tanh_factor, payload, .. } = self.options;
-        for hit in &mut hits {
-            let (part, document) = self.contents.locate(hit.position);
-            hit.score = match scorer {
-                Scorer::Hamming => hamming(payload, &part.segment.payloads.get(document).to_text()),
-                _ => scorer.document(
-                    hit.score,
-                    part.segment.measures[document as usize],
-                    *tanh_factor,
-                ),
-            };
-        }
-        if scorer.uses_distance() {
-            self.divide_by_distance(root, &mut hits)?;
-        }
-        if *scorer == Scorer::Bm25Normalized {
-            let highest = hits.iter().map(|hit| hit.score).fold(f64::MIN_POSITIVE, f64::max);
-            for hit in &mut hits {
-                hit.score /= highest;
-            }
+    #[inline]
+    pub(crate) fn part(&self, part: u16) -> &'a Part {
+        &self.view.parts[usize::from(part)]
+    }
+
+    /// Returns the visible matches in `part`, with their final scores.
+    pub(crate) fn matches(
+        &self,
+        plan: &Plan,
+        part: u16,
+        within: Within<'_>,
+        scoring: Scoring,
+    ) -> Result<Hits> {
+        let score_max = self.part(part).segment.score_max.into();
+        let scoring =
+            if plan.is_bounded { scoring.before(score_max, 0.0) } else { scoring.complete() };
+        let mut hits = self.evaluate(&plan.root, part, within, scoring)?;
+        self.retain_visible(part, &mut hits)?;
+        if !hits.scores.is_empty() {
+            self.finish_scores(plan, part, &mut hits)?;
         }
         Ok(hits)
     }
 
-    pub(crate) fn is_visible(&self, position: u32) -> bool {
-        !self.has_expired(position, None)
-            && self.admits.is_none_or(|admits| admits(self.contents.key_at(position)))
+    /// Returns the number of visible matches in `part`.
+    pub(crate) fn count(&self, plan: &Plan, part: u16) -> Result<usize> {
+        if plan.matches_all() && self.expired(part).is_empty() && self.admits_all(part, usize::MAX)
+        {
+            return Ok(self.part(part).live());
+        }
+        Ok(self.matches(plan, part, None, Scoring::None)?.len())
+    }
+
+    /// Returns the number of all visible matches.
+    pub(crate) fn count_all(&self, plan: &Plan) -> Result<usize> {
+        self.view.part_numbers().map(|part| self.count(plan, part)).sum()
+    }
+
+    /// Returns false if no match in `part` has a score above `floor`.
+    pub(crate) fn can_exceed(&self, plan: &Plan, part: u16, floor: f64) -> bool {
+        !plan.is_bounded
+            || f64::from(self.part(part).segment.score_max) * self.bound(&plan.root, part) > floor
+    }
+
+    fn finish_scores(&self, plan: &Plan, part: u16, hits: &mut Hits) -> Result<()> {
+        let (segment, Options { scorer, tanh_factor, payload, .. }) =
+            (&self.part(part).segment, self.options);
+        if *scorer == Scorer::Bm25 {
+            segment.scores.gather(&hits.documents, |at, bits| {
+                hits.scores[at] *= f64::from(f32::from_bits(bits as u32))
+            });
+            return Ok(());
+        }
+        self.clock.spend(hits.len())?;
+        for (&document, score) in hits.documents.iter().zip(&mut hits.scores) {
+            *score = match scorer {
+                Scorer::Hamming => {
+                    hamming(payload, segment.payloads.bytes(document).unwrap_or_default())
+                }
+                _ => {
+                    scorer.document(*score, segment.measures(document), *tanh_factor) / plan.divisor
+                }
+            };
+        }
+        if scorer.uses_distance() {
+            self.divide_by_distance(&plan.root, part, hits)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether the scope is known to admit all keys of `part`, of which the caller would check `count`.
+    fn admits_all(&self, part: u16, count: usize) -> bool {
+        self.scope.is_unlimited()
+            || count >= SLOT_CHECK_MATCHES && self.scope.admits_all(&self.part(part).segment)
+    }
+
+    /// Removes the documents that are deleted, have expired, or are outside the scope.
+    pub(super) fn retain_visible(&self, part: u16, hits: &mut Hits) -> Result<()> {
+        let own = self.part(part);
+        if own.live() < own.len() {
+            hits.retain(|document| own.is_live(document));
+        }
+        if !self.expired(part).is_empty() {
+            self.clock.spend(2 * hits.len())?;
+            hits.retain(|document| !self.has_expired(Position { part, document }, None));
+        }
+        if !self.admits_all(part, hits.len()) {
+            self.clock.spend(8 * hits.len())?;
+            hits.retain(|document| self.scope.admits(self.node, own.segment.key(document)));
+        }
+        Ok(())
+    }
+
+    /// Returns the expired documents and fields of `part`.
+    #[inline]
+    pub(super) fn expired(&self, part: u16) -> &'a [(Position, Option<u16>)] {
+        let all = &self.view.expired;
+        let rest = &all[all.partition_point(|one| one.0.part < part)..];
+        &rest[..rest.partition_point(|one| one.0.part == part)]
+    }
+
+    pub(crate) fn has_expired_fields(&self, part: u16) -> bool {
+        self.expired(part).iter().any(|one| one.1.is_some())
     }
 
     #[inline]
-    pub(crate) fn has_expired(&self, position: u32, field: Option<usize>) -> bool {
-        !self.expired.is_empty()
-            && self.expired.binary_search(&(position, field.map(|field| field as u16))).is_ok()
+    pub(crate) fn has_expired(&self, position: Position, field: Option<usize>) -> bool {
+        let expired = &self.view.expired;
+        !expired.is_empty()
+            && expired.binary_search(&(position, field.map(|field| field as u16))).is_ok()
     }
 
     /// Returns the TEXT fields of a document that have not expired.
     #[inline]
-    pub(super) fn live_fields(&self, position: u32) -> FieldMask {
-        let own = self.expired[self.expired.partition_point(|one| one.0 < position)..]
+    pub(super) fn live_fields(&self, position: Position) -> FieldMask {
+        let all = &self.view.expired;
+        let own = all[all.partition_point(|one| one.0 < position)..]
             .iter()
             .take_while(|one| one.0 == position);
         own.filter_map(|one| self.definition.fields.get(usize::from(one.1?)))
@@ -153,257 +231,209 @@ impl<'a> Matcher<'a> {
     }
 
     pub(super) fn corpus(&self) -> Corpus {
-        let documents = self.contents.len() as f64;
-        Corpus { documents, average_length: self.contents.length as f64 / documents.max(1.0) }
+        let documents = self.view.len as f64;
+        Corpus { documents, average_length: self.view.length as f64 / documents.max(1.0) }
     }
 
-    /// Returns the documents in `within` that match `node`.
-    pub(crate) fn evaluate(&self, node: &Node, within: Within<'_>) -> Result<Vec<Hit>> {
-        self.clock.spend(16)?;
-        let mut hits = match &node.kind {
-            Kind::Nothing => Vec::new(),
-            Kind::All => {
-                let (mut hits, corpus) = (self.universe(within)?, self.corpus());
-                for hit in &mut hits {
-                    let (part, document) = self.contents.locate(hit.position);
-                    hit.score = self.options.scorer.term(
-                        corpus,
-                        1,
-                        part.segment.measures[document as usize].length,
-                    );
+    /// Returns the documents in `within` that match `operator`, including invisible ones.
+    pub(super) fn evaluate(
+        &self,
+        operator: &Operator,
+        part: u16,
+        within: Within<'_>,
+        scoring: Scoring,
+    ) -> Result<Hits> {
+        self.clock.spend(4)?;
+        let (scoring, children) = (scoring.before(operator.weight, 0.0), &operator.children);
+        // The score of a condition without terms.
+        let constant = || {
+            let scorer = self.options.scorer;
+            scoring.of(if scorer.is_standard() { 0.0 } else { scorer.term(self.corpus(), 1.0, 0) })
+        };
+        let mut hits = match &operator.operation {
+            Operation::All => {
+                let mut hits = self.universe(part, within, scoring.of(1.0))?;
+                self.score_frequencies(part, 1.0, &mut hits)?;
+                hits
+            }
+            Operation::Terms(terms) => self.term_matches(terms, part, within, scoring)?,
+            Operation::And(order, proximity) => {
+                let mut hits = self.intersect(children, order, part, within, scoring)?;
+                if let Some(proximity) = proximity {
+                    self.retain_close(children, *proximity, part, &mut hits)?;
                 }
                 hits
             }
-            Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_) => {
-                self.terms(None, node, within)?
-            }
-            Kind::And | Kind::Phrase => self.intersection(node, within)?,
-            Kind::Or => self.union(node, |child| self.evaluate(child, within))?,
-            Kind::Tags(field) => {
-                self.union(node, |child| self.terms(Some(*field), child, within))?
-            }
-            Kind::Not => {
-                let (mut hits, excluded) =
-                    (self.universe(within)?, self.evaluate(&node.children[0], within)?);
-                let mut is_excluded = member(Some(&excluded));
-                hits.retain(|hit| !is_excluded(hit.position));
+            Operation::Or => self.unite(children, part, within, scoring)?,
+            Operation::Not => {
+                let mut hits = self.universe(part, within, scoring.of(0.0))?;
+                let excluded = self.evaluate(&children[0], part, within, Scoring::None)?.documents;
+                let mut excluded = excluded.iter().peekable();
+                hits.retain(|document| excluded.next_if_eq(&&document).is_none());
                 hits
             }
-            Kind::Optional => {
-                let mut hits = self.universe(within)?;
-                add_scores(&mut hits, &self.evaluate(&node.children[0], within)?);
+            Operation::Optional | Operation::Near(_) => {
+                let mut hits = match &operator.operation {
+                    Operation::Near(all) => Hits::new(listed(all, part, within), scoring.of(0.0)),
+                    _ => self.universe(part, within, scoring.of(0.0))?,
+                };
+                if let Some(child) = children.first().filter(|_| !hits.scores.is_empty()) {
+                    hits.add_scores(&self.evaluate(
+                        child,
+                        part,
+                        Some(&hits.documents),
+                        Scoring::All,
+                    )?);
+                }
                 hits
             }
-            Kind::Range(field, range) => self.range(*field, *range, within)?,
-            Kind::Circle(field, circle) => self.circle(*field, *circle, within)?,
-            Kind::Shape(field, relation, shape, _) => {
-                self.shapes(*field, *relation, shape, within)?
+            Operation::Filter(field, filter) => {
+                Hits::new(self.filter(*field, filter, part, within)?, constant())
             }
-            Kind::Missing(field) => self.missing(*field, within)?,
-            Kind::Keys(keys) => {
-                self.clock.spend(8 * keys.len())?;
-                self.select(keys.iter().filter_map(|key| self.contents.find(key)).collect(), within)
-            }
-            Kind::Vector(query) => self.vectors(query, node.children.first(), within)?,
+            Operation::Missing(field) => Hits::new(self.missing(*field, part, within)?, constant()),
+            Operation::Keys(all) => Hits::new(listed(all, part, within), constant()),
         };
-        for hit in &mut hits {
-            hit.score *= node.weight;
-        }
+        hits.scores.iter_mut().for_each(|score| *score *= operator.weight);
         Ok(hits)
     }
 
-    /// Returns the documents in `within`, without scores.
-    pub(super) fn universe(&self, within: Within<'_>) -> Result<Vec<Hit>> {
-        self.clock.spend(within.map_or(self.contents.len(), <[Hit]>::len))?;
-        let hit = |position| Hit { position, score: 0.0 };
-        Ok(match within {
-            Some(hits) => hits.iter().map(|one| hit(one.position)).collect(),
-            None => self.contents.positions().map(hit).collect(),
-        })
+    fn universe(&self, part: u16, within: Within<'_>, score: Option<f64>) -> Result<Hits> {
+        let part = self.part(part);
+        self.clock.spend(within.map_or(part.len(), <[DocId]>::len) / 8)?;
+        Ok(Hits::new(within.map_or_else(|| part.documents().collect(), <[DocId]>::to_vec), score))
     }
 
-    /// Returns the parts that have documents in `within`, each with those documents.
-    pub(super) fn parts<'w>(
+    /// Returns the highest possible score of `operator` in `part`, for a plan that [is bounded](Plan::is_bounded).
+    fn bound(&self, operator: &Operator, part: u16) -> f64 {
+        let own = match &operator.operation {
+            Operation::All => {
+                self.options.scorer.term(self.corpus(), 1.0, self.part(part).segment.length_min)
+            }
+            Operation::Terms(terms) => self.term_bound(terms, part),
+            Operation::Not => 0.0,
+            _ => {
+                operator.children.iter().map(|child| self.bound(child, part)).fold(0.0, add_bounds)
+            }
+        };
+        own * operator.weight
+    }
+
+    /// Returns the bound of each child and their sum, if `scoring` has a threshold.
+    fn bounds(&self, children: &[Operator], part: u16, scoring: Scoring) -> (Vec<f64>, f64) {
+        let pruned = children.iter().filter(|_| matches!(scoring, Scoring::Above(_)));
+        let bounds: Vec<f64> = pruned.map(|child| self.bound(child, part)).collect();
+        let sum = bounds.iter().copied().fold(0.0, add_bounds);
+        (bounds, sum)
+    }
+
+    fn intersect(
         &self,
-        within: Within<'w>,
-    ) -> impl Iterator<Item = (&'a Part, Within<'w>)> + use<'a, 'w> {
-        self.contents.parts.iter().filter_map(move |part| {
-            let Some(hits) = within else { return Some((part, None)) };
-            let rest = &hits[hits.partition_point(|hit| hit.position < part.base)..];
-            let own = &rest
-                [..rest.partition_point(|hit| ((hit.position - part.base) as usize) < part.len())];
-            (!own.is_empty()).then_some((part, Some(own)))
-        })
-    }
-
-    /// Estimates the number of matches.
-    fn cost(&self, node: &Node, field: Option<usize>) -> usize {
-        let children = |field| node.children.iter().map(move |child| self.cost(child, field));
-        match &node.kind {
-            Kind::Nothing | Kind::Keys(_) => 0,
-            Kind::Term(term) | Kind::Expansion(term) => {
-                self.lists(field, term).map(|(_, list)| list.len).sum()
-            }
-            Kind::And | Kind::Phrase => children(None).min().unwrap_or(0),
-            Kind::Or => children(None).fold(0, usize::saturating_add),
-            Kind::Tags(field) => children(Some(*field)).fold(0, usize::saturating_add),
-            Kind::Range(field, Range { min, max }) => self
-                .contents
-                .parts
-                .iter()
-                .map(|part| part.segment.numbers_around(*field, min.value, max.value).len())
-                .sum(),
-            Kind::Not | Kind::Optional | Kind::All | Kind::Vector(_) => usize::MAX,
-            Kind::Pattern(_) | Kind::Circle(..) | Kind::Shape(..) | Kind::Missing(_) => {
-                self.contents.len()
-            }
-        }
-    }
-
-    fn intersection(&self, node: &Node, within: Within<'_>) -> Result<Vec<Hit>> {
-        let mut children: Vec<&Node> = node.children.iter().collect();
-        children.sort_by_cached_key(|child| self.cost(child, None));
-        let mut hits: Option<Vec<Hit>> = None;
-        for child in children {
-            let mut next = self.evaluate(child, hits.as_deref().or(within))?;
-            add_scores(&mut next, hits.as_deref().unwrap_or_default());
-            if hits.insert(next).is_empty() {
+        children: &[Operator],
+        order: &[usize],
+        part: u16,
+        within: Within<'_>,
+        scoring: Scoring,
+    ) -> Result<Hits> {
+        let (bounds, sum) = self.bounds(children, part, scoring);
+        let leader =
+            order.first().and_then(|&first| self.narrower_filter(children, first, part, within));
+        let mut hits: Option<Hits> = None;
+        for at in leader.into_iter().chain(order.iter().copied().filter(|&at| Some(at) != leader)) {
+            let scoring = scoring.before(1.0, sum - bounds.get(at).unwrap_or(&0.0));
+            let within = hits.as_ref().map(|hits| &hits.documents[..]).or(within);
+            let mut next = self.evaluate(&children[at], part, within, scoring)?;
+            hits.iter().for_each(|earlier| next.add_scores(earlier));
+            if hits.insert(next).len() == 0 {
                 break;
             }
         }
-        self.retain_close(node, hits.unwrap_or_default())
+        Ok(hits.unwrap_or_default())
     }
 
-    fn union(&self, node: &Node, evaluate: impl Fn(&Node) -> Result<Vec<Hit>>) -> Result<Vec<Hit>> {
-        let combine =
-            if self.options.scorer == Scorer::DisMax { f64::max } else { |one, other| one + other };
-        let mut hits = Vec::new();
-        for child in &node.children {
-            hits.append(&mut evaluate(child)?);
-            // This bounds the memory of a query that repeats a common term.
-            if hits.len() > 2 * self.contents.len() {
-                hits = unite(hits, combine);
-            }
-        }
-        self.clock.spend(hits.len())?;
-        Ok(unite(hits, combine))
-    }
-
-    fn lists<'t>(
+    /// Returns the range or radius among `children` that has fewer matches in `part` than the child `first`. Their selectivity
+    /// differs between segments, for example if they are on a time.
+    fn narrower_filter(
         &self,
-        field: Option<usize>,
-        term: &'t [u8],
-    ) -> impl Iterator<Item = (&'a Part, Postings<'a>)> + use<'a, 't> {
-        self.contents
-            .parts
-            .iter()
-            .filter_map(move |part| Some((part, part.segment.dictionary(field)?.get(term)?)))
-    }
-
-    /// Returns the words, or the tags of `field`, that a term or pattern stands for.
-    pub(crate) fn expand<'n>(&self, field: Option<usize>, node: &'n Node) -> Result<Vec<&'n [u8]>>
-    where
-        'a: 'n,
-    {
-        match &node.kind {
-            Kind::Term(term) | Kind::Expansion(term) => Ok(vec![term]),
-            Kind::Pattern(Pattern { form: Form::Prefix | Form::Suffix | Form::Infix, text })
-                if text.len() < self.options.prefix_min =>
-            {
-                Ok(Vec::new())
-            }
-            Kind::Pattern(pattern) => {
-                let terms = self.matching_terms(field, pattern)?;
-                self.is_truncated
-                    .set(self.is_truncated.get() || terms.len() > self.options.expansions_max);
-                Ok(terms.into_iter().take(self.options.expansions_max).collect())
-            }
-            _ => Ok(Vec::new()),
-        }
-    }
-
-    pub(crate) fn matching_terms(
-        &self,
-        field: Option<usize>,
-        pattern: &Pattern,
-    ) -> Result<BTreeSet<&'a [u8]>> {
-        let work = if matches!(pattern.form, Form::Fuzzy(_) | Form::Wildcard) {
-            2 * pattern.text.len()
-        } else {
-            0
-        };
-        let mut terms = BTreeSet::new();
-        for dictionary in
-            self.contents.parts.iter().filter_map(|part| part.segment.dictionary(field))
-        {
-            let lists = dictionary.around(pattern.prefix());
-            self.clock.spend(lists.len() * (1 + work))?;
-            let candidates =
-                lists.map(|list| list.term).filter(|term| field.is_some() || !is_derived(term));
-            terms.extend(candidates.filter(|term| pattern.matches(term)));
-        }
-        Ok(terms)
-    }
-
-    fn terms(&self, field: Option<usize>, node: &Node, within: Within<'_>) -> Result<Vec<Hit>> {
-        let (terms, mut hits) = (self.expand(field, node)?, Vec::new());
-        for term in &terms {
-            self.term(field, term, node.mask, within, &mut hits)?;
-        }
-        Ok(if terms.len() > 1 { unite(hits, f64::max) } else { hits })
-    }
-
-    /// Appends the documents with one word in the fields of `mask`, or with one tag of `field`.
-    pub(crate) fn term(
-        &self,
-        field: Option<usize>,
-        term: &[u8],
-        mask: FieldMask,
+        children: &[Operator],
+        first: usize,
+        part: u16,
         within: Within<'_>,
-        hits: &mut Vec<Hit>,
-    ) -> Result<()> {
-        let (scorer, corpus) = (self.options.scorer, self.corpus());
-        let live = |(part, list): (&Part, Postings<'_>)| match list.len {
-            _ if self.has_forbidden_keys => list
-                .iter()
-                .filter(|&(document, _)| {
-                    part.is_live(document) && self.is_visible(part.base + document)
-                })
-                .count() as f64,
-            len if len > EXACT_COUNT_MAX || part.live() == part.len() => {
-                (len * part.live()) as f64 / part.len() as f64
+    ) -> Option<usize> {
+        let len = self.part(part).len();
+        let expected = children[first].cost.min(self.view.len) * len / self.view.len.max(1);
+        let expected = Some(expected.min(within.map_or(len, <[DocId]>::len)))
+            .filter(|&count| count > NARROW_MATCHES)?;
+        let estimates =
+            children.iter().enumerate().filter_map(|(at, child)| match &child.operation {
+                Operation::Filter(field, filter) => {
+                    Some((self.candidates(*field, filter, part)?, at))
+                }
+                _ => None,
+            });
+        estimates.min().filter(|&(count, _)| count < expected).map(|(_, at)| at)
+    }
+
+    /// With a threshold, the children whose bounds together do not exceed it only add scores to the matches of the others
+    /// (MaxScore).
+    fn unite(
+        &self,
+        children: &[Operator],
+        part: u16,
+        within: Within<'_>,
+        scoring: Scoring,
+    ) -> Result<Hits> {
+        let mut union =
+            if self.options.scorer == Scorer::DisMax { Union::new(f64::max) } else { Union::sum() };
+        let Scoring::Above(floor) = scoring else {
+            for child in children {
+                union.push(self.evaluate(child, part, within, scoring)?);
             }
-            _ => list.iter().filter(|(document, _)| part.is_live(*document)).count() as f64,
+            return Ok(union.finish());
         };
-        let factor = scorer.rarity(corpus, self.lists(field, term).map(live).sum())
-            * field.map_or(1.0, |_| self.options.tag_weight);
-        for (part, within) in self.parts(within) {
-            let Some(list) =
-                part.segment.dictionary(field).and_then(|dictionary| dictionary.get(term))
-            else {
-                continue;
-            };
-            self.clock.spend(16 + list.len + within.map_or(0, |hits| hits.len() / 8))?;
-            let mut is_within = member(within);
-            for (document, payload) in list.iter() {
-                let position = part.base + document;
-                if !part.is_live(document) || !is_within(position) {
-                    continue;
-                }
-                let Occurrences { frequency, mask: own, .. } = Occurrences::of(payload);
-                if if field.is_some() {
-                    !self.has_expired(position, field)
-                } else {
-                    own & mask & self.live_fields(position) != 0
-                } {
-                    let length = part.segment.measures[document as usize].length;
-                    hits.push(Hit {
-                        position,
-                        score: factor * scorer.term(corpus, frequency, length),
-                    });
-                }
-            }
+        let (bounds, sum) = self.bounds(children, part, scoring);
+        let mut order: Vec<usize> = (0..children.len()).collect();
+        order.sort_by(|&one, &other| bounds[one].total_cmp(&bounds[other]));
+        let mut minor = 0.0;
+        let essential = order.into_iter().skip_while(|&at| {
+            minor = add_bounds(minor, bounds[at]);
+            minor <= floor
+        });
+        let (mut results, mut candidates) = (vec![None; children.len()], Union::sum());
+        for at in essential {
+            let hits =
+                self.evaluate(&children[at], part, within, scoring.before(1.0, sum - bounds[at]))?;
+            candidates.push(Hits::new(hits.documents.clone(), None));
+            results[at] = Some(hits);
         }
-        Ok(())
+        let candidates = candidates.finish().documents;
+        for (child, result) in children.iter().zip(results) {
+            union.push(
+                result.map_or_else(
+                    || self.evaluate(child, part, Some(&candidates), Scoring::All),
+                    Ok,
+                )?,
+            );
+        }
+        Ok(union.finish())
+    }
+
+    /// Returns the documents in `within` that do not have `field`, or in which it has expired.
+    fn missing(&self, field: usize, part: u16, within: Within<'_>) -> Result<Vec<DocId>> {
+        let mut all = self
+            .part(part)
+            .segment
+            .columns
+            .get(field)
+            .map(|column| column.missing.clone())
+            .unwrap_or_default();
+        let expired = self.expired(part).iter().filter(|one| one.1 == Some(field as u16));
+        all.extend(expired.map(|one| one.0.document));
+        self.clock.spend(all.len() / 4)?;
+        all.sort();
+        all.dedup();
+        let Some(within) = within else { return Ok(all) };
+        let mut found = Vec::new();
+        intersect(&all, within, |at, _| found.push(all[at]));
+        Ok(found)
     }
 }

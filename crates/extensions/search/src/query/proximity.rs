@@ -1,95 +1,89 @@
 //! Phrases, SLOP and INORDER. Positions are decoded only for the documents that contain all words.
 
-use super::matcher::{Hit, Matcher, member};
-use super::{Kind, Node};
+use super::hits::Hits;
+use super::matcher::Matcher;
+use super::plan::{Operation, Operator, Proximity};
 use crate::clock::Clock;
 use crate::error::Result;
-use crate::index::postings::Occurrences;
-use crate::schema::definition::flag;
+use crate::index::DocId;
 use smallvec::SmallVec;
 
 /// A document and the position of a word in it.
-type Place = (u32, u32);
+type Place = (DocId, u32);
+type Lists<'a> = SmallVec<[&'a [Place]; 4]>;
 
 impl Matcher<'_> {
     /// Retains the matches of an intersection whose words are close enough to each other.
-    pub(super) fn retain_close(&self, node: &Node, mut hits: Vec<Hit>) -> Result<Vec<Hit>> {
-        let (slop, in_order) = match node.kind {
-            Kind::Phrase => (Some(0), true),
-            _ => (node.slop.or(self.options.slop), node.in_order.unwrap_or(self.options.in_order)),
-        };
-        if (slop.is_some() || in_order)
-            && node.children.len() > 1
-            && !self.definition.has(flag::NO_OFFSETS)
-        {
-            let (places, slop) = (self.places(node, &hits)?, slop.unwrap_or(u32::MAX));
-            let is_close = if in_order { has_sequence } else { has_window };
-            for hit in std::mem::take(&mut hits) {
-                self.clock.spend(places.len())?;
-                let mut lists = lists_of(&places, hit.position);
-                if lists.len() < 2 || is_close(&mut lists, slop, self.clock)? {
-                    hits.push(hit);
-                }
+    pub(super) fn retain_close(
+        &self,
+        children: &[Operator],
+        Proximity { slop, in_order }: Proximity,
+        part: u16,
+        hits: &mut Hits,
+    ) -> Result<()> {
+        let places = self.places(children, part, &hits.documents)?;
+        let is_close = if in_order { has_sequence } else { has_window };
+        let (mut rest, mut result): (Lists<'_>, _) =
+            (places.iter().map(Vec::as_slice).collect(), Ok(()));
+        hits.retain(|document| {
+            let mut lists = take_lists(&mut rest, document);
+            if lists.len() < 2 || result.is_err() {
+                return true;
             }
-        }
-        Ok(hits)
+            is_close(&mut lists, slop, self.clock)
+                .map_err(|error| result = Err(error))
+                .unwrap_or(false)
+        });
+        result
     }
 
     /// Divides each score by the distance between the children of `root`.
-    pub(super) fn divide_by_distance(&self, root: &Node, hits: &mut [Hit]) -> Result<()> {
-        let places = self.places(root, hits)?;
-        for hit in hits {
+    pub(super) fn divide_by_distance(
+        &self,
+        root: &Operator,
+        part: u16,
+        hits: &mut Hits,
+    ) -> Result<()> {
+        let children =
+            if matches!(root.operation, Operation::Not) { &[] } else { &root.children[..] };
+        let places = self.places(children, part, &hits.documents)?;
+        let mut rest: Lists<'_> = places.iter().map(Vec::as_slice).collect();
+        for (&document, score) in hits.documents.iter().zip(&mut hits.scores) {
             self.clock.spend(places.len())?;
-            let lists = lists_of(&places, hit.position);
+            let lists = take_lists(&mut rest, document);
             let squares: f64 = lists
                 .windows(2)
                 .map(|pair| f64::from(least_distance(pair[0], pair[1])).powi(2))
                 .sum();
-            hit.score /= squares.sqrt().floor().max(1.0);
+            *score /= squares.sqrt().floor().max(1.0);
         }
         Ok(())
     }
 
-    /// Returns the places of the words of each child in the documents of `hits`, in ascending order.
-    fn places(&self, node: &Node, hits: &[Hit]) -> Result<Vec<Vec<Place>>> {
-        let of_child = |child: &Node| {
-            let mut places = Vec::new();
-            for word in child.words() {
-                for term in self.expand(None, word)? {
-                    for (part, within) in self.parts(Some(hits)) {
-                        let Some(list) = part.segment.words.get(term) else { continue };
-                        self.clock.spend(list.len + within.map_or(0, <[Hit]>::len))?;
-                        let mut is_within = member(within);
-                        for (document, payload) in
-                            list.iter().filter(|(document, _)| is_within(part.base + document))
-                        {
-                            let (document, found) =
-                                (part.base + document, Occurrences::of(payload));
-                            if found.mask & word.mask & self.live_fields(document) != 0 {
-                                places
-                                    .extend(found.positions().map(|position| (document, position)));
-                            }
-                        }
-                    }
-                }
+    /// Returns the places of the words of each child in `documents`, in ascending order.
+    fn places(
+        &self,
+        children: &[Operator],
+        part: u16,
+        documents: &[DocId],
+    ) -> Result<Vec<Vec<Place>>> {
+        let of_child = |child: &Operator| {
+            let mut places = Vec::with_capacity(documents.len());
+            for (terms, _) in child.words() {
+                self.positions(terms, part, documents, &mut places)?;
             }
-            self.clock.spend(4 * places.len())?;
+            self.clock.spend(places.len())?;
             places.sort_unstable();
             Ok(places)
         };
-        if matches!(node.kind, Kind::Tags(_) | Kind::Not) {
-            Ok(Vec::new())
-        } else {
-            node.children.iter().map(of_child).collect()
-        }
+        children.iter().filter(|_| !documents.is_empty()).map(of_child).collect()
     }
 }
 
-/// Returns the non-empty lists of one document.
-fn lists_of(places: &[Vec<Place>], document: u32) -> SmallVec<[&[Place]; 4]> {
-    let own = places.iter().map(|all| {
-        let rest = &all[all.partition_point(|place| place.0 < document)..];
-        &rest[..rest.partition_point(|place| place.0 == document)]
+/// Removes the places of `document` from the start of each list, and returns those that are not empty.
+fn take_lists<'a>(rest: &mut Lists<'a>, document: DocId) -> Lists<'a> {
+    let own = rest.iter_mut().filter_map(|list| {
+        list.split_off(..list.iter().take_while(|place| place.0 == document).count())
     });
     own.filter(|list| !list.is_empty()).collect()
 }

@@ -78,8 +78,7 @@ impl Scorer {
 
     /// Returns the score of a term, apart from its rarity.
     #[inline]
-    pub(crate) fn term(self, corpus: Corpus, frequency: u32, length: u32) -> f64 {
-        let frequency = f64::from(frequency);
+    pub(crate) fn term(self, corpus: Corpus, frequency: f64, length: u32) -> f64 {
         match self {
             _ if self.is_standard() => {
                 let relative_length = if corpus.average_length > 0.0 {

@@ -3,6 +3,7 @@
 
 use super::field::{Field, FieldMask, FieldType, option};
 use super::locator::{KEY_TYPES, KeyType, Locator};
+use super::synonyms::Synonyms;
 use crate::arguments::{Arguments, Bytes, name_of, named};
 use crate::error::{Code, Error, Result, show};
 use crate::expression::{self, Expression};
@@ -63,8 +64,7 @@ pub(crate) struct Definition {
     pub(crate) temporary_s: Option<u64>,
     pub(crate) stop_words: StopWords,
     pub(crate) fields: Vec<Field>,
-    /// The groups of each word.
-    pub(crate) synonyms: BTreeMap<Bytes, BTreeSet<Bytes>>,
+    pub(crate) synonyms: Synonyms,
     pub(crate) aliases: BTreeSet<Bytes>,
 }
 
@@ -132,7 +132,7 @@ impl Definition {
                 self.indexes_all =
                     arguments.choice("INDEXALL", &[("ENABLE", true), ("DISABLE", false)])?;
             }
-            b"ASYNC" => {}
+            b"ASYNC" | b"NOSCOREIDX" => {}
             _ => self.flags |= named(FLAGS, word).ok_or_else(|| Error::unknown_argument(word))?,
         }
         Ok(())
@@ -249,7 +249,7 @@ impl Definition {
     /// Returns whether FT.ALTER and FT.SYNUPDATE can turn `old` into this definition.
     pub(crate) fn extends(&self, old: &Definition) -> bool {
         let has_groups = |(word, groups): (&Bytes, &BTreeSet<Bytes>)| {
-            self.synonyms.get(word).is_some_and(|own| own.is_superset(groups))
+            self.synonyms.by_word.get(word).is_some_and(|own| own.is_superset(groups))
         };
         self.head_arguments() == old.head_arguments()
             && self
@@ -258,11 +258,6 @@ impl Definition {
                 .take(old.fields.len())
                 .map(Field::arguments)
                 .eq(old.fields.iter().map(Field::arguments))
-            && old.synonyms.iter().all(has_groups)
-    }
-
-    /// Returns whether documents are indexed differently than under `old`, which this definition extends.
-    pub(crate) fn indexes_more_than(&self, old: &Definition) -> bool {
-        self.fields.len() != old.fields.len() || self.synonyms != old.synonyms
+            && old.synonyms.by_word.iter().all(has_groups)
     }
 }

@@ -13,7 +13,9 @@
 use super::definition::{Definition, flag};
 use super::field::{Field, FieldType, OPTIONS, option};
 use super::locator::{KEY_TYPES, KeyType, Locator};
-use super::vector::{Algorithm, DIMENSIONS_MAX, EF_MAX, ELEMENTS, M_MAX, METRICS, VectorOptions};
+use super::vector::{
+    Algorithm, COMPRESSIONS, DIMENSIONS_MAX, EF_MAX, ELEMENTS, M_MAX, METRICS, VectorOptions,
+};
 use crate::arguments::{Bytes, name_of, named};
 use crate::text::language::Language;
 use crate::text::tokenizer::StopWords;
@@ -136,7 +138,7 @@ fn flags_of(definition: &Definition) -> u64 {
         .map(of_field)
         .fold(definition.flags ^ INVERTED, |all, flags| all | flags)
         | when(definition.stop_words.0.is_some(), HAS_STOP_WORDS)
-        | when(!definition.synonyms.is_empty(), HAS_SYNONYMS)
+        | when(!definition.synonyms.by_word.is_empty(), HAS_SYNONYMS)
         | when(definition.temporary_s.is_some(), TEMPORARY)
 }
 
@@ -165,9 +167,9 @@ pub(crate) fn save(definition: &Definition, out: &mut Output<'_>) {
             out.0(Out::Bytes(word));
         }
     }
-    if !definition.synonyms.is_empty() {
-        out.count(definition.synonyms.len());
-        for (word, groups) in &definition.synonyms {
+    if !definition.synonyms.by_word.is_empty() {
+        out.count(definition.synonyms.by_word.len());
+        for (word, groups) in &definition.synonyms.by_word {
             out.string(word);
             out.strings(groups.iter());
         }
@@ -205,11 +207,15 @@ fn save_field(field: &Field, sortable_position: u64, out: &mut Output<'_>) {
 }
 
 fn save_vector(options: &VectorOptions, is_multiple: bool, out: &mut Output<'_>) {
-    let VectorOptions { algorithm, space, m, ef_construction, ef_runtime, epsilon } = *options;
+    let VectorOptions { algorithm, space, m, ef_construction, ef_runtime, epsilon, compression } =
+        *options;
     let (head, tuning): (&[u64], &[usize]) = match algorithm {
         Algorithm::Flat => (&[FLAT], &[]),
         Algorithm::Hnsw => (&[TIERED, HNSW, 0], &[m, ef_construction, ef_runtime]),
-        Algorithm::Vamana => (&[TIERED, VAMANA, 0], &[0, 2 * m, ef_construction, 0, ef_runtime]),
+        Algorithm::Vamana => (
+            &[TIERED, VAMANA, options.training_threshold()],
+            &[compression, 2 * m, ef_construction, options.reduced_dimensions(), ef_runtime],
+        ),
     };
     out.count(space.blob_bytes());
     for &number in head {
@@ -250,7 +256,11 @@ pub(crate) fn load(input: &mut FieldReader<'_>, version: u16) -> Result<Definiti
         definition.stop_words = StopWords(Some(list(input, stop_word)?));
     }
     if flags & HAS_SYNONYMS != 0 {
-        definition.synonyms = list(input, |input| Ok((string(input)?, list(input, string)?)))?;
+        let words: Vec<(_, Vec<_>)> =
+            list(input, |input| Ok((string(input)?, list(input, string)?)))?;
+        for (word, groups) in &words {
+            groups.iter().for_each(|group| definition.synonyms.add(word, group));
+        }
     }
     definition.temporary_s =
         Some(input.signed()?.max(0).cast_unsigned() / 1000).filter(|_| flags & TEMPORARY != 0);
@@ -314,6 +324,7 @@ fn load_vector(input: &mut FieldReader<'_>, version: u16) -> Result<VectorOption
     // Whether a document can have several vectors, and the initial capacity.
     skip(input, version >= 21)?;
     skip(input, version < 25)?;
+    let mut compression = 0;
     let (algorithm, m, ef_construction, ef_runtime) = match number {
         // The block size.
         FLAT => {
@@ -321,8 +332,10 @@ fn load_vector(input: &mut FieldReader<'_>, version: u16) -> Result<VectorOption
         }
         HNSW => (Algorithm::Hnsw, size(input)?, size(input)?, size(input)?),
         VAMANA => {
-            let [_compression, degree, construction, _reduced, search] =
-                [(); 5].map(|()| size(input));
+            let [saved, degree, construction, _reduced, search] = [(); 5].map(|()| size(input));
+            // Vectors with an unknown compression are stored exactly.
+            let saved = saved?;
+            compression = COMPRESSIONS.iter().find(|one| one.1 == saved).map_or(0, |one| one.1);
             (Algorithm::Vamana, degree?.div_ceil(2), construction?, search?)
         }
         _ => return Err(INVALID),
@@ -339,6 +352,7 @@ fn load_vector(input: &mut FieldReader<'_>, version: u16) -> Result<VectorOption
         ef_construction: or(ef_construction, default.ef_construction, EF_MAX),
         ef_runtime: or(ef_runtime, default.ef_runtime, EF_MAX),
         epsilon,
+        compression,
         ..default
     })
 }

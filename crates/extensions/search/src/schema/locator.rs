@@ -3,7 +3,7 @@
 use crate::arguments::Bytes;
 use crate::clock::Clock;
 use crate::error::{Code, Result, show};
-use crate::value::Value;
+use crate::value::{Value, format_number};
 use base::Millis;
 use json::{Budget, Path};
 use keyspace::{Entry, Residence, StoredEntry};
@@ -162,16 +162,30 @@ impl Locator {
     /// Returns what [`Locator::load`] would, from a copy of a hash field or from the [`array_text`] of a path's matches.
     pub(crate) fn load_copy(
         &self,
-        copy: &Value,
+        copy: &[u8],
         format: JsonFormat,
         clock: &Clock<'_>,
     ) -> Option<Value> {
         if self.path.is_none() {
-            return Some(copy.clone());
+            return Some(copy.into());
         }
-        let array = json::Document::parse(std::str::from_utf8(copy.as_text()?).ok()?, None).ok()?;
+        let array = json::Document::parse(std::str::from_utf8(copy).ok()?, None).ok()?;
         let matches: SmallVec<[_; 2]> = array.root().array()?.values().collect();
         of_matches(&matches, format, clock).ok()
+    }
+
+    /// Like [`Locator::load_copy`], for a value that is the text of one number.
+    pub(crate) fn load_number(
+        &self,
+        number: f64,
+        format: JsonFormat,
+        clock: &Clock<'_>,
+    ) -> Option<Value> {
+        let text = format_number(number);
+        match self.path {
+            None => Some(text[..].into()),
+            Some(_) => self.load_copy(&[b"[", &text[..], b"]"].concat(), format, clock),
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! The options of a VECTOR field.
 
-use crate::arguments::{Arguments, Bytes, name_of};
+use crate::arguments::{Arguments, Bytes, name_of, named};
 use crate::error::{Code, Result, show};
-use hnsw::{Element, ExactSpace, Metric};
+use hnsw::{AffineSpace, Element, ExactSpace, Geometry, Metric, Vector};
 
 pub(crate) const DIMENSIONS_MAX: usize = 32_768;
 /// The maximum M. A graph reserves room for all links of each node.
@@ -21,11 +21,25 @@ pub(crate) const ELEMENTS: &[(&str, Element)] = &[
 pub(crate) const METRICS: &[(&str, Metric)] =
     &[("L2", Metric::L2), ("IP", Metric::InnerProduct), ("COSINE", Metric::Cosine)];
 
+/// The flag of the compressions for which Redis also reduces the number of dimensions.
+const LEANVEC: usize = 1 << 16;
+/// The compressions and their numbers in RDB files. Redoubt stores 8 bits per component for each of them.
+pub(crate) const COMPRESSIONS: &[(&str, usize)] = &[
+    ("LVQ4", 4),
+    ("LVQ8", 8),
+    ("LVQ4x4", 4 | 4 << 8),
+    ("LVQ4x8", 4 | 8 << 8),
+    ("LeanVec4x8", 4 | 8 << 8 | LEANVEC),
+    ("LeanVec8x8", 8 | 8 << 8 | LEANVEC),
+];
+/// The number of vectors after which Redis trains a compression by default.
+const TRAINING_THRESHOLD: u64 = 10_240;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Algorithm {
     Flat,
     Hnsw,
-    /// Served by an HNSW graph without compression.
+    /// Served by an HNSW graph.
     Vamana,
 }
 
@@ -42,6 +56,8 @@ pub(crate) struct VectorOptions {
     pub(crate) ef_runtime: usize,
     /// The fraction by which a range query looks beyond its radius, or 0 for the default.
     pub(crate) epsilon: f64,
+    /// A number from [`COMPRESSIONS`], or 0 for none.
+    pub(crate) compression: usize,
 }
 
 impl VectorOptions {
@@ -53,7 +69,44 @@ impl VectorOptions {
             ef_construction: 200,
             ef_runtime: 10,
             epsilon: 0.0,
+            compression: 0,
         }
+    }
+
+    /// Returns the name of the compression, as FT.INFO reports it.
+    pub(crate) fn compression_name(&self) -> &'static str {
+        if self.compression == 0 {
+            "NO_COMPRESSION"
+        } else {
+            name_of(COMPRESSIONS, &self.compression)
+        }
+    }
+
+    /// Returns Redis's default for `TRAINING_THRESHOLD`, or 0 without compression. Only RDB files and FT.INFO use it.
+    pub(crate) fn training_threshold(&self) -> u64 {
+        if self.compression == 0 { 0 } else { TRAINING_THRESHOLD }
+    }
+
+    /// Returns Redis's default for `REDUCE`, or 0 if that does not apply. Only RDB files and FT.INFO use it.
+    pub(crate) fn reduced_dimensions(&self) -> usize {
+        if self.compression & LEANVEC == 0 { 0 } else { self.space.dimensions / 2 }
+    }
+
+    /// Returns the compressed form of the vectors, if it is requested and saves memory.
+    fn compressed(&self) -> Option<AffineSpace> {
+        Some(AffineSpace(self.space)).filter(|affine| {
+            self.compression != 0 && affine.vector_bytes() < self.space.blob_bytes()
+        })
+    }
+
+    pub(crate) fn geometry(&self) -> Geometry {
+        self.compressed().map_or(Geometry::Exact(self.space), Geometry::Affine)
+    }
+
+    /// Converts the vector of a document or a query to the form of [`VectorOptions::geometry`]. Returns `None` if `blob`
+    /// has the wrong size.
+    pub(crate) fn encode(&self, blob: &[u8]) -> Option<Vector> {
+        self.compressed().map_or_else(|| self.space.encode(blob), |affine| affine.encode(blob))
     }
 
     pub(crate) fn parse(arguments: &mut Arguments<'_>) -> Result<VectorOptions> {
@@ -84,14 +137,16 @@ impl VectorOptions {
                 ("EPSILON", Algorithm::Hnsw | Algorithm::Vamana) => {
                     options.epsilon = list.within(what, 0.0, f64::MAX)?;
                 }
+                ("COMPRESSION", Algorithm::Vamana) => {
+                    // An AOF of an earlier release can have any name.
+                    options.compression = named(COMPRESSIONS, list.word(what)?).unwrap_or(0);
+                }
                 // These tune storage that Redoubt does not have.
                 ("INITIAL_CAP" | "BLOCK_SIZE", _)
                 | ("REDUCE" | "TRAINING_THRESHOLD", Algorithm::Vamana) => {
                     _ = list.number::<u64>(what)?;
                 }
-                ("COMPRESSION", Algorithm::Vamana) | ("RERANK", Algorithm::Hnsw) => {
-                    _ = list.word(what)?;
-                }
+                ("RERANK", Algorithm::Hnsw) => _ = list.word(what)?,
                 _ => {
                     return Code::Argument
                         .fail(format_args!("Bad arguments for algorithm {name}: {word}"));
@@ -111,10 +166,18 @@ impl VectorOptions {
 
     /// Returns the arguments from which [`VectorOptions::parse`] builds the options.
     pub(crate) fn arguments(&self) -> Vec<Bytes> {
-        let VectorOptions { algorithm, space, m, ef_construction, ef_runtime, epsilon } = self;
+        let VectorOptions {
+            algorithm,
+            space,
+            m,
+            ef_construction,
+            ef_runtime,
+            epsilon,
+            compression,
+        } = self;
         let (element, metric) =
             (name_of(ELEMENTS, &space.element), name_of(METRICS, &space.metric));
-        let tuning = match algorithm {
+        let mut tuning = match algorithm {
             Algorithm::Flat => String::new(),
             Algorithm::Hnsw => format!(
                 "M {m} EF_CONSTRUCTION {ef_construction} EF_RUNTIME {ef_runtime} EPSILON {epsilon}"
@@ -124,6 +187,9 @@ impl VectorOptions {
                 2 * m
             ),
         };
+        if *compression != 0 {
+            tuning = format!("{tuning} COMPRESSION {}", self.compression_name());
+        }
         let list =
             format!("TYPE {element} DIM {} DISTANCE_METRIC {metric} {tuning}", space.dimensions);
         let line = format!(

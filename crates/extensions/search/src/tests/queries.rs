@@ -4,6 +4,7 @@ use super::{index, maintain, node_with, run, search};
 use crate::EXTENSION;
 use crate::clock::{Clock, Thread};
 use crate::error::Error;
+use crate::index::view::Needs;
 use crate::schema::locator::JsonFormat;
 use base::Millis;
 use testnode::{Malformed, TestNode};
@@ -129,10 +130,11 @@ fn an_incomplete_result_has_a_warning() {
 fn a_running_query_loads_documents_as_they_were() {
     let mut node = library();
     let (index, server, clock) = (index(&node), node.node(), Clock::unlimited(Thread::Worker));
-    let (_, loader) = index.view(server, &clock, 0).unwrap();
+    let (_, loader) = index.view(server, &clock, Needs::default()).unwrap();
     let locator = index.definition().locator(b"n");
+    let server = server.shared().unwrap();
     let load = |key: &[u8]| {
-        loader.with(key, &clock, |document| {
+        loader.with((&index, server.data().keyspace()), key, &clock, |document| {
             locator.load(document, Millis(0), JsonFormat::First, &clock)
         })
     };

@@ -10,13 +10,13 @@ use testnode::TestNode;
 const KEYS: u64 = 60;
 /// The amount by which the clock is advanced.
 const STEP_S: u64 = 10_000;
-const CREATE: &str = "ft.create i prefix 1 d: schema t text nostem u text nostem g tag n numeric sortable indexmissing";
+pub(super) const CREATE: &str = "ft.create i prefix 1 d: schema t text nostem u text nostem g tag n numeric sortable indexmissing";
 const WORDS: [&str; 6] = ["red", "reed", "green", "grey", "blue", "black"];
 
-type Fields = BTreeMap<String, String>;
-type Predicate = Box<dyn Fn(&Fields) -> bool>;
+pub(super) type Fields = BTreeMap<String, String>;
+pub(super) type Predicate = Box<dyn Fn(&Fields) -> bool>;
 
-fn word(random: &mut Random) -> &'static str {
+pub(super) fn word(random: &mut Random) -> &'static str {
     WORDS[random.below(WORDS.len() as u64) as usize]
 }
 
@@ -24,7 +24,7 @@ fn words<'a>(fields: &'a Fields, name: &str, separator: char) -> Vec<&'a str> {
     fields.get(name).map_or(Vec::new(), |text| text.split(separator).collect())
 }
 
-fn query(random: &mut Random, depth: u64) -> (String, Predicate) {
+pub(super) fn query(random: &mut Random, depth: u64) -> (String, Predicate) {
     let (one, other, low) = (word(random), word(random), random.below(10));
     match random.below(if depth == 0 { 7 } else { 12 }) {
         0 => (
@@ -125,7 +125,7 @@ fn disturb(node: &mut TestNode, random: &mut Random) {
 }
 
 /// Reads the documents of the index without deleting expired ones.
-fn documents(node: &mut TestNode) -> BTreeMap<String, Fields> {
+pub(super) fn documents(node: &mut TestNode) -> BTreeMap<String, Fields> {
     let now = base::clock::unix();
     let mut all = BTreeMap::new();
     node.node().data().keyspace().each_shard(|_, shard| {

@@ -2,6 +2,7 @@
 //!
 //! Derived terms share a dictionary with words, and are distinguished by a first byte that no word contains.
 
+use super::tagalog;
 use crate::arguments::is;
 use frostem::Stemmer;
 use rphonetic::{DoubleMetaphone, Encoder};
@@ -75,6 +76,9 @@ impl Language {
     /// Returns the term for the stem of `word`, or `None` if the language has no stemmer.
     pub(crate) fn stem(self, word: &[u8]) -> Option<Vec<u8>> {
         let word = std::str::from_utf8(word).ok().filter(|word| word.len() <= WORD_BYTES_MAX)?;
+        if self.name() == "tagalog" {
+            return Some([&[STEM], &tagalog::stem(word.as_bytes())[..]].concat());
+        }
         Some([&[STEM], Stemmer::try_from_name(self.name()).ok()?.stem(word).as_bytes()].concat())
     }
 }
@@ -90,6 +94,11 @@ pub(crate) fn sound(word: &[u8]) -> Option<Vec<u8>> {
 /// Returns the term for a synonym group.
 pub(crate) fn synonym(group: &[u8]) -> Vec<u8> {
     [&[SYNONYM], group].concat()
+}
+
+/// Returns the group for which [`synonym`] returns `term`.
+pub(crate) fn synonym_group(term: &[u8]) -> Option<&[u8]> {
+    term.strip_prefix(&[SYNONYM])
 }
 
 pub(crate) fn is_derived(term: &[u8]) -> bool {

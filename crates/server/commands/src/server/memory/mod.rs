@@ -7,7 +7,6 @@ use super::info::context::InfoContext;
 use crate::help;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use structures::ValueRef;
 
 /// The size of a hash table slot, which is a key's share of its bucket.
 const SLOT_BYTES: usize = size_of::<usize>();
@@ -147,13 +146,8 @@ fn usage(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             return Err(CommandError::Syntax);
         }
     }
-    let bytes = cx.keys.find_untouched(key).map(|entry| {
-        let boxed = match entry.value() {
-            ValueRef::Boxed(object) => object.memory_bytes() + object.cold_bytes(),
-            _ => 0,
-        };
-        SLOT_BYTES + entry.allocated_bytes() + boxed
-    });
+    let bytes =
+        cx.keys.find_untouched(key).map(|entry| SLOT_BYTES + engine::keys::memory_bytes(entry));
     match bytes {
         Some(bytes) => cx.reply.integer(i64::try_from(bytes).unwrap_or(i64::MAX)),
         None => cx.reply.null(),

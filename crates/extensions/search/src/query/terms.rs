@@ -1,0 +1,382 @@
+//! The leaves of a plan that read posting lists: words, tags, and the patterns that stand for several.
+
+use super::hits::{Hits, Union, intersect};
+use super::matcher::{Hit, Matcher, Scoring, Within};
+use super::plan::Plan;
+use super::{Kind, Node};
+use crate::arguments::Bytes;
+use crate::error::Result;
+use crate::index::contents::Position;
+use crate::index::postings::{Blocks, Postings, Summary};
+use crate::schema::field::FieldMask;
+use crate::text::language::{self, is_derived};
+use crate::text::pattern::{Form, Pattern};
+
+/// The length up to which the deleted documents of a posting list are counted, and not estimated.
+const EXACT_COUNT_MAX: usize = 256;
+
+/// Terms, of which the one with the highest score counts.
+#[derive(Debug)]
+pub(super) struct Terms {
+    /// The TAG field, or `None` for words.
+    pub(super) field: Option<usize>,
+    /// The TEXT fields that words are searched in.
+    pub(super) mask: FieldMask,
+    /// The total length of the lists.
+    pub(super) postings: usize,
+    /// Each term, and the factor for its rarity.
+    terms: Vec<(Bytes, f64)>,
+    /// The lists in ascending order. A group of synonyms is one term that has the lists of all its words.
+    lists: Vec<List>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct List {
+    part: u16,
+    term: u32,
+    /// The number in the part's dictionary.
+    number: u32,
+}
+
+impl Terms {
+    fn new(field: Option<usize>, mask: FieldMask) -> Terms {
+        Terms { field, mask, postings: 0, terms: Vec::new(), lists: Vec::new() }
+    }
+
+    /// Iterates over the lists of each term in `part`.
+    fn of_part(&self, part: u16) -> impl Iterator<Item = &[List]> {
+        let rest = &self.lists[self.lists.partition_point(|list| list.part < part)..];
+        rest[..rest.partition_point(|list| list.part == part)]
+            .chunk_by(|one, other| one.term == other.term)
+    }
+
+    /// Iterates over the lists of each term in each part.
+    fn all(&self) -> impl Iterator<Item = &[List]> {
+        self.lists.chunk_by(|one, other| (one.part, one.term) == (other.part, other.term))
+    }
+
+    fn factor(&self, lists: &[List]) -> f64 {
+        self.terms[lists[0].term as usize].1
+    }
+}
+
+impl<'a> Matcher<'a> {
+    /// Looks up the words, or the tags of `field`, that a term or pattern stands for.
+    pub(super) fn terms(
+        &self,
+        plan: &mut Plan,
+        node: &Node,
+        field: Option<usize>,
+    ) -> Result<Terms> {
+        let mut terms = Terms::new(field, node.mask);
+        // A new field counts for words without a field only once all documents have it.
+        if let Some(complete) = self.view.complete_fields.filter(|_| node.mask == FieldMask::MAX) {
+            terms.mask = self
+                .definition
+                .fields
+                .iter()
+                .skip(complete)
+                .fold(node.mask, |mask, new| mask & !new.mask);
+        }
+        match &node.kind {
+            Kind::Pattern(Pattern { form: Form::Prefix | Form::Suffix | Form::Infix, text })
+                if text.len() < self.options.prefix_min => {}
+            Kind::Pattern(pattern) => {
+                plan.is_truncated |=
+                    self.add_matching(&mut terms, pattern, self.options.expansions_max)?
+            }
+            Kind::Expansion(term) if let Some(group) = language::synonym_group(term) => {
+                self.add_term(&mut terms, term, self.definition.synonyms.words(group))?;
+            }
+            Kind::Term(term) | Kind::Expansion(term) => self.add_term(&mut terms, term, [term])?,
+            _ => {}
+        }
+        terms.lists.sort_unstable();
+        if plan.scoring != Scoring::None {
+            self.weigh(&mut terms)?;
+        }
+        Ok(terms)
+    }
+
+    /// Adds the only term, which has the lists of `words`.
+    fn add_term<'w>(
+        &self,
+        terms: &mut Terms,
+        term: &[u8],
+        words: impl IntoIterator<Item = &'w Bytes>,
+    ) -> Result<()> {
+        terms.terms.push((term.to_vec(), 0.0));
+        for word in words {
+            self.clock.spend(16 * self.view.parts.len())?;
+            for part in self.view.part_numbers() {
+                let Some(dictionary) = self.part(part).segment.dictionary(terms.field) else {
+                    continue;
+                };
+                if let Some(number) = dictionary.find(word) {
+                    terms.postings += dictionary.list(number).len;
+                    terms.lists.push(List { part, term: 0, number: number as u32 });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the first `count` terms that match `pattern`. Returns whether there are more.
+    fn add_matching(&self, terms: &mut Terms, pattern: &Pattern, count: usize) -> Result<bool> {
+        let work = if matches!(pattern.form, Form::Fuzzy(_) | Form::Wildcard) {
+            2 * pattern.text.len()
+        } else {
+            1
+        };
+        let mut found = Vec::new();
+        for part in self.view.part_numbers() {
+            let Some(dictionary) = self.part(part).segment.dictionary(terms.field) else {
+                continue;
+            };
+            for number in dictionary.matching(pattern) {
+                self.clock.spend(work)?;
+                let list = number.map(|number| (dictionary.list(number), number as u32));
+                let list = list.filter(|(list, _)| terms.field.is_some() || !is_derived(list.term));
+                found.extend(list.map(|(list, number)| (list.term, list.len, part, number)));
+            }
+        }
+        self.clock.spend(16 * found.len())?;
+        found.sort_by_key(|one| one.0);
+        let mut groups = found.chunk_by(|one, other| one.0 == other.0);
+        for (group, term) in groups.by_ref().take(count).zip(0..) {
+            terms.terms.push((group[0].0.to_vec(), 0.0));
+            terms.postings += group.iter().map(|one| one.1).sum::<usize>();
+            terms.lists.extend(group.iter().map(|&(_, _, part, number)| List {
+                part,
+                term,
+                number,
+            }));
+        }
+        Ok(groups.next().is_some())
+    }
+
+    /// Sets the factor of each term. If the user may not read some documents, it must not reveal whether they contain the term.
+    fn weigh(&self, terms: &mut Terms) -> Result<()> {
+        let (mut counts, anywhere) =
+            (vec![0.0; terms.terms.len()], Terms::new(terms.field, FieldMask::MAX));
+        for lists in terms.all() {
+            let (part, len) = (self.part(lists[0].part), self.list(terms, lists[0]).len);
+            let is_estimated =
+                lists.len() == 1 && (len > EXACT_COUNT_MAX || part.live() == part.len());
+            counts[lists[0].term as usize] += if is_estimated && !self.scope.has_forbidden_keys() {
+                (len * part.live()) as f64 / part.len() as f64
+            } else {
+                let mut hits = self.frequencies(&anywhere, lists, None, Scoring::None)?;
+                if self.scope.has_forbidden_keys() {
+                    self.retain_visible(lists[0].part, &mut hits)?;
+                }
+                hits.documents.iter().filter(|&&document| part.is_live(document)).count() as f64
+            };
+        }
+        let weight = terms.field.map_or(1.0, |_| self.options.tag_weight);
+        for ((_, factor), count) in terms.terms.iter_mut().zip(counts) {
+            *factor = self.options.scorer.rarity(self.corpus(), count) * weight;
+        }
+        Ok(())
+    }
+
+    fn list(&self, terms: &Terms, list: List) -> Postings<'a> {
+        let segment = &self.part(list.part).segment;
+        segment.dictionary(terms.field).unwrap_or(&segment.words).list(list.number as usize)
+    }
+
+    pub(super) fn term_matches(
+        &self,
+        terms: &Terms,
+        part: u16,
+        within: Within<'_>,
+        scoring: Scoring,
+    ) -> Result<Hits> {
+        let mut union = Union::new(f64::max);
+        for lists in terms.of_part(part) {
+            let mut hits = self.frequencies(terms, lists, within, scoring)?;
+            self.score_frequencies(part, terms.factor(lists), &mut hits)?;
+            union.push(hits);
+        }
+        Ok(union.finish())
+    }
+
+    /// Turns the frequencies of a term into scores.
+    pub(super) fn score_frequencies(&self, part: u16, factor: f64, hits: &mut Hits) -> Result<()> {
+        let (scorer, corpus, Hits { documents, scores }) =
+            (self.options.scorer, self.corpus(), hits);
+        self.part(part).segment.lengths.gather(&documents[..scores.len()], |at, length| {
+            scores[at] = factor * scorer.term(corpus, scores[at], length as u32);
+        });
+        self.clock.spend(scores.len() / 2)
+    }
+
+    /// Returns the highest score in a block of one term.
+    fn block_bound(&self, terms: &Terms, lists: &[List], summary: Summary) -> f64 {
+        let frequency = if terms.field.is_some() { 1 } else { summary.frequency_max };
+        let length = summary.length_min.max(self.part(lists[0].part).segment.length_min);
+        terms.factor(lists) * self.options.scorer.term(self.corpus(), frequency.into(), length)
+    }
+
+    pub(super) fn term_bound(&self, terms: &Terms, part: u16) -> f64 {
+        let bound = |lists: &[List]| match lists {
+            [list] if self.part(part).segment.is_packed => {
+                let mut blocks = self.list(terms, *list).blocks();
+                std::iter::from_fn(|| blocks.advance())
+                    .map(|summary| self.block_bound(terms, lists, summary))
+                    .fold(0.0, f64::max)
+            }
+            _ => self.block_bound(terms, lists, Summary::ANY),
+        };
+        terms.of_part(part).map(bound).fold(0.0, f64::max)
+    }
+
+    /// Returns the documents with one term. If scores are needed, they are its frequencies.
+    fn frequencies(
+        &self,
+        terms: &Terms,
+        lists: &[List],
+        within: Within<'_>,
+        scoring: Scoring,
+    ) -> Result<Hits> {
+        let (part, is_scored, mut union) = (lists[0].part, scoring != Scoring::None, Union::sum());
+        let has_expired = self.has_expired_fields(part);
+        let is_checked = has_expired || terms.field.is_none() && terms.mask != FieldMask::MAX;
+        let is_useless = |summary| matches!(scoring, Scoring::Above(floor) if lists.len() == 1 && self.block_bound(terms, lists, summary) <= floor);
+        for &list in lists {
+            let (postings, mut hits) = (self.list(terms, list), Hits::default());
+            let capacity = postings.len.min(within.map_or(usize::MAX, <[_]>::len));
+            hits.documents.reserve_exact(capacity);
+            hits.scores.reserve_exact(if is_scored { capacity } else { 0 });
+            self.each_block(postings, within, is_useless, |blocks, within| {
+                blocks.decode(terms.field.is_none() && (is_scored || is_checked));
+                let documents = blocks.documents();
+                let frequency = |at| f64::from(blocks.class(at).frequency);
+                if within.is_none() && !is_checked {
+                    hits.documents.extend_from_slice(documents);
+                    return hits
+                        .scores
+                        .extend((0..if is_scored { documents.len() } else { 0 }).map(frequency));
+                }
+                intersect(documents, within.unwrap_or(documents), |at, _| {
+                    let position = Position { part, document: documents[at] };
+                    if !is_checked || self.has_term(terms, blocks.class(at).mask, position) {
+                        hits.documents.push(position.document);
+                        hits.scores.extend(is_scored.then(|| frequency(at)));
+                    }
+                });
+            })?;
+            union.push(hits);
+        }
+        Ok(union.finish())
+    }
+
+    /// Returns whether a posting with the fields `mask` is in a field that is searched, and has not expired.
+    #[inline]
+    fn has_term(&self, terms: &Terms, mask: FieldMask, position: Position) -> bool {
+        match terms.field {
+            None => mask & terms.mask & self.live_fields(position) != 0,
+            field => !self.has_expired(position, field),
+        }
+    }
+
+    /// Passes each block to `visit` that is not useless and may have documents in `within`, with those documents.
+    #[inline]
+    fn each_block(
+        &self,
+        postings: Postings<'_>,
+        mut within: Within<'_>,
+        is_useless: impl Fn(Summary) -> bool,
+        mut visit: impl FnMut(&mut Blocks<'_>, Within<'_>),
+    ) -> Result<()> {
+        let mut blocks = postings.blocks();
+        while within.is_none_or(|rest| !rest.is_empty())
+            && let Some(summary) = blocks.advance()
+        {
+            let own = within.as_mut().and_then(|rest| {
+                rest.split_off(..rest.partition_point(|&one| one <= summary.last))
+            });
+            let is_needed = own.is_none_or(|own| !own.is_empty()) && !is_useless(summary);
+            self.clock.spend(if is_needed { 8 + blocks.documents().len() / 2 } else { 2 })?;
+            if is_needed {
+                visit(&mut blocks, own);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends each of `documents` that has one of the words, with each position of that.
+    pub(super) fn positions(
+        &self,
+        terms: &Terms,
+        part: u16,
+        documents: &[u16],
+        out: &mut Vec<(u16, u32)>,
+    ) -> Result<()> {
+        let mut distances = Vec::new();
+        for &list in terms.of_part(part).flatten() {
+            self.each_block(
+                self.list(terms, list),
+                Some(documents),
+                |_| false,
+                |blocks, within| {
+                    blocks.decode(true);
+                    blocks.distances(&mut distances);
+                    let (mut next, mut start) = (0, 0);
+                    intersect(blocks.documents(), within.unwrap_or_default(), |at, _| {
+                        start += (std::mem::replace(&mut next, at)..at)
+                            .map(|at| blocks.class(at).positions as usize)
+                            .sum::<usize>();
+                        let (class, document, mut position) =
+                            (blocks.class(at), blocks.documents()[at], 0);
+                        if self.has_term(terms, class.mask, Position { part, document }) {
+                            out.extend(distances[start..][..class.positions as usize].iter().map(
+                                |distance| {
+                                    position += distance;
+                                    (document, position)
+                                },
+                            ));
+                        }
+                    });
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Returns the words of the query that a document contains, with their scores.
+    pub(crate) fn term_scores<'p>(&self, plan: &'p Plan, hit: Hit) -> Result<Vec<(&'p [u8], f64)>> {
+        let (Position { part, document }, mut found) = (hit.position, Vec::new());
+        for (terms, weight) in plan.root.words() {
+            for lists in terms.of_part(part) {
+                let mut hits = self.frequencies(terms, lists, Some(&[document]), Scoring::All)?;
+                self.score_frequencies(part, terms.factor(lists), &mut hits)?;
+                found.extend(
+                    hits.scores
+                        .first()
+                        .map(|score| (&terms.terms[lists[0].term as usize].0[..], score * weight)),
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the words in the fields of `mask`, or the tags of `field`, that match `pattern`. Each comes with its number of
+    /// visible documents, which is not 0.
+    pub(crate) fn count_terms(
+        &self,
+        field: Option<usize>,
+        mask: FieldMask,
+        pattern: &Pattern,
+    ) -> Result<Vec<(Bytes, usize)>> {
+        let mut terms = Terms::new(field, mask);
+        self.add_matching(&mut terms, pattern, usize::MAX)?;
+        let mut counts = vec![0; terms.terms.len()];
+        for lists in terms.all() {
+            let mut hits = self.frequencies(&terms, lists, None, Scoring::None)?;
+            self.retain_visible(lists[0].part, &mut hits)?;
+            counts[lists[0].term as usize] += hits.len();
+        }
+        Ok(terms.terms.into_iter().map(|term| term.0).zip(counts).filter(|one| one.1 > 0).collect())
+    }
+}
