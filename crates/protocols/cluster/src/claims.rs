@@ -156,20 +156,21 @@ impl Cluster {
                 && owner.epoch > header.epoch
                 && self.claims_of(owner).meets(&header.slots)
         };
-        let updates: Vec<Body> = self
-            .nodes()
-            .filter(is_newer)
-            .map(|owner| Body::Update {
-                node: owner.id,
-                epoch: owner.epoch,
-                slots: self.claims_of(owner),
-            })
-            .collect();
+        let update = |owner: &Node| {
+            let mut header = self.header();
+            header.marks =
+                header.marks | MessageFlags::LOSSLESS_OWNER.when(self.is_lossless_member(owner));
+            let slots = self.claims_of(owner);
+            Message::Full(
+                Box::new(header),
+                Body::Update { node: owner.id, epoch: owner.epoch, slots },
+            )
+        };
+        let updates: Vec<Message> = self.nodes().filter(is_newer).map(update).collect();
         // Also use the connection that carries its pings: a primary whose lease is renewed there must learn of its
         // successor.
         let links = self.peers.get(&id).map(|peer| [peer.outbound, peer.inbound]);
-        for update in updates {
-            let message = Message::Full(Box::new(self.header()), update);
+        for message in updates {
             for link in links.into_iter().flatten().flatten() {
                 self.send(link, &message);
             }
@@ -192,6 +193,7 @@ impl Cluster {
 
     /// Applies the claim of another node, `claimant`, to exactly the slots in `claimed`.
     fn apply_claims(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
+        let claimed = &claimed.without(&self.defended_against(now, claimant));
         self.reclaim_imported(now, claimant, claimed);
         self.override_stale_claim(now, claimant, claimed);
         let Some(epoch) = self.node(claimant).map(|node| node.epoch) else { return };

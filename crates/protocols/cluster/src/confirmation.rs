@@ -2,10 +2,13 @@
 //!
 //! Every heartbeat to a replica contains that state, and a replica replies to pings in order. The reply to a ping that
 //! was sent after a change therefore confirms the change.
+//!
+//! `CLUSTER DELSLOTS` on a lossless primary waits until the ledger without the slots is committed.
 
 use crate::action::LinkId;
 use crate::machine::Cluster;
 use crate::node::{Health, Node};
+use crate::slots::SlotSet;
 use crate::wire::Heartbeat;
 use base::Millis;
 
@@ -16,6 +19,19 @@ pub struct Confirmation {
     links: Vec<LinkId>,
     sent_at: Millis,
     deadline: Option<Millis>,
+    /// The slots that the ledger must have given up.
+    conceded: Option<Box<SlotSet>>,
+}
+
+impl Confirmation {
+    /// Returns the error reply for a change that was not confirmed. `NOREPLICAS` has the text of Valkey.
+    pub fn error(&self) -> &'static str {
+        if self.conceded.is_some() {
+            "ERR The shard has not committed the change, and may still do so. See lossless_contested_slots on its primary"
+        } else {
+            "NOREPLICAS Not enough good replicas to write."
+        }
+    }
 }
 
 impl Cluster {
@@ -35,13 +51,23 @@ impl Cluster {
             self.send_heartbeat(now, link, Heartbeat::Ping);
         }
         let deadline = now.0.checked_add(timeout.0).filter(|_| timeout.0 > 0).map(Millis);
-        Confirmation { links, sent_at: now, deadline }
+        Confirmation { links, sent_at: now, deadline, conceded: None }
+    }
+
+    /// Returns the confirmation that the shard has given up `slots`.
+    pub(crate) fn await_concession(&self, now: Millis, slots: SlotSet) -> Confirmation {
+        let deadline = Some(now + self.twice_the_timeout());
+        Confirmation { links: Vec::new(), sent_at: now, deadline, conceded: Some(Box::new(slots)) }
     }
 
     /// Returns whether all replicas have confirmed the change, or `None` while that is undecided. The result is false
-    /// after the timeout, or if a connection was closed.
+    /// after the timeout, if a connection was closed, or if a lossless primary has stepped down.
     pub fn is_confirmed(&self, now: Millis, change: &Confirmation) -> Option<bool> {
         let mut is_pending = false;
+        if let Some(slots) = &change.conceded {
+            let Some(ledger) = self.ledger() else { return Some(false) };
+            is_pending = !self.is_ledger_current || ledger.owned.meets(slots);
+        }
         for id in &change.links {
             let Some(link) = self.links.get(id).filter(|_| !self.is_silent) else {
                 return Some(false);

@@ -3,15 +3,19 @@
 //! The shard with the lower [version](crate::versions) gives the slots up. Versions cannot decide if both are 0, or if the
 //! other shard is asynchronous. Either shard may then have acknowledged writes, so the slots are *contested*: a lossless shard
 //! retains their keys without serving them, until one of the two claims ends.
+//!
+//! An asynchronous primary deletes the keys of a slot that it loses on the bus, so epochs must not end a contest with one. The
+//! lossless primary withdraws its claim as soon as it has seen the other. Until then, the asynchronous shard ignores it.
 
 use crate::LinkId;
 use crate::action::Level;
-use crate::machine::Cluster;
+use crate::command::ErrorText;
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node};
 use crate::slots::SlotSet;
 use crate::versions::SlotVersions;
 use crate::wire::{Extension, Header};
-use base::NodeId;
+use base::{Millis, NodeId};
 
 impl Cluster {
     /// Returns the slots that the bus assigns to this node, but that it must not serve.
@@ -83,24 +87,94 @@ impl Cluster {
         self.superseded = slots;
     }
 
-    /// Returns the slots of this node's ledger that running primaries of other shards claim without a version. `counts`
-    /// selects those primaries.
-    pub(crate) fn slots_contested_by(&self, counts: impl Fn(&Node) -> bool) -> SlotSet {
+    /// Returns whether another primary of the shard of `node` has a higher epoch, which makes the claims of `node` stale.
+    fn is_replaced(&self, node: &Node) -> bool {
+        let shard = self.shard_of(node);
+        self.nodes().any(|other| {
+            other.is_voter() && other.epoch > node.epoch && self.shard_of(other) == shard
+        })
+    }
+
+    /// Returns the slots of this node's ledger that the primaries of other shards claim without a version.
+    fn rival_claims(&self) -> SlotSet {
         let Some(ledger) = self.ledger() else { return SlotSet::default() };
         let is_rival = |peer: &&Node| {
             peer.unversioned.meets(&ledger.owned)
                 && self.shard_of(peer) != self.shard_of(&self.myself)
-                && counts(peer)
+                && (peer.is_lossless || !self.is_replaced(peer))
         };
-        self.running_peers().filter(is_rival).fold(SlotSet::default(), |all, peer| {
-            let decided = ledger.versions.slots(|version| peer.is_lossless && version > 0);
-            all.or(&peer.unversioned.and(&ledger.owned).without(&decided))
+        self.peers.values().filter(is_rival).fold(SlotSet::default(), |all, peer| {
+            let claimed = peer.unversioned.and(&ledger.owned);
+            all.or(&match (peer.health, peer.is_lossless) {
+                (Health::Fine, true) => {
+                    claimed.without(&ledger.versions.slots(|version| version > 0))
+                }
+                (Health::Fine, false) => claimed,
+                (_, true) => SlotSet::default(),
+                // It would delete its keys if it returned to a newer claim.
+                (_, false) => claimed.and(&self.contested),
+            })
         })
+    }
+
+    /// Assigns the slots that an asynchronous primary contests to that node, which then gets their clients.
+    pub(crate) fn withdraw_contested(&mut self) {
+        for peer in self.peers.values_mut().filter(|peer| peer.is_primary() && !peer.is_lossless) {
+            let slots = self.myself.slots.and(&self.contested).and(&peer.unversioned);
+            self.myself.slots = self.myself.slots.without(&slots);
+            peer.slots = peer.slots.or(&slots);
+        }
+    }
+
+    /// Returns the slots that this asynchronous shard does not yield to `claimant`, whatever their epochs are.
+    ///
+    /// No slots migrate to a lossless shard from here. They can have been reassigned only while this shard was absent, and a
+    /// node that has just been added can have any history.
+    pub(crate) fn defended_against(&self, now: Millis, claimant: NodeId) -> SlotSet {
+        let claimant = self.peers.get(&claimant).filter(|peer| peer.is_lossless);
+        let Some((claimant, mine)) = claimant.zip(self.my_primary()) else {
+            return SlotSet::default();
+        };
+        let is_new = claimant.added.is_some_and(|at| now.since(at) < self.twice_the_timeout());
+        let defends = self.shard_role.is_none()
+            && !self.is_lossless_shard(mine)
+            && self.shard_of(claimant) != self.shard_of(mine)
+            && !self.is_replaced(mine)
+            && (is_new || !self.may_be_replaced(now));
+        if defends {
+            mine.slots.without(&self.unclaimed).without(&self.granted_up_to(u64::MAX))
+        } else {
+            SlotSet::default()
+        }
+    }
+
+    /// Unassigns the slots that lossless shards have given up, and that no node has claimed for twice the node timeout.
+    /// That happens if both sides of a contest concede. A node that is not running may be their owner.
+    pub(crate) fn expire_abandoned(&mut self, now: Millis) {
+        let mut slots = SlotSet::default();
+        if !self.unclaimed.is_empty() && self.running_peers().count() == self.peers.len() {
+            let lossless = self.peers.values().filter(|peer| peer.is_lossless);
+            slots = lossless.fold(slots, |all, peer| all.or(&peer.slots)).and(&self.unclaimed);
+        }
+        if slots.is_empty() || slots != self.abandoned.0 {
+            self.abandoned = (slots, now);
+        } else if now.since(self.abandoned.1) > self.twice_the_timeout() {
+            for peer in self.peers.values_mut() {
+                peer.slots = peer.slots.without(&slots);
+            }
+            self.unclaimed = self.unclaimed.without(&slots);
+            self.log(
+                Level::Warning,
+                format!("No shard owns the slots {slots}. Run --cluster fix to assign them"),
+            );
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
+        }
     }
 
     /// Stops serving the contested slots, and resumes those whose other claim has ended.
     pub(crate) fn find_contested(&mut self) {
-        let slots = self.slots_contested_by(|_| true);
+        let slots = self.rival_claims();
         let new = slots.without(&self.contested);
         if !new.is_empty() {
             let text = format!(
@@ -120,13 +194,23 @@ impl Cluster {
         &self.contested
     }
 
-    /// Gives up `slots` in favor of the shard that contests them. Returns false if some are not contested.
-    pub(crate) fn concede(&mut self, slots: &SlotSet) -> bool {
-        let is_contested = slots.without(&self.contested).is_empty();
-        if is_contested {
-            self.superseded = self.superseded.or(slots);
+    /// Starts to give up `slots` in favor of the shard that contests them. Fails unless all are contested.
+    pub(crate) fn concede(&mut self, slots: &SlotSet) -> Result<(), ErrorText> {
+        if self.ledger().is_none() {
+            let primary = self.followed().map(|at| format!(", {at}")).unwrap_or_default();
+            return Err(format!(
+                "Only the primary of a lossless shard gives up slots. Run the command on the primary{primary}"
+            ));
         }
-        is_contested
+        if slots.without(&self.contested).is_empty() {
+            self.superseded = self.superseded.or(slots);
+            return Ok(());
+        }
+        let contested =
+            if self.contested.is_empty() { "none".to_owned() } else { self.contested.to_string() };
+        Err(format!(
+            "A lossless primary gives up only slots that another shard contests (now: {contested}). To move others, use CLUSTER MIGRATESLOTS"
+        ))
     }
 
     /// Returns the slots that the ledger of this primary must give up.

@@ -275,7 +275,7 @@ impl Cluster {
     /// Adds a node whose ID is known.
     pub(crate) fn add_peer(&mut self, node: Node) {
         if node.id != self.myself.id && !self.peers.contains_key(&node.id) {
-            self.peers.insert(node.id, node);
+            self.peers.insert(node.id, Node { added: Some(self.last_tick), ..node });
             self.changed(UnsavedChanges::Recoverable);
             self.role_changed();
         }

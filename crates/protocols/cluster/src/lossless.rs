@@ -31,9 +31,11 @@ impl Cluster {
         let was_primary = self.ledger().is_some();
         let changes_mode = self.shard_role.is_some() != role.is_some();
         (self.shard_role, self.is_ledger_current) = (role, false);
+        let contested = self.contested.clone();
         self.find_superseded();
         self.find_contested();
-        if changes_mode {
+        // The other side of a contest must not concede too.
+        if changes_mode || !contested.without(&self.contested).is_empty() {
             self.broadcast_state(now);
         }
         (self.election, self.order, self.failover_pause, self.moved) = (None, None, None, None);
@@ -54,11 +56,15 @@ impl Cluster {
 
     /// Returns whether `primary` or one of its running replicas is a member of a lossless group.
     pub(crate) fn is_lossless_shard(&self, primary: &Node) -> bool {
-        let is_member = |node: &Node| {
-            if node.id == self.myself.id { self.shard_role.is_some() } else { node.is_lossless }
-        };
-        is_member(primary)
-            || self.replicas(primary.id).any(|one| is_member(one) && !one.has_failed())
+        self.is_lossless_member(primary)
+            || self
+                .replicas(primary.id)
+                .any(|one| self.is_lossless_member(one) && !one.has_failed())
+    }
+
+    /// Returns whether `node`, which may be this node, is a member of a lossless group.
+    pub(crate) fn is_lossless_member(&self, node: &Node) -> bool {
+        if node.id == self.myself.id { self.shard_role.is_some() } else { node.is_lossless }
     }
 
     /// Returns whether this node is a replica in a lossless shard, and not one of its voters. The stream shows that, and
@@ -129,7 +135,8 @@ impl Cluster {
         if !self.contested.is_empty() {
             // The other shard may have failed or been forgotten. Two ledgers would outbid each other forever.
             self.find_contested();
-            owned = owned.without(&self.slots_contested_by(|peer| peer.is_lossless));
+            self.withdraw_contested();
+            owned = owned.without(&self.contested);
         }
         let gains = may_claim && (is_promotion || !owned.without(&before).is_empty());
         if gains {

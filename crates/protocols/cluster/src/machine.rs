@@ -89,6 +89,8 @@ pub struct Cluster {
     pub(crate) superseded: SlotSet,
     /// The slots of its ledger that another shard serves too, without a version that decides between them.
     pub(crate) contested: SlotSet,
+    /// The slots that lossless shards have given up and that no node has claimed, and since when.
+    pub(crate) abandoned: (SlotSet, Millis),
     /// The last lossless primary with slots that has sent a heartbeat without being known, and when.
     pub(crate) unknown_voter: Option<(NodeId, Millis)>,
     /// The shard whose data this node has.
@@ -175,6 +177,7 @@ impl Cluster {
             is_ledger_current: false,
             superseded: SlotSet::default(),
             contested: SlotSet::default(),
+            abandoned: (SlotSet::default(), now),
             unknown_voter: None,
             data_of,
             stream_of: None,
@@ -346,6 +349,7 @@ impl Cluster {
             self.send_pings(now);
             self.detect_timeouts(now);
             self.expire_unconfirmed(now);
+            self.expire_abandoned(now);
             self.run_repair_timers(now);
             self.advance_manual_failover(now);
             self.follow_moved(now);

@@ -79,6 +79,8 @@ pub struct Node {
     pub unversioned: SlotSet,
     /// The internal secret that a Redis 8 node has announced.
     pub internal_secret: Option<InternalSecret>,
+    /// When the node was added, unless it comes from the config file.
+    pub added: Option<Millis>,
     /// When the oldest ping without a reply was sent.
     pub pinged: Option<Millis>,
     /// When the last PONG was received.
@@ -140,6 +142,7 @@ impl Node {
             unversioned: SlotSet::default(),
             versions: crate::SlotVersions::default(),
             internal_secret: None,
+            added: None,
             pinged: None,
             last_pong: None,
             lease_start: None,

@@ -107,6 +107,9 @@ impl Cluster {
             }
             Body::Vote => self.count_vote(now, id, header),
             Body::Update { node, epoch, slots } => {
+                if let Some(owner) = self.peers.get_mut(&node) {
+                    owner.is_lossless |= header.marks.has(MessageFlags::LOSSLESS_OWNER);
+                }
                 self.process_update(now, node, epoch, &slots);
             }
             Body::ManualFailoverStart => self.process_failover_start(now, id),
@@ -204,6 +207,7 @@ impl Cluster {
         (node.last_pong, node.last_received) = (Some(now), Some(now));
         (node.met, node.awaits_first_ping) = (Some(now), !handshake.sends_meet);
         node.knows_moves = header.marks.has(MessageFlags::MOVES);
+        node.is_lossless = header.marks.has(MessageFlags::LOSSLESS);
         node.outbound = Some(link);
         if let Some(link) = self.links.get_mut(&link) {
             link.end = End::Node(node.id);

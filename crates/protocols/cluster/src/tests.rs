@@ -4,6 +4,7 @@ mod addresses;
 mod bus_input;
 mod commands;
 mod dialects;
+mod disputes;
 mod files;
 mod net;
 mod repair;

@@ -41,23 +41,31 @@ impl Cluster {
         Ok(self.gain(request.now, &slots))
     }
 
-    pub(super) fn remove_slots(&mut self, request: &Request<'_>) -> Done {
-        self.remove(request, &single(request)?)
+    pub(super) fn remove_slots(&mut self, request: &Request<'_>) -> CommandOutput {
+        self.remove(request, single(request))
     }
 
-    pub(super) fn remove_slot_ranges(&mut self, request: &Request<'_>) -> Done {
-        self.remove(request, &ranges(request, "delslotsrange")?)
+    pub(super) fn remove_slot_ranges(&mut self, request: &Request<'_>) -> CommandOutput {
+        self.remove(request, ranges(request, "delslotsrange"))
     }
 
-    fn remove(&mut self, request: &Request<'_>, wanted: &[u16]) -> Done {
-        let slots = self.owned(wanted)?;
-        if self.shard_role.is_none() {
-            Ok(self.free(request, &slots))
-        } else if self.concede(&slots) {
-            Ok(ok())
-        } else {
-            Err("A lossless primary gives up only slots that another shard contests. Use CLUSTER MIGRATESLOTS".to_owned())
-        }
+    /// In a lossless shard, the reply waits until the change is committed.
+    fn remove(
+        &mut self,
+        request: &Request<'_>,
+        wanted: Result<Vec<u16>, ErrorText>,
+    ) -> CommandOutput {
+        let output = wanted.and_then(|wanted| {
+            let slots = self.owned(&wanted)?;
+            if self.shard_role.is_none() {
+                return Ok(self.free(request, &slots).into());
+            }
+            self.concede(&slots)?;
+            let confirmation = Some(self.await_concession(request.now, slots));
+            Ok(CommandOutput { confirmation, ..ok().into() })
+        });
+        self.finish();
+        output.unwrap_or_else(|text| refused(&text))
     }
 
     pub(super) fn flush_slots(&mut self, request: &Request<'_>) -> Done {

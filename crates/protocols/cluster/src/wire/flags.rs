@@ -69,6 +69,8 @@ impl MessageFlags {
     pub const LOSSLESS: MessageFlags = MessageFlags(1 << 20);
     /// The sender is a lossless primary whose ledger owns all its slots. Specific to Redoubt.
     pub const LEDGER_OWNS: MessageFlags = MessageFlags(1 << 19);
+    /// The node that an UPDATE message describes is a member of a lossless shard. Specific to Redoubt.
+    pub const LOSSLESS_OWNER: MessageFlags = MessageFlags(1 << 18);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {

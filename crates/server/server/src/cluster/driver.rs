@@ -23,9 +23,6 @@ const SLEEP_MAX: Millis = Millis(100);
 /// Maximum sleep time while a change of role or routes is pending.
 const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
 
-/// The error for a change that the replicas did not confirm. The text is that of Valkey.
-const UNCONFIRMED: &str = "NOREPLICAS Not enough good replicas to write.";
-
 /// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: WatchSet) {
     let (links, keys) = (Links::new(shared, sockets), SlotKeys::new(shared));
@@ -85,15 +82,17 @@ impl Driver<'_> {
     fn answer(&self, unanswered: Vec<(Arc<Waiter>, CommandOutput)>) {
         let saved = self.shared.save();
         for (waiting, output) in unanswered {
-            let is_confirmed = output.confirmation.as_ref().map_or(Some(true), |change| {
-                self.shared.machine.lock().is_confirmed(clock::monotonic(), change)
+            let outcome = output.confirmation.as_ref().map_or(Some(Ok(())), |change| {
+                let is_confirmed =
+                    self.shared.machine.lock().is_confirmed(clock::monotonic(), change)?;
+                Some(if is_confirmed { Ok(()) } else { Err(change.error()) })
             });
             let mut bytes = Vec::new();
             let mut writer = Writer::new(&mut bytes, waiting.protocol);
-            match (&saved, is_confirmed) {
+            match (&saved, outcome) {
                 (Err(reason), _) => writer.error(unsaved(reason)),
-                (Ok(()), Some(true)) => writer.value(&output.reply),
-                (Ok(()), Some(false)) => writer.error(UNCONFIRMED),
+                (Ok(()), Some(Ok(()))) => writer.value(&output.reply),
+                (Ok(()), Some(Err(error))) => writer.error(error),
                 (Ok(()), None) => {
                     self.shared.unanswered.lock().push((waiting, output));
                     continue;

@@ -11,7 +11,12 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
         topology.servers.iter().filter(|server| server.is_cluster_node()).collect();
     let Some(first) = nodes.first() else { return };
     let members = || nodes.iter().flat_map(|node| &node.members);
+    // Other nodes list a lossless primary as the owner of the slots that it has given up, until another one claims them.
+    let lossless = nodes.iter().filter(|node| node.lossless().is_some());
+    let own_entries = lossless.flat_map(|node| &node.members).filter(|member| member.is_myself());
+    let first_hand: BTreeSet<&str> = own_entries.map(|member| member.id.as_str()).collect();
     let served: BTreeSet<u16> = members()
+        .filter(|member| member.is_myself() || !first_hand.contains(member.id.as_str()))
         .filter(|member| !member.has_flag("fail") && !member.has_flag("noaddr"))
         .flat_map(|member| member.slots.iter())
         .collect();
@@ -94,6 +99,23 @@ mod tests {
         let mut server = primary(1, "cluster_enabled:1", &[]);
         server.members = member::read(lines).unwrap();
         Topology { servers: vec![server], ..Topology::default() }
+    }
+
+    #[test]
+    fn slots_that_a_lossless_primary_has_given_up_are_uncovered() {
+        let views = [
+            "a h:1@2 myself,master - 0 0 1 connected\nb h:2@2 master - 0 0 2 connected 0-16383",
+            "a h:1@2 master - 0 0 1 connected\nb h:2@2 myself,master - 0 0 2 connected",
+        ];
+        let fields =
+            "cluster_enabled:1\nlossless_enabled:1\nlossless_state:primary\nlossless_has_quorum:1";
+        let server = |(port, view)| Server {
+            members: member::read(view).unwrap(),
+            ..primary(port, fields, &[])
+        };
+        let topology =
+            Topology { servers: (1..).zip(views).map(server).collect(), ..Topology::default() };
+        assert_eq!(names(slots, &topology), ["slots-without-node"]);
     }
 
     #[test]

@@ -63,22 +63,32 @@ pub(in super::super) fn mixed_shards(topology: &Topology, findings: &mut Vec<Fin
     });
 }
 
-/// Reports the slots that a lossless primary does not serve, because another shard claims them too.
+/// Reports the slots that lossless primaries do not serve, because another shard claims them too.
 pub(in super::super) fn contested_slots(topology: &Topology, findings: &mut Vec<Finding>) {
-    for server in topology.primaries() {
-        let (at, slots) = (server.at(), server.text("lossless_contested_slots"));
-        if slots.is_empty() {
-            continue;
-        }
-        findings.push(Finding {
-            name: "lossless-contested-slots",
-            cause: format!("{at} and another shard both own the slots {slots}"),
-            evidence: vec![format!("{at} retains their keys, but does not serve them")],
-            fix: vec![Step::run(
-                "only on the shard whose keys are outdated: give the slots up, which deletes their keys",
-                at,
-                format!("CLUSTER DELSLOTSRANGE {}", slots.replace([',', '-'], " ")),
-            )],
-        });
-    }
+    let all =
+        topology.primaries().map(|server| (server.at(), server.text("lossless_contested_slots")));
+    let contests: Vec<_> = all.filter(|(_, slots)| !slots.is_empty()).collect();
+    let Some(&(at, slots)) = contests.first() else { return };
+    let fix = if contests.len() == 1 {
+        Step::run(
+            "only on the shard whose keys are outdated: give the slots up, which deletes their keys",
+            at,
+            format!("CLUSTER DELSLOTSRANGE {}", slots.replace([',', '-'], " ")),
+        )
+    } else {
+        // A command for each of them would delete both copies.
+        Step::manual(
+            "decide which shard has the outdated keys, and run CLUSTER DELSLOTSRANGE with the slots on that primary only, which \
+             deletes its keys",
+        )
+    };
+    let describe = |(at, slots): &(&HostPort, &str)| {
+        format!("{at} retains the keys of the slots {slots}, but does not serve them")
+    };
+    findings.push(Finding {
+        name: "lossless-contested-slots",
+        cause: format!("{at} and another shard both own the slots {slots}"),
+        evidence: contests.iter().map(describe).collect(),
+        fix: vec![fix],
+    });
 }

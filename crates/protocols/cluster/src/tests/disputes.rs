@@ -1,0 +1,102 @@
+//! Slots that a lossless shard and another shard both own.
+
+use super::net::Net;
+use crate::{Ledger, ShardRole, SlotSet};
+use std::sync::Arc;
+
+/// Makes `host` a lossless primary whose ledger, which is not committed yet, owns `slots`.
+fn set_ledger(net: &mut Net, host: usize, slots: &SlotSet) {
+    let (now, ledger) = (net.now, Ledger::new(net.id(host), slots.clone()));
+    let role = Some(ShardRole::Primary(Arc::new(ledger)));
+    net.machine(host).set_shard_role(now, role, Default::default);
+    net.machine(host).reconcile(now, true);
+    net.perform(host);
+}
+
+/// Advances time, and does for the `lossless` hosts what their driver would.
+fn run(net: &mut Net, lossless: &[usize], ms: u64) {
+    for _ in 0..ms / 100 {
+        net.run(100);
+        for &host in lossless {
+            let now = net.now;
+            net.machine(host).set_ledger_current(true);
+            net.machine(host).reconcile(now, true);
+            net.perform(host);
+        }
+    }
+}
+
+/// Returns a cluster in which the lossless node 2 has met `via`, and contests slot 7 with the asynchronous node 0.
+fn contest_with_asynchronous(via: usize, epoch: u64) -> Net {
+    let mut net = Net::new(4);
+    for (host, line) in [(0, "addslotsrange 0 8191"), (1, "addslotsrange 8192 16383")] {
+        net.ok(host, line);
+        net.ok(host, &format!("set-config-epoch {}", host + 5));
+    }
+    net.ok(1, "meet 127.0.0.1 7000");
+    net.ok(3, "meet 127.0.0.1 7000");
+    net.run(3_000);
+    let primary = net.id(0);
+    net.ok(3, &format!("replicate {primary}"));
+    net.ok(2, &format!("set-config-epoch {epoch}"));
+    set_ledger(&mut net, 2, &(7..8).collect());
+    net.run(3_000);
+    net.ok(2, &format!("meet 127.0.0.1 {}", 7000 + via));
+    run(&mut net, &[2], 8_000);
+    net
+}
+
+fn owner_port(net: &mut Net, host: usize) -> Option<u16> {
+    net.machine(host).server_of(7).map(|at| at.port)
+}
+
+#[test]
+fn no_epoch_ends_a_contest_with_an_asynchronous_shard() {
+    for (via, epoch) in [(0, 1), (0, 9), (1, 1), (1, 9), (3, 9)] {
+        let mut net = contest_with_asynchronous(via, epoch);
+        assert!(net.machine(0).take_lost(|_| false).is_empty(), "{via} {epoch}");
+        assert_eq!(net.machine(2).contested_slots().to_string(), "7");
+        assert_eq!([0, 1, 2, 3].map(|host| owner_port(&mut net, host)), [Some(7000); 4]);
+        net.ok(0, "delslots 7");
+        run(&mut net, &[2], 3_000);
+        assert_eq!([0, 1, 2, 3].map(|host| owner_port(&mut net, host)), [Some(7002); 4]);
+    }
+}
+
+#[test]
+fn a_contest_outlasts_a_restart_of_the_asynchronous_primary() {
+    let mut net = contest_with_asynchronous(0, 9);
+    net.kill(3);
+    net.kill(0);
+    run(&mut net, &[2], 5_000);
+    net.start(0);
+    run(&mut net, &[2], 5_000);
+    assert!(net.machine(0).own_slots().contains(7) && net.machine(2).contested_slots().contains(7));
+}
+
+#[test]
+fn a_concession_is_confirmed_by_its_commit() {
+    let mut net = contest_with_asynchronous(0, 9);
+    assert!(net.answer(2, "delslotsrange 7 8").contains("contests (now: 7)"));
+    let (change, now) = (net.command(2, "delslots 7").confirmation.unwrap(), net.now);
+    assert_eq!(net.machine(2).is_confirmed(now, &change), None);
+    set_ledger(&mut net, 2, &SlotSet::default());
+    assert_eq!(net.machine(2).is_confirmed(now, &change), None);
+    net.machine(2).set_ledger_current(true);
+    assert_eq!(net.machine(2).is_confirmed(now, &change), Some(true));
+    assert!(net.answer(2, "delslots 7").contains("contests (now: none)"));
+    net.machine(2).set_shard_role(now, Some(ShardRole::Replica(None)), Default::default);
+    assert_eq!(net.machine(2).is_confirmed(now, &change), Some(false));
+    assert!(net.answer(2, "delslots 7").contains("on the primary"));
+}
+
+#[test]
+fn slots_that_both_shards_concede_become_unassigned() {
+    let mut net = Net::new(2);
+    (0..2).for_each(|host| set_ledger(&mut net, host, &SlotSet::all()));
+    net.ok(1, "meet 127.0.0.1 7000");
+    run(&mut net, &[0, 1], 5_000);
+    (0..2).for_each(|host| set_ledger(&mut net, host, &SlotSet::default()));
+    run(&mut net, &[0, 1], 5_000);
+    assert_eq!([0, 1].map(|host| owner_port(&mut net, host)), [None; 2]);
+}
