@@ -22,6 +22,8 @@ pub(crate) struct Follower {
     pub(crate) heard_at: Option<Millis>,
     /// The commit offset and the number of voters in sync, from that heartbeat.
     pub(crate) reported: (Offset, u64),
+    /// That heartbeat came from a primary that serves only reads.
+    pub(crate) is_primary_read_only: bool,
     /// The end of the leases that this server has granted. It neither votes nor campaigns before that.
     pub(crate) promised_until: Millis,
     /// The start of the next pre-vote round.
@@ -72,6 +74,7 @@ impl Quorum {
         let delay = self.election_delay(host);
         let follower = &mut self.follower;
         (follower.heard_at, follower.reported) = (Some(now), (heartbeat.commit, heartbeat.in_sync));
+        follower.is_primary_read_only = heartbeat.is_read_only;
         (follower.deferred_since, follower.polled_since, follower.resigned) = (None, None, None);
         follower.promised_until = follower.promised_until.max(now + heartbeat.lease);
         follower.election_at =

@@ -59,6 +59,11 @@ impl Quorum {
         2 * full >= marker.voters.len()
     }
 
+    /// Returns whether this is the primary, and serves only reads.
+    pub(crate) fn is_read_only(&self, host: &impl Host, marker: &Marker) -> bool {
+        self.is_stalled(host.now()) || self.is_out_of_space(host, marker)
+    }
+
     /// Returns the fault that this member reports to its primary, which then prefers other successors.
     pub(crate) fn reported_fault(&self, host: &impl Host, facts: &Facts) -> Option<String> {
         // The fault of a learner aborts `LOSSLESS ADD`.

@@ -140,6 +140,7 @@ impl Quorum {
             in_sync: self.voters_in_sync(now, facts),
             invitation: None,
             earlier: self.marker(facts).map(|marker| marker.earlier.clone()).unwrap_or_default(),
+            is_read_only: false,
         }
     }
 
@@ -147,7 +148,8 @@ impl Quorum {
         let (Some(vote), Some(marker)) = (self.vote, self.marker(facts)) else { return };
         let Some(own) = marker.voter(vote.id) else { return };
         let now = host.now();
-        let heartbeat = self.heartbeat(now, facts, own.address.clone());
+        let mut heartbeat = self.heartbeat(now, facts, own.address.clone());
+        heartbeat.is_read_only = self.is_read_only(host, &marker);
         if let Role::Leader(leader) = &mut self.role {
             leader.heartbeat_at = now + self.settings.heartbeat_period();
             leader.requested = heartbeat.lease_end;

@@ -268,6 +268,7 @@ impl Server {
             (Some(now.since(machine.settings.election_timeout)), (Offset(0), 0));
         (follower.resigned, follower.deferred_since, follower.polled_since) = (None, None, None);
         (machine.disk, machine.checked_at, machine.elections) = (Progress::starting(now), now, 0);
+        machine.follower.is_primary_read_only = false;
         machine.peer_logs.clear();
         if let Role::Leader(leader) = &mut machine.role {
             leader.stream = Progress::starting(now);

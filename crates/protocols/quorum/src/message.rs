@@ -87,6 +87,8 @@ pub struct Heartbeat {
     pub invitation: Option<RunId>,
     /// The ends of the most recent earlier terms in the primary's log.
     pub earlier: Vec<Position>,
+    /// The primary cannot commit, and serves only reads.
+    pub is_read_only: bool,
 }
 
 /// The response to a request.
@@ -174,6 +176,7 @@ impl Request {
                 in_sync: words.number()?,
                 invitation: words.optional_id()?,
                 earlier: Position::read_ends(&mut words)?,
+                is_read_only: words.take("+read-only"),
             }),
             "take-over" => RequestBody::TakeOver,
             "switchover" => RequestBody::Switchover,
@@ -198,7 +201,8 @@ impl fmt::Display for Request {
                 let invitation = heartbeat.invitation.unwrap_or(RunId::zero());
                 write!(out, "heartbeat {address} {node} {} {} ", lease.0, lease_end.0)?;
                 write!(out, "{commit} {in_sync} {invitation}")?;
-                Position::write_ends(&heartbeat.earlier, out)
+                Position::write_ends(&heartbeat.earlier, out)?;
+                out.write_str(if heartbeat.is_read_only { " +read-only" } else { "" })
             }
             RequestBody::TakeOver => write!(out, "take-over"),
             RequestBody::Switchover => write!(out, "switchover"),

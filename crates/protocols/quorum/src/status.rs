@@ -82,6 +82,7 @@ pub struct VoterStatus {
 
 /// The state of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Status {
     /// The server's part in lossless mode.
     pub membership: Membership,
@@ -97,6 +98,8 @@ pub struct Status {
     pub is_stalled: bool,
     /// This server is the primary, and serves only reads of committed data: it is stalled, or too many disks are full.
     pub is_read_only: bool,
+    /// The primary, which may be this server, serves only reads.
+    pub is_group_read_only: bool,
     /// The commit offset, as far as this server knows.
     pub commit: Offset,
     /// The voters.
@@ -131,8 +134,9 @@ impl Quorum {
             }
         });
         let is_stalled = self.is_stalled(now);
-        let is_read_only =
-            is_stalled || marker.as_ref().is_some_and(|marker| self.is_out_of_space(host, marker));
+        let is_read_only = marker.as_ref().is_some_and(|marker| self.is_read_only(host, marker));
+        let follows_read_only =
+            !is_leader && self.follower.primary.is_some() && self.follower.is_primary_read_only;
         let (primary, (commit, in_sync)) = if is_leader {
             (own.map(|own| own.address.clone()), (facts.commit, self.voters_in_sync(now, &facts)))
         } else if let Some(primary) = &self.follower.primary {
@@ -154,6 +158,7 @@ impl Quorum {
             primary,
             is_stalled,
             is_read_only,
+            is_group_read_only: is_read_only || follows_read_only,
             commit,
             voters,
             in_sync,

@@ -41,6 +41,11 @@ pub enum SwitchoverError {
     /// The voters are changing.
     #[error("Cannot switch over while the voters of the lossless group are changing")]
     Changing,
+    /// The group cannot commit, so a successor could not even serve reads.
+    #[error(
+        "Cannot switch over: the lossless group cannot commit, and is read-only. Free disk space on a majority of its voters"
+    )]
+    ReadOnly,
     /// The target is not another voter.
     #[error("FAILOVER target HOST and PORT is not a replica.")]
     UnknownTarget,
@@ -69,6 +74,9 @@ impl Quorum {
         }
         if self.change.is_some() || marker.is_final {
             return Err(SwitchoverError::Changing);
+        }
+        if self.is_read_only(host, &marker) {
+            return Err(SwitchoverError::ReadOnly);
         }
         let state = |voter: &Voter| self.voter_state(now, &facts, voter.id);
         let target = match target {

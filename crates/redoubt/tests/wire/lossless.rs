@@ -10,6 +10,7 @@ mod non_voters;
 use crate::server::{Server, ask, request, wait_until};
 use harness::topology::Topology;
 use resp::value::Value;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
@@ -83,6 +84,12 @@ fn group(count: usize) -> Vec<Server> {
 fn assert_refused(server: &Server, line: &str, expected: &str) {
     let reply = say(server, line);
     assert!(reply.contains(expected), "{line}: {reply}");
+}
+
+/// Limits the size of the files that `server` writes, which then fail as on a full disk.
+pub(crate) fn limit_files(server: &Server, bytes: Option<u64>) {
+    let pid = Pid::from_raw(server.pid().cast_signed());
+    prlimit(pid, Resource::Fsize, Rlimit { current: bytes, maximum: None }).unwrap();
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Lossless clusters: failover and slot migration between shards.
 
 use crate::cluster::{Node, sharded, start_with};
-use crate::lossless::{TIMEOUTS, elected, wait_for};
+use crate::lossless::{TIMEOUTS, elected, limit_files, wait_for};
 use crate::server::wait_until;
 use harness::topology::Topology;
 
@@ -296,6 +296,7 @@ fn a_shard_does_not_serve_slots_that_an_asynchronous_shard_has_taken() {
     assert!(former.ask("cluster delslots 9000").contains("only slots that another shard contests"));
     assert_eq!(former.ask("dbsize"), "Integer(1)");
     former.ok("cluster delslotsrange 0 8191");
+    assert!(former.ask("cluster delslots 0").contains("(now: none)"), "the ledger has changed");
     former.wait("dbsize", |reply| reply == "Integer(0)");
     assert!(former.server.names().iter().any(|name| name.starts_with("appendonlydir.kept-")));
     assert_eq!(second[0].ask("get hello"), "new");
@@ -318,4 +319,23 @@ fn two_ledgers_without_versions_retain_their_keys_until_one_concedes() {
     }
     first[0].ok("cluster delslotsrange 0 16383");
     wait_for_owner(&[first, second], &second[0], "other");
+}
+
+#[test]
+fn a_read_only_shard_refuses_failovers_and_migrations() {
+    let shard = sharded(&[&[0, 1, 2]], &TIMEOUTS);
+    shard[0].ok("lossless bootstrap");
+    shard[0].wait("set hello world", |reply| reply == "OK");
+    shard[0].ok(&format!("set padding {}", "x".repeat(200_000)));
+    shard[1..].iter().for_each(|node| limit_files(&node.server, Some(200_000)));
+    let mut writer = shard[0].server.connect();
+    writer.send(b"set pending 1\r\n");
+    wait_for(&shard[1].server, "read_only", "1");
+    wait_for(&shard[0].server, "read_only", "1");
+    let migrate =
+        format!("cluster migrateslots slotsrange 0 9 node {}", shard[1].ask("cluster myid"));
+    for (node, line) in [(&shard[1], "cluster failover"), (&shard[0], &migrate)] {
+        assert!(node.ask(line).contains("is read-only. Free disk space"), "{line}");
+    }
+    assert_eq!(shard[0].ask("get hello"), "world");
 }

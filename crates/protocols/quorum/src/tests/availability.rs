@@ -127,6 +127,7 @@ fn a_primary_with_a_full_disk_steps_down_only_if_a_majority_has_free_space() {
             (primary >= full, group.status(primary).is_read_only),
             (steps_down, !steps_down)
         );
+        assert_eq!(group.status(count - 1).is_group_read_only, !steps_down);
         for index in 0..full {
             let host = group.host(index);
             (host.has_disk_fault, host.health.is_disk_full) = (false, false);

@@ -42,6 +42,7 @@ fn requests_survive_a_round_trip() {
             commit: Offset(77),
             in_sync: 2,
             invitation,
+            is_read_only: invitation.is_some(),
             earlier: invitation.map(|_| POSITION).into_iter().collect(),
         })
     };

@@ -1,8 +1,7 @@
 //! A group keeps serving while its primary runs but cannot serve.
 
-use super::{assert_refused, elected, field, group, restart, say, wait_for};
+use super::{assert_refused, elected, field, group, limit_files, restart, say, wait_for};
 use crate::server::{Client, Server, ask, request};
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::fs;
 use std::net::TcpStream;
 
@@ -118,12 +117,6 @@ fn a_read_waits_only_for_the_writes_to_its_shards() {
     held[1].expect(b"$3\r\nnew\r\n");
 }
 
-/// Limits the size of the files that `server` writes, which then fail as on a full disk.
-fn limit_files(server: &Server, bytes: Option<u64>) {
-    let pid = Pid::from_raw(server.pid().cast_signed());
-    prlimit(pid, Resource::Fsize, Rlimit { current: bytes, maximum: None }).unwrap();
-}
-
 #[test]
 fn reads_continue_while_a_majority_of_the_disks_is_full() {
     for full in [0..3, 1..3] {
@@ -136,8 +129,14 @@ fn reads_continue_while_a_majority_of_the_disks_is_full() {
         wait_for(&servers[0], "has_quorum", "0");
         servers[0].connect().set("lossless-election-timeout", "300");
         assert_eq!(writer.rest(), b"", "the outcome of the write is unknown");
+        assert_refused(
+            &servers[0],
+            "failover",
+            "ERR Cannot switch over: the lossless group cannot commit",
+        );
         assert_eq!(say(&servers[0], "get b"), "other");
-        for line in ["get a", "mget a b", "dbsize", "set c v"] {
+        wait_for(&servers[1], "read_only", "1");
+        for line in ["get a", "mget a b", "dbsize", "set c v", "publish c x"] {
             assert_refused(&servers[0], line, "MASTERDOWN The lossless primary cannot commit");
         }
         servers[0].connect().set("lossless-election-timeout", "20000");

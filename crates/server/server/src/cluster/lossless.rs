@@ -9,6 +9,7 @@ use engine::Node;
 use engine::role::RoleError;
 use engine::services::LosslessRequest;
 use keyspace::Exclusive;
+use quorum::SwitchoverError;
 use resp::Value;
 use std::sync::atomic::Ordering;
 
@@ -102,6 +103,10 @@ pub(super) fn intercept(shared: &Shared, arguments: &[&[u8]]) -> Option<Value> {
             return None;
         }
         "ERR Cannot migrate slots: this node belongs to no lossless group yet. Run LOSSLESS BOOTSTRAP first"
+    } else if (migrates || is(0, &["delslots", "delslotsrange"]))
+        && node.role().lossless().status().is_read_only
+    {
+        "ERR Cannot change slots: the lossless shard cannot commit, and is read-only. Free disk space on a majority of its voters"
     } else if adds_slots(arguments) {
         return refuse_added_slots(shared).map(|error| Value::Error(error.into()));
     } else if assigns {
@@ -149,9 +154,13 @@ fn is_live_voter(shared: &Shared, id: &[u8]) -> bool {
 
 /// Handles `CLUSTER FAILOVER`.
 fn take_over(node: &Node, is_forced: bool) -> Value {
+    let status = node.role().lossless().status();
     let error = match node.services().lossless() {
         _ if !node.role().is_replica() => "ERR You should send CLUSTER FAILOVER to a replica",
-        Some(service) if !is_forced && node.role().lossless().status().has_quorum => {
+        _ if status.is_group_read_only => {
+            return Value::Error(format!("ERR {}", SwitchoverError::ReadOnly).into());
+        }
+        Some(service) if !is_forced && status.has_quorum => {
             service.submit(LosslessRequest::TakeOver, None);
             return Value::Simple(b"OK".to_vec());
         }

@@ -65,6 +65,7 @@ pub(super) fn restart_warning(topology: &Topology) -> Option<Step> {
 /// Groups that another one has replaced are left to [`splits`], because they must not be repaired.
 pub(super) fn groups(topology: &Topology, findings: &mut Vec<Finding>) {
     for Family { current, others } in Family::all(topology) {
+        findings.extend(quorum::read_only(&current));
         let Some(primary) = current.primary() else {
             let mut finding = quorum::missing(topology, &current);
             if !others.is_empty() {

@@ -12,6 +12,26 @@ pub(super) fn missing(topology: &Topology, group: &Group<'_>) -> Finding {
         .unwrap_or_else(|| no_quorum(topology, group))
 }
 
+/// Reports a primary that serves only reads.
+pub(super) fn read_only(group: &Group<'_>) -> Option<Finding> {
+    let primary = group
+        .servers()
+        .find(|server| server.is_primary() && server.number("lossless_read_only") == 1)?;
+    let full = group.servers().filter(|server| server.text("aof_last_write_status") == "err");
+    let mut evidence = vec!["its primary cannot commit, and rejects writes".to_owned()];
+    evidence.extend(
+        full.map(|server| format!("voter {} cannot write its append-only file", server.at())),
+    );
+    Some(Finding {
+        name: "lossless-read-only",
+        cause: format!("the lossless group of {} is read-only", primary.at()),
+        evidence,
+        fix: vec![Step::manual(
+            "free disk space on a majority of the voters, or wait for their disks and full syncs; writes then resume",
+        )],
+    })
+}
+
 /// Reports voters whose group has left lossless mode without them. A recovery would create a second primary.
 fn stranded(topology: &Topology, group: &Group<'_>) -> Option<Finding> {
     let mut others = group.voters().iter().filter_map(|voter| topology.server(&voter.address));

@@ -320,3 +320,20 @@ fn a_sentinel_that_reports_the_old_primary_causes_no_failover() {
     topology.sentinels = watched().sentinels;
     assert_eq!(report(&topology), "lossless-voter-count []; server-lost []");
 }
+
+#[test]
+fn a_read_only_group_is_reported() {
+    let mut topology = group(&["primary", "in-sync", "in-sync"]);
+    topology.servers[0].info.push_str("lossless_read_only:1\n");
+    assert_eq!(report(&topology), "lossless-read-only []");
+}
+
+#[test]
+fn no_command_is_proposed_for_both_sides_of_a_contest() {
+    let contesting = |port| primary(port, "lossless_contested_slots:0-9", &[]);
+    let mut topology = Topology { servers: vec![contesting(1)], ..Topology::default() };
+    assert!(report(&topology).contains("1: CLUSTER DELSLOTSRANGE 0 9"));
+    topology.servers.push(contesting(2));
+    assert!(report(&topology).contains("lossless-contested-slots []"));
+    assert!(!report(&topology).contains("DELSLOTSRANGE"));
+}
