@@ -8,9 +8,10 @@ pub(super) mod open;
 pub(super) mod owners;
 
 use super::manager::Manager;
-use super::nodes::{Cluster, NodeIndex};
+use super::nodes::{self, Cluster, NodeIndex};
 use super::slot_move::{self, Step};
 use crate::session::CliError;
+use client::slots::Slots;
 use resp::Value;
 use std::thread::sleep;
 use std::time::Duration;
@@ -126,13 +127,21 @@ fn assign_slots(
     let is_owner = matches!(slots, [slot] if node.member.slots.contains(*slot));
     let open = node.member.importing.iter().chain(&node.member.migrating);
     let open: std::collections::BTreeSet<u16> = open.map(|(slot, _)| *slot).collect();
+    if !is_owner {
+        // Each command blocks the node, and DELSLOTS fails as a whole if the node knows no owner for one of its slots.
+        let members = nodes::members(manager, node)?;
+        let assigned: Slots = members.iter().flat_map(|member| member.slots.iter()).collect();
+        let stale = slots.iter().filter(|&&slot| slots.len() == 1 || assigned.contains(slot));
+        let mut release = words(&["CLUSTER", "DELSLOTS"]);
+        release.extend(stale.map(u16::to_string));
+        requests.extend((release.len() > 2).then_some(release));
+    }
     for &number in slots {
         let slot = number.to_string();
         if is_owner {
             // The bus can carry the state between DELSLOTS and ADDSLOTS, and an importing node would then take the slot.
             claim = words(&["CLUSTER", "SETSLOT", &slot, "NODE", &node.member.id]);
         } else {
-            requests.push(words(&["CLUSTER", "DELSLOTS", &slot]));
             claim.push(slot.clone());
         }
         // Each of these saves the node's configuration, which blocks it. A single slot may have been opened by this repair.

@@ -5,6 +5,7 @@ use super::super::nodes::{Cluster, NodeIndex};
 use super::{assign_slots, move_to_owner, with_most_keys};
 use crate::session::CliError;
 use client::slots::Slots;
+use std::collections::BTreeMap;
 
 /// Assigns owners to the `uncovered` slots. Prompts for each kind of case, even with `--cluster-yes`.
 ///
@@ -97,14 +98,18 @@ fn with_one_holder(
     cluster: &mut Cluster,
     cases: Vec<(u16, Vec<NodeIndex>)>,
 ) -> Result<(), CliError> {
+    let mut by_holder: BTreeMap<NodeIndex, Vec<u16>> = BTreeMap::new();
     for (slot, holders) in cases {
         for node_index in holders {
             manager.log(
                 LogLevel::Step,
                 format!(">>> Covering slot {slot} with {}", cluster[node_index]),
             )?;
-            assign_slots(manager, cluster, node_index, &[slot])?;
+            by_holder.entry(node_index).or_default().push(slot);
         }
+    }
+    for (node_index, slots) in by_holder {
+        assign_slots(manager, cluster, node_index, &slots)?;
     }
     Ok(())
 }
