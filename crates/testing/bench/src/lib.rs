@@ -139,7 +139,7 @@ const BENCHMARKS: [Benchmark; 30] = [
     row("memory", 0, memory::measure, "bytes per key for each data type"),
     row("eviction", 0, eviction::measure, "the hit rates of the eviction policies, next to Redis 8.8 and Valkey 9.1"),
     row("types", 200_000, types::measure, "JSON, time series, filters and vector sets (--only json|ts|bf|vadd), next to REDIS8_MODULES"),
-    row("search", 50_000, search::measure, "search next to tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
+    row("search", 1_000_000, search::measure, "search in --keys documents and 10% as many vectors, next to tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
     row("persistence", 2_000_000, persistence::measure, "the duration of SAVE and of loading"),
     row("saving", 2_000_000, saving::measure, "latency and memory growth during a background save"),
     row("syncing", 2_000_000, syncing::measure, "full sync time and replication lag"),
@@ -293,7 +293,7 @@ fn plan(arguments: &Arguments, measure: &Benchmark) -> Outcome<Plan> {
         ("at-rest" | "console", false) => (9, 500),
         ("lossless", false) => (7, 1000),
         ("search", true) => (1, 1000),
-        ("search", false) => (5, 2000),
+        ("search", false) => (3, 2000),
         (_, true) => (5, 400),
         (_, false) => (25, 500),
     };

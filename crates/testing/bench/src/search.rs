@@ -3,13 +3,18 @@
 //!
 //! `tests/search/baselines.py` writes the datasets and measures the two libraries. Redis's module has no official binary
 //! in the package registries, so the targets that refer to it are not checked.
+//!
+//! Building the indexes takes most of the time. Each is therefore built once, while the library builds its own on the
+//! other CPU. Queries are measured while nothing else runs.
 
+mod document;
 mod text;
 mod vectors;
 
 use super::report::{check_target, float, machine, quartile};
 use super::server::{self, Server, ServerConfig};
 use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
+use document::Document;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::verdicts::Verdicts;
 use harness::wire::{ValueExt, Wire};
@@ -17,14 +22,18 @@ use harness::{run, setup, wait};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::time::Duration;
+use std::{process, thread};
 
 /// The pipeline depth.
 const BATCH: usize = 100;
 /// The timeout for a reply, and for the background work of an index.
 const LIMIT_MS: u64 = 1_800_000;
-/// The valid values of `--keys`. The largest dataset has twice as many documents, and there are 117,659 glosses.
-const KEYS: RangeInclusive<u64> = 5_000..=58_000;
+/// The valid values of `--keys`. Each vector requires its own gloss, and there are about 117,000.
+const KEYS: RangeInclusive<u64> = 5_000..=1_100_000;
+/// The minimum CPU time of a round of queries. The resolution of the clock is 10 ms.
+const ROUND_US: u64 = 400_000;
 /// The interval at which the server's background work is checked.
 const POLL: Duration = Duration::from_millis(200);
 /// The CPU time per interval below which the server is idle.
@@ -35,17 +44,25 @@ const REWRITES: usize = 10;
 const REWRITTEN_TARGET: f64 = 1.2;
 
 type Command = Vec<Vec<u8>>;
-type Part = fn(&BenchContext<'_>) -> Outcome<Vec<Row>>;
+type Measurements = BTreeMap<String, f64>;
+type Part = fn(&BenchContext<'_>, &mut Fixtures) -> Outcome<Vec<Row>>;
 
 /// The parts of the benchmark, which `--only` selects by name.
 const PARTS: [(&str, Part); 6] = [
-    ("text", text::measure),
-    ("text-rewrites", text::measure_rewrites),
+    ("text", |with, _| text::measure(with)),
+    ("text-rewrites", |with, _| text::measure_rewrites(with)),
     ("knn", vectors::measure),
-    ("vector-rewrites", vectors::measure_rewrites),
+    ("vector-rewrites", |with, _| vectors::measure_rewrites(with)),
     ("restart", vectors::measure_restart),
-    ("latency", text::measure_latency),
+    ("latency", |with, _| text::measure_latency(with)),
 ];
+
+/// The servers that one part leaves for a later one.
+#[derive(Default)]
+struct Fixtures {
+    /// A server with the complete graph of all vectors.
+    graph: Option<Subject>,
+}
 
 /// One row of the table.
 struct Row {
@@ -98,12 +115,13 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         machine(),
         with.argv.join(" ")
     );
+    let mut fixtures = Fixtures::default();
     for (part, measure) in PARTS {
         if !with.only.is_empty() && selected().all(|name| name != part) {
             continue;
         }
         eprintln!("{part}");
-        for Row { name, precision, result, baseline, target } in measure(with)? {
+        for Row { name, precision, result, baseline, target } in measure(with, &mut fixtures)? {
             let ratio = baseline.map_or(result, |(_, other)| result / other);
             let comparison = baseline.map_or("| |".to_owned(), |(label, other)| {
                 format!("{label} | {other:.precision$} | {ratio:.2}")
@@ -119,23 +137,49 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     Ok(text)
 }
 
+/// Returns the directory of the datasets with `count` documents or vectors.
+fn dataset(with: &BenchContext<'_>, count: u64) -> PathBuf {
+    with.directory.join(format!("dataset-{count}"))
+}
+
 /// Runs an action of the Python script on the CPU of the servers, and returns the numbers that it prints.
-fn script(with: &BenchContext<'_>, action: &str, count: u64) -> Outcome<BTreeMap<String, f64>> {
+fn script(with: &BenchContext<'_>, action: &str, count: u64) -> Outcome<Measurements> {
+    let measurements = run_script(script_command(with, action, count)?, SERVER_CPU);
+    server::pin(GENERATOR_CPU)?;
+    measurements
+}
+
+/// Runs an action of the Python script on the CPU of the load generator, concurrently with `work`.
+fn script_during<T>(
+    with: &BenchContext<'_>,
+    action: &str,
+    count: u64,
+    work: impl FnOnce() -> Outcome<T>,
+) -> Outcome<(Measurements, T)> {
+    let command = script_command(with, action, count)?;
+    thread::scope(|scope| {
+        let script = scope.spawn(|| run_script(command, GENERATOR_CPU));
+        let result = work()?;
+        Ok((script.join().map_err(|_| Failure::new("a thread panicked"))??, result))
+    })
+}
+
+fn script_command(with: &BenchContext<'_>, action: &str, count: u64) -> Outcome<process::Command> {
     let mut command = setup::search::baselines()?;
-    command.arg(action).arg(&with.directory);
-    server::pin(SERVER_CPU)?;
-    let output = run::output(command.args([count.to_string(), with.plan.rounds.to_string()]))?;
+    command.arg(action).arg(dataset(with, count));
+    command.args([count.to_string(), with.plan.rounds.to_string()]);
+    Ok(command)
+}
+
+fn run_script(mut command: process::Command, cpu: usize) -> Outcome<Measurements> {
+    server::pin(cpu)?;
+    let output = run::output(&mut command)?;
     let pairs = output.lines().filter_map(|line| line.split_once(' '));
     pairs.map(|(name, value)| Ok((name.to_owned(), value.parse()?))).collect()
 }
 
 fn command(text: &str) -> Command {
     text.split_whitespace().map(Vec::from).collect()
-}
-
-/// Returns the HSET that stores `fields` as the document `number`.
-fn write(number: usize, fields: &Command) -> Command {
-    command(&format!("HSET doc:{number}")).into_iter().chain(fields.iter().cloned()).collect()
 }
 
 fn lower_quartiles<const N: usize>(rounds: &[[f64; N]]) -> [f64; N] {
@@ -166,7 +210,7 @@ impl Subject {
         with: &BenchContext<'_>,
         name: &str,
         schema: &str,
-        documents: &[Command],
+        documents: &[Document],
     ) -> Outcome<(Subject, f64)> {
         let mut subject = Subject::start(with, name, Some(SERVER_CPU))?;
         if !schema.is_empty() {
@@ -184,14 +228,13 @@ impl Subject {
     }
 
     /// Writes each document to the key of the one `shift` places before it, and waits for the index.
-    fn store(&mut self, documents: &[Command], shift: usize) -> Outcome {
-        let shifted = (0..documents.len()).zip(documents.iter().cycle().skip(shift));
-        self.send(&shifted.map(|(number, fields)| write(number, fields)).collect::<Vec<_>>())?;
+    fn store(&mut self, documents: &[Document], shift: usize) -> Outcome {
+        document::store(self.server.port(), documents, shift)?;
         self.wait_until_indexed()
     }
 
     /// Changes every document several times. The last time restores its original fields.
-    fn rewrite(&mut self, documents: &[Command]) -> Outcome {
+    fn rewrite(&mut self, documents: &[Document]) -> Outcome {
         (0..REWRITES).rev().try_for_each(|shift| self.store(documents, shift))
     }
 
@@ -217,11 +260,16 @@ impl Subject {
         })?
     }
 
-    /// Returns the server's CPU time per command in microseconds.
+    /// Repeats `commands` for one round, and returns the server's CPU time per command in microseconds.
     fn cpu_us(&mut self, commands: &[Command]) -> Outcome<f64> {
         let before = self.server.process_cpu_us()?;
-        self.send(commands)?;
-        Ok(float(self.server.process_cpu_us()? - before) / float(commands.len() as u64))
+        let (mut sent, mut cpu_us) = (0, 0);
+        while cpu_us < ROUND_US {
+            self.send(commands)?;
+            sent += commands.len() as u64;
+            cpu_us = self.server.process_cpu_us()? - before;
+        }
+        Ok(float(cpu_us) / float(sent))
     }
 
     /// Returns the memory that the server uses in addition to that of `plain`, per document.
@@ -253,9 +301,4 @@ fn alternate<const N: usize>(
         }
     }
     Ok(lower_quartiles(&rounds))
-}
-
-/// Repeats `commands` until there are `count`.
-fn repeated(commands: &[Command], count: usize) -> Vec<Command> {
-    commands.iter().cycle().take(count).cloned().collect()
 }

@@ -1,7 +1,7 @@
 //! Measures an HNSW index with the default graph parameters: inserts, queries at a fixed recall, and restarts.
 
-use super::{Command, LIMIT_MS, Row, Subject};
-use super::{alternate, command, lower_quartiles, repeated, script};
+use super::{Command, Document, Fixtures, LIMIT_MS, Row, Subject};
+use super::{alternate, command, dataset, lower_quartiles, script, script_during};
 use crate::report::float;
 use crate::{BenchContext, GENERATOR_CPU, SERVER_CPU, server};
 use harness::failure::{Failure, Outcome};
@@ -12,27 +12,29 @@ use std::fs;
 const SCHEMA: &str = "vector VECTOR HNSW 6 TYPE FLOAT32 DIM 384 DISTANCE_METRIC COSINE";
 /// The size of a vector.
 const VECTOR_BYTES: usize = 384 * size_of::<f32>();
-/// The ratio of `--keys` to the number of vectors, except for restarts.
+/// The ratio of `--keys` to the number of vectors.
 const DIVISOR: u64 = 10;
+/// The maximum number of vectors for rewrites.
+const REWRITTEN_MAX: u64 = 2_500;
 /// The number of neighbors that a query requests.
 const NEIGHBORS: usize = 10;
 /// The recall at which queries are measured.
 const RECALL: f64 = 0.99;
 /// The largest `EF_RUNTIME` that is tried.
-const EF_MAX: usize = 2_000;
-/// The number of queries per round.
-const QUERIES: usize = 2_000;
+const EF_MAX: usize = 5_000;
+/// The maximum ratio of the time of a query to that of usearch.
+const QUERY_TARGET: f64 = 0.6;
 /// The maximum ratio of the CPU time of a restart to that without an index.
 const RESTART_TARGET: f64 = 2.0;
 
 /// The fields of each document, the query vectors, and the keys of each query's nearest documents.
 struct Embeddings {
-    documents: Vec<Command>,
+    documents: Vec<Document>,
     queries: Vec<Vec<u8>>,
     nearest: Vec<Vec<String>>,
 }
 
-/// The lowest `EF_RUNTIME` that reaches the recall, and a round of queries with it.
+/// The lowest `EF_RUNTIME` that reaches the recall, and the queries with it.
 struct Tuning {
     ef: f64,
     recall: f64,
@@ -41,9 +43,12 @@ struct Tuning {
 
 impl Embeddings {
     fn load(with: &BenchContext<'_>, count: u64) -> Outcome<Embeddings> {
-        script(with, "embeddings", count)?;
-        let read = |name| fs::read(with.directory.join(name));
-        let fields = |vector: &[u8]| vec!["vector".into(), vector.into()];
+        let directory = dataset(with, count);
+        if !directory.join("nearest.txt").exists() {
+            script(with, "embeddings", count)?;
+        }
+        let read = |name| fs::read(directory.join(name));
+        let fields = |vector: &[u8]| Document::new([("vector", vector)]);
         let keys = |line: &str| line.split(' ').map(|number| format!("doc:{number}")).collect();
         Ok(Embeddings {
             documents: read("vectors.f32")?.chunks(VECTOR_BYTES).map(fields).collect(),
@@ -73,8 +78,7 @@ impl Embeddings {
             }
             let recall = float(found as u64) / float((searches.len() * NEIGHBORS) as u64);
             if recall >= RECALL {
-                let queries = repeated(&searches, QUERIES);
-                return Ok(Tuning { ef: float(ef as u64), recall, queries });
+                return Ok(Tuning { ef: float(ef as u64), recall, queries: searches });
             }
             ef += ef / 10;
         }
@@ -83,19 +87,16 @@ impl Embeddings {
 }
 
 /// Measures inserts and queries.
-pub(super) fn measure(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
+pub(super) fn measure(with: &BenchContext<'_>, fixtures: &mut Fixtures) -> Outcome<Vec<Row>> {
     let count = with.plan.keys / DIVISOR;
     let data = Embeddings::load(with, count)?;
-    let (mut indexed, first_us) = Subject::filled(with, "indexed", SCHEMA, &data.documents)?;
-    let mut rounds = vec![[first_us]];
-    for _ in 1..with.plan.rounds {
-        rounds.push([Subject::filled(with, "other", SCHEMA, &data.documents)?.1]);
-    }
-    let [insert_us] = lower_quartiles(&rounds);
-    let usearch = script(with, "usearch", count)?;
-    server::pin(GENERATOR_CPU)?;
+    let fill = || Subject::filled(with, "graph", SCHEMA, &data.documents);
+    let (mut usearch, (mut indexed, insert_us)) =
+        script_during(with, "usearch-build", count, fill)?;
+    usearch.extend(script(with, "usearch", count)?);
     let Tuning { ef, recall, queries } = data.tune(&mut indexed.wire)?;
     let [query_us] = alternate(with, [(&mut indexed, &queries)])?;
+    fixtures.graph = Some(indexed);
     let row = |name: String, precision, result, key: &str| {
         Row::new(name, precision, result).against("usearch", usearch[key])
     };
@@ -104,13 +105,13 @@ pub(super) fn measure(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
             .at_most(1.0),
         row(format!("Lowest EF with a recall of {RECALL}"), 0, ef, "ef"),
         row("Recall at that EF".to_owned(), 3, recall, "recall"),
-        row(format!("KNN {NEIGHBORS} at that EF, µs"), 0, query_us, "query").at_most(1.0),
+        row(format!("KNN {NEIGHBORS} at that EF, µs"), 0, query_us, "query").at_most(QUERY_TARGET),
     ])
 }
 
 /// Compares a rewritten index with a new one, each at its own `EF_RUNTIME`.
 pub(super) fn measure_rewrites(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
-    let count = with.plan.keys / DIVISOR;
+    let count = (with.plan.keys / DIVISOR).min(REWRITTEN_MAX);
     let data = Embeddings::load(with, count)?;
     let (mut plain, _) = Subject::filled(with, "plain", "", &data.documents)?;
     let (mut new, _) = Subject::filled(with, "new", SCHEMA, &data.documents)?;
@@ -126,11 +127,17 @@ pub(super) fn measure_rewrites(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
 }
 
 /// Measures restarts from a snapshot, until the index is complete.
-pub(super) fn measure_restart(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
-    let count = 2 * with.plan.keys;
+pub(super) fn measure_restart(
+    with: &BenchContext<'_>,
+    fixtures: &mut Fixtures,
+) -> Outcome<Vec<Row>> {
+    let count = with.plan.keys / DIVISOR;
     let data = Embeddings::load(with, count)?;
     let (mut plain, _) = Subject::filled(with, "restarted-plain", "", &data.documents)?;
-    let (mut indexed, _) = Subject::filled(with, "restarted", SCHEMA, &data.documents)?;
+    let mut indexed = match fixtures.graph.take() {
+        Some(graph) => graph,
+        None => Subject::filled(with, "graph", SCHEMA, &data.documents)?.0,
+    };
     plain.wire.ok(&["SAVE"])?;
     indexed.wire.ok(&["SAVE"])?;
     let mut rounds = Vec::new();
