@@ -19,7 +19,7 @@ pub struct Confirmation {
     links: Vec<LinkId>,
     sent_at: Millis,
     deadline: Option<Millis>,
-    /// The slots that the ledger must have given up.
+    /// The slots that the ledger must have released.
     conceded: Option<Box<SlotSet>>,
 }
 
@@ -54,7 +54,7 @@ impl Cluster {
         Confirmation { links, sent_at: now, deadline, conceded: None }
     }
 
-    /// Returns the confirmation that the shard has given up `slots`.
+    /// Returns the confirmation that the shard has released `slots`.
     pub(crate) fn await_concession(&self, now: Millis, slots: SlotSet) -> Confirmation {
         let deadline = Some(now + self.twice_the_timeout());
         Confirmation { links: Vec::new(), sent_at: now, deadline, conceded: Some(Box::new(slots)) }

@@ -148,7 +148,7 @@ impl Cluster {
         }
     }
 
-    /// Unassigns the slots that lossless shards have given up, and that no node has claimed for twice the node timeout.
+    /// Unassigns the slots that lossless shards have released, and that no node has claimed for twice the node timeout.
     /// That happens if both sides of a contest concede. A node that is not running may be their owner.
     pub(crate) fn expire_abandoned(&mut self, now: Millis) {
         let mut slots = SlotSet::default();

@@ -89,7 +89,7 @@ pub struct Cluster {
     pub(crate) superseded: SlotSet,
     /// The slots of its ledger that another shard serves too, without a version that decides between them.
     pub(crate) contested: SlotSet,
-    /// The slots that lossless shards have given up and that no node has claimed, and since when.
+    /// The slots that lossless shards have released and that no node has claimed, and since when.
     pub(crate) abandoned: (SlotSet, Millis),
     /// The last lossless primary with slots that has sent a heartbeat without being known, and when.
     pub(crate) unknown_voter: Option<(NodeId, Millis)>,

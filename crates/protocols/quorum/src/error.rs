@@ -1,4 +1,4 @@
-//! The failures that a [`Host`](crate::Host) reports to the state machine.
+//! The failures that a [`Host`](crate::Host) reports to the state machine, and those that it derives from them.
 
 use std::path::PathBuf;
 
@@ -42,4 +42,17 @@ pub enum JoinError {
     /// The server's disk has failed.
     #[error(transparent)]
     Save(#[from] SaveError),
+}
+
+/// The reason why a server cannot be the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Impairment {
+    #[error("it has failed")]
+    Failed,
+    #[error("it cannot write to its disk")]
+    Disk,
+    #[error("it has stopped serving clients")]
+    Hung,
+    #[error("too few voters receive its replication stream")]
+    Unreplicated,
 }

@@ -2,6 +2,7 @@
 //!
 //! Heartbeats come from their own thread, so they do not show that the primary serves clients or commits writes.
 
+use crate::error::Impairment;
 use crate::host::{Facts, Host};
 use crate::leader::acked;
 use crate::machine::{Progress, Quorum, Role};
@@ -12,19 +13,6 @@ use base::Millis;
 
 /// A server is hung after this many election timeouts in which an event loop has served no client.
 const HANG_TIMEOUTS: u64 = 3;
-
-/// The reason why a server cannot be the primary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Impairment {
-    #[error("it has failed")]
-    Failed,
-    #[error("it cannot write to its disk")]
-    Disk,
-    #[error("it has stopped serving clients")]
-    Hung,
-    #[error("too few voters receive its replication stream")]
-    Unreplicated,
-}
 
 impl Quorum {
     /// Returns whether the server's dataset and disk are in order.

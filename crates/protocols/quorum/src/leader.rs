@@ -1,6 +1,6 @@
 //! The primary: it sends heartbeats, derives its lease from the responses, and steps down when it cannot commit.
 
-use crate::health::Impairment;
+use crate::error::Impairment;
 use crate::host::{Facts, Host};
 use crate::machine::{Progress, Quorum, Role};
 use crate::marker::Marker;

@@ -6,6 +6,7 @@ pub mod blocking;
 pub mod catalog_exchange;
 pub mod client;
 pub mod copies;
+mod coverage;
 pub mod fan_out;
 pub mod forward;
 pub(crate) mod forwardable;

@@ -150,11 +150,7 @@ impl Exchange<'_> {
     ///
     /// # Errors
     /// Returns an error if there is no reply, or an error reply.
-    pub fn call_checked(
-        &self,
-        primary: Primary,
-        command: &[Vec<u8>],
-    ) -> Result<Value, ExchangeError> {
+    fn call_checked(&self, primary: Primary, command: &[Vec<u8>]) -> Result<Value, ExchangeError> {
         let reply = self.call(primary, command)?;
         let cause = reply.as_error().map(|text| Cause::Refused(text.into_owned()));
         cause.map_or(Ok(reply), |cause| Err(ExchangeError { primary, cause }))

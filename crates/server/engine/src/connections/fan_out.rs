@@ -21,11 +21,12 @@ use crate::connections::forward::Reply;
 use crate::error::{CommandError, CommandResult};
 use crate::node::Node;
 use cluster::{OpenSlot, Owner, Redirect, Routes, SlotSet};
-use keyspace::Slot;
 use resp::Value;
 use resp::reply::Writer;
 use std::fmt;
 use std::sync::Arc;
+
+pub use super::coverage::Coverage;
 
 /// The number of times that a [`Merger`] can query the shards for one request.
 const ROUNDS_MAX: usize = 8;
@@ -44,7 +45,7 @@ pub enum Merged {
     Again,
 }
 
-/// Decides what the shards are asked in each round of a fan-out, and combines their replies.
+/// Decides what the shards receive in each round of a fan-out, and combines their replies.
 pub trait Merger: Send + Sync {
     /// Returns the request that the shards receive in this round, given that of the client.
     fn arguments(&self, arguments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
@@ -140,37 +141,6 @@ impl FanOut {
 impl fmt::Debug for FanOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FanOut").field("rounds", &self.rounds).finish_non_exhaustive()
-    }
-}
-
-/// The keys that one execution of a fan-out command covers.
-#[derive(Clone, Debug, Default)]
-pub struct Coverage {
-    /// The slots of a partial reply, or `None` if the reply is final.
-    pub(crate) slots: Option<Box<SlotSet>>,
-    /// A replica may answer for the slots of its primary.
-    pub(crate) reads_replicas: bool,
-}
-
-impl Coverage {
-    /// Returns the coverage of a partial reply for `slots`, which a replica may give if `reads_replicas` is set.
-    pub fn partial(slots: SlotSet, reads_replicas: bool) -> Coverage {
-        Coverage { slots: Some(Box::new(slots)), reads_replicas }
-    }
-
-    /// Returns whether the reply is passed to the [`Merge`] function instead of the client.
-    pub fn is_partial(&self) -> bool {
-        self.slots.is_some()
-    }
-
-    /// Returns whether the reply must include `key`.
-    pub fn contains(&self, key: &[u8]) -> bool {
-        self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key).0))
-    }
-
-    /// Returns whether the reply must include the keys of `slot`.
-    pub fn contains_slot(&self, slot: u16) -> bool {
-        self.slots.as_ref().is_none_or(|slots| slots.contains(slot))
     }
 }
 

@@ -197,7 +197,7 @@ pub struct Session {
     /// The purpose of a connection from another lossless server.
     pub lossless_link: Option<LosslessLink>,
     /// The keys that the next fan-out command covers (`CLIENT FANOUT`).
-    pub fan_out: Option<super::fan_out::Coverage>,
+    pub fan_out: Option<super::coverage::Coverage>,
     /// The number of fan-outs that the client has started. It rotates them among replicas.
     pub(crate) fan_outs: u64,
     /// The session's commands already ran on another node, so keys expire only when that node deletes them.

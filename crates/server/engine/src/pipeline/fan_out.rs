@@ -105,7 +105,7 @@ impl Node {
     /// Checks that this node still has every key of `coverage`.
     ///
     /// # Errors
-    /// Returns TRYAGAIN if a slot is migrating or has another owner, or if this replica may lack a complete dataset.
+    /// Returns TRYAGAIN if a slot is migrating or has another owner, or if the dataset of this replica may be incomplete.
     pub fn check_coverage(&self, coverage: &Coverage) -> CommandResult {
         let slots = self.data().slots();
         let includes_primary = coverage.reads_replicas

@@ -204,10 +204,8 @@ impl<'n> Worker<'n> {
             if !waiting.unclaim() {
                 self.node.connections().waiters().remove(waiting);
             } else if session.again_in.is_some() {
-                self.node
-                    .connections()
-                    .loops()
-                    .send(&waiting.client, Message::Timed(waiting.client.id));
+                let loops = self.node.connections().loops();
+                loops.send(&waiting.client, Message::Timed(waiting.client.id));
             }
         } else {
             self.node.connections().waiters().remove(waiting);
