@@ -64,7 +64,9 @@ impl AffineSpace {
         if self.0.metric == Metric::Cosine {
             let norm = values.iter().map(|value| value * value).sum::<f64>().sqrt();
             if norm > 0.0 {
-                values.iter_mut().for_each(|value| *value /= norm);
+                for value in &mut values {
+                    *value /= norm;
+                }
             }
         }
         let lowest = values.iter().copied().fold(f64::INFINITY, f64::min);

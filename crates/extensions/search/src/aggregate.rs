@@ -161,7 +161,7 @@ impl Pipeline {
     pub(crate) fn deferred_rows(&self) -> usize {
         let loads = self.deferred.iter().any(|&column| self.sources[column].may_need_document());
         match self.split().1.first() {
-            // The shards are asked for the rows by their keys.
+            // The second round identifies rows by their keys.
             Some(Step::Arrange(order)) if loads && !self.is_written(0) => order.window.end(),
             _ => 0,
         }

@@ -10,7 +10,7 @@ use crate::arguments::{Bytes, borrowed};
 use crate::authorization::Permissions;
 use crate::catalog::Catalog;
 use crate::error::{Code, Error, Result};
-use crate::purge::{APPLY, purge};
+use crate::purge::purge;
 use crate::state::State;
 use crate::workers;
 use base::Millis;
@@ -28,6 +28,7 @@ use std::sync::{Arc, OnceLock};
 /// The commands between nodes.
 const GET: &str = "FT._CATALOG";
 const JOIN: &str = "FT._JOIN";
+const APPLY: &str = "FT._APPLY";
 /// Marks a periodic [`JOIN`].
 pub(crate) const PERIODIC: &str = "PERIODIC";
 
@@ -203,10 +204,11 @@ impl Shards<'_> {
                 }
             }
             drop(catalog);
-            if let Some(name) = purged {
+            if let Some(definition) = purged {
                 for &owner in &owners {
-                    let reply = purge(db, &name, |request| self.exchange.call(owner, request))
-                        .map_err(failure)?;
+                    let reply =
+                        purge(db, &definition, |request| self.exchange.call(owner, request))
+                            .map_err(failure)?;
                     if let Some(cause) = reply.as_error() {
                         return Err(Code::Generic
                             .error(format_args!(

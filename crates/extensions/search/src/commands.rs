@@ -93,7 +93,7 @@ fn query<Q: Query + 'static>(
     let Some(target) = Target::find(cx, args)? else { return Ok(()) };
     let mut arguments = Arguments(&words[2..]);
     let round =
-        if cx.session.fan_out.is_some() { Round::parse(&mut arguments)? } else { Round::Whole };
+        if cx.session.fan_out.is_some() { Round::parse(&mut arguments)? } else { Round::Complete };
     let query = parse(&target, arguments)?;
     execute(cx, request, target.index, (Box::new(query), round))
 }

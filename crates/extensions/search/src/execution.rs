@@ -40,9 +40,9 @@ pub(crate) trait Query: Send + Sync {
     /// Writes the reply, given the concatenated tables of all shards.
     fn reply(&self, table: Table, clock: &Clock<'_>, out: &mut Writer<'_>) -> Result<()>;
 
-    /// Returns what the shards of a cluster are first asked for.
+    /// Returns the first request to the shards of a cluster.
     fn first_round(&self) -> Round {
-        Round::Whole
+        Round::Complete
     }
 
     fn timeout_ms(&self) -> u64 {
@@ -74,7 +74,7 @@ struct Job {
     parsed: Arc<Parsed>,
     index: Arc<Index>,
     scope: Arc<Scope>,
-    /// What this shard has been asked for.
+    /// What the merging node has requested from this shard.
     round: Round,
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn execute(
         began_us: monotonic_us(),
         round: Mutex::new(
             Rank::Leaf,
-            if cx.node.data().slots().is_on() { query.first_round() } else { Round::Whole },
+            if cx.node.data().slots().is_on() { query.first_round() } else { Round::Complete },
         ),
         query,
         _uncounted: bytes.map(|bytes| Uncounted::new(cx.node, bytes)),
@@ -165,7 +165,7 @@ impl Merger for Parsed {
     /// A shard of an older release takes a round for a query with unknown arguments.
     fn recovers_from(&self, error: &str) -> bool {
         error.contains("Unknown argument")
-            && std::mem::take(&mut *self.round.lock()) != Round::Whole
+            && std::mem::take(&mut *self.round.lock()) != Round::Complete
     }
 
     fn merge(
@@ -181,7 +181,7 @@ impl Merger for Parsed {
             Err(Error::NeedsContents(keys)) => {
                 // After the first round, a write has changed the result.
                 *self.round.lock() =
-                    if is_first { Round::Contents(Arc::new(keys)) } else { Round::Whole };
+                    if is_first { Round::Contents(Arc::new(keys)) } else { Round::Complete };
                 Ok(Merged::Again)
             }
             other => Ok(other.map(|()| Merged::Done)?),

@@ -63,7 +63,7 @@ impl Expression {
             Expression::Property(_, column) => columns.push(*column),
             Expression::Not(operand) | Expression::Exists(operand) => add(operand),
             Expression::Chain(first, others) => {
-                others.iter().map(|one| &one.1).chain([&**first]).for_each(add)
+                others.iter().map(|one| &one.1).chain([&**first]).for_each(add);
             }
             Expression::Call(_, operands) => operands.iter().for_each(add),
             Expression::Case(operands) => operands.iter().for_each(add),

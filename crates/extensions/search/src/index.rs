@@ -20,6 +20,7 @@ pub(crate) mod documents;
 mod images;
 pub(crate) mod integers;
 pub(crate) mod maintenance;
+mod memory;
 pub(crate) mod numbers;
 pub(crate) mod postings;
 mod queue;
@@ -47,8 +48,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use vectors::Vectors;
 use writer::Writer;
 
-/// The number of a document in its segment.
-pub(crate) type DocId = u16;
+pub(crate) use postings::DocId;
 
 /// The chunks of the saved graph of each field.
 pub(crate) type SavedGraphs = BTreeMap<usize, Vec<Bytes>>;
@@ -70,46 +70,6 @@ impl Applied {
     }
 }
 
-/// Memory that only running queries retain. Eviction counts it as freed until this is dropped.
-#[derive(Debug)]
-struct Reclaimable {
-    load: Arc<ObserverLoad>,
-    bytes: AtomicUsize,
-}
-
-impl Reclaimable {
-    fn new(load: &Arc<ObserverLoad>, bytes: usize) -> Reclaimable {
-        load.change_reclaimable(0, bytes);
-        Reclaimable { load: Arc::clone(load), bytes: bytes.into() }
-    }
-
-    fn add(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.load.change_reclaimable(0, bytes);
-    }
-
-    fn bytes(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
-    }
-}
-
-impl Drop for Reclaimable {
-    fn drop(&mut self) {
-        self.load.change_reclaimable(self.bytes(), 0);
-    }
-}
-
-/// Reserves space for `more` items. Doubling would make the memory of a node jump.
-fn reserve<T>(items: &mut Vec<T>, more: usize) {
-    if items.capacity() - items.len() < more {
-        items.reserve_exact(more + items.len() / 8 + 4);
-    }
-}
-
-fn capacity_bytes<T>(items: &Vec<T>) -> usize {
-    items.capacity() * size_of::<T>()
-}
-
 /// The figures of an index that INFO can read without waiting for its lock.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Statistics {
@@ -121,6 +81,7 @@ pub(crate) struct Statistics {
 }
 
 pub(crate) struct Index {
+    id: u64,
     pub(crate) db: DbId,
     /// The number of queries.
     pub(crate) uses: AtomicUsize,
@@ -154,6 +115,7 @@ impl Index {
             queue.rebuild();
         }
         Index {
+            id: base::random::system_u64(),
             db,
             uses: AtomicUsize::new(0),
             used_at_ms: AtomicU64::new(base::clock::monotonic().0),
@@ -167,6 +129,11 @@ impl Index {
 
     pub(crate) fn definition(&self) -> Arc<Definition> {
         Arc::clone(&self.queue.lock().definition)
+    }
+
+    /// Returns a number that identifies the index, and changes when the keys of its database are replaced.
+    pub(crate) fn generation(&self) -> u64 {
+        self.id.wrapping_add(self.queue.lock().epoch)
     }
 
     /// Switches to a definition that extends the current one. If `scans` is set, existing keys are indexed again for new

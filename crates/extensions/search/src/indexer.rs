@@ -106,7 +106,7 @@ impl Indexer {
                 // A failure is retried after another idle period.
                 index.touch();
                 if !crate::cluster::has_peers(node) {
-                    _ = crate::purge::drop_index(node, &self.client, name.0, &name.1);
+                    _ = crate::purge::drop_index(node, &self.client, index, index.generation());
                 }
             }
             let next = index.expires_at().filter(|at| *at >= now);

@@ -205,7 +205,7 @@ impl Node {
                 Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_)
                     if node.mask == FieldMask::MAX =>
                 {
-                    has_plain_word = true
+                    has_plain_word = true;
                 }
                 Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_) => mask |= node.mask,
                 Kind::Tags(field)

@@ -31,7 +31,7 @@ pub(crate) struct Top {
     /// The last of the best entries is at `count - 1`. Later ones are better, but have not been compared with the others.
     is_full: bool,
     /// The first key of that entry if it is a number, negated if it ascends. Otherwise negative infinity.
-    bar: f64,
+    threshold: f64,
     key_bytes: usize,
 }
 
@@ -43,7 +43,7 @@ impl Top {
             count,
             entries: Vec::new(),
             is_full: false,
-            bar: f64::NEG_INFINITY,
+            threshold: f64::NEG_INFINITY,
             key_bytes: 0,
         }
     }
@@ -91,7 +91,7 @@ impl Top {
             let number = last.first().and_then(|key| {
                 if let Value::Number(number) = key.plain() { Some(*number) } else { None }
             });
-            self.bar = number.map_or(f64::NEG_INFINITY, |number| self.sign() * number);
+            self.threshold = number.map_or(f64::NEG_INFINITY, |number| self.sign() * number);
             self.entries.truncate(self.count);
             self.is_full = true;
         }
@@ -122,8 +122,8 @@ impl Top {
     #[inline]
     fn number_loses(&self, number: Option<f64>, sign: f64, position: Position) -> bool {
         let own = number.map_or(f64::NEG_INFINITY, |number| sign * number);
-        own < self.bar
-            || own <= self.bar && own.is_finite() && self.loses(Ordering::Equal, position)
+        own < self.threshold
+            || own <= self.threshold && own.is_finite() && self.loses(Ordering::Equal, position)
     }
 
     /// Adds the matches in `part`. Those whose first key is in a column are usually rejected without building a value.
@@ -194,7 +194,8 @@ impl Top {
         let Reader { matcher, plan, .. } = reader;
         let is_by_score =
             matches!(self.keys[..], [(column, true)] if matches!(sources[column], Source::Score));
-        let floor = Some(self.bar).filter(|_| is_by_score && self.is_full && !self.is_newest_first);
+        let floor =
+            Some(self.threshold).filter(|_| is_by_score && self.is_full && !self.is_newest_first);
         if self.is_closed() || floor.is_some_and(|floor| !matcher.can_exceed(plan, part, floor)) {
             return if counts { matcher.count(plan, part) } else { Ok(0) };
         }
@@ -223,6 +224,7 @@ impl Top {
         {
             return if counts { matcher.count_all(plan) } else { Ok(self.count) };
         }
+        matcher.clock.expect(plan.work())?;
         let mut parts: Vec<u16> = matcher.view.part_numbers().collect();
         if self.is_newest_first {
             parts.reverse();
@@ -264,7 +266,7 @@ impl Top {
             }
         }
         self.compact();
-        let is_complete = self.bar > f64::NEG_INFINITY;
+        let is_complete = self.threshold > f64::NEG_INFINITY;
         if !is_complete {
             *self = Top::new(std::mem::take(&mut self.keys), self.count, self.is_newest_first);
         }
@@ -290,7 +292,7 @@ impl Top {
                 if has_ordered_ties {
                     !self.number_loses(Some(number), sign, Position { part, document })
                 } else {
-                    sign * number >= self.bar
+                    sign * number >= self.threshold
                 }
             };
             let mut documents: Vec<DocId> =

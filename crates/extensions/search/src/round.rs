@@ -15,7 +15,7 @@ const SINGLE_ROUND_ROWS_MAX: usize = 64;
 pub(crate) enum Round {
     /// The complete table. Older releases know only this.
     #[default]
-    Whole,
+    Complete,
     /// The table, with what is loaded from documents only for these keys. A first round without keys finds those of the reply.
     Contents(Arc<BTreeSet<Bytes>>),
     /// The first page of a cursor with this ID, which the shard opens.
@@ -25,7 +25,7 @@ pub(crate) enum Round {
 impl Round {
     /// Returns the first round of a query that selects its result from this number of rows of each shard.
     pub(crate) fn for_rows(rows: usize) -> Round {
-        if rows > SINGLE_ROUND_ROWS_MAX { Round::Contents(Arc::default()) } else { Round::Whole }
+        if rows > SINGLE_ROUND_ROWS_MAX { Round::Contents(Arc::default()) } else { Round::Complete }
     }
 
     pub(crate) fn parse(arguments: &mut Arguments<'_>) -> Result<Round> {
@@ -34,13 +34,13 @@ impl Round {
         } else if arguments.take(CURSOR) {
             Round::Cursor(arguments.number("cursor")?)
         } else {
-            Round::Whole
+            Round::Complete
         })
     }
 
     pub(crate) fn arguments(&self) -> Vec<Bytes> {
         match self {
-            Round::Whole => Vec::new(),
+            Round::Complete => Vec::new(),
             Round::Contents(keys) => [CONTENTS.into(), keys.len().to_string().into()]
                 .into_iter()
                 .chain(keys.iter().cloned())

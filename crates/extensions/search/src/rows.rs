@@ -1,6 +1,6 @@
 //! Builds the rows of a result. A value comes from a column of the index if that has it, and otherwise from the document.
 
-use crate::arguments::Bytes;
+use crate::arguments::{Bytes, parse_float};
 use crate::clock::Clock;
 use crate::error::Result;
 use crate::index::contents::Position;
@@ -13,11 +13,11 @@ use crate::query::matcher::{Hit, Matcher};
 use crate::query::plan::Plan;
 use crate::run::Run;
 use crate::schema::definition::Definition;
-use crate::schema::field::{Field, FieldType};
+use crate::schema::field::{Field, FieldType, option};
 use crate::schema::locator::{Document, KeyType, Locator};
 use crate::selection::Selection;
 use crate::text::language::display;
-use crate::value::Value;
+use crate::value::{Value, format_number};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 
@@ -26,6 +26,8 @@ const LOAD_WORK: usize = 60;
 /// The number of entries in the cache of a [`Reader`], and the size of its longest text.
 const CACHE_ENTRIES: usize = 1_024;
 const CACHED_BYTES_MAX: usize = 128;
+/// A float represents all integers below this.
+const EXACT_INTEGERS: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 /// The first value of a row is the name of its key.
 pub(crate) type Row = Vec<Value>;
@@ -62,6 +64,8 @@ pub(crate) struct FieldSource {
     position: Option<usize>,
     /// A text is converted to a number if it is one.
     is_number: bool,
+    /// A number is shown in its normal form, if that loses no digit.
+    is_normalized: bool,
 }
 
 impl Source {
@@ -71,6 +75,7 @@ impl Source {
         Source::Field(FieldSource {
             locator: definition.locator(name),
             position: field.map(|(position, _)| position),
+            is_normalized: false,
             is_number: parses_numbers && field.is_some_and(|one| one.1.kind == FieldType::Numeric),
         })
     }
@@ -82,6 +87,16 @@ impl Source {
         } else {
             Source::Stored(position)
         }
+    }
+
+    /// Returns the source for RETURN, which as in Redis normalizes a sortable number.
+    pub(crate) fn normalized(mut self, definition: &Definition) -> Source {
+        if let Source::Field(source) = &mut self {
+            let field = source.position.map(|position| &definition.fields[position]);
+            source.is_normalized = field
+                .is_some_and(|one| one.kind == FieldType::Numeric && one.has(option::SORTABLE));
+        }
+        self
     }
 
     pub(crate) fn may_need_document(&self) -> bool {
@@ -342,6 +357,13 @@ impl FieldSource {
     fn convert(&self, value: Value) -> Value {
         match value {
             Value::Text(_) if self.is_number => value.to_number().map_or(value, Value::Number),
+            Value::Text(_) if self.is_normalized => {
+                let is_exact = |number: &f64| {
+                    number.abs() < EXACT_INTEGERS
+                        && parse_float(&format_number(*number)) == Some(*number)
+                };
+                value.to_number().filter(is_exact).map_or(value, Value::Number)
+            }
             other => other,
         }
     }

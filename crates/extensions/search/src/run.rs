@@ -16,8 +16,8 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 /// How long a query waits for the scan of existing keys, on a worker thread and with other clients waiting.
-const SCAN_PATIENCE_MS: u64 = 5_000;
-const SCAN_PATIENCE_EXCLUSIVE_MS: u64 = 500;
+const SCAN_TIMEOUT_MS: u64 = 5_000;
+const SCAN_TIMEOUT_EXCLUSIVE_MS: u64 = 500;
 /// The size up to which an index is scanned so quickly that a word without a field waits for new fields.
 const SMALL_INDEX_DOCUMENTS: usize = 20_000;
 
@@ -60,8 +60,9 @@ impl Run<'_> {
                 }));
         }
         let is_exclusive = self.clock.thread == Thread::Transaction;
-        let patience_ms = if is_exclusive { SCAN_PATIENCE_EXCLUSIVE_MS } else { SCAN_PATIENCE_MS };
-        let opened = self.view(Needs { now: self.now, keys: &keys, fields, patience_ms })?;
+        let scan_timeout_ms =
+            if is_exclusive { SCAN_TIMEOUT_EXCLUSIVE_MS } else { SCAN_TIMEOUT_MS };
+        let opened = self.view(Needs { now: self.now, keys: &keys, fields, scan_timeout_ms })?;
         if opened.0.is_partial {
             self.warn(if self.index.is_scan_paused(self.node) { PAUSED } else { PARTIAL });
         }

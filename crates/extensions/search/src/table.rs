@@ -17,7 +17,7 @@ pub(crate) struct Table {
     pub(crate) warnings: Vec<Value>,
     /// The profile of each shard.
     pub(crate) profiles: Vec<Value>,
-    /// What the shards were asked for.
+    /// What was requested from the shards.
     pub(crate) round: Round,
     /// The number of shards whose cursor has more rows.
     pub(crate) open_cursors: usize,
@@ -71,7 +71,7 @@ impl Table {
     /// Fails with the keys of the rows, unless the shards have sent the contents of all.
     pub(crate) fn require_contents(&self) -> Result<()> {
         let keys = || self.rows.iter().filter_map(|row| row.first()?.as_text());
-        if self.round == Round::Whole || keys().all(|key| self.round.has_contents(key)) {
+        if self.round == Round::Complete || keys().all(|key| self.round.has_contents(key)) {
             return Ok(());
         }
         Err(Error::NeedsContents(keys().map(<[u8]>::to_vec).collect()))

@@ -27,7 +27,7 @@ fn check_export(client: &mut Client<TcpStream>, count: usize) {
         id = next;
     }
     numbers.sort_unstable();
-    assert_eq!(numbers, Vec::from_iter(0..count));
+    assert_eq!(numbers, (0..count).collect::<Vec<_>>());
 }
 
 #[test]

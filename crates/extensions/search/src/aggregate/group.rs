@@ -173,7 +173,9 @@ impl Groups {
             let mut add = |at: usize, value| all[usize::from(classes[at])].add(statistic, value);
             match numbers {
                 Some(numbers) => numbers.codes.gather(documents, |at, code| {
-                    Numbers::decode(code).into_iter().for_each(|value| add(at, value))
+                    if let Some(value) = Numbers::decode(code) {
+                        add(at, value);
+                    }
                 }),
                 None => (0..documents.len()).for_each(|at| add(at, 0.0)),
             }

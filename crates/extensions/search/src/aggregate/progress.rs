@@ -194,7 +194,7 @@ impl Pipeline {
             }
             match (&mut progress.sink, self.split().1.first()) {
                 (Sink::Groups(groups), Some(Step::Group(grouping))) => {
-                    groups.add(grouping, &row, clock)?
+                    groups.add(grouping, &row, clock)?;
                 }
                 (Sink::Top(top), Some(Step::Arrange(order))) => {
                     let keys: crate::ranking::Keys =

@@ -1,4 +1,4 @@
-//! The HyperLogLog sketches of the reducers HLL and `HLL_SUM`, in the layout of Redis:
+//! The cardinality sketches of the reducers HLL and `HLL_SUM`, in the layout of Redis:
 //!
 //! ```text
 //! flags (4 zero bytes), bits (1), one register for each number of that many bits

@@ -137,7 +137,7 @@ impl Stream {
             clock,
             now: self.now,
             scope: &scope,
-            round: &Round::Whole,
+            round: &Round::Complete,
             budget,
             warnings,
         };

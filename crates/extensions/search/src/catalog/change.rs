@@ -71,12 +71,12 @@ fn changed(name: &str, arguments: &[&[u8]], skips_scan: bool) -> Change {
 }
 
 impl Catalog {
-    /// Returns the name of the index whose documents must be deleted before the command `words` is applied.
-    pub(crate) fn purged_by(&self, db: DbId, words: &[&[u8]]) -> Result<Option<Bytes>> {
+    /// Returns the index whose documents must be deleted before the command `words` is applied.
+    pub(crate) fn purged_by(&self, db: DbId, words: &[&[u8]]) -> Result<Option<Arc<Definition>>> {
         let [command, name, options @ ..] = words else { return Ok(None) };
         let verb = verb(command).0;
         Ok(match self.find(db, name).filter(|_| verb == "DROP" || verb == "DROPINDEX") {
-            Some(one) if deletes_documents(&verb, options, one)? => Some(one.name.clone()),
+            Some(one) if deletes_documents(&verb, options, one)? => Some(Arc::clone(one)),
             _ => None,
         })
     }
@@ -127,12 +127,13 @@ impl Catalog {
             ("ALIASDEL", [_]) => unless_lenient(Error::Reply("Alias does not exist".into())),
             ("SYNUPDATE", [name, group, terms @ ..]) => {
                 let (mut definition, mut terms) = (self.copy_of(db, name)?, Arguments(terms));
-                let skips_scan = terms.take("SKIPINITIALSCAN");
+                // Synonyms need no scan.
+                terms.take("SKIPINITIALSCAN");
                 for term in terms.0 {
                     definition.synonyms.add(&folded(term), group);
                 }
                 self.insert(db, definition);
-                Ok(changed(SYNONYMS, arguments, skips_scan))
+                Ok(changed(SYNONYMS, arguments, false))
             }
             ("DICTADD", [name, terms @ ..]) => Ok(self.edit_dictionary(name, terms, true)),
             ("DICTDEL", [name, terms @ ..]) => Ok(self.edit_dictionary(name, terms, false)),

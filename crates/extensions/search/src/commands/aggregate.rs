@@ -167,7 +167,7 @@ impl Query for Aggregate {
     fn first_round(&self) -> Round {
         let pipeline = &self.aggregation.pipeline;
         match &self.cursor {
-            _ if self.nearest.is_some() => Round::Whole,
+            _ if self.nearest.is_some() => Round::Complete,
             Some(_) if pipeline.has_only_row_steps() => Round::Cursor(cursors::new_id()),
             _ => Round::for_rows(pipeline.deferred_rows()),
         }

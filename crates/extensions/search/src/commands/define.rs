@@ -3,24 +3,27 @@
 use crate::arguments::{Arguments, Bytes, borrowed, is, parse};
 use crate::authorization::Permissions;
 use crate::catalog::Catalog;
-use crate::catalog::change::verb;
+use crate::catalog::change::{DROP, verb};
 use crate::clock::{Clock, Thread};
 use crate::cluster::{self, PERIODIC};
 use crate::error::{Code, Error, Result};
+use crate::index::Index;
 use crate::index::scan::scan;
 use crate::index::view::Needs;
 use crate::schema::definition::Definition;
 use crate::state::State;
 use crate::{purge, snapshot, workers};
 use engine::args::Request;
+use engine::connections::blocking::Waiter;
 use engine::pipeline::InternalClient;
-use engine::{Args, CommandError, CommandResult, Context};
+use engine::{Args, CommandError, CommandResult, Context, Node};
 use keyspace::DbId;
+use std::sync::Arc;
 
 /// The size of a database up to which a command indexes the existing keys itself.
 const INLINE_SCAN_KEYS_MAX: usize = 1_000;
 /// How long the deletion of one batch of documents helps a scan that has not found them all.
-const BATCH_PATIENCE_MS: u64 = 1;
+const BATCH_SCAN_TIMEOUT_MS: u64 = 1;
 
 fn check_internal(cx: &Context<'_>, request: Request<'_>) -> Result<()> {
     Permissions::of(cx, request).check_internal(cx.node)
@@ -52,33 +55,31 @@ pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     }
     let catalog = state.catalog.lock().clone();
     permissions.check_change(cx.node, &catalog, db, &words)?;
-    if let Some(name) = catalog.purged_by(db, &words)? {
-        let is_large = state.index(db, &name).is_some_and(|index| {
-            index.statistics().documents > purge::BATCH_DOCUMENTS || index.scan_progress().is_some()
-        });
-        if is_large && !is_replayed && cx.may_block() && drop_later(cx, request, &name) {
+    if let Some(index) = catalog.purged_by(db, &words)?.and_then(|one| state.index(db, &one.name)) {
+        let is_large = index.statistics().documents > purge::BATCH_DOCUMENTS
+            || index.scan_progress().is_some();
+        if let Some(node) = cx.node.shared().filter(|_| is_large && !is_replayed && cx.may_block())
+        {
+            drop_later(state, &node, cx.answer_later(request), index);
             return Ok(());
         }
-        delete_documents(cx, db, &name, None)?;
+        delete_documents(cx, &index, None)?;
     }
     // A dictionary that this copy shares would be copied by the change.
     drop(catalog);
     apply(cx, db, &words, !is_replayed)
 }
 
-/// Drops the index `name` and its documents on a worker thread. Returns false if the node has no threads.
-fn drop_later(cx: &mut Context<'_>, request: Request<'_>, name: &[u8]) -> bool {
-    let Some((node, state)) = cx.node.shared().zip(State::of(cx.node).ok()) else { return false };
-    let (waiter, db, name) = (cx.answer_later(request), cx.keys.db, name.to_vec());
-    let client = std::sync::Arc::clone(&waiter);
+/// Drops an index and its documents on a worker thread, and replies.
+fn drop_later(state: &State, node: &Arc<Node>, waiter: Arc<Waiter>, index: Arc<Index>) {
+    let (shared, client, generation) = (Arc::clone(node), Arc::clone(&waiter), index.generation());
     let task = move || {
-        let result = purge::drop_index(&node, &InternalClient::default(), db, &name);
-        workers::answer(&node, client, |_, out| result.map(|()| out.ok()));
+        let result = purge::drop_index(&shared, &InternalClient::default(), &index, generation);
+        workers::answer(&shared, client, |_, out| result.map(|()| out.ok()));
     };
-    if !state.workers.submit(cx.node, task) {
-        workers::answer(cx.node, waiter, |_, _| Err(workers::no_thread()));
+    if !state.workers.submit(node, task) {
+        workers::answer(node, waiter, |_, _| Err(workers::no_thread()));
     }
-    true
 }
 
 /// Applies a command to this node's catalog, and replies.
@@ -130,23 +131,23 @@ fn install(
 /// Deletes all documents of an index, or a batch of them. Returns whether more may follow.
 fn delete_documents(
     cx: &mut Context<'_>,
-    db: DbId,
-    name: &[u8],
+    index: &Arc<Index>,
     batch: Option<usize>,
 ) -> Result<bool> {
-    let Some(index) = State::of(cx.node)?.index(db, name) else { return Ok(false) };
     cx.keys.release();
-    let needs =
-        Needs { patience_ms: batch.map_or(u64::MAX, |_| BATCH_PATIENCE_MS), ..Needs::default() };
+    let needs = Needs {
+        scan_timeout_ms: batch.map_or(u64::MAX, |_| BATCH_SCAN_TIMEOUT_MS),
+        ..Needs::default()
+    };
     let (view, loader) = index.view(cx.node, &Clock::unlimited(Thread::Transaction), needs)?;
     let keys: Vec<_> = view.keys().take(batch.unwrap_or(usize::MAX)).map(<[u8]>::to_vec).collect();
     let has_more = keys.len() < view.len
         || view.is_partial && !(keys.is_empty() && index.is_scan_paused(cx.node));
     drop((view, loader));
-    let own = std::mem::replace(&mut cx.keys.db, db);
+    let own = std::mem::replace(&mut cx.keys.db, index.db);
     for key in keys {
         if cx.delete(&key) {
-            cx.effects.log_instead(db, &[b"DEL", &key]);
+            cx.effects.log_instead(index.db, &[b"DEL", &key]);
         }
     }
     cx.keys.db = own;
@@ -167,18 +168,29 @@ pub(super) fn apply_for_peer(cx: &mut Context<'_>, args: &mut Args<'_>) -> Comma
     apply(cx, db, &args.arguments().collect::<Vec<_>>(), true)
 }
 
-/// Runs `FT._PURGE db index [count]`.
+/// Runs [`FT._PURGE`](purge).
 pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (db, name) = (database(cx, args)?, args.bytes()?);
-    let batch = args
-        .next()
-        .map(|count| parse(count).ok_or_else(|| CommandError::text("ERR Bad value for count")))
-        .transpose()?;
-    let has_more = delete_documents(cx, db, name, batch)?;
-    match batch {
-        Some(_) => cx.reply.integer(has_more.into()),
-        None => cx.reply.ok(),
+    let index = State::of(cx.node)?.index(db, name);
+    let Some(count) = args.next() else {
+        index.map(|index| delete_documents(cx, &index, None)).transpose()?;
+        cx.reply.ok();
+        return Ok(());
+    };
+    let (count, digest, generation) =
+        (parse(count).ok_or(CommandError::Syntax)?, args.bytes()?, args.next());
+    let is_same = |index: &Arc<Index>| {
+        purge::digest(&index.definition()) == digest
+            && generation.is_none_or(|generation| parse(generation) == Some(index.generation()))
+    };
+    let index = index.filter(is_same).ok_or_else(|| {
+        Code::Dropped.error("Cannot delete all documents: another client has dropped the index or swapped its database. The other documents remain")
+    })?;
+    let has_more = delete_documents(cx, &index, Some(count))?;
+    if !has_more && generation.is_some() {
+        return apply(cx, db, &[DROP.as_bytes(), name], true);
     }
+    cx.reply.integer(has_more.into());
     Ok(())
 }
 

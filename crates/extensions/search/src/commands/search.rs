@@ -14,8 +14,7 @@ use crate::round::Round;
 use crate::rows::{self, Output, Reader, Row, Source};
 use crate::run::Run;
 use crate::schema::definition::{KEY_PROPERTY, flag};
-use crate::schema::field::{FieldType, option};
-use crate::schema::locator::KeyType;
+use crate::schema::field::option;
 use crate::selection::{Common, Selection, Window};
 use crate::settings;
 use crate::table::Table;
@@ -136,21 +135,10 @@ impl<'a> Options<'a> {
     ) -> Result<(Vec<Source>, Vec<Output>)> {
         let [omits_content, _, has_payloads, .., explains] = self.flags;
         let (definition, distances) = (&selection.definition, selection.distance_names()?);
-        let is_hash = definition.key_type == KeyType::Hash;
         let source = |name: &[u8]| match distances.iter().find(|one| *one == name) {
             Some(name) => Source::Distance(name.clone()),
             None if name == KEY_PROPERTY => Source::Key,
-            None => match definition.field(name) {
-                // As in Redis, a sortable number is returned in its normal form.
-                Some((at, field))
-                    if is_hash
-                        && field.has(option::SORTABLE)
-                        && matches!(field.kind, FieldType::Numeric) =>
-                {
-                    Source::Number(at)
-                }
-                _ => Source::field(definition, name, false),
-            },
+            None => Source::field(definition, name, false),
         };
         let sort_key = self.sort.map(|(name, _)| match (definition.field(name), source(name)) {
             (Some((number, field)), _) if field.has(option::SORTABLE) => {
@@ -181,7 +169,7 @@ impl<'a> Options<'a> {
         };
         if let Some(mut list) = self.returned {
             while let Some(name) = list.next() {
-                add(Some(list.alias()?.unwrap_or(name)), source(name))?;
+                add(Some(list.alias()?.unwrap_or(name)), source(name).normalized(definition))?;
             }
         } else {
             distances

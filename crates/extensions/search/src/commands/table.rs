@@ -628,7 +628,19 @@ const PURGE: Command = command(
     CommandSpec {
         name: "ft._purge",
         summary: "Deletes this node's documents of an index on behalf of another node.",
-        args: &[Arg::integer("database"), INDEX, Arg::integer("count").optional()],
+        args: &[
+            Arg::integer("database"),
+            INDEX,
+            Arg::block(
+                "batch",
+                &[
+                    Arg::integer("count"),
+                    Arg::bytes("digest"),
+                    Arg::integer("generation").optional(),
+                ],
+            )
+            .optional(),
+        ],
         reply: &[
             ReplyShape::Status("OK."),
             ReplyShape::Integer("With a count, 1 if more documents may follow, otherwise 0."),

@@ -1,8 +1,8 @@
 //! Turns a record into postings.
 
-use super::DocId;
 use super::dictionary::Dictionary;
 use super::postings::Class;
+use super::postings::DocId;
 use super::record::Record;
 use super::segment::{Column, Measures, Segment};
 use super::texts::Text;
@@ -126,7 +126,7 @@ impl Analyzer {
             }
             match (value, field.kind) {
                 (Parsed::Number(value) | Parsed::Point(value, _), _) => {
-                    column.numbers.push(document, *value)
+                    column.numbers.push(document, *value);
                 }
                 _ if field.has(option::NO_INDEX) => {}
                 (Parsed::Text(text), FieldType::Text { weight }) => {
@@ -312,10 +312,10 @@ impl Analyzer {
 fn store_sortable(column: &mut Column, document: DocId, field: &Field, value: &Parsed<'_>) {
     match value {
         Parsed::Text(text) if !field.has(option::UNNORMALIZED) => {
-            column.stored.push(document, Text::Bytes(&folded(text)))
+            column.stored.push(document, Text::Bytes(&folded(text)));
         }
         Parsed::Text(text) | Parsed::Point(_, text) | Parsed::Shape(_, text) => {
-            column.stored.push(document, Text::Bytes(text))
+            column.stored.push(document, Text::Bytes(text));
         }
         Parsed::Number(_) | Parsed::Vector(_) | Parsed::Null => {}
     }

@@ -1,8 +1,8 @@
 //! Merges segments, which packs them and frees the postings of deleted documents. A merge is planned and installed under the
 //! index's lock, and built without it.
 
-use super::DocId;
 use super::contents::{Contents, Part};
+use super::postings::DocId;
 use super::segment::Segment;
 use super::vectors::Vectors;
 use super::writer::Writer;

@@ -4,8 +4,8 @@
 //! A rewritten document is deleted from its segment and appended to the newest one, so [`Position`]s are in the order of
 //! the writes.
 
-use super::DocId;
 use super::documents::{Key, Slot};
+use super::postings::DocId;
 use super::segment::Segment;
 use super::vectors::Vectors;
 use fixedbitset::FixedBitSet;

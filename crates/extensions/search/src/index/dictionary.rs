@@ -5,9 +5,10 @@
 //! ```
 
 use super::integers::Integers;
+use super::memory::capacity_bytes;
+use super::postings::DocId;
 use super::postings::{Builder, Class, PADDING, Packer, Postings, push_number, take_number};
 use super::strings::Interner;
-use super::{DocId, capacity_bytes};
 use crate::text::pattern::{Match, Pattern};
 use ahash::AHashMap;
 
@@ -60,7 +61,7 @@ impl Dictionary {
     pub(super) fn intern(&mut self, term: &[u8]) -> u32 {
         let number = self.terms.intern(term);
         if number as usize == self.growing.len() {
-            super::reserve(&mut self.growing, 1);
+            super::memory::reserve(&mut self.growing, 1);
             self.growing.push(Builder::default());
         }
         number
@@ -227,8 +228,10 @@ mod tests {
         let (mut blocks, mut all, mut distances) =
             (dictionary.list(number).blocks(), Vec::new(), Vec::new());
         while let Some(summary) = blocks.advance() {
-            blocks.decode(true);
-            blocks.distances(&mut distances);
+            blocks.decode();
+            let count =
+                (0..blocks.documents().len()).map(|at| blocks.class(at).positions as usize).sum();
+            distances.extend(blocks.distances(0..count));
             for (at, &document) in blocks.documents().iter().enumerate() {
                 let class = *blocks.class(at);
                 assert!(document <= summary.last && class.frequency <= summary.frequency_max);

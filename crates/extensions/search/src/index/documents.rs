@@ -2,9 +2,9 @@
 //! segments are merged. The keys themselves are in the segments.
 
 use super::contents::Contents;
+use super::memory::{capacity_bytes, reserve};
 use super::record::Expiry;
 use super::strings::hash;
-use super::{capacity_bytes, reserve};
 use ahash::AHashMap;
 use base::Millis;
 use hashbrown::HashTable;

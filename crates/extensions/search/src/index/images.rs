@@ -1,7 +1,7 @@
 //! The former values of keys, which are retained for the queries and cursors that have started before a write.
 
-use super::Reclaimable;
 use super::documents::Key;
+use super::memory::Reclaimable;
 use ahash::AHashMap;
 use keyspace::{ColdValue, Entry, ObserverLoad, StoredEntry};
 use smallvec::SmallVec;

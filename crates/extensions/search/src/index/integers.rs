@@ -85,7 +85,7 @@ impl Integers {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        with_items!(self, items => super::capacity_bytes(items), Integers::Equal { .. } => 0)
+        with_items!(self, items => super::memory::capacity_bytes(items), Integers::Equal { .. } => 0)
     }
 }
 

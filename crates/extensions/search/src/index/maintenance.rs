@@ -16,8 +16,9 @@ const TURN_US: u64 = 10_000;
 const BUILD_BATCH_BYTES: usize = 1 << 20;
 /// The number of nodes that are unlinked from a graph while queries wait for the lock.
 const UNLINKS_MAX: usize = 8;
-/// What each unlinked vector beyond the limit adds to the backlog at which writers wait.
-const BACKLOG_BYTES_PER_VECTOR: usize = 1 << 10;
+/// What each unlinked vector beyond the limit adds to the backlog at which writers wait. That stops the writers of all
+/// keys, so it allows 65,536 vectors, which a query still compares well within the default timeout.
+const BACKLOG_BYTES_PER_VECTOR: usize = 128;
 
 /// What a round of maintenance has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,7 @@
 //! A column of numbers or geohashes. It finds the values of a document and, after a merge, the documents in a range.
 
-use super::DocId;
 use super::integers::Integers;
+use super::postings::DocId;
 use std::ops::Range;
 
 /// The codes below this are 0 for no value, and small integers plus 1. Any other code is the inverted bits of a float. Only
@@ -156,7 +156,7 @@ impl Numbers {
 
     pub(crate) fn heap_bytes(&self) -> usize {
         let order = self.order.as_ref().map_or(0, Integers::heap_bytes);
-        self.codes.heap_bytes() + super::capacity_bytes(&self.others) + order
+        self.codes.heap_bytes() + super::memory::capacity_bytes(&self.others) + order
     }
 }
 

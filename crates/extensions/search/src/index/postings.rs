@@ -9,10 +9,12 @@
 //! widths    bits per gap (5), per class (5) and per distance (6)                          little-endian
 //! ```
 
-use super::DocId;
 use super::integers::Integers;
 use crate::schema::field::FieldMask;
 use smallvec::SmallVec;
+
+/// The number of a document in its segment.
+pub(crate) type DocId = u16;
 
 /// The number of postings in every block but the last.
 const BLOCK_LEN: usize = 128;
@@ -93,7 +95,11 @@ pub(crate) struct Blocks<'a> {
     /// The lowest possible documents of the current and of the next block.
     starts: (usize, usize),
     documents: [DocId; BLOCK_LEN],
+    /// In a packed block, the bits per gap, per class and per distance. Its classes and distances are read on demand.
+    widths: [usize; 3],
+    /// In a growing block, the classes and the distances.
     classes: [u32; BLOCK_LEN],
+    distances: Vec<u32>,
 }
 
 impl<'a> Postings<'a> {
@@ -106,20 +112,23 @@ impl<'a> Postings<'a> {
             len: 0,
             starts: (0, 0),
             documents: [0; BLOCK_LEN],
+            widths: [0; 3],
             classes: [0; BLOCK_LEN],
+            distances: Vec::new(),
         }
     }
 }
 
-/// Iterates over `count` numbers of `width` bits, from the bit `start`.
+/// Returns at least 57 bits, from the bit `start`.
 #[inline]
-fn unpack(bytes: &[u8], start: usize, width: usize, count: usize) -> impl Iterator<Item = u32> {
-    let mask = (1 << width) - 1;
-    (0..count).map(move |at| {
-        let bit = start + at * width;
-        let word = bytes.get(bit / 8..).and_then(<[u8]>::first_chunk).copied().unwrap_or(PADDING);
-        (u64::from_le_bytes(word) >> (bit % 8) & mask) as u32
-    })
+fn bits_at(bytes: &[u8], start: usize) -> u64 {
+    let word = bytes.get(start / 8..).and_then(<[u8]>::first_chunk).copied().unwrap_or(PADDING);
+    u64::from_le_bytes(word) >> (start % 8)
+}
+
+#[inline]
+fn number_at(bytes: &[u8], start: usize, width: usize) -> u32 {
+    (bits_at(bytes, start) & ((1 << width) - 1)) as u32
 }
 
 impl Blocks<'_> {
@@ -132,12 +141,13 @@ impl Blocks<'_> {
         self.body = *bytes;
         if !self.rest.is_packed {
             let mut next = self.starts.1;
+            self.distances.clear();
             for (document, class) in self.documents.iter_mut().zip(&mut self.classes).take(self.len)
             {
                 next += take_number(bytes) + 1;
                 (*document, *class) = ((next - 1) as DocId, take_number(bytes) as u32);
-                (0..self.rest.classes[*class as usize].positions)
-                    .for_each(|_| _ = take_number(bytes));
+                let count = self.rest.classes[*class as usize].positions;
+                self.distances.extend((0..count).map(|_| take_number(bytes) as u32));
             }
             summary.last = (next - 1) as DocId;
         } else if self.has_summaries {
@@ -154,28 +164,25 @@ impl Blocks<'_> {
         Some(summary)
     }
 
-    /// Returns the bits per gap, per class and per distance, and the bytes after them.
+    /// Decodes the documents of the block.
     #[inline]
-    fn widths(&self) -> ([usize; 3], &[u8]) {
-        let widths = usize::from(u16::from_le_bytes([self.body[0], self.body[1]]));
-        ([widths & 0x1f, widths >> 5 & 0x1f, widths >> 10], &self.body[2..])
-    }
-
-    /// Decodes the documents of the block, and with `has_classes` their classes.
-    #[inline]
-    pub(crate) fn decode(&mut self, has_classes: bool) {
-        if !self.rest.is_packed {
+    pub(crate) fn decode(&mut self) {
+        let Some((widths, bits)) = self.body.split_first_chunk().filter(|_| self.rest.is_packed)
+        else {
             return;
-        }
-        let ([gap, class, _], len) = (self.widths().0, self.len);
-        let (bits, mut next) = (&self.body[2..], self.starts.0 as u32);
-        for (document, gap) in self.documents.iter_mut().zip(unpack(bits, 0, gap, len)) {
-            next += gap + 1;
-            *document = (next - 1) as DocId;
-        }
-        if has_classes {
-            for (own, class) in self.classes.iter_mut().zip(unpack(bits, len * gap, class, len)) {
-                *own = class;
+        };
+        let widths = usize::from(u16::from_le_bytes(*widths));
+        (self.widths, self.body) = ([widths & 0x1f, widths >> 5 & 0x1f, widths >> 10], bits);
+        let (width, mut last) = (self.widths[0], (self.starts.0 as DocId).wrapping_sub(1));
+        let mask = ((1_u32 << width) - 1) as DocId;
+        // One word has 4 gaps, because those of 15 bits start at the bit 0 or 4 of a byte, and those of 16 bits at 0.
+        for (at, four) in
+            self.documents.as_chunks_mut::<4>().0.iter_mut().take(self.len.div_ceil(4)).enumerate()
+        {
+            let mut word = bits_at(bits, 4 * at * width);
+            for document in four {
+                last = last.wrapping_add((word as DocId & mask).wrapping_add(1));
+                (*document, word) = (last, word >> width);
             }
         }
     }
@@ -185,25 +192,33 @@ impl Blocks<'_> {
         &self.documents[..self.len]
     }
 
+    #[inline]
+    fn class_number(&self, at: usize) -> u32 {
+        let [gap, class, _] = self.widths;
+        if self.rest.is_packed {
+            number_at(self.body, self.len * gap + at * class, class)
+        } else {
+            self.classes[at]
+        }
+    }
+
     /// Returns the class of the document at `at` in the decoded block.
     #[inline]
     pub(crate) fn class(&self, at: usize) -> &Class {
-        &self.rest.classes[self.classes[at] as usize]
+        &self.rest.classes[self.class_number(at) as usize]
     }
 
-    /// Replaces `out` with the distances between the positions in the decoded block. Each posting starts at position 0.
-    pub(crate) fn distances(&self, out: &mut Vec<u32>) {
-        let counts = (0..self.len).map(|at| self.class(at).positions as usize);
-        out.clear();
-        if self.rest.is_packed {
-            let ([gap, class, distance], bits) = self.widths();
-            return out.extend(unpack(bits, self.len * (gap + class), distance, counts.sum()));
-        }
-        let bytes = &mut { self.body };
-        for count in counts {
-            let _gap_and_class = (take_number(bytes), take_number(bytes));
-            out.extend((0..count).map(|_| take_number(bytes) as u32));
-        }
+    /// Iterates over a range of the distances between the positions in the decoded block. Each posting starts at position 0.
+    #[inline]
+    pub(crate) fn distances(&self, range: std::ops::Range<usize>) -> impl Iterator<Item = u32> {
+        let [gap, class, distance] = self.widths;
+        range.map(move |at| {
+            if self.rest.is_packed {
+                number_at(self.body, self.len * (gap + class) + at * distance, distance)
+            } else {
+                self.distances[at]
+            }
+        })
     }
 }
 
@@ -255,15 +270,15 @@ impl Packer {
     ) {
         let mut blocks = list.blocks();
         while blocks.advance().is_some() {
-            blocks.decode(true);
-            blocks.distances(&mut self.block);
-            let mut rest = &self.block[..];
+            blocks.decode();
+            let mut end = 0;
             for (at, &old) in blocks.documents().iter().enumerate() {
-                let distances = rest.split_off(..blocks.class(at).positions as usize);
+                let (start, class) = (end, blocks.class_number(at));
+                end += list.classes[class as usize].positions as usize;
                 if let Some(new) = numbers[usize::from(old)] {
                     self.documents.push(new);
-                    self.classes.push(renumber(blocks.classes[at]));
-                    self.distances.extend_from_slice(distances.unwrap_or_default());
+                    self.classes.push(renumber(class));
+                    self.distances.extend(blocks.distances(start..end));
                 }
             }
         }

@@ -4,10 +4,11 @@
 use super::dictionary::Dictionary;
 use super::documents::Slot;
 use super::integers::Integers;
+use super::memory::{Reclaimable, capacity_bytes};
 use super::numbers::Numbers;
+use super::postings::DocId;
 use super::strings::Strings;
 use super::texts::Texts;
-use super::{DocId, Reclaimable, capacity_bytes};
 use crate::shape::Shape;
 use fixedbitset::FixedBitSet;
 use keyspace::ObserverLoad;

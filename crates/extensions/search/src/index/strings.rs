@@ -28,7 +28,7 @@ impl Strings {
     }
 
     pub(super) fn push(&mut self, text: &[u8]) {
-        super::reserve(&mut self.bytes, text.len());
+        super::memory::reserve(&mut self.bytes, text.len());
         self.bytes.extend_from_slice(text);
         self.ends.push(self.bytes.len() as u64);
     }

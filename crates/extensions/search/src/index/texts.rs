@@ -1,7 +1,7 @@
 //! A column with one optional text per document. Each document has a code, and equal texts have the same code.
 
-use super::DocId;
 use super::integers::Integers;
+use super::postings::DocId;
 use super::strings::Interner;
 
 /// What a column has for a document.

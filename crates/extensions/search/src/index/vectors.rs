@@ -281,7 +281,9 @@ impl Vectors {
         self.graph = Graph::with_vectors(self.geometry, self.graph.m(), flat, levels);
         let mut nodes = vec![None; saved.len()];
         for (node, &(slot, at)) in (0..).zip(&rows) {
-            at.into_iter().for_each(|at| nodes[at] = Some(node));
+            if let Some(at) = at {
+                nodes[at] = Some(node);
+            }
             self.node_owners.push();
             self.adopt(slot, node);
         }

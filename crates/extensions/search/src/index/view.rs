@@ -2,9 +2,10 @@
 
 use super::contents::{Contents, Position};
 use super::images::Preserved;
+use super::memory::Reclaimable;
 use super::queue::{Change, Update};
 use super::scan::scan;
-use super::{Applied, Index, Reclaimable};
+use super::{Applied, Index};
 use crate::arguments::Bytes;
 use crate::clock::{Clock, Thread};
 use crate::error::{Error, Result};
@@ -37,7 +38,7 @@ pub(crate) struct Needs<'a> {
     /// The number of leading fields that must have all existing keys.
     pub(crate) fields: usize,
     /// How long the query helps a scan for those fields.
-    pub(crate) patience_ms: u64,
+    pub(crate) scan_timeout_ms: u64,
 }
 
 /// A snapshot of an index at a cut. It holds no lock.
@@ -197,11 +198,11 @@ impl Index {
         needs: Needs<'_>,
     ) -> Result<()> {
         let is_needed = || self.queue.lock().is_scanning(needs.fields);
-        if needs.patience_ms == 0 || !is_needed() {
+        if needs.scan_timeout_ms == 0 || !is_needed() {
             return Ok(());
         }
         clock.expect(usize::MAX)?;
-        let deadline_us = monotonic_us().saturating_add(needs.patience_ms.saturating_mul(1000));
+        let deadline_us = monotonic_us().saturating_add(needs.scan_timeout_ms.saturating_mul(1000));
         let is_over = || monotonic_us() > deadline_us;
         while is_needed() && !self.is_scan_paused(node) && !is_over() {
             scan(node.data().keyspace(), [self], SCAN_BATCH_BYTES, is_over);

@@ -1,9 +1,9 @@
 //! Applies changes to the contents of an index. It copies whatever a snapshot shares, so it never waits for a query.
 
-use super::DocId;
 use super::analysis::{self, Analyzer, Parsed, Values};
 use super::contents::{Contents, Failures, Part, Position};
 use super::documents::{Documents, Key, Slot};
+use super::postings::DocId;
 use super::record::Record;
 use super::segment::Segment;
 use super::vectors::Vectors;

@@ -3,7 +3,7 @@
 use crate::index::DocId;
 
 /// How much longer than the other a list must be for a binary search to beat a merge.
-const SEARCH_RATIO: usize = 16;
+const SEARCH_RATIO: usize = 4;
 
 /// Documents in ascending order.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +70,7 @@ impl Hits {
     pub(super) fn add_scores(&mut self, other: &Hits) {
         if !self.scores.is_empty() {
             intersect(&self.documents, &other.documents, |own, theirs| {
-                self.scores[own] += other.score(theirs)
+                self.scores[own] += other.score(theirs);
             });
         }
     }

@@ -155,7 +155,7 @@ impl<'a> Matcher<'a> {
             (&self.part(part).segment, self.options);
         if *scorer == Scorer::Bm25 {
             segment.scores.gather(&hits.documents, |at, bits| {
-                hits.scores[at] *= f64::from(f32::from_bits(bits as u32))
+                hits.scores[at] *= f64::from(f32::from_bits(bits as u32));
             });
             return Ok(());
         }
@@ -342,7 +342,9 @@ impl<'a> Matcher<'a> {
             let scoring = scoring.before(1.0, sum - bounds.get(at).unwrap_or(&0.0));
             let within = hits.as_ref().map(|hits| &hits.documents[..]).or(within);
             let mut next = self.evaluate(&children[at], part, within, scoring)?;
-            hits.iter().for_each(|earlier| next.add_scores(earlier));
+            if let Some(earlier) = &hits {
+                next.add_scores(earlier);
+            }
             if hits.insert(next).len() == 0 {
                 break;
             }
@@ -374,7 +376,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// With a threshold, the children whose bounds together do not exceed it only add scores to the matches of the others
-    /// (MaxScore).
+    /// (the `MaxScore` algorithm).
     fn unite(
         &self,
         children: &[Operator],
@@ -429,7 +431,7 @@ impl<'a> Matcher<'a> {
         let expired = self.expired(part).iter().filter(|one| one.1 == Some(field as u16));
         all.extend(expired.map(|one| one.0.document));
         self.clock.spend(all.len() / 4)?;
-        all.sort();
+        all.sort_unstable();
         all.dedup();
         let Some(within) = within else { return Ok(all) };
         let mut found = Vec::new();

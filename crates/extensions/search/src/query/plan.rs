@@ -15,6 +15,8 @@ use ahash::AHashMap;
 use std::sync::Arc;
 use values::geo;
 
+const WORK_PER_POSTING: usize = 5;
+
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(super) root: Operator,
@@ -76,6 +78,11 @@ impl Plan {
         matches!(self.root.operation, Operation::All)
     }
 
+    /// Returns the estimated work of reading the posting lists, for a clock.
+    pub(crate) fn work(&self) -> usize {
+        self.root.postings().saturating_mul(WORK_PER_POSTING)
+    }
+
     /// Returns the estimated number of matches.
     pub(crate) fn cost(&self) -> usize {
         self.root.cost
@@ -85,6 +92,16 @@ impl Plan {
 impl Operator {
     fn leaf(operation: Operation, cost: usize) -> Operator {
         Operator { operation, children: Vec::new(), weight: 1.0, cost }
+    }
+
+    /// Returns the estimated number of postings that are read. An intersection reads as many of each child as of the shortest.
+    fn postings(&self) -> usize {
+        let each = self.children.iter().map(Operator::postings);
+        match &self.operation {
+            Operation::Terms(terms) => terms.postings,
+            Operation::And(..) => each.map(|own| own.min(self.cost)).sum(),
+            _ => each.sum(),
+        }
     }
 
     /// Returns the leaves that can contribute words to a match, with their weights.

@@ -25,7 +25,7 @@ pub(super) struct Terms {
     /// The total length of the lists.
     pub(super) postings: usize,
     /// Each term, and the factor for its rarity.
-    terms: Vec<(Bytes, f64)>,
+    factors: Vec<(Bytes, f64)>,
     /// The lists in ascending order. A group of synonyms is one term that has the lists of all its words.
     lists: Vec<List>,
 }
@@ -40,7 +40,7 @@ struct List {
 
 impl Terms {
     fn new(field: Option<usize>, mask: FieldMask) -> Terms {
-        Terms { field, mask, postings: 0, terms: Vec::new(), lists: Vec::new() }
+        Terms { field, mask, postings: 0, factors: Vec::new(), lists: Vec::new() }
     }
 
     /// Iterates over the lists of each term in `part`.
@@ -56,7 +56,7 @@ impl Terms {
     }
 
     fn factor(&self, lists: &[List]) -> f64 {
-        self.terms[lists[0].term as usize].1
+        self.factors[lists[0].term as usize].1
     }
 }
 
@@ -83,7 +83,7 @@ impl<'a> Matcher<'a> {
                 if text.len() < self.options.prefix_min => {}
             Kind::Pattern(pattern) => {
                 plan.is_truncated |=
-                    self.add_matching(&mut terms, pattern, self.options.expansions_max)?
+                    self.add_matching(&mut terms, pattern, self.options.expansions_max)?;
             }
             Kind::Expansion(term) if let Some(group) = language::synonym_group(term) => {
                 self.add_term(&mut terms, term, self.definition.synonyms.words(group))?;
@@ -105,7 +105,7 @@ impl<'a> Matcher<'a> {
         term: &[u8],
         words: impl IntoIterator<Item = &'w Bytes>,
     ) -> Result<()> {
-        terms.terms.push((term.to_vec(), 0.0));
+        terms.factors.push((term.to_vec(), 0.0));
         for word in words {
             self.clock.spend(16 * self.view.parts.len())?;
             for part in self.view.part_numbers() {
@@ -144,7 +144,7 @@ impl<'a> Matcher<'a> {
         found.sort_by_key(|one| one.0);
         let mut groups = found.chunk_by(|one, other| one.0 == other.0);
         for (group, term) in groups.by_ref().take(count).zip(0..) {
-            terms.terms.push((group[0].0.to_vec(), 0.0));
+            terms.factors.push((group[0].0.to_vec(), 0.0));
             terms.postings += group.iter().map(|one| one.1).sum::<usize>();
             terms.lists.extend(group.iter().map(|&(_, _, part, number)| List {
                 part,
@@ -158,7 +158,7 @@ impl<'a> Matcher<'a> {
     /// Sets the factor of each term. If the user may not read some documents, it must not reveal whether they contain the term.
     fn weigh(&self, terms: &mut Terms) -> Result<()> {
         let (mut counts, anywhere) =
-            (vec![0.0; terms.terms.len()], Terms::new(terms.field, FieldMask::MAX));
+            (vec![0.0; terms.factors.len()], Terms::new(terms.field, FieldMask::MAX));
         for lists in terms.all() {
             let (part, len) = (self.part(lists[0].part), self.list(terms, lists[0]).len);
             let is_estimated =
@@ -174,7 +174,7 @@ impl<'a> Matcher<'a> {
             };
         }
         let weight = terms.field.map_or(1.0, |_| self.options.tag_weight);
-        for ((_, factor), count) in terms.terms.iter_mut().zip(counts) {
+        for ((_, factor), count) in terms.factors.iter_mut().zip(counts) {
             *factor = self.options.scorer.rarity(self.corpus(), count) * weight;
         }
         Ok(())
@@ -249,7 +249,7 @@ impl<'a> Matcher<'a> {
             hits.documents.reserve_exact(capacity);
             hits.scores.reserve_exact(if is_scored { capacity } else { 0 });
             self.each_block(postings, within, is_useless, |blocks, within| {
-                blocks.decode(terms.field.is_none() && (is_scored || is_checked));
+                blocks.decode();
                 let documents = blocks.documents();
                 let frequency = |at| f64::from(blocks.class(at).frequency);
                 if within.is_none() && !is_checked {
@@ -313,15 +313,13 @@ impl<'a> Matcher<'a> {
         documents: &[u16],
         out: &mut Vec<(u16, u32)>,
     ) -> Result<()> {
-        let mut distances = Vec::new();
         for &list in terms.of_part(part).flatten() {
             self.each_block(
                 self.list(terms, list),
                 Some(documents),
                 |_| false,
                 |blocks, within| {
-                    blocks.decode(true);
-                    blocks.distances(&mut distances);
+                    blocks.decode();
                     let (mut next, mut start) = (0, 0);
                     intersect(blocks.documents(), within.unwrap_or_default(), |at, _| {
                         start += (std::mem::replace(&mut next, at)..at)
@@ -330,12 +328,14 @@ impl<'a> Matcher<'a> {
                         let (class, document, mut position) =
                             (blocks.class(at), blocks.documents()[at], 0);
                         if self.has_term(terms, class.mask, Position { part, document }) {
-                            out.extend(distances[start..][..class.positions as usize].iter().map(
-                                |distance| {
-                                    position += distance;
-                                    (document, position)
-                                },
-                            ));
+                            out.extend(
+                                blocks.distances(start..start + class.positions as usize).map(
+                                    |distance| {
+                                        position += distance;
+                                        (document, position)
+                                    },
+                                ),
+                            );
                         }
                     });
                 },
@@ -352,9 +352,9 @@ impl<'a> Matcher<'a> {
                 let mut hits = self.frequencies(terms, lists, Some(&[document]), Scoring::All)?;
                 self.score_frequencies(part, terms.factor(lists), &mut hits)?;
                 found.extend(
-                    hits.scores
-                        .first()
-                        .map(|score| (&terms.terms[lists[0].term as usize].0[..], score * weight)),
+                    hits.scores.first().map(|score| {
+                        (&terms.factors[lists[0].term as usize].0[..], score * weight)
+                    }),
                 );
             }
         }
@@ -371,12 +371,18 @@ impl<'a> Matcher<'a> {
     ) -> Result<Vec<(Bytes, usize)>> {
         let mut terms = Terms::new(field, mask);
         self.add_matching(&mut terms, pattern, usize::MAX)?;
-        let mut counts = vec![0; terms.terms.len()];
+        let mut counts = vec![0; terms.factors.len()];
         for lists in terms.all() {
             let mut hits = self.frequencies(&terms, lists, None, Scoring::None)?;
             self.retain_visible(lists[0].part, &mut hits)?;
             counts[lists[0].term as usize] += hits.len();
         }
-        Ok(terms.terms.into_iter().map(|term| term.0).zip(counts).filter(|one| one.1 > 0).collect())
+        Ok(terms
+            .factors
+            .into_iter()
+            .map(|term| term.0)
+            .zip(counts)
+            .filter(|one| one.1 > 0)
+            .collect())
     }
 }

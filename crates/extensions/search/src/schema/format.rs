@@ -259,7 +259,9 @@ pub(crate) fn load(input: &mut FieldReader<'_>, version: u16) -> Result<Definiti
         let words: Vec<(_, Vec<_>)> =
             list(input, |input| Ok((string(input)?, list(input, string)?)))?;
         for (word, groups) in &words {
-            groups.iter().for_each(|group| definition.synonyms.add(word, group));
+            for group in groups {
+                definition.synonyms.add(word, group);
+            }
         }
     }
     definition.temporary_s =

@@ -1,6 +1,6 @@
 //! The rarely used options of queries. The expected replies follow the source of Redis 8.8.
 
-use super::{node_with, run, search};
+use super::{index, node_with, run, search};
 use testnode::TestNode;
 
 fn runners() -> TestNode {
@@ -27,7 +27,16 @@ fn expander_selects_the_derived_terms() {
 #[test]
 fn replies_have_the_requested_parts() {
     let mut node = runners();
+    // The IDs are assigned in the order in which the documents are first indexed.
+    assert_eq!(search(&mut node, "*", "").len(), 3);
+    run(&mut node, "ft.create j schema m numeric sortable");
+    run(&mut node, "hset a m 9007199254740993");
+    run(&mut node, "hset b m 1700000000.123456");
     for (line, expected) in [
+        (
+            "ft.search j * return 1 m sortby m desc limit 0 2",
+            "[3, a, [m, 9007199254740993], b, [m, 1700000000.123456]]",
+        ),
         ("ft.search i '@n:[1 1]' return 1 n", "[1, a, [n, 1]]"),
         ("ft.search i * nocontent sortby n limit 0 2 dialect 4", "[2, a, b]"),
         ("ft.search i * nocontent sortby n limit 0 2 dialect 4 withcount", "[3, a, b]"),
@@ -60,4 +69,22 @@ fn a_missing_field_makes_only_its_own_condition_of_a_filter_false() {
     let create = "ft.create i filter '@a==1 || !(@b>1)' schema n numeric";
     let mut node = node_with(&[create, "hset x a 1", "hset y b 1", "hset z b 2", "hset w a 2"]);
     assert_eq!(search(&mut node, "*", ""), ["x", "y", "w"]);
+}
+
+#[test]
+fn a_batch_of_deletions_fails_once_its_index_or_database_is_replaced() {
+    let recreate =
+        ["ft.dropindex i", "ft.create i noscoreidx schema t text n numeric sortable g tag"];
+    for lines in [&recreate[..], &recreate[..1], &["swapdb 0 1", "swapdb 0 1"]] {
+        let mut node = runners();
+        let (digest, generation) =
+            (crate::purge::digest(&index(&node).definition()), index(&node).generation());
+        let batch = format!("ft._purge 0 i 1 {} {generation}", digest.escape_ascii());
+        assert_eq!(node.show(&batch), "1");
+        for line in lines {
+            run(&mut node, line);
+        }
+        assert!(node.show(&batch).starts_with("-SEARCH_INDEX_DROPPED_BG"), "{lines:?}");
+        assert_eq!(node.show("dbsize"), "2");
+    }
 }

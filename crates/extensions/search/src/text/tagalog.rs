@@ -21,13 +21,11 @@ const PREFIXES: [&str; 15] = [
 const INFIXES: [&str; 2] = ["um", "in"];
 const SUFFIXES: [&str; 4] = ["han", "hin", "an", "in"];
 
-fn is_vowel(byte: &u8) -> bool {
-    b"aeiou".contains(byte)
-}
+const VOWELS: &[u8] = b"aeiou";
 
 /// Returns whether `text` is long enough for a root, which has at least 2 syllables.
 fn is_root(text: &[u8]) -> bool {
-    text.len() >= 4 && text.iter().filter(|byte| is_vowel(byte)).count() >= 2
+    text.len() >= 4 && text.iter().filter(|byte| VOWELS.contains(byte)).count() >= 2
 }
 
 pub(super) fn stem(word: &[u8]) -> Vec<u8> {
@@ -36,17 +34,17 @@ pub(super) fn stem(word: &[u8]) -> Vec<u8> {
         .find_map(|prefix| word.strip_prefix(prefix.as_bytes()).filter(|rest| is_root(rest)));
     let mut stem = prefixed.unwrap_or(word).to_vec();
     // An infix follows the first consonant, or precedes a first vowel.
-    let onset = usize::from(!stem.first().is_some_and(is_vowel));
+    let onset = usize::from(!stem.first().is_some_and(|byte| VOWELS.contains(byte)));
     if let Some(rest) = stem
         .get(onset..)
         .and_then(|rest| INFIXES.iter().find_map(|infix| rest.strip_prefix(infix.as_bytes())))
     {
         let shorter = [&stem[..onset], rest].concat();
-        if rest.first().is_some_and(is_vowel) && is_root(&shorter) {
+        if rest.first().is_some_and(|byte| VOWELS.contains(byte)) && is_root(&shorter) {
             stem = shorter;
         }
     }
-    let syllable = stem.iter().position(is_vowel).map_or(0, |at| at + 1);
+    let syllable = stem.iter().position(|byte| VOWELS.contains(byte)).map_or(0, |at| at + 1);
     if stem[syllable..].starts_with(&stem[..syllable]) && is_root(&stem[syllable..]) {
         stem.drain(..syllable);
     }
@@ -69,9 +67,9 @@ mod tests {
             ("luto", &["magluto", "nagluluto"]),
             ("alis", &["umalis", "aalis"]),
         ] {
-            forms.iter().for_each(|form| {
-                assert_eq!(super::stem(form.as_bytes()), root.as_bytes(), "{form}")
-            });
+            for form in forms {
+                assert_eq!(super::stem(form.as_bytes()), root.as_bytes(), "{form}");
+            }
         }
     }
 }

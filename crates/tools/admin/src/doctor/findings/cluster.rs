@@ -11,7 +11,7 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
         topology.servers.iter().filter(|server| server.is_cluster_node()).collect();
     let Some(first) = nodes.first() else { return };
     let members = || nodes.iter().flat_map(|node| &node.members);
-    // Other nodes list a lossless primary as the owner of the slots that it has given up, until another one claims them.
+    // Other nodes list a lossless primary as the owner of the slots that it has released, until another one claims them.
     let lossless = nodes.iter().filter(|node| node.lossless().is_some());
     let own_entries = lossless.flat_map(|node| &node.members).filter(|member| member.is_myself());
     let first_hand: BTreeSet<&str> = own_entries.map(|member| member.id.as_str()).collect();
