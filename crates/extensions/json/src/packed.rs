@@ -65,17 +65,8 @@ impl Shape {
 }
 
 #[inline]
-pub(crate) fn push_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number.to_le_bytes()[0] | 0x80);
-        number >>= 7;
-    }
-    out.push(number.to_le_bytes()[0]);
-}
-
-#[inline]
 pub(crate) fn push_name(out: &mut Vec<u8>, name: &[u8]) {
-    push_varint(out, name.len() as u64);
+    base::leb128::push(out, name.len() as u64);
     out.extend_from_slice(name);
 }
 
@@ -98,7 +89,7 @@ pub(crate) fn push_number(out: &mut Vec<u8>, number: Number) {
                 out.push(small);
             } else {
                 out.push(INTEGER);
-                push_varint(out, (number << 1 ^ number >> 63).cast_unsigned());
+                base::leb128::push(out, (number << 1 ^ number >> 63).cast_unsigned());
             }
         }
         Number::Unsigned(number) => {
@@ -114,8 +105,8 @@ pub(crate) fn push_number(out: &mut Vec<u8>, number: Number) {
 
 pub(crate) fn push_header(out: &mut Vec<u8>, shape: Shape, size: usize, count: usize) {
     out.push(shape.tag());
-    push_varint(out, size as u64);
-    push_varint(out, count as u64);
+    base::leb128::push(out, size as u64);
+    base::leb128::push(out, count as u64);
 }
 
 /// Appends any value. A tree is flattened.

@@ -260,21 +260,8 @@ fn take<'a>(bytes: &mut &'a [u8], len: usize) -> &'a [u8] {
 }
 
 #[inline]
-fn take_varint(bytes: &mut &[u8]) -> u64 {
-    let (mut number, mut shift) = (0, 0);
-    while let Some(&byte) = bytes.split_off_first() {
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            break;
-        }
-        shift += 7;
-    }
-    number
-}
-
-#[inline]
 fn take_len(bytes: &mut &[u8]) -> usize {
-    usize::try_from(take_varint(bytes)).unwrap_or(usize::MAX)
+    usize::try_from(base::leb128::take(bytes)).unwrap_or(usize::MAX)
 }
 
 #[inline]
@@ -295,7 +282,7 @@ fn take_value<'a>(bytes: &mut &'a [u8]) -> Value<'a> {
         packed::FALSE => Value::Bool(false),
         packed::TRUE => Value::Bool(true),
         packed::INTEGER => {
-            let zigzag = take_varint(bytes);
+            let zigzag = base::leb128::take(bytes);
             let number = (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed();
             Value::Number(Number::Integer(number))
         }

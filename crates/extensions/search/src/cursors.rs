@@ -107,6 +107,10 @@ pub(crate) fn shard_id(id: u64) -> u64 {
     id & !1
 }
 
+pub(crate) fn is_shard_id(id: u64) -> bool {
+    id == shard_id(id)
+}
+
 fn dropped() -> Error {
     Code::Dropped.error("The index was dropped while the cursor was idle")
 }
@@ -169,7 +173,7 @@ impl Cursor {
     }
 
     fn is_of_client(&self) -> bool {
-        self.id != shard_id(self.id)
+        !is_shard_id(self.id)
     }
 }
 

@@ -33,8 +33,7 @@ pub(crate) struct Common {
     pub(crate) parameters: Parameters,
     pub(crate) dialect: usize,
     pub(crate) timeout_ms: u64,
-    pub(crate) is_verbatim: bool,
-    expansions: Expansions,
+    pub(crate) expansions: Expansions,
     /// Set by WITHCOUNT and WITHOUTCOUNT.
     counts: Option<bool>,
     is_resp3: bool,
@@ -65,7 +64,6 @@ impl Common {
             parameters: Parameters::new(),
             dialect: number(settings::DIALECT),
             timeout_ms: number(settings::TIMEOUT) as u64,
-            is_verbatim: false,
             expansions: Expansions::All,
             counts: None,
             is_resp3,
@@ -85,7 +83,7 @@ impl Common {
         arguments: &mut Arguments<'_>,
     ) -> Result<bool> {
         match name {
-            b"VERBATIM" => self.is_verbatim = true,
+            b"VERBATIM" => self.expansions = Expansions::None,
             b"NOSTOPWORDS" => self.keeps_stop_words = true,
             b"INORDER" => self.options.in_order = true,
             b"SLOP" => self.options.slop = u32::try_from(arguments.number::<i32>("SLOP")?).ok(),
@@ -94,7 +92,13 @@ impl Common {
                 self.options.tanh_factor =
                     arguments.within("BM25STD_TANH_FACTOR", 1.0, 10_000.0)?;
             }
-            b"EXPANDER" => self.expansions = Expansions::parse(arguments.word("EXPANDER")?),
+            b"EXPANDER" => {
+                let named = Expansions::parse(arguments.word("EXPANDER")?);
+                // VERBATIM applies in either order.
+                if self.expansions != Expansions::None {
+                    self.expansions = named;
+                }
+            }
             b"WITHCOUNT" | b"WITHOUTCOUNT" => self.counts = Some(name == b"WITHCOUNT"),
             b"SCORER" => {
                 let name = arguments.word("SCORER")?;
@@ -225,7 +229,7 @@ impl Common {
         Expander {
             definition,
             language: self.language,
-            expansions: if self.is_verbatim { Expansions::None } else { self.expansions },
+            expansions: self.expansions,
             phonetic: None,
             clock,
         }

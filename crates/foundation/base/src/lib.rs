@@ -13,6 +13,7 @@ pub mod host;
 pub mod host_port;
 pub mod id;
 pub mod invariant;
+pub mod leb128;
 pub mod lock;
 pub mod output;
 pub mod poll;

@@ -58,6 +58,11 @@ fn shards_send_pages_and_contents_on_demand() {
     let (_, id) = page(&mut client, "ft.aggregate i * load 1 n withcursor count 1");
     assert_eq!(ask(&mut client, &format!("ft.cursor del i {id}")), "OK");
     assert!(ask(&mut client, &format!("ft.cursor read i {id}")).contains("Cursor not found"));
+    // A script cannot reach the other shards, so its reads would return empty pages forever.
+    let (_, id) = page(&mut client, "ft.aggregate i * load 1 n withcursor count 1");
+    let script = format!("return redis.call('ft.cursor', 'read', 'i', '{id}')");
+    let reply = client.call(&["eval", &script, "0"]);
+    assert!(reply.as_error().is_some_and(|error| error.contains("multi sharded")), "{reply:?}");
     check_export(&mut client, 300);
 
     fill(&mut client, 300);

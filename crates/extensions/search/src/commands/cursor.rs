@@ -3,7 +3,7 @@
 use crate::arguments::{Bytes, parse};
 use crate::authorization::Permissions;
 use crate::clock::{Clock, Thread};
-use crate::cursors::{Cursor, Rest, shard_id};
+use crate::cursors::{Cursor, Rest, is_shard_id, shard_id};
 use crate::error::{Code, Error, Result};
 use crate::state::State;
 use crate::table::Table;
@@ -27,7 +27,7 @@ fn name_and_id<'a>(args: &mut Args<'a>) -> std::result::Result<(&'a [u8], u64), 
 /// Takes the cursor `id` of a client, or with `is_shard` that of a shard.
 fn take(cx: &Context<'_>, id: u64, is_shard: bool) -> Result<Option<Cursor>> {
     let (cursors, user) = (&State::of(cx.node)?.cursors, cx.session.info.login.name());
-    Ok(((id == shard_id(id)) == is_shard).then(|| cursors.take(id, &user)).flatten())
+    Ok((is_shard_id(id) == is_shard).then(|| cursors.take(id, &user)).flatten())
 }
 
 fn lost() -> Error {
@@ -62,7 +62,7 @@ pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cursor.options.count = count.unwrap_or(cursor.options.count);
     cx.unlock_shards();
     match (&cursor.rest, state.thread_of(cx)) {
-        (Rest::Shards(1..), _) if cx.may_block() => {
+        (Rest::Shards(1..), _) => {
             let merger = ShardRead {
                 arguments: ShardRead::request(&cursor),
                 cursor: Mutex::new(Rank::Leaf, Some(cursor)),
@@ -114,7 +114,7 @@ fn reply(
         Rest::Nothing | Rest::Shards(_) => {}
     }
     let is_open = cursor.is_open();
-    if cursor.id == shard_id(cursor.id) {
+    if is_shard_id(cursor.id) {
         cursor.exchanges += 1;
         let rows = page.rows.into_iter().map(|row| vec![row]).collect();
         Table { total: 1, rows, open_cursors: is_open.into(), ..Table::default() }

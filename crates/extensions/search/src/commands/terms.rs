@@ -6,6 +6,7 @@ use crate::clock::Clock;
 use crate::error::{Code, Error, Result, show};
 use crate::execution::Query;
 use crate::query::Kind;
+use crate::query::expansion::Expansions;
 use crate::run::Run;
 use crate::schema::field::{FieldMask, FieldType};
 use crate::selection::Selection;
@@ -98,7 +99,7 @@ impl SpellCheck {
                 _ => return Err(Error::unknown_argument(word)),
             }
         }
-        common.is_verbatim = true;
+        common.expansions = Expansions::None;
         let (selection, [included, excluded]) = (common.select(text, &target.clock)?, dictionaries);
         let words = selection.root.words();
         target.clock.spend(words.len() * excluded.len())?;

@@ -37,26 +37,13 @@ impl Class {
     pub(super) const TAG: Class = Class { mask: FieldMask::MAX, frequency: 1, positions: 0 };
 }
 
-pub(super) fn push_number(out: &mut impl Extend<u8>, mut number: usize) {
-    while number >= 0x80 {
-        out.extend([number as u8 | 0x80]);
-        number >>= 7;
-    }
-    out.extend([number as u8]);
+pub(super) fn push_number(out: &mut impl Extend<u8>, number: usize) {
+    base::leb128::push(out, number as u64);
 }
 
-/// Reads a number, or returns 0 at the end.
 #[inline]
 pub(super) fn take_number(bytes: &mut &[u8]) -> usize {
-    let (mut number, mut shift) = (0, 0);
-    while let Some(&byte) = bytes.split_off_first() {
-        number |= usize::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            break;
-        }
-        shift += 7;
-    }
-    number
+    base::leb128::take(bytes) as usize
 }
 
 /// A term and the documents that contain it.

@@ -16,7 +16,14 @@ fn runners() -> TestNode {
 #[test]
 fn expander_selects_the_derived_terms() {
     let mut node = runners();
-    for (name, keys) in [("default", "abc"), ("sbstem", "ab"), ("synonym", "ac"), ("other", "a")] {
+    for (name, keys) in [
+        ("default", "abc"),
+        ("sbstem", "ab"),
+        ("synonym", "ac"),
+        ("other", "a"),
+        ("default verbatim", "a"),
+        ("sbstem verbatim expander default", "a"),
+    ] {
         assert_eq!(
             search(&mut node, "running", &format!("expander {name} sortby n")).concat(),
             keys
