@@ -19,6 +19,9 @@ macro_rules! cluster_settings {
         /// Milliseconds for which a node must be unreachable before it is considered failing.
         cluster_node_timeout: Number = Row::number("cluster-node-timeout", 15000, 0, LONG)
             .unit(Unit::Millis);
+        /// Reports a primary as failing as soon as its process has exited, without waiting for `cluster-node-timeout`.
+        /// Takes effect if it is enabled on a majority of the primaries and on the replica.
+        cluster_fast_failover: Flag = Row::flag("cluster-fast-failover", false).hidden();
         /// Milliseconds between pings to a randomly chosen node.
         cluster_ping_interval: Number = Row::number("cluster-ping-interval", 1000, 0, LONG)
             .unit(Unit::Millis).hidden();
