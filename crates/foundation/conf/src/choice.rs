@@ -125,8 +125,6 @@ choices! {
     NoFailover { Yes = "yes", No = "no", IfEmpty = "if-empty" }
     /// Whether Valkey forks to save a snapshot.
     ForklessPolicy { RequireFork = "require-fork", PreferForkless = "prefer-forkless" }
-    /// The compression of replication links.
-    ReplCompression { No = "no", Lz4 = "lz4", Zstd = "zstd" }
     /// The behavior when a replicated command fails.
     PropagationErrorBehavior {
         Ignore = "ignore",

@@ -157,7 +157,6 @@ pub enum Part {
     Priority,
     Rdma,
     Repair,
-    ReplicationCompression,
     ScanOrder,
     Scripting,
     SecondCertificate,
@@ -181,7 +180,6 @@ impl Part {
             }
             Part::Preload => "loading another file at startup; copy the files to 'dir'",
             Part::Priority => "connections reserved for administrators",
-            Part::ReplicationCompression => "compressed replication; links are uncompressed",
             Part::Http => "the HTTP interface",
             Part::Modules => {
                 "modules that are not built in: their data is retained, but their commands are unknown"

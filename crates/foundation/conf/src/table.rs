@@ -56,8 +56,8 @@ use crate::choice::{
     AclPubsubDefault, AppendFsync, ConfigSaveBehavior, DisklessLoad, EndpointType, ForklessPolicy,
     IoBackend, Keyword, LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, NoFailover,
     OomScoreAdj, OpenDiscovery, PropagationErrorBehavior, ProtectedAction, RdbFormat,
-    RdbVersionCheck, ReplCompression, SanitizeDumpPayload, Supervised, SyslogFacility,
-    TlsAuthClients, TlsClientUser,
+    RdbVersionCheck, SanitizeDumpPayload, Supervised, SyslogFacility, TlsAuthClients,
+    TlsClientUser,
 };
 use crate::extension::ExtensionSettings;
 use crate::plain::{flash, newer, parse};

@@ -13,6 +13,7 @@
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
+mod compression;
 mod encode;
 pub mod failover;
 mod frames;
@@ -24,6 +25,7 @@ pub mod replica;
 mod snapshot;
 mod stream_checksum;
 
+pub use compression::{Compression, StreamDecoder};
 pub use failover::Failover;
 pub use frames::FrameEncoder;
 pub use history::{Decision, FullReason, History, Request, Window};

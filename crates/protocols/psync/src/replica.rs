@@ -35,12 +35,15 @@ mod invariants;
 mod pending_stream;
 mod retry;
 mod status;
+mod stream;
 mod transfer;
 
 pub use action::Action;
 pub use retry::{RETRY_PERIOD, RETRY_PERIOD_MAX};
 pub use status::{LinkState, LinkStatus};
 
+use crate::Level;
+use crate::compression::{Compression, StreamDecoder};
 use crate::encode::command;
 use crate::failover::ABSENCE_MAX;
 use crate::frames::FrameDecoder;
@@ -48,7 +51,6 @@ use crate::identity::{Identity, PeerIdentity};
 use crate::line::LineBuffer;
 use crate::snapshot::Decoder;
 use crate::stream_checksum::{CHECKSUMS_MAX, StreamChecksum};
-use crate::{Level, OFFSET_MAX};
 use base::{HostPort, Millis, Offset, RunId};
 use channels::{MainChannel, SnapshotHandshake};
 use fault::{Fault, refused_transfer};
@@ -109,6 +111,8 @@ pub struct ReplicaSettings {
     pub timeout: Millis,
     /// `dual-channel-replication-enabled`.
     pub dual_channel: bool,
+    /// `repl-compression`.
+    pub compression: Option<Compression>,
     /// The maximum number of stream bytes buffered during a dual-channel sync. Further bytes are left in the socket.
     pub buffer_bytes_max: usize,
     /// The identity of this node, if it has one.
@@ -128,6 +132,7 @@ impl Default for ReplicaSettings {
             password: None,
             timeout: Millis(60_000),
             dual_channel: false,
+            compression: None,
             buffer_bytes_max: BUFFER_BYTES_MAX,
             identity: None,
             voter: None,
@@ -215,8 +220,10 @@ pub struct Replica {
     main_channel: Option<MainChannel>,
     /// Buffered stream bytes that are not yet counted in `received`.
     pending: PendingStream,
-    /// Present if the stream of the current connection is compressed.
+    /// Present if the stream of the current connection comes from another region.
     frames: Option<FrameDecoder>,
+    /// Present if compression was requested on the current connection.
+    decoder: Option<StreamDecoder>,
     /// The offset up to which the local append-only file is durable, if there is one.
     durable: Option<Offset>,
     /// The offset that must be reported as soon as it is durable: that of the primary's last GETACK, or for a member of a
@@ -256,6 +263,7 @@ impl Replica {
             main_channel: None,
             pending: PendingStream::default(),
             frames: None,
+            decoder: None,
             durable: None,
             pending_fack: None,
             holds_data: false,
@@ -374,24 +382,9 @@ impl Replica {
         match self.state {
             State::Idle | State::Waiting { .. } => false,
             State::Loading { .. } if self.main_channel.is_none() => false,
+            _ if self.pending.is_empty() && self.has_compressed_backlog() => false,
             _ => self.pending.bytes() < self.settings.buffer_bytes_max,
         }
-    }
-
-    /// Returns whether stream bytes buffered during a sync are waiting to be applied ([`Replica::apply_pending`]).
-    pub fn has_pending(&self) -> bool {
-        matches!(self.state, State::Online { .. }) && !self.pending.is_empty()
-    }
-
-    /// Emits the next block of the buffered stream, or returns false if there is none. Emitting one block at a time
-    /// lets the driver do other work in between.
-    pub fn apply_pending(&mut self, now: Millis) -> bool {
-        let piece = if self.has_pending() { self.pending.pop() } else { None };
-        let is_there = piece.is_some();
-        if let Some(Err(fault)) = piece.map(|bytes| self.take_stream(bytes)) {
-            self.fail(now, &fault);
-        }
-        is_there
     }
 
     /// Handles the result of loading the snapshot. On success, the new dataset is live.
@@ -552,21 +545,6 @@ impl Replica {
         }
     }
 
-    /// Emits stream bytes. Their arrival shows that the primary has received an ACK.
-    fn take_stream(&mut self, mut bytes: Vec<u8>) -> Result<(), Fault> {
-        if let State::Online { eager_acks, .. } = &mut self.state {
-            *eager_acks = 0;
-        }
-        let capacity = usize::try_from(OFFSET_MAX - self.received).unwrap_or(usize::MAX);
-        let overflows = bytes.len() > capacity;
-        bytes.truncate(capacity);
-        self.received = self.received + bytes.len() as u64;
-        if !bytes.is_empty() {
-            self.actions.push_back(Action::Stream(bytes));
-        }
-        if overflows { Err(Fault::OffsetOverflow) } else { Ok(()) }
-    }
-
     fn enter_online(&mut self, now: Millis, peer: Option<PeerIdentity>) {
         if let (Some(local), Some(peer)) = (&mut self.settings.identity, peer)
             && peer.group == Some(local.group)
@@ -600,6 +578,7 @@ impl Replica {
             self.actions.push_back(Action::DisconnectForSnapshot);
         }
         self.pending.clear();
+        self.decoder = None;
         if let State::Transfer { phase: Phase::Payload { read, .. }, .. } = self.state {
             let text = format!(
                 "Internal error in RDB reading offset {read}: the transfer was interrupted"

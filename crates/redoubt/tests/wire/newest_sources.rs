@@ -4,13 +4,20 @@ use crate::forward_rights::{login, replica_of};
 use crate::server::{Client, Server, ask, wait_until};
 use resp::value::Value;
 use std::fs;
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 const SAMPLES: [&[u8]; 2] = [
     include_bytes!("../../../storage/rdb/samples/lz4.rdb"),
     include_bytes!("../../../storage/rdb/samples/zstd.rdb"),
 ];
+const STREAMS: [&[u8]; 2] = [
+    include_bytes!("../../../protocols/psync/samples/stream.lz4"),
+    include_bytes!("../../../protocols/psync/samples/stream.zstd"),
+];
+/// The length of each stream after decompression.
+const STREAM_BYTES: usize = 3_075_049;
 const REPLICATED: [&str; 4] = ["--acl-replication", "yes", "--repl-diskless-sync-delay", "0"];
 
 /// Checks that each reply contains the expected text.
@@ -164,6 +171,61 @@ fn a_compressed_snapshot_loads_as_dump_file_and_as_aof_base() {
                 ("llen list", if is_aof { "Integer(4)" } else { "Integer(3)" }),
             ],
         );
+    }
+}
+
+/// Reads a request from a replica, and returns its arguments separated by spaces.
+fn next_request(link: &mut BufReader<TcpStream>) -> String {
+    let mut lines = link.lines().map(Result::unwrap);
+    let count = lines.find_map(|line| line.strip_prefix('*')?.parse().ok()).unwrap();
+    lines.skip(1).step_by(2).take(count).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_replica_requests_and_applies_a_compressed_sync() {
+    for (setting, request, stream) in
+        [("zstd", "capa lz4", STREAMS[0]), ("3", "REPLCONF compression 3", STREAMS[1])]
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let replica = Server::start(&["--repl-compression", setting]);
+        let mut client = replica.connect();
+        let port = listener.local_addr().unwrap().port();
+        check(&mut client, &[(&format!("replicaof 127.0.0.1 {port}"), "OK")]);
+        let (mut link, mut requests) =
+            (BufReader::new(listener.accept().unwrap().0), String::new());
+        link.get_ref().set_read_timeout(Some(base::poll::TIMEOUT)).unwrap();
+        while !requests.contains("PSYNC") {
+            link.get_mut().write_all(if requests.is_empty() { b"" } else { b"+OK\r\n" }).unwrap();
+            requests += &next_request(&mut link);
+        }
+        assert!(requests.contains(request), "{requests}");
+        let mark = "a".repeat(40);
+        let header = format!("+FULLRESYNC {mark} 0\r\n$EOF:{mark}\r\n");
+        link.get_mut()
+            .write_all(&[header.as_bytes(), SAMPLES[0], mark.as_bytes()].concat())
+            .unwrap();
+        assert_eq!(next_request(&mut link), "REPLCONF ACK 0");
+        link.get_mut().write_all(stream).unwrap();
+        let is_applied = || next_request(&mut link) == format!("REPLCONF ACK {STREAM_BYTES}");
+        wait_until(is_applied, || "the replica has not acknowledged the stream".to_owned());
+        check(
+            &mut client,
+            &[
+                ("hget hash field", "value"),
+                ("get key:0", "429"),
+                ("strlen long", "Integer(3000000)"),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_redoubt_primary_declines_compression() {
+    let primary = Server::start(&["--repl-diskless-sync-delay", "0", "--repl-compression", "lz4"]);
+    let replicas = ["lz4", "3"].map(|value| replica_of(&primary, &["--repl-compression", value]));
+    check(&mut primary.connect(), &[("set k v", "OK"), ("wait 2 0", "Integer(2)")]);
+    for replica in &replicas {
+        check(&mut replica.connect(), &[("get k", "v")]);
     }
 }
 

@@ -4,6 +4,7 @@ use base::Millis;
 use conf::{ClassLimit, Settings};
 use engine::Node;
 use net::peer::Login;
+use psync::Compression;
 use psync::primary::{MAIN_WAIT_MAX, PrimarySettings};
 use psync::replica::{RegionRole, ReplicaSettings};
 use std::sync::atomic::Ordering;
@@ -35,6 +36,13 @@ pub(super) fn spill_bytes(node: &Node) -> u64 {
     node.settings().repl_spill_size.get().unsigned_abs()
 }
 
+fn compression(settings: &Settings) -> Option<Compression> {
+    match settings.repl_compression.string().as_str() {
+        "lz4" | "zstd" => Some(Compression::Lz4),
+        level => level.parse().ok().map(Compression::ZstdLevel),
+    }
+}
+
 /// Returns the settings of the replica state machine.
 pub fn of_replica(node: &Node) -> ReplicaSettings {
     let settings: &Settings = node.settings();
@@ -57,6 +65,8 @@ pub fn of_replica(node: &Node) -> ReplicaSettings {
         timeout: seconds(settings.repl_timeout.get()),
         // The source would list the snapshot channel of a standby primary as a replica of its own region.
         dual_channel: settings.dual_channel_replication_enabled.get() && !is_standby,
+        // The stream from another region has its own compression.
+        compression: compression(settings).filter(|_| !is_standby),
         region,
         buffer_bytes_max: capacity
             .and_then(|bytes| usize::try_from(bytes).ok())

@@ -43,16 +43,15 @@ pub(crate) fn rdb_compression(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueEr
     Ok(if is_format { vec![b"yes".to_vec()] } else { words.to_vec() })
 }
 
-/// Translates `yes` of Valkey 9.2 and the zstd levels of Redis 8.10 to the name of their format.
-#[allow(clippy::unnecessary_wraps, reason = "the signature is that of `Row::translation`")]
-pub(crate) fn repl_compression(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
-    let format = |word: &Vec<u8>| match str::from_utf8(word).map(str::parse::<u8>) {
-        Ok(Ok(0)) => b"no".to_vec(),
-        Ok(Ok(1..=22)) => b"zstd".to_vec(),
-        _ if word.eq_ignore_ascii_case(b"yes") => b"lz4".to_vec(),
-        _ => word.clone(),
-    };
-    Ok(words.iter().map(format).collect())
+/// Accepts the formats of Valkey 9.2 and the zstd levels of Redis 8.10. Translates `yes` to `lz4`, and 0 to `no`.
+pub(crate) fn repl_compression(value: &[u8]) -> Result<Vec<u8>, ValueError> {
+    let value = value.to_ascii_lowercase();
+    match (&value[..], str::from_utf8(&value).map(str::parse::<u8>)) {
+        (b"yes", _) => Ok(b"lz4".to_vec()),
+        (_, Ok(Ok(0))) => Ok(b"no".to_vec()),
+        (b"no" | b"lz4" | b"zstd", _) | (_, Ok(Ok(1..=22))) => Ok(value),
+        _ => Err(ValueError::Rule("argument must be no, yes, lz4, zstd or a level from 0 to 22")),
+    }
 }
 
 /// Rejects the event classes of Redis 8 whose events subscribers would never receive. Removes the class `p` of Valkey 9.2,

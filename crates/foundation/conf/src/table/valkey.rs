@@ -101,11 +101,10 @@ macro_rules! valkey_settings {
         forkless_policy: Choice<ForklessPolicy> = Row::choice(
             "forkless-policy", ForklessPolicy::KEYWORDS, ForklessPolicy::RequireFork.at(),
         ).hidden();
-        /// Compression of replication links, if both sides enable it. `yes` means `lz4`. The levels of Redis 8.10 mean `no`
-        /// (0) or `zstd` (1 to 22).
-        repl_compression: Choice<ReplCompression> =
-            Row::choice("repl-compression", ReplCompression::KEYWORDS, ReplCompression::No.at())
-            .translated(newer::repl_compression).hidden().not_built(Part::ReplicationCompression);
+        /// Compression that a replica requests when it next connects: `no`; `lz4`, `yes` or `zstd`, which all request LZ4 from
+        /// Valkey 9.2; or the zstd level, 1 to 22, of a Redis 8.10 primary. A Redoubt primary does not compress.
+        repl_compression: Text =
+            Row::text("repl-compression", "no").canon(newer::repl_compression).hidden();
         /// Networks whose clients may use the connections that `maxclients-reserved` reserves.
         priority_subnets: List =
             Row::list("priority-subnets", &[], newer::names).hidden().not_built(Part::Priority);

@@ -16,6 +16,7 @@
 use super::handshake::{authenticate, is_auth_rejected};
 use super::{Action, EAGER_ACKS, Fault, FullSync, Replica, State, printable};
 use crate::OFFSET_MAX;
+use crate::compression::Compression;
 use crate::encode::{command, integer};
 use crate::identity::PeerIdentity;
 use crate::line::LineBuffer;
@@ -72,7 +73,7 @@ impl Replica {
         let has_sent_auth = authenticate(settings, &mut out);
         handshake.expect = if has_sent_auth { Expect::Auth } else { Expect::Replconf };
         let port = settings.listening_port.to_string();
-        let args: [&[u8]; 9] = [
+        let mut args: Vec<&[u8]> = vec![
             b"REPLCONF",
             b"capa",
             b"eof",
@@ -83,6 +84,9 @@ impl Replica {
             b"listening-port",
             port.as_bytes(),
         ];
+        if settings.compression == Some(Compression::Lz4) {
+            args.extend([&b"capa"[..], b"lz4"]);
+        }
         command(&args, &mut out);
         self.actions.push_back(Action::SendForSnapshot(out));
     }
@@ -243,6 +247,6 @@ impl Replica {
         }
         self.send_ack(now);
         // With a single connection, little is buffered during the load, so emit it all now.
-        while !had_two && self.apply_pending(now) {}
+        while !had_two && !self.has_compressed_backlog() && self.apply_pending(now) {}
     }
 }

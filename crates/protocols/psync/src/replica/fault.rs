@@ -29,6 +29,10 @@ pub(crate) enum Fault {
     Psync(String),
     #[error("Bad protocol from MASTER: {0}")]
     Protocol(String),
+    #[error(
+        "Cannot decompress the primary's stream: {0}. If this recurs, set repl-compression to no"
+    )]
+    Decompression(String),
     #[error("Failed trying to load the MASTER synchronization DB: {0}")]
     Load(String),
     #[error("Failed to apply the MASTER's stream, a full sync is needed: {0}")]

@@ -7,6 +7,7 @@
 //! REPLCONF ip-address A                       +OK (likewise)
 //! REPLCONF capa eof capa psync2               +OK (likewise)
 //! REPLCONF version V                          -ERR from Redis, +OK from Valkey
+//! REPLCONF compression N                      +OK from Redis 8.10 with the same level
 //! REPLCONF redoubt-group-id ...               -ERR from Redis, +OK redoubt-... from Redoubt
 //! PSYNC replid offset                         +FULLRESYNC, +CONTINUE, +DUALCHANNELSYNC, or an error
 //! ```
@@ -15,6 +16,7 @@
 //! it replies to PSYNC, a primary may send newlines to keep the link alive.
 
 use super::{Action, Fault, FullSync, RegionRole, Replica, ReplicaSettings, Resume, State};
+use crate::compression::{Compression, StreamDecoder};
 use crate::encode::{command, integer};
 use crate::failover::PromotionStatus;
 use crate::frames::FrameDecoder;
@@ -45,6 +47,7 @@ enum Expect {
     IpAddress,
     Capa,
     Version,
+    Compression,
     Redoubt,
     Psync,
 }
@@ -116,6 +119,10 @@ impl Replica {
             Expect::ListeningPort if is_error => self.not_critical("listening-port", &line),
             Expect::IpAddress if is_error => self.not_critical("ip-address", &line),
             Expect::Capa if is_error => self.not_critical("capa", &line),
+            Expect::Compression if is_error => self.notice(format!(
+                "The primary declined repl-compression, so the link is uncompressed: {}",
+                printable(&line)
+            )),
             Expect::Redoubt => handshake.peer = PeerIdentity::parse_reply(&line),
             _ => {}
         }
@@ -162,10 +169,18 @@ impl Replica {
         if self.frames.is_some() {
             abilities.extend([&b"capa"[..], b"standby"]);
         }
+        self.decoder = settings.compression.map(|_| StreamDecoder::default());
+        if settings.compression == Some(Compression::Lz4) {
+            abilities.extend([&b"capa"[..], b"lz4"]);
+        }
         command(&abilities, &mut out);
         expected.push_back(Expect::Capa);
         command(&[b"REPLCONF", b"version", VERSION], &mut out);
         expected.push_back(Expect::Version);
+        if let Some(Compression::ZstdLevel(level)) = settings.compression {
+            command(&[b"REPLCONF", b"compression", level.to_string().as_bytes()], &mut out);
+            expected.push_back(Expect::Compression);
+        }
         if let Some(identity) = &settings.identity {
             identity.encode_replconf(settings.voter.as_ref(), &self.checksums, &mut out);
             expected.push_back(Expect::Redoubt);

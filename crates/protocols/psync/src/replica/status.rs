@@ -75,7 +75,9 @@ impl Replica {
         let idle = seconds(now.since(self.last_io));
         // Like Redis, report 1 for a replica that has never synced with a primary.
         let applied = self.resume.map_or(Offset(1), |resume| resume.applied);
-        let read_offset = if up { self.received + self.pending.bytes() as u64 } else { applied };
+        // The length of compressed bytes is not an offset.
+        let pending = if self.decoder.is_some() { 0 } else { self.pending.bytes() as u64 };
+        let read_offset = if up { self.received + pending } else { applied };
         LinkStatus {
             state,
             last_io_seconds_ago: if up { idle } else { -1 },
