@@ -17,9 +17,9 @@ pub enum Action {
     /// Write [`crate::Cluster::file`] durably if it has changed, and call `handle_saved` or `handle_save_failed` before
     /// performing any later action.
     Save,
-    /// Apply the server's desired role, which has changed. See [`crate::Cluster::duty`].
+    /// Apply the server's desired role, which has changed. See [`crate::Cluster::desired_role`].
     DesiredRole,
-    /// Open a connection, then call `handle_connected` or `handle_closed`.
+    /// Open a connection, then call `handle_connected`, `handle_refused` or `handle_closed`.
     Connect(LinkId, HostPort),
     /// Send a message.
     Send(LinkId, Arc<[u8]>),

@@ -28,6 +28,7 @@ impl Cluster {
         if peer.role != role && (releases_import || !predates_promotion) {
             let before = std::mem::replace(&mut peer.role, role);
             let slots = std::mem::take(&mut peer.slots);
+            peer.voted = None;
             self.reassign_to_new_primary(header.primary, &slots.and(&header.slots));
             match (before, role) {
                 (Role::Replica(Some(former)), Role::Primary) => {

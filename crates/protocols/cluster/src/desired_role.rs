@@ -193,9 +193,8 @@ impl Cluster {
 }
 
 fn own(routes: &mut Routes, node: &Node, owner: Owner) {
-    for slot in node.slots.iter() {
-        if let Some(index) = routes.owners.get_mut(usize::from(slot)) {
-            *index = owner;
-        }
+    for (first, last) in node.slots.ranges() {
+        let owners = routes.owners.get_mut(usize::from(first)..=usize::from(last));
+        owners.unwrap_or_default().fill(owner);
     }
 }

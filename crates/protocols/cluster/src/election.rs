@@ -1,26 +1,28 @@
 //! Failover elections: a replica of a failed primary requests votes from all primaries.
 //!
-//! Each replica waits first. The higher its offset, the shorter the delay, so the best replica starts almost
-//! immediately and without competition. Votes are counted per voter and epoch, so a vote for an earlier attempt does
-//! not count.
+//! The replicas of the primary exchange their offsets first. The best one then starts at once, and the others wait by rank.
+//! Votes are counted per voter and epoch, so a vote for an earlier attempt does not count.
+//!
+//! Each shard uses different epochs, so the elections of many shards run concurrently (`vote.rs`). They take turns only if a
+//! voter is a Redis or Valkey node or an earlier release.
 
 use crate::action::{Level, LinkId};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::manual_failover::ManualFailover;
 use crate::node::{Health, Node};
 use crate::settings::Settings;
-use crate::wire::{Body, Header, Message, MessageFlags};
+use crate::wire::{Body, Header, Heartbeat, Message, MessageFlags};
 use base::{Millis, NodeId};
 use lineage::{Position, compare};
 use std::collections::BTreeSet;
 
-/// The node timeout is divided by this to get the initial delay, which lets the FAIL state reach all nodes.
-const DELAY_PART: u64 = 30;
-/// The maximum initial delay, in milliseconds.
-const DELAY_MAX: u64 = 500;
+/// The node timeout is divided by this to get the longest wait for the offsets of the other replicas.
+const OFFSET_WAIT_PART: u64 = 30;
+/// The upper bound of that wait, in milliseconds.
+const OFFSET_WAIT_MAX: u64 = 500;
 /// The additional delay for each replica with a better rank, in milliseconds.
 const DELAY_PER_RANK: u64 = 1_000;
-/// The additional delay for each failed primary that is replaced first. Concurrent elections would split the votes.
+/// The additional delay for each failed primary that is replaced first, if elections take turns.
 const DELAY_PER_PRIMARY: u64 = 500;
 /// The interval at which the vote request is repeated, because a voter may have learned of the failure late.
 const VOTE_RETRY_INTERVAL: Millis = Millis(500);
@@ -35,30 +37,45 @@ const LOG_DELAY: Millis = Millis(5_000);
 /// An attempt to become the primary.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
-    /// When the first vote request is, or was, due.
+    /// When the attempt began, and the other replicas were asked for their offsets.
+    since: Millis,
+    /// When the first vote request in the current epoch is, or was, due.
     at: Millis,
-    /// When votes were last requested.
-    asked: Millis,
+    /// The earliest time at which a new epoch may start, because another election goes first.
+    not_before: Millis,
     /// The number of replicas of the same primary that have a better rank.
     rank: u64,
-    /// The epoch in which votes were requested.
-    epoch: Option<u64>,
+    /// The requests in the current epoch, once they have been sent.
+    round: Option<Round>,
+}
+
+/// The vote requests in one epoch.
+#[derive(Clone, Debug)]
+struct Round {
+    epoch: u64,
     votes: BTreeSet<NodeId>,
+    /// When the requests were last sent, and whether they reported the exit of the primary.
+    asked: (Millis, bool),
+    /// When the round began or last gained a vote.
+    progressed: Millis,
+    /// The time without progress after which a round is replaced if a higher epoch exists. It doubles with each round, so that
+    /// slow elections do not displace each other forever.
+    patience: Millis,
 }
 
 impl Election {
     /// Returns when the vote request is due, unless it has been sent.
     pub(crate) fn due(&self) -> Option<Millis> {
-        self.epoch.is_none().then_some(self.at)
+        self.round.is_none().then_some(self.at)
     }
 }
 
 impl Cluster {
     /// Starts or advances an election, if this replica is eligible.
     pub(crate) fn run_election(&mut self, now: Millis) {
-        let is_ordered = self.order.as_ref().is_some_and(ManualFailover::is_ready);
+        let is_ordered = self.is_ordered();
         if !self.is_eligible(now, is_ordered) {
-            if self.election.take().is_some_and(|election| election.epoch.is_none()) {
+            if self.election.take().is_some_and(|election| election.round.is_none()) {
                 self.log(Level::Debug, "Failover election cancelled.".to_owned());
             }
             self.log_blocked_failover(
@@ -68,54 +85,100 @@ impl Cluster {
             );
             return;
         }
-        let awaited = self.twice_the_timeout().max(VOTE_TIMEOUT_MIN);
-        let (rank, offset) = (self.rank(), self.myself.offset);
-        match &mut self.election {
-            Some(election) if now.since(election.at).0 > 2 * awaited.0 => self.election = None,
-            Some(election) if election.epoch.is_some() => {
-                let is_over = now.since(election.at) > awaited;
-                if !is_over && now.since(election.asked) >= VOTE_RETRY_INTERVAL {
-                    election.asked = now;
-                    self.ask_again();
-                }
-                let lost = "Failover attempt expired.";
-                let open = "Waiting for votes, but majority still not reached.";
-                return self.log_blocked_failover(now, if is_over { lost } else { open });
-            }
-            Some(election) if !is_ordered && rank > election.rank => {
-                let more = (rank - election.rank) * DELAY_PER_RANK;
-                (election.at, election.rank) = (election.at + Millis(more), rank);
-                self.log(
-                    Level::Notice,
-                    format!("Replica rank updated to #{rank}, added {more} milliseconds of delay."),
-                );
-            }
-            Some(_) | None => {}
+        let retry_after = Millis(self.vote_timeout().0.saturating_mul(2));
+        self.election.take_if(|election| now.since(election.at) > retry_after);
+        match &self.election {
+            Some(Election { round: Some(_), .. }) => return self.continue_round(now),
+            Some(_) => {}
+            None => self.begin_election(now, is_ordered),
         }
-        if self.election.is_none() {
-            let rank = if is_ordered { 0 } else { rank };
-            let delay = if is_ordered {
-                0
-            } else {
-                let first = (self.settings.node_timeout.0 / DELAY_PART).min(DELAY_MAX);
-                first + rank * DELAY_PER_RANK + self.rank_of_primary() * DELAY_PER_PRIMARY
-            };
-            let at = now + Millis(delay);
-            self.election =
-                Some(Election { at, asked: at, rank, epoch: None, votes: BTreeSet::new() });
+        if !is_ordered {
+            self.update_delay(now);
+        }
+        if self.election.as_ref().is_some_and(|election| election.at <= now) {
+            self.begin_round(now, VOTE_RETRY_INTERVAL);
+        }
+    }
+
+    /// Returns whether a manual failover is ready to request votes.
+    fn is_ordered(&self) -> bool {
+        self.order.as_ref().is_some_and(ManualFailover::is_ready)
+    }
+
+    /// Returns for how long the votes of a round count.
+    fn vote_timeout(&self) -> Millis {
+        self.twice_the_timeout().max(VOTE_TIMEOUT_MIN)
+    }
+
+    fn begin_election(&mut self, now: Millis, is_ordered: bool) {
+        let (rank, turn) = if is_ordered { (0, 0) } else { (self.rank(), self.rank_of_primary()) };
+        let (delay, offset) =
+            (rank * DELAY_PER_RANK + turn * DELAY_PER_PRIMARY, self.myself.offset);
+        let at = now + Millis(delay);
+        let not_before = if turn > 0 { at } else { now };
+        self.election = Some(Election { since: now, at, not_before, rank, round: None });
+        self.log(
+            Level::Notice,
+            format!(
+                "Start of election delayed for {delay} milliseconds (rank #{rank}, offset {offset})."
+            ),
+        );
+        let primary = self.myself.primary();
+        for link in self.links_to(|peer| peer.primary() == primary) {
+            self.send_heartbeat(now, link, Heartbeat::Ping);
+        }
+    }
+
+    /// Schedules the vote request by this replica's rank, which is certain once its competitors have replied.
+    fn update_delay(&mut self, now: Millis) {
+        let (Some(election), Some(primary)) = (&self.election, self.myself.primary()) else {
+            return;
+        };
+        let (since, rank) = (election.since, self.rank());
+        let mut others = self.peers.values().filter(|peer| peer.follows(primary) && competes(peer));
+        let is_certain = others.all(|peer| peer.lease_start >= Some(since));
+        let wait = (self.settings.node_timeout.0 / OFFSET_WAIT_PART).min(OFFSET_WAIT_MAX);
+        let delay = (rank * DELAY_PER_RANK).max(if is_certain { 0 } else { wait });
+        if rank > election.rank {
+            let more = (rank - election.rank) * DELAY_PER_RANK;
             self.log(
                 Level::Notice,
-                format!(
-                    "Start of election delayed for {delay} milliseconds (rank #{rank}, offset {offset})."
-                ),
+                format!("Replica rank updated to #{rank}, added {more} milliseconds of delay."),
             );
-            // Send this replica's offset to the other replicas.
-            let primary = self.myself.primary();
-            self.send_state_to(now, |peer| peer.primary() == primary);
         }
-        if self.election.as_ref().and_then(Election::due).is_some_and(|at| at <= now) {
-            self.ask_for_votes();
+        if let Some(election) = &mut self.election {
+            let at = (since + Millis(delay)).max(election.not_before).max(now);
+            (election.at, election.rank) = (at, rank);
         }
+    }
+
+    /// Repeats the vote requests, or replaces a round that voters may have refused because of a higher epoch.
+    fn continue_round(&mut self, now: Millis) {
+        let (timeout, has_exited) = (self.vote_timeout(), self.has_primary_exited());
+        let Some(Election { at, not_before, round: Some(round), .. }) = &mut self.election else {
+            return;
+        };
+        if now.since(*at) > timeout {
+            return self.log_blocked_failover(now, "Failover attempt expired.");
+        }
+        let is_stalled = now.since(round.progressed) >= round.patience && now >= *not_before;
+        if is_stalled && round.epoch < self.current_epoch {
+            let patience = round.patience + round.patience;
+            return self.begin_round(now, patience);
+        }
+        let (asked, had_exited) = round.asked;
+        if now.since(asked.max(round.progressed)) >= VOTE_RETRY_INTERVAL
+            || has_exited && !had_exited
+        {
+            round.asked = (now, has_exited);
+            let votes = round.votes.clone();
+            self.request_votes(&self.links_to(|peer| !votes.contains(&peer.id)));
+        }
+        self.log_blocked_failover(now, "Waiting for votes, but majority still not reached.");
+    }
+
+    fn has_primary_exited(&self) -> bool {
+        self.my_primary().is_some_and(|primary| self.has_exited(primary))
     }
 
     /// Logs why this replica cannot fail over, once its primary has been in the FAIL state for long enough.
@@ -173,7 +236,7 @@ impl Cluster {
         let position = |node: &Node| Position::in_stream(node.offset);
         let by_data = compare(&position(other), &position(&self.myself)).newest_first();
         let order = by_data.then_with(|| other.id.cmp(&self.myself.id));
-        !other.no_failover && !other.has_failed() && order.is_lt()
+        competes(other) && order.is_lt()
     }
 
     /// Delays this node's election if a better-ranked replica of the same primary is requesting votes. That can take a
@@ -182,78 +245,71 @@ impl Cluster {
         let primary = self.myself.primary();
         let goes_first =
             self.peers.get(&to).is_some_and(|to| to.primary() == primary && self.goes_first(to));
-        if let Some(election) = self.election.as_mut().filter(|one| one.epoch.is_none())
-            && goes_first
-        {
-            election.at = election.at.max(now + Millis(DELAY_PER_RANK));
+        if let Some(election) = self.election.as_mut().filter(|_| goes_first) {
+            election.not_before = election.not_before.max(now + Millis(DELAY_PER_RANK));
         }
     }
 
-    /// Returns the number of failed primaries that are replaced first, which are those with smaller IDs.
+    /// Returns the number of failed primaries that are replaced first if elections take turns: those with smaller IDs.
     fn rank_of_primary(&self) -> u64 {
+        if !self.view().needs_serial_elections {
+            return 0;
+        }
         let own = self.myself.primary();
-        let failed = self.peers.values().filter(|peer| peer.is_voter() && peer.has_failed());
+        let failed =
+            self.peers.values().filter(|peer| peer.is_voter() && peer.health != Health::Fine);
         failed.filter(|peer| Some(peer.id) < own).count() as u64
     }
 
-    fn ask_for_votes(&mut self) {
+    /// Returns the next epoch that belongs to this shard. Of `n` shards, the one at position `i` in the order of slots has the
+    /// epochs that equal `i` modulo `n`, which no failover changes.
+    fn next_election_epoch(&self) -> u64 {
+        let first_slot = |node: &Node| node.slots.iter().next();
+        let own = self.my_primary().and_then(first_slot);
+        let position =
+            self.nodes().filter(|node| node.is_voter() && first_slot(node) < own).count() as u64;
+        let shards = (self.view().voters as u64).max(1);
         // Skip one epoch, which the primary may have used without announcing it.
-        self.current_epoch = self.current_epoch.saturating_add(2);
-        let epoch = self.current_epoch;
-        if let Some(election) = &mut self.election {
-            election.epoch = Some(epoch);
-        }
+        let lowest = self.current_epoch.saturating_add(2);
+        lowest.saturating_add((position + shards - lowest % shards) % shards)
+    }
+
+    fn begin_round(&mut self, now: Millis, patience: Millis) {
+        let (epoch, asked) = (self.next_election_epoch(), (now, self.has_primary_exited()));
+        let Some(election) = &mut self.election else { return };
+        election.at = now;
+        election.round =
+            Some(Round { epoch, votes: BTreeSet::new(), asked, progressed: now, patience });
+        self.current_epoch = epoch;
         self.changed(UnsavedChanges::Critical);
         self.log(Level::Notice, format!("Starting a failover election for epoch {epoch}."));
-        let links: Vec<LinkId> = self.peers.values().filter_map(|peer| peer.outbound).collect();
-        for link in links {
-            self.ask_for_vote(link);
-        }
+        self.request_votes(&self.links_to(|_| true));
     }
 
-    fn ask_for_vote(&mut self, link: LinkId) {
-        let mut header = self.header();
-        let is_ordered = self.order.as_ref().is_some_and(ManualFailover::is_ready);
-        header.marks = header.marks | MessageFlags::FORCED.when(is_ordered);
-        self.send(link, &Message::Full(Box::new(header), Body::VoteRequest));
-    }
-
-    /// Repeats the request to nodes that have not voted, unless a newer epoch has started.
-    fn ask_again(&mut self) {
-        let Some(election) = &self.election else { return };
-        if election.epoch != Some(self.current_epoch) {
-            return;
-        }
-        let silent = self.peers.values().filter(|peer| !election.votes.contains(&peer.id));
-        let links: Vec<LinkId> = silent.filter_map(|peer| peer.outbound).collect();
-        for link in links {
-            self.ask_for_vote(link);
-        }
-    }
-
-    /// Requests a vote on a connection that opened during the election, because that node may have missed the request.
-    pub(crate) fn request_vote_on_new_link(&mut self, link: LinkId) {
-        let epoch = self.election.as_ref().and_then(|election| election.epoch);
-        if epoch == Some(self.current_epoch) {
-            self.ask_for_vote(link);
-        }
+    /// Sends the vote request of the current round, if there is one.
+    pub(crate) fn request_votes(&mut self, links: &[LinkId]) {
+        let Some(Election { round: Some(round), .. }) = &self.election else { return };
+        let mut header = Header { current_epoch: round.epoch, ..self.header() };
+        header.marks = header.marks
+            | MessageFlags::FORCED.when(self.is_ordered())
+            | MessageFlags::EXITED.when(self.has_primary_exited());
+        self.send_to_all(links, &Message::Full(Box::new(header), Body::VoteRequest));
     }
 
     /// Counts a vote, and promotes this node if it has a majority.
     pub(crate) fn count_vote(&mut self, now: Millis, from: NodeId, header: &Header) {
-        let awaited = self.twice_the_timeout().max(VOTE_TIMEOUT_MIN);
-        let is_voter = self.peers.get(&from).is_some_and(Node::is_voter);
-        let quorum = self.quorum();
-        let Some(election) = &mut self.election else { return };
-        let counts = is_voter
-            && election.epoch == Some(header.current_epoch)
-            && now.since(election.at) <= awaited;
-        if !counts {
+        let (timeout, quorum) = (self.vote_timeout(), self.quorum());
+        let Some(Election { at, round: Some(round), .. }) = &mut self.election else { return };
+        let counts = round.epoch == header.current_epoch && now.since(*at) <= timeout;
+        let Some(voter) = self.peers.get_mut(&from).filter(|peer| counts && peer.is_voter()) else {
             return;
-        }
+        };
         base::invariant!(!self.myself.is_primary(), "an election outlived the replica role");
-        election.votes.insert(from);
-        if election.votes.len() >= quorum {
+        // A vote replies to a request as a PONG does to a ping, so the winner can serve at once.
+        voter.lease_start = voter.lease_start.max(Some(*at));
+        round.votes.insert(from);
+        round.progressed = now;
+        if round.votes.len() >= quorum {
             self.log(Level::Notice, "Failover election won: I'm the new master.".to_owned());
             let epoch = header.current_epoch;
             self.log(
@@ -279,4 +335,9 @@ impl Cluster {
         self.myself.takes_replicas = true;
         self.lead(now);
     }
+}
+
+/// Returns whether another replica can stand for election.
+fn competes(replica: &Node) -> bool {
+    !replica.no_failover && !replica.has_failed()
 }

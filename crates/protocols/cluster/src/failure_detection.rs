@@ -3,6 +3,9 @@
 //! A node that has not replied within the node timeout is *suspect* (PFAIL) to the node that pinged it. When a majority
 //! of the primaries with slots report this within two timeouts, it is marked as *failed* (FAIL), and that state is
 //! broadcast.
+//!
+//! Gossip carries the reports to all nodes. A voter also sends its report at once to the other nodes of the suspect's shard,
+//! which thereby reach the majority first. Sending it to every node would make each of them broadcast the result.
 
 use crate::action::Level;
 use crate::machine::{Cluster, UnsavedChanges};
@@ -11,8 +14,8 @@ use crate::wire::Body;
 use base::{Millis, NodeId};
 
 impl Cluster {
-    /// Marks nodes as suspect if they have not replied within the node timeout.
-    pub(crate) fn detect_timeouts(&mut self, now: Millis) {
+    /// Marks nodes as suspect if they have not replied within the node timeout, or have exited.
+    pub(crate) fn detect_failures(&mut self, now: Millis) {
         let (timeout, lately) = (self.settings.node_timeout, self.twice_the_timeout());
         for peer in self.peers.values_mut() {
             peer.reports.retain(|_, at| now.since(*at) <= lately);
@@ -21,17 +24,46 @@ impl Cluster {
             let last_received = peer.last_received.max(peer.pinged);
             peer.pinged.is_some() && last_received.is_some_and(|at| now.since(at) > timeout)
         };
-        let silent: Vec<NodeId> = self
-            .peers
-            .values()
-            .filter(|peer| peer.health == Health::Fine && is_silent(peer))
-            .map(|peer| peer.id)
-            .collect();
-        for id in silent {
-            self.log(Level::Debug, format!("*** NODE {id} possibly failing"));
-            self.set_health(id, Health::Suspect);
-            self.count_reports(now, id);
+        let healthy = self.peers.values().filter(|peer| peer.health == Health::Fine);
+        let failing = healthy
+            .filter(|peer| is_silent(peer) || self.has_exited(peer) && self.acts_on_exit_of(peer));
+        for id in failing.map(|peer| peer.id).collect::<Vec<_>>() {
+            self.suspect(now, id);
         }
+    }
+
+    /// Marks a healthy node as suspect, and reports that.
+    pub(crate) fn suspect(&mut self, now: Millis, id: NodeId) {
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.health == Health::Fine) else {
+            return;
+        };
+        let primary = peer.primary().unwrap_or(id);
+        if self.has_exited(peer) {
+            let name = self.display_name(id);
+            self.log(Level::Notice, format!("The process of node {name} has exited."));
+        }
+        self.log(Level::Debug, format!("*** NODE {id} possibly failing"));
+        self.set_health(id, Health::Suspect);
+        if self.myself.is_voter() {
+            let is_sibling = |peer: &Node| peer.id == primary || peer.follows(primary);
+            let has_sibling =
+                self.nodes().any(|peer| is_sibling(peer) && peer.health == Health::Fine);
+            let monitor = self.view().monitor.filter(|_| !has_sibling);
+            self.send_news(now, id, |peer| is_sibling(peer) || Some(peer.id) == monitor);
+        }
+        self.count_reports(now, id);
+    }
+
+    /// Marks a node as healthy.
+    pub(crate) fn clear_failure(&mut self, id: NodeId, why: &str) {
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.health != Health::Fine) else {
+            return;
+        };
+        if peer.has_failed() {
+            let name = self.display_name(id);
+            self.log(Level::Notice, format!("Clear FAIL state for node {name}: {why}"));
+        }
+        self.set_health(id, Health::Fine);
     }
 
     fn set_health(&mut self, id: NodeId, health: Health) {
@@ -53,10 +85,7 @@ impl Cluster {
         peer.last_pong = Some(now);
         peer.pinged = None;
         let why = match peer.health {
-            Health::Suspect => {
-                self.set_health(id, Health::Fine);
-                return;
-            }
+            Health::Suspect => return self.set_health(id, Health::Fine),
             Health::Failed(_) if !peer.is_primary() => "replica is reachable again.",
             Health::Failed(_) if peer.slots.is_empty() => {
                 "master without slots is reachable again."
@@ -67,9 +96,7 @@ impl Cluster {
             }
             Health::Fine | Health::Failed(_) => return,
         };
-        let name = self.display_name(id);
-        self.log(Level::Notice, format!("Clear FAIL state for node {name}: {why}"));
-        self.set_health(id, Health::Fine);
+        self.clear_failure(id, why);
     }
 
     /// Records or clears a primary's failure report about the node `about`.
@@ -91,6 +118,9 @@ impl Cluster {
             let text = format!("Node {from} reported node {about} as not reachable.");
             self.log(Level::Verbose, text);
         }
+        if let Some(sender) = self.peers.get_mut(&from) {
+            sender.has_reported = true;
+        }
         self.count_reports(now, about);
     }
 
@@ -105,8 +135,11 @@ impl Cluster {
     /// Marks a suspect node as failed if a majority agrees.
     fn count_reports(&mut self, now: Millis, id: NodeId) {
         let own = usize::from(self.myself.is_voter());
-        let is_suspect = self.peers.get(&id).is_some_and(|peer| peer.health == Health::Suspect);
-        if is_suspect && self.reports_on(now, id) + own >= self.quorum() {
+        let suspect = self.peers.get(&id).filter(|peer| peer.health == Health::Suspect);
+        // Checking each report is the expensive part.
+        if suspect.is_some_and(|peer| peer.reports.len() + own >= self.quorum())
+            && self.reports_on(now, id) + own >= self.quorum()
+        {
             let name = self.display_name(id);
             self.log(Level::Notice, format!("Marking node {name} as failing (quorum reached)."));
             self.set_health(id, Health::Failed(now));
@@ -123,6 +156,10 @@ impl Cluster {
                 format!("FAIL message received from {sender_name} about {name}"),
             );
             self.set_health(about, Health::Failed(now));
+            if self.myself.follows(about) {
+                // The voters must receive this before the vote request.
+                self.broadcast(Body::Fail(about));
+            }
         }
     }
 }

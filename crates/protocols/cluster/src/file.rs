@@ -336,7 +336,7 @@ impl Cluster {
             text.push_str(&self.line(node, self.last_tick, None));
             text.push('\n');
         }
-        let (current, voted) = (self.current_epoch, self.voted_epoch);
+        let (current, voted) = (self.current_epoch, self.voted.highest());
         let _infallible = write!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
         let list = |slots: &SlotSet| slots.to_string().replace(' ', ",");
         let left = self.left.without(&self.myself.slots);

@@ -10,8 +10,7 @@
 
 use crate::action::{Level, LinkId};
 use crate::machine::{Cluster, TICK};
-use crate::node::{Health, Node};
-use crate::slots::SlotSet;
+use crate::slots::SLOTS;
 use base::Millis;
 
 /// How long a primary waits after startup before it serves keys.
@@ -57,9 +56,7 @@ impl Cluster {
 
     /// Re-evaluates whether the cluster is up.
     pub(crate) fn update_health(&mut self, now: Millis) {
-        let voters = self.nodes().filter(|node| node.is_voter());
-        let answering = voters.filter(|node| node.health == Health::Fine).count();
-        let rejoins = if answering < self.quorum() {
+        let rejoins = if self.view().healthy_voters < self.quorum() {
             Some(self.settings.node_timeout.clamp(REJOIN_MIN, REJOIN_MAX))
         } else {
             // Any node that knows of a successor reports it as soon as it receives a message from this node.
@@ -71,7 +68,8 @@ impl Cluster {
                 self.health_state.is_joining = false;
             }
         }
-        let is_up = rejoins.is_none() && (!self.settings.needs_all_slots || self.all_slots_work());
+        let is_covered = self.view().served_slots == usize::from(SLOTS);
+        let is_up = rejoins.is_none() && (is_covered || !self.settings.needs_all_slots);
         let is_too_soon = self.myself.is_primary() && now < self.health_state.not_before;
         if is_up == self.health_state.is_up || is_up && is_too_soon {
             return;
@@ -80,12 +78,6 @@ impl Cluster {
         let word = if is_up { "ok" } else { "fail" };
         self.log(Level::Notice, format!("Cluster state changed: {word}"));
         self.role_changed();
-    }
-
-    fn all_slots_work(&self) -> bool {
-        let working = |node: &&Node| !node.has_failed();
-        let served = self.nodes().filter(working).fold(0, |sum, node| sum + node.slots.len());
-        served == SlotSet::all().len()
     }
 
     /// Returns whether this node holds leases from a majority, so that it cannot have been replaced. Always true for a
@@ -121,15 +113,30 @@ impl Cluster {
         self.myself.is_voter() && (!is_heard || self.dropped_replies)
     }
 
-    /// Returns the connections to the primaries whose leases are due for renewal.
+    /// Returns the connections to ping so that a majority of the leases, and one more, are at most a quarter of the node
+    /// timeout old. The oldest come first, so all voters take turns. One that does not reply is replaced at the next check.
     pub(crate) fn due_for_lease_renewal(&self, now: Millis) -> Vec<LinkId> {
-        let period = Millis(self.settings.node_timeout.0 / 4);
-        let voters = self.peers.values().filter(|peer| self.myself.is_voter() && peer.is_voter());
-        let is_due = |link: &LinkId| {
-            let asked = self.links.get(link).and_then(|link| link.asked.back().copied());
-            asked.is_none_or(|at| now.since(at) >= period)
-        };
-        let due = voters.filter(|peer| peer.lease_start.is_none_or(|at| now.since(at) >= period));
-        due.filter_map(|peer| peer.outbound).filter(is_due).collect()
+        if !self.myself.is_voter() {
+            return Vec::new();
+        }
+        let (period, patience) = (Millis(self.settings.node_timeout.0 / 4), self.check_interval());
+        let is_within = |at: Option<Millis>, span| at.is_some_and(|at| now.since(at) < span);
+        let (mut needed, mut due) = (self.quorum(), Vec::new());
+        for peer in self.peers.values().filter(|peer| peer.is_voter()) {
+            if is_within(peer.lease_start, period) {
+                needed = needed.saturating_sub(1);
+                continue;
+            }
+            let link = peer.outbound.and_then(|id| Some((id, self.links.get(&id)?)));
+            let Some((id, link)) = link.filter(|(_, link)| link.is_open) else { continue };
+            let asked = link.asked.back().copied();
+            if is_within(asked, patience) {
+                needed = needed.saturating_sub(1);
+            } else if !is_within(asked, period) {
+                due.push((asked.is_some(), peer.lease_start, id));
+            }
+        }
+        due.sort_unstable();
+        due.into_iter().take(needed).map(|(_, _, id)| id).collect()
     }
 }

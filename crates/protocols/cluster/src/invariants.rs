@@ -28,7 +28,7 @@ impl Cluster {
             id: self.myself.id,
             current: self.current_epoch,
             config: self.myself.epoch,
-            voted: self.voted_epoch,
+            voted: self.voted.highest(),
         };
         base::invariant!(new.config.max(new.voted) <= new.current, "an epoch is too high: {new:?}");
         let Some(old) = self.checked_epochs.replace(new).filter(|old| *old != new) else { return };
@@ -73,12 +73,12 @@ mod tests {
     #[test]
     #[should_panic(expected = "an epoch is not saved")]
     fn vote_without_a_save_is_detected() {
-        corrupt(|node| node.voted_epoch = 1);
+        corrupt(|node| node.voted.insert(1));
     }
 
     #[test]
     #[should_panic(expected = "an epoch is too high")]
     fn vote_in_a_future_epoch_is_detected() {
-        corrupt(|node| node.voted_epoch = 2);
+        corrupt(|node| node.voted.insert(2));
     }
 }

@@ -9,6 +9,7 @@
 //! where and why it is stricter than Redis.
 
 mod action;
+mod brief;
 mod claims;
 mod command;
 mod confirmation;
@@ -16,12 +17,14 @@ mod describe;
 mod desired_role;
 mod disputes;
 mod election;
+mod exits;
 mod failure_detection;
 mod file;
 mod foreign;
 mod gossip;
 mod grants;
 mod health;
+mod heartbeat;
 mod invariants;
 mod ledger;
 mod links;
@@ -31,6 +34,7 @@ mod manual_failover;
 mod moves;
 mod node;
 mod orphans;
+mod pings;
 mod publish;
 mod receive;
 mod recent_imports;
@@ -47,6 +51,7 @@ mod successor;
 mod tests;
 mod transfers;
 mod versions;
+mod view;
 mod vote;
 pub mod wire;
 

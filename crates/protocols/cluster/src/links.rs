@@ -5,11 +5,13 @@
 //! reach it.
 
 use crate::action::{Action, Level, LinkId};
+use crate::brief::Baselines;
 use crate::machine::{Cluster, TIMEOUT_MIN, UnsavedChanges};
-use crate::node::{Handshake, Node};
+use crate::node::{Handshake, Health, Node};
 use crate::wire::{Address, Body, Dialect, Header, Heartbeat, Message};
 use base::{HostPort, Millis, NodeId};
 use std::collections::VecDeque;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 /// The identity of a connection's remote end.
@@ -44,6 +46,9 @@ pub(crate) struct Link {
     pub(crate) dialect: Option<Dialect>,
     /// The remote end is a Redoubt node, which this node may have forgotten.
     pub(crate) is_redoubt: bool,
+    pub(crate) baselines: Baselines,
+    /// The digest in the last heartbeat from the remote end, if that had a summary.
+    pub(crate) digest: Option<NonZeroU64>,
 }
 
 impl Link {
@@ -60,6 +65,8 @@ impl Link {
             asked: VecDeque::new(),
             dialect: None,
             is_redoubt: false,
+            baselines: Baselines::default(),
+            digest: None,
         }
     }
 }
@@ -88,13 +95,17 @@ impl Cluster {
             _ => Heartbeat::Ping,
         };
         self.send_heartbeat(now, id, kind);
-        self.request_vote_on_new_link(id);
+        // The node may have missed the request.
+        self.request_votes(&[id]);
         self.finish();
     }
 
     /// Handles a connection that the remote end closed or that could not be opened.
-    pub fn handle_closed(&mut self, id: LinkId) {
-        self.forget_link(id);
+    pub fn handle_closed(&mut self, now: Millis, id: LinkId) {
+        if let Some(Link { end: End::Node(node), is_inbound, dialect, .. }) = self.forget_link(id) {
+            self.check_exit(now, node, !is_inbound && dialect.is_some());
+        }
+        self.finish();
     }
 
     /// Records the used and allocated size of a connection's send buffer, and closes the connection if it exceeds the
@@ -122,13 +133,13 @@ impl Cluster {
 
     /// Closes a connection.
     pub(crate) fn close(&mut self, id: LinkId) {
-        if self.forget_link(id) {
+        if self.forget_link(id).is_some() {
             self.cause(Action::Disconnect(id));
         }
     }
 
-    fn forget_link(&mut self, id: LinkId) -> bool {
-        let Some(link) = self.links.remove(&id) else { return false };
+    fn forget_link(&mut self, id: LinkId) -> Option<Link> {
+        let link = self.links.remove(&id)?;
         match link.end {
             End::Unknown => {}
             End::Handshake(name) => {
@@ -141,10 +152,13 @@ impl Cluster {
                     let field =
                         if link.is_inbound { &mut peer.inbound } else { &mut peer.outbound };
                     *field = None;
+                    if !peer.has_failed() {
+                        self.schedule.check_at_next_tick();
+                    }
                 }
             }
         }
-        true
+        Some(link)
     }
 
     /// Closes all connections with a node.
@@ -232,34 +246,47 @@ impl Cluster {
     pub(crate) fn maintain_links(&mut self, now: Millis) {
         let timeout = self.settings.node_timeout;
         let half = Millis(timeout.0 / 2);
-        let names: Vec<NodeId> = self.peers.keys().copied().collect();
-        for name in names {
-            let Some(peer) = self.peers.get_mut(&name) else { continue };
+        let is_longer =
+            |since: Option<Millis>, span| since.is_none_or(|since| now.since(since) > span);
+        let (mut missing, mut dead) = (Vec::new(), Vec::new());
+        for peer in self.peers.values() {
             let Some(id) = peer.outbound else {
-                if !peer.is_lost() {
-                    let to = HostPort::new(peer.address.ip.clone(), peer.address.bus_port);
-                    // Start the timeout now, in case the node never accepts the connection.
-                    peer.pinged.get_or_insert(now);
-                    let link = self.connect(now, End::Node(name), to);
-                    if let Some(peer) = self.peers.get_mut(&name) {
-                        peer.outbound = Some(link);
-                    }
-                }
+                missing.extend((now >= peer.next_connect).then_some(peer.id));
                 continue;
             };
-            let is_longer =
-                |since: Option<Millis>, span| since.is_none_or(|since| now.since(since) > span);
-            let link = self.links.get(&id);
-            let since = link.map(|link| link.since);
+            let Some(link) = self.links.get(&id) else { continue };
             // After a lost reply, every later reply would be matched to an earlier ping.
-            let oldest = link.and_then(|link| link.asked.front().copied());
-            let is_stuck = oldest.is_some_and(|at| now.since(at) > half);
+            let is_stuck = link.asked.front().is_some_and(|&at| now.since(at) > half);
             let is_silent = peer.pinged.is_some()
                 && is_longer(peer.pinged, half)
                 && is_longer(peer.last_received, half);
-            if (is_silent || is_stuck) && is_longer(since, timeout) {
-                self.close(id);
+            if (is_silent || is_stuck) && now.since(link.since) > timeout {
+                dead.push(id);
             }
+        }
+        for id in missing {
+            self.connect_to(now, id);
+        }
+        for id in dead {
+            self.close(id);
+        }
+    }
+
+    /// Connects to a node, unless there is a connection or its address is unknown.
+    pub(crate) fn connect_to(&mut self, now: Millis, id: NodeId) {
+        let backoff = self.check_interval();
+        let peer =
+            self.peers.get_mut(&id).filter(|peer| peer.outbound.is_none() && !peer.is_lost());
+        let Some(peer) = peer else { return };
+        // Start the timeout now, in case the node never accepts the connection.
+        let since = *peer.pinged.get_or_insert(now);
+        if peer.health != Health::Fine || now.since(since) >= backoff {
+            peer.next_connect = now + backoff;
+        }
+        let to = HostPort::new(peer.address.ip.clone(), peer.address.bus_port);
+        let link = self.connect(now, End::Node(id), to);
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.outbound = Some(link);
         }
     }
 
@@ -275,7 +302,8 @@ impl Cluster {
     /// Adds a node whose ID is known.
     pub(crate) fn add_peer(&mut self, node: Node) {
         if node.id != self.myself.id && !self.peers.contains_key(&node.id) {
-            self.peers.insert(node.id, Node { added: Some(self.last_tick), ..node });
+            let (added, shard_epoch) = (Some(self.last_tick), self.current_epoch);
+            self.peers.insert(node.id, Node { added, shard_epoch, ..node });
             self.changed(UnsavedChanges::Recoverable);
             self.role_changed();
         }
@@ -293,6 +321,11 @@ impl Cluster {
         self.role_changed();
     }
 
+    /// Returns the connections to the peers that match the predicate.
+    pub(crate) fn links_to(&self, matches: impl Fn(&Node) -> bool) -> Vec<LinkId> {
+        self.peers.values().filter(|peer| matches(peer)).filter_map(|peer| peer.outbound).collect()
+    }
+
     /// Sends a message to a node, if it is connected.
     pub(crate) fn send_to(&mut self, to: NodeId, header: Header, body: Body) {
         let link = self.peers.get(&to).and_then(|peer| peer.outbound);
@@ -304,11 +337,13 @@ impl Cluster {
     /// Sends a message to all connected nodes.
     pub(crate) fn broadcast(&mut self, body: Body) {
         let message = Message::Full(Box::new(self.header()), body);
-        let kind = message.kind();
+        self.send_to_all(&self.links_to(|_| true), &message);
+    }
+
+    pub(crate) fn send_to_all(&mut self, links: &[LinkId], message: &Message) {
         let bytes: Arc<[u8]> = message.to_bytes().into();
-        let links: Vec<LinkId> = self.peers.values().filter_map(|peer| peer.outbound).collect();
-        for link in links {
-            self.send_bytes(link, kind, Arc::clone(&bytes));
+        for &link in links {
+            self.send_bytes(link, message.kind(), Arc::clone(&bytes));
         }
     }
 

@@ -18,13 +18,17 @@ use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
 use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
+use crate::pings::Schedule;
 use crate::restart::RelocatedPrimary;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
 use crate::transfers::Transfers;
-use crate::wire::{Header, KINDS};
+use crate::view::View;
+use crate::vote::VotedEpochs;
+use crate::wire::{Header, KINDS, Summary};
 use base::random::Random;
 use base::{Millis, NodeId};
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The interval between timer ticks.
@@ -101,8 +105,8 @@ pub struct Cluster {
     pub(crate) moved: Option<RelocatedPrimary>,
     /// The highest epoch that this node has seen.
     pub(crate) current_epoch: u64,
-    /// The epoch of this node's last vote.
-    pub(crate) voted_epoch: u64,
+    /// The epochs in which this node has voted.
+    pub(crate) voted: VotedEpochs,
     /// The epochs after the previous input, if invariants are checked.
     pub(crate) checked_epochs: Option<OwnEpochs>,
     pub(crate) health_state: ClusterHealth,
@@ -112,8 +116,8 @@ pub struct Cluster {
     pub(crate) blocked_reason: Option<(&'static str, Millis)>,
     /// The manual failover that this replica is performing.
     pub(crate) order: Option<ManualFailover>,
-    /// A vote request whose reply has been deferred.
-    pub(crate) candidate: Option<(NodeId, Box<Header>)>,
+    /// The vote requests whose replies have been deferred, by candidate.
+    pub(crate) candidates: BTreeMap<NodeId, Header>,
     /// The manual failover for which this primary pauses writes.
     pub(crate) failover_pause: Option<FailoverPause>,
     /// The numbers of messages sent and received, indexed like [`KINDS`].
@@ -139,7 +143,15 @@ pub struct Cluster {
     pub(crate) dropped_replies: bool,
     role_changed: bool,
     next_link: u64,
-    pub(crate) ticks: u64,
+    /// Derived from the nodes on demand, and discarded whenever they change.
+    pub(crate) view: OnceCell<View>,
+    /// The latest summary of the current or an earlier view, from this node or another one.
+    pub(crate) summary: Option<Summary>,
+    /// The number of sampled gossip entries that were sent since the last tick.
+    pub(crate) gossiped: usize,
+    /// The primaries whose exit is in doubt, with the time at which each is connected to again, in ascending order.
+    pub(crate) probes: VecDeque<(Millis, NodeId)>,
+    pub(crate) schedule: Schedule,
     pub(crate) next_tick: Millis,
     pub(crate) last_tick: Millis,
 }
@@ -155,6 +167,7 @@ impl Cluster {
         let is_new = saved.is_none();
         let mut saved = saved.unwrap_or_else(|| SavedConfig::new(&mut random));
         saved.order_ports(settings.is_encrypted);
+        saved.peers.values_mut().for_each(|peer| peer.shard_epoch = saved.current_epoch);
         let data_of = saved.myself.id;
         let health_state = ClusterHealth::new(now, !saved.myself.slots.is_empty());
         let mut cluster = Cluster {
@@ -183,13 +196,13 @@ impl Cluster {
             stream_of: None,
             moved: None,
             current_epoch: saved.current_epoch,
-            voted_epoch: saved.voted_epoch,
+            voted: VotedEpochs::up_to(saved.voted_epoch),
             checked_epochs: None,
             health_state,
             election: None,
             blocked_reason: None,
             order: None,
-            candidate: None,
+            candidates: BTreeMap::new(),
             failover_pause: None,
             sent: [0; KINDS.len()],
             received: [0; KINDS.len()],
@@ -206,7 +219,11 @@ impl Cluster {
             dropped_replies: false,
             role_changed: true,
             next_link: 0,
-            ticks: 0,
+            view: OnceCell::new(),
+            summary: None,
+            gossiped: 0,
+            probes: VecDeque::new(),
+            schedule: Schedule::default(),
             next_tick: now,
             last_tick: now,
         };
@@ -333,31 +350,29 @@ impl Cluster {
     /// Returns when [`Cluster::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Millis {
         let election = self.election.as_ref().and_then(Election::due);
-        election.map_or(self.next_tick, |at| at.min(self.next_tick))
+        let probe = self.probes.front().map(|&(at, _)| at);
+        election.into_iter().chain(probe).fold(self.next_tick, Millis::min)
     }
 
     /// Runs every timer that is due. O(nodes).
     pub fn handle_timeout(&mut self, now: Millis) {
         if now >= self.next_tick {
             self.reset_timeouts_after_pause(now);
-            self.ticks += 1;
+            self.gossiped = 0;
             (self.last_tick, self.next_tick) = (now, now + TICK);
             self.save_again(now);
             self.forgotten.retain(|_, one| one.until > now);
             self.maintain_handshakes(now);
-            self.maintain_links(now);
-            self.send_pings(now);
-            self.detect_timeouts(now);
+            self.check_peers(now);
+            self.watch_primary(now);
             self.expire_unconfirmed(now);
             self.expire_abandoned(now);
             self.run_repair_timers(now);
             self.advance_manual_failover(now);
             self.follow_moved(now);
-            self.retry_deferred_vote(now);
-            if self.shard_role.is_none() {
-                self.check_orphaned_primaries(now);
-            }
+            self.retry_deferred_votes(now);
         }
+        self.probe_exits(now);
         self.run_election(now);
         self.update_health(now);
         self.finish();
@@ -415,11 +430,6 @@ impl Cluster {
         (self.links.len(), self.links.values().map(bytes).sum())
     }
 
-    /// Returns the size of a majority of the primaries with slots.
-    pub(crate) fn quorum(&self) -> usize {
-        self.nodes().filter(|node| node.is_voter()).count() / 2 + 1
-    }
-
     /// Returns twice the node timeout, which is how long votes and failure reports are valid.
     pub(crate) fn twice_the_timeout(&self) -> Millis {
         Millis(self.settings.node_timeout.0.saturating_mul(2))
@@ -449,14 +459,23 @@ impl Cluster {
         self.unsaved = self.unsaved.max(what);
     }
 
-    /// Records that the result of [`Cluster::duty`] may have changed.
+    /// Records that the nodes, and with them the result of [`Cluster::desired_role`], may have changed.
     pub(crate) fn role_changed(&mut self) {
         self.role_changed = true;
+        self.view.take();
+        self.schedule.last_change = self.learned;
+        self.schedule.check_at_next_tick();
+    }
+
+    /// Returns whether the current input has called [`Cluster::role_changed`].
+    pub(crate) fn has_role_changed(&self) -> bool {
+        self.role_changed
     }
 
     /// Finishes an input: queues the save of its changes ahead of the actions that it caused.
     pub(crate) fn finish(&mut self) {
         self.assert_invariants();
+        debug_assert!(self.view.get().is_none_or(|view| *view == View::of(self)), "stale view");
         let is_due = match self.unsaved {
             UnsavedChanges::Nothing => false,
             UnsavedChanges::Recoverable => {

@@ -5,6 +5,7 @@ use crate::secret::InternalSecret;
 use crate::slots::SlotSet;
 use crate::wire::{Address, Flags};
 use base::{Millis, NodeId};
+use lineage::exit::Refusals;
 use std::collections::BTreeMap;
 
 /// The failure detection state of a node.
@@ -69,6 +70,8 @@ pub struct Node {
     pub knows_light: bool,
     /// Whether the node supports the extension that lists its primary's migrations.
     pub knows_moves: bool,
+    /// Whether the node accepts brief heartbeats, and votes in the elections of different shards in any order.
+    pub knows_brief: bool,
     /// The node has reported that it is a member of a lossless shard.
     pub is_lossless: bool,
     /// The node has reported that its ledger owns all its slots, so none of them is being handed over.
@@ -96,8 +99,16 @@ pub struct Node {
     pub met: Option<Millis>,
     /// Whether the node sent the MEET and no ping since. It may have abandoned the handshake before the reply arrived.
     pub awaits_first_ping: bool,
-    /// When this node last voted for one of the node's replicas.
-    pub voted: Option<Millis>,
+    /// The replica of the node for which this node last voted, and when.
+    pub voted: Option<(NodeId, Millis)>,
+    /// The highest current epoch that the node has announced, or in which one of its replicas has requested votes.
+    pub shard_epoch: u64,
+    /// Whether a failure report of the node may still be recorded.
+    pub has_reported: bool,
+    /// The connections that the node has refused since its last message. Recorded only for fast failover.
+    pub refusals: Refusals,
+    /// The earliest time of the next attempt to connect to the node.
+    pub next_connect: Millis,
     /// The primaries that report the node as failing, with the time of each last report.
     pub reports: BTreeMap<NodeId, Millis>,
     /// The connection to the node.
@@ -137,6 +148,7 @@ impl Node {
             knows_extensions: false,
             knows_light: false,
             knows_moves: false,
+            knows_brief: false,
             is_lossless: false,
             ledger_owns: false,
             unversioned: SlotSet::default(),
@@ -151,6 +163,10 @@ impl Node {
             met: None,
             awaits_first_ping: false,
             voted: None,
+            shard_epoch: 0,
+            has_reported: false,
+            refusals: Refusals::default(),
+            next_connect: Millis(0),
             reports: BTreeMap::new(),
             outbound: None,
             inbound: None,

@@ -21,11 +21,20 @@ impl Cluster {
 
     /// Handles an incoming message.
     pub fn handle_message(&mut self, now: Millis, link: LinkId, message: Message) {
-        let Some(Link { end, is_inbound, .. }) = self.links.get(&link) else { return };
-        let (end, is_inbound) = (*end, *is_inbound);
+        let Some(state) = self.links.get_mut(&link) else { return };
+        let (end, is_inbound) = (state.end, state.is_inbound);
         if let Some(count) = self.received.get_mut(usize::from(message.kind())) {
             *count += 1;
         }
+        let summary = if let Message::Brief(brief) = &message { brief.summary } else { None };
+        if matches!(message, Message::Brief(_) | Message::Full(_, Body::Heartbeat { .. })) {
+            state.digest = summary.map(|summary| summary.digest);
+        }
+        let Some(message) = state.baselines.decode(message) else {
+            self.log_invalid_message(link, "it refers to a heartbeat that has not arrived");
+            self.close(link);
+            return self.finish();
+        };
         if let Some(closes) = self.should_drop(&message) {
             if closes {
                 self.close(link);
@@ -50,17 +59,32 @@ impl Cluster {
                     self.record_activity(now, id);
                     self.process_header(now, id, &header);
                     self.check_restarted_primary(now, link, id, &header);
+                    if let Some(summary) = summary {
+                        self.process_summary(id, summary);
+                    }
                 }
                 self.process_body(now, link, sender, &header, body);
             }
+            Message::Brief(_) => {}
+        }
+        // A failover does not wait for ticks.
+        if self.my_primary().is_some_and(Node::has_failed) {
+            self.run_election(now);
+        }
+        if self.has_role_changed() && !self.is_up() {
+            self.update_health(now);
         }
         self.finish();
     }
 
     fn record_activity(&mut self, now: Millis, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.last_received = Some(now);
+            (peer.last_received, peer.next_connect) = (Some(now), now);
+            if peer.outbound.is_none() {
+                self.schedule.check_at_next_tick();
+            }
         }
+        self.refute_exit(id);
     }
 
     fn process_body(
@@ -126,6 +150,7 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let gains = peer.offset == 0 && header.offset > 0;
         peer.offset = header.offset;
+        peer.shard_epoch = peer.shard_epoch.max(header.current_epoch);
         if gains {
             self.role_changed();
         }
@@ -151,6 +176,10 @@ impl Cluster {
         peer.knows_extensions = shows_more || would || peer.knows_light;
         peer.no_failover = header.flags.has(Flags::NO_FAILOVER);
         peer.takes_replicas = header.flags.has(Flags::TAKES_REPLICAS);
+        if peer.knows_brief != header.marks.has(MessageFlags::BRIEF) {
+            peer.knows_brief = !peer.knows_brief;
+            self.view.take();
+        }
     }
 
     /// Handles a heartbeat from an unknown node, in a handshake that either side has started.

@@ -46,6 +46,8 @@ pub struct Announced {
 pub struct Settings {
     /// The time without a reply after which a node is marked as suspect.
     pub node_timeout: Millis,
+    /// Whether a primary whose process has exited is suspect at once.
+    pub fast_failover: bool,
     /// How often a random node is pinged.
     pub ping_interval: Millis,
     /// How long gossip about a forgotten node is ignored.
@@ -88,6 +90,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             node_timeout: Millis(15_000),
+            fast_failover: false,
             ping_interval: Millis(1_000),
             blacklist_ttl: Millis(60_000),
             manual_failover_timeout: Millis(5_000),

@@ -1,31 +1,21 @@
-//! A set of hash slots, stored as the bitmap that the cluster bus uses.
+//! A set of hash slots. The cost of its operations depends on the number of ranges, not on that of the slots.
 //!
-//! Slot `s` is bit `s % 8` of byte `s / 8`, counting from the least significant bit.
+//! The cluster bus uses a bitmap, in which slot `s` is bit `s % 8` of byte `s / 8`, counting from the least significant.
 
+use smallvec::SmallVec;
 use std::fmt;
-use std::sync::Arc;
 
 /// The number of hash slots in a cluster.
 pub const SLOTS: u16 = 16384;
 /// The size of the bitmap in bytes.
 pub const SET_BYTES: usize = SLOTS as usize / 8;
 
-/// A set of slots. Clones share the bitmap copy-on-write, because every message carries one.
-#[derive(Clone, Default)]
+/// A set of slots.
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct SlotSet {
-    /// The number of slots, cached because it is read far more often than it changes.
-    len: usize,
-    /// The bitmap. Most sets are empty and do not allocate one.
-    bytes: Option<Arc<[u8; SET_BYTES]>>,
+    /// Alternately the start and the exclusive end of each range, strictly ascending.
+    edges: SmallVec<[u16; 8]>,
 }
-
-impl PartialEq for SlotSet {
-    fn eq(&self, other: &SlotSet) -> bool {
-        self.len == other.len && (self.is_empty() || self.bytes == other.bytes)
-    }
-}
-
-impl Eq for SlotSet {}
 
 impl SlotSet {
     /// Parses the first and last slot of each range. The ranges must ascend, which bounds the work by the number of slots.
@@ -36,7 +26,7 @@ impl SlotSet {
             if first < next || last < first || last >= SLOTS {
                 return None;
             }
-            (first..=last).for_each(|slot| slots.insert(slot));
+            slots.insert_range(first, last);
             next = last + 1;
         }
         Some(slots)
@@ -44,118 +34,11 @@ impl SlotSet {
 
     /// Creates a set from a bitmap.
     pub fn from_bytes(bytes: &[u8; SET_BYTES]) -> SlotSet {
-        let len = count(bytes);
-        SlotSet { len, bytes: (len > 0).then(|| Arc::new(*bytes)) }
-    }
-
-    /// Returns the bitmap.
-    pub fn as_bytes(&self) -> &[u8; SET_BYTES] {
-        self.bytes.as_deref().unwrap_or(&[0; SET_BYTES])
-    }
-
-    /// Returns the set of all slots.
-    pub fn all() -> SlotSet {
-        SlotSet::from_bytes(&[0xff; SET_BYTES])
-    }
-
-    /// Returns whether the set contains `slot`.
-    pub fn contains(&self, slot: u16) -> bool {
-        let byte = self.as_bytes().get(usize::from(slot / 8));
-        byte.is_some_and(|byte| byte & (1 << (slot % 8)) != 0)
-    }
-
-    /// Adds `slot` to the set.
-    pub fn insert(&mut self, slot: u16) {
-        if slot < SLOTS && !self.contains(slot) {
-            self.len += 1;
-            self.flip(slot);
-        }
-    }
-
-    /// Removes `slot` from the set.
-    pub fn remove(&mut self, slot: u16) {
-        if self.contains(slot) {
-            self.len -= 1;
-            self.flip(slot);
-        }
-    }
-
-    fn flip(&mut self, slot: u16) {
-        let bytes = Arc::make_mut(self.bytes.get_or_insert_with(|| Arc::new([0; SET_BYTES])));
-        if let Some(byte) = bytes.get_mut(usize::from(slot / 8)) {
-            *byte ^= 1 << (slot % 8);
-        }
-    }
-
-    /// Returns the number of slots in the set.
-    pub fn len(&self) -> usize {
-        self.len
-    }
-
-    /// Returns whether the set is empty.
-    pub fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    /// Returns whether the two sets intersect.
-    pub fn meets(&self, other: &SlotSet) -> bool {
-        // Usually one of the sets is empty.
-        self.len.min(other.len) > 0 && {
-            // Without an early exit, the compiler can vectorize the loop.
-            let pairs = self.as_bytes().iter().zip(other.as_bytes());
-            pairs.fold(0, |both, (one, other)| both | one & other) != 0
-        }
-    }
-
-    /// Returns the intersection of the two sets.
-    pub fn and(&self, other: &SlotSet) -> SlotSet {
-        if self.meets(other) {
-            self.combine(other, |one, other| one & other)
-        } else {
-            SlotSet::default()
-        }
-    }
-
-    /// Returns the union of the two sets.
-    pub fn or(&self, other: &SlotSet) -> SlotSet {
-        match (self.is_empty(), other.is_empty()) {
-            (_, true) => self.clone(),
-            (true, false) => other.clone(),
-            (false, false) => self.combine(other, |one, other| one | other),
-        }
-    }
-
-    /// Returns the slots of this set that are not in `other`.
-    pub fn without(&self, other: &SlotSet) -> SlotSet {
-        if self.meets(other) {
-            self.combine(other, |one, other| one & !other)
-        } else {
-            self.clone()
-        }
-    }
-
-    fn combine(&self, other: &SlotSet, with: impl Fn(u8, u8) -> u8) -> SlotSet {
-        let mut bytes = *self.as_bytes();
-        bytes.iter_mut().zip(other.as_bytes()).for_each(|(one, &other)| *one = with(*one, other));
-        SlotSet::from_bytes(&bytes)
-    }
-
-    /// Returns the slots in ascending order.
-    pub fn iter(&self) -> impl Iterator<Item = u16> {
-        let bytes = (0..).zip(self.as_bytes().iter().copied()).filter(|(_, byte)| *byte != 0);
-        bytes.flat_map(|(at, byte): (u16, u8)| {
-            (0..8).filter(move |bit| byte & 1 << bit != 0).map(move |bit| at * 8 + bit)
-        })
-    }
-
-    /// Returns the slots as inclusive ranges in ascending order.
-    pub fn ranges(&self) -> Vec<(u16, u16)> {
-        let (eights, _) = self.as_bytes().as_chunks();
-        let (mut edges, mut before): (Vec<u16>, u64) = (Vec::new(), 0);
+        let (eights, _) = bytes.as_chunks();
+        let (mut edges, mut before) = (SmallVec::new(), 0);
         for (at, &eight) in (0..SLOTS).step_by(64).zip(eights) {
             let word = u64::from_le_bytes(eight);
-            // Each bit that differs from the previous one marks, alternately, the start or the exclusive end of a
-            // range.
+            // Each bit that differs from the previous one is an edge.
             let mut differ = word ^ (word << 1 | before);
             before = word >> 63;
             while differ != 0 {
@@ -164,14 +47,134 @@ impl SlotSet {
             }
         }
         edges.extend((before == 1).then_some(SLOTS));
-        let (ranges, _) = edges.as_chunks();
-        ranges.iter().map(|&[first, end]| (first, end - 1)).collect()
+        SlotSet { edges }
     }
-}
 
-fn count(bytes: &[u8; SET_BYTES]) -> usize {
-    let (eights, _) = bytes.as_chunks();
-    eights.iter().map(|&eight| u64::from_ne_bytes(eight).count_ones() as usize).sum()
+    /// Returns the bitmap.
+    pub fn to_bytes(&self) -> [u8; SET_BYTES] {
+        let mut bytes = [0; SET_BYTES];
+        for &[start, end] in self.pairs() {
+            let (head, tail) = (0xff << (start % 8), 0xff >> (7 - (end - 1) % 8));
+            match bytes.get_mut(usize::from(start / 8)..=usize::from((end - 1) / 8)) {
+                Some([only]) => *only |= head & tail,
+                Some([first, middle @ .., last]) => {
+                    *first |= head;
+                    middle.fill(0xff);
+                    *last |= tail;
+                }
+                Some([]) | None => {}
+            }
+        }
+        bytes
+    }
+
+    /// Returns the set of all slots.
+    pub fn all() -> SlotSet {
+        SlotSet { edges: SmallVec::from_slice(&[0, SLOTS]) }
+    }
+
+    fn pairs(&self) -> &[[u16; 2]] {
+        self.edges.as_chunks().0
+    }
+
+    /// Returns the number of edges up to `slot`, which is odd if the set contains it.
+    fn edges_up_to(&self, slot: u16) -> usize {
+        self.edges.partition_point(|&edge| edge <= slot)
+    }
+
+    /// Returns whether the set contains `slot`.
+    pub fn contains(&self, slot: u16) -> bool {
+        self.edges_up_to(slot) % 2 == 1
+    }
+
+    /// Adds `slot` to the set.
+    pub fn insert(&mut self, slot: u16) {
+        self.insert_range(slot, slot);
+    }
+
+    /// Adds the slots from `first` to `last`.
+    pub fn insert_range(&mut self, first: u16, last: u16) {
+        self.assign(first, last, true);
+    }
+
+    /// Removes `slot` from the set.
+    pub fn remove(&mut self, slot: u16) {
+        self.assign(slot, slot, false);
+    }
+
+    fn assign(&mut self, first: u16, last: u16, is_member: bool) {
+        let end = last.min(SLOTS - 1) + 1;
+        if first >= end {
+            return;
+        }
+        let (from, to) = (self.edges.partition_point(|&edge| edge < first), self.edges_up_to(end));
+        self.edges.drain(from..to);
+        // An edge is needed wherever the adjacent slot differs.
+        for (edge, before) in [(end, to), (first, from)] {
+            if (before % 2 == 1) != is_member {
+                self.edges.insert(from, edge);
+            }
+        }
+    }
+
+    /// Returns the number of slots in the set.
+    pub fn len(&self) -> usize {
+        self.pairs().iter().map(|&[start, end]| usize::from(end - start)).sum()
+    }
+
+    /// Returns whether the set is empty.
+    pub fn is_empty(&self) -> bool {
+        self.edges.is_empty()
+    }
+
+    /// Returns whether the two sets intersect.
+    pub fn meets(&self, other: &SlotSet) -> bool {
+        let (few, many) =
+            if self.edges.len() <= other.edges.len() { (self, other) } else { (other, self) };
+        few.pairs().iter().any(|&[start, end]| {
+            let before = many.edges_up_to(start);
+            before % 2 == 1 || many.edges.get(before).is_some_and(|&next| next < end)
+        })
+    }
+
+    /// Returns the intersection of the two sets.
+    pub fn and(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |one, other| one && other)
+    }
+
+    /// Returns the union of the two sets.
+    pub fn or(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |one, other| one || other)
+    }
+
+    /// Returns the slots of this set that are not in `other`.
+    pub fn without(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |one, other| one && !other)
+    }
+
+    /// Returns the slots for which `keeps` is true, given whether each set contains them.
+    fn combine(&self, other: &SlotSet, keeps: impl Fn(bool, bool) -> bool) -> SlotSet {
+        let (mut edges, mut left, mut right) = (SmallVec::new(), 0, 0);
+        loop {
+            let (one, other) = (self.edges.get(left), other.edges.get(right));
+            let Some(&edge) = one.into_iter().chain(other).min() else { return SlotSet { edges } };
+            left += usize::from(one == Some(&edge));
+            right += usize::from(other == Some(&edge));
+            if keeps(left % 2 == 1, right % 2 == 1) != (edges.len() % 2 == 1) {
+                edges.push(edge);
+            }
+        }
+    }
+
+    /// Returns the slots in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = u16> {
+        self.pairs().iter().flat_map(|&[start, end]| start..end)
+    }
+
+    /// Returns the slots as inclusive ranges in ascending order.
+    pub fn ranges(&self) -> Vec<(u16, u16)> {
+        self.pairs().iter().map(|&[start, end]| (start, end - 1)).collect()
+    }
 }
 
 impl FromIterator<u16> for SlotSet {
@@ -206,13 +209,14 @@ impl fmt::Debug for SlotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn slots_are_bits_and_read_as_ranges() {
         let set: SlotSet = [0, 1, 2, 9, 5460, 16383].into_iter().collect();
         assert_eq!(set.to_string(), "0-2 9 5460 16383");
-        assert_eq!((set.len(), set.as_bytes()[0], set.as_bytes()[1]), (6, 0b111, 0b10));
-        assert_eq!(SlotSet::from_bytes(set.as_bytes()), set);
+        assert_eq!((set.len(), set.to_bytes()[0], set.to_bytes()[1]), (6, 0b111, 0b10));
+        assert_eq!(SlotSet::from_bytes(&set.to_bytes()), set);
         assert_eq!(SlotSet::all().ranges(), [(0, 16383)]);
         assert_eq!(SlotSet::default().to_string(), "");
         for ranges in [vec![(62, 63)], vec![(63, 64), (127, 127), (129, 16382)], vec![(64, 16383)]]
@@ -234,13 +238,29 @@ mod tests {
     }
 
     #[test]
-    fn changing_a_clone_does_not_affect_the_original() {
-        let one: SlotSet = [1, 2].into_iter().collect();
-        let mut other = one.clone();
-        other.remove(1);
-        other.insert(3);
-        assert_eq!((one.to_string(), other.to_string()), ("1-2".to_owned(), "2-3".to_owned()));
-        assert_ne!(one, other);
+    fn operations_agree_with_an_ordered_set() {
+        let mut random = base::random::Random::from_seed(1);
+        let mut draw = || -> BTreeSet<u16> {
+            let (base, count) = ([0, SLOTS - 40][usize::from(random.one_in(2))], random.below(60));
+            (0..count).map(|_| base + u16::try_from(random.below(40)).unwrap()).collect()
+        };
+        for _ in 0..500 {
+            let (one, other) = (draw(), draw());
+            let [left, right]: [SlotSet; 2] =
+                [&one, &other].map(|set| set.iter().copied().collect());
+            assert!(left.and(&right).iter().eq(&one & &other));
+            assert!(left.or(&right).iter().eq(&one | &other));
+            assert!(left.without(&right).iter().eq(&one - &other));
+            let (mut union, mut difference) = (left.clone(), left.clone());
+            right.ranges().into_iter().for_each(|(first, last)| union.insert_range(first, last));
+            right.iter().for_each(|slot| difference.remove(slot));
+            assert_eq!((union, difference), (left.or(&right), left.without(&right)));
+            assert_eq!((left.meets(&right), left.len()), (!one.is_disjoint(&other), one.len()));
+            let bytes = left.to_bytes();
+            let is_set = |slot: &u16| bytes[usize::from(slot / 8)] >> (slot % 8) & 1 == 1;
+            assert!((0..SLOTS).filter(is_set).eq(one));
+            assert_eq!(SlotSet::from_bytes(&bytes), left);
+        }
     }
 
     #[test]

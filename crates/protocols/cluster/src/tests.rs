@@ -1,10 +1,12 @@
 //! Scenario tests that run real state machines on a simulated network.
 
 mod addresses;
+mod brief;
 mod bus_input;
 mod commands;
 mod dialects;
 mod disputes;
+mod fast_failover;
 mod files;
 mod net;
 mod repair;
@@ -304,11 +306,21 @@ fn votes_from_an_earlier_election_are_not_reused() {
         net.wait(1_000, |net| net.machine(host).is_primary());
         net.wait(1_000, |net| !net.machine(former).is_primary());
     }
-    // The other primaries voted about this primary less than two timeouts ago.
+    net.cut.extend([(3, 1), (3, 2)]);
     net.ok(3, "failover");
     net.run(500);
     assert!(!net.machine(3).is_primary());
     assert!(net.machine(0).is_primary());
+}
+
+#[test]
+fn manual_failovers_of_a_shard_can_follow_each_other_at_once() {
+    let mut net = Net::cluster(3, 4);
+    for host in [3, 0, 6, 0, 3] {
+        net.ok(host, "failover");
+        net.wait(300, |net| net.machine(host).is_primary() && agree(net, &[0, 1, 2, 3, 4, 5, 6]));
+        net.run(50);
+    }
 }
 
 #[test]

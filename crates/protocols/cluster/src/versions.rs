@@ -49,8 +49,11 @@ impl SlotVersions {
 
     /// Returns the listed slots whose version passes `accepts`.
     pub(crate) fn slots(&self, accepts: impl Fn(u64) -> bool) -> SlotSet {
-        let ranges = self.0.iter().filter(|range| accepts(range.version));
-        ranges.flat_map(|range| range.first..=range.last).collect()
+        let mut slots = SlotSet::default();
+        for range in self.0.iter().filter(|range| accepts(range.version)) {
+            slots.insert_range(range.first, range.last);
+        }
+        slots
     }
 
     /// Gives `slots` a `version` that is higher than the one they have.
@@ -64,9 +67,7 @@ impl SlotVersions {
 
     /// Returns the slots among `slots` that have a higher version in `other`.
     pub(crate) fn superseded(&self, slots: &SlotSet, other: &SlotVersions) -> SlotSet {
-        let is_owned =
-            |range: &VersionRange| (range.first..=range.last).any(|slot| slots.contains(slot));
-        if !other.0.iter().filter(|range| range.version > 0).any(is_owned) {
+        if !other.slots(|version| version > 0).meets(slots) {
             return SlotSet::default();
         }
         let (own, other) = (self.by_slot(), other.by_slot());

@@ -1,13 +1,51 @@
-//! Voting. A primary votes once per epoch, and for the replicas of a given primary at most once in two node timeouts.
+//! Voting. A primary votes once per epoch, and for only one replica of a given primary in two node timeouts.
 //!
 //! A vote is saved before it is sent. A refusal is logged but not sent. A failed primary that was recently in contact
-//! may still hold a lease, so the vote is deferred until that expires (`health.rs`).
+//! may still hold a lease, so the vote is deferred until that expires (`health.rs`) or its process has exited (`exits.rs`).
+//!
+//! Redis refuses an epoch once it has seen a higher one, so concurrent elections spoil each other. But a winner only has to
+//! supersede its own shard. An epoch is therefore refused only if the failed primary or one of its replicas has used a higher
+//! one.
 
 use crate::action::Level;
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::Node;
 use crate::wire::{Body, Header, MessageFlags};
 use base::{Millis, NodeId};
+use std::collections::BTreeSet;
+
+/// The number of votes that are remembered individually. It exceeds the number of concurrent elections in the largest cluster.
+const VOTES_KNOWN_MAX: usize = 1_024;
+
+/// The epochs in which this node has voted. Only the highest is saved, so after a restart all lower ones count as used.
+#[derive(Clone, Debug)]
+pub(crate) struct VotedEpochs {
+    /// All epochs up to this one count as used.
+    floor: u64,
+    above: BTreeSet<u64>,
+}
+
+impl VotedEpochs {
+    pub(crate) fn up_to(floor: u64) -> VotedEpochs {
+        VotedEpochs { floor, above: BTreeSet::new() }
+    }
+
+    pub(crate) fn highest(&self) -> u64 {
+        self.above.last().copied().unwrap_or(self.floor)
+    }
+
+    fn contains(&self, epoch: u64) -> bool {
+        epoch <= self.floor || self.above.contains(&epoch)
+    }
+
+    pub(crate) fn insert(&mut self, epoch: u64) {
+        base::invariant!(!self.contains(epoch), "two votes in one epoch");
+        self.above.insert(epoch);
+        if self.above.len() > VOTES_KNOWN_MAX {
+            self.floor = self.above.pop_first().unwrap_or(self.floor);
+        }
+    }
+}
 
 /// The reason why a candidate gets no vote. The texts are those of Redis.
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +71,12 @@ enum VoteRefusal {
 impl Cluster {
     /// Handles a replica's vote request.
     pub(crate) fn handle_vote_request(&mut self, now: Millis, id: NodeId, header: &Header) {
+        let epoch = header.current_epoch;
+        let primary = self.peers.get(&id).and_then(Node::primary);
+        if let Some(primary) = primary.and_then(|id| self.peers.get_mut(&id)) {
+            primary.shard_epoch = primary.shard_epoch.max(epoch);
+        }
+        self.candidates.remove(&id);
         if !self.myself.is_voter() {
             return;
         }
@@ -42,44 +86,47 @@ impl Cluster {
             self.correct(id, header);
             return;
         }
-        let primary = self.peers.get(&id).and_then(Node::primary);
-        if !header.marks.has(MessageFlags::FORCED)
-            && primary.is_some_and(|id| self.has_granted_lease(now, id))
-        {
-            self.candidate = Some((id, Box::new(header.clone())));
+        if primary.is_some_and(|id| self.respects_lease(now, id, header)) {
+            self.candidates.insert(id, header.clone());
             return;
         }
         if let Some(primary) = primary.and_then(|id| self.node_mut(id)) {
-            primary.voted = Some(now);
+            primary.voted = Some((id, now));
         }
-        base::invariant!(self.voted_epoch < self.current_epoch, "two votes in one epoch");
-        self.voted_epoch = self.current_epoch;
-        self.changed(UnsavedChanges::Critical);
-        let epoch = self.current_epoch;
+        if epoch > self.voted.highest() {
+            self.changed(UnsavedChanges::Critical);
+        }
+        self.voted.insert(epoch);
         self.log(Level::Notice, format!("Failover auth granted to {id} for epoch {epoch}"));
-        self.send_to(id, self.header(), Body::Vote);
+        self.send_to(id, Header { current_epoch: epoch, ..self.header() }, Body::Vote);
     }
 
-    /// Returns whether `id` may still hold a lease from this node and accept writes.
-    fn has_granted_lease(&self, now: Millis, id: NodeId) -> bool {
-        let last_received = self.peers.get(&id).and_then(|peer| peer.last_received);
-        last_received.is_some_and(|at| now.since(at) <= self.settings.node_timeout)
+    /// Returns whether a vote request must wait, because the primary `id` may still hold a lease from this node.
+    fn respects_lease(&self, now: Millis, id: NodeId, request: &Header) -> bool {
+        let Some(primary) = self.peers.get(&id) else { return false };
+        let is_waived = request.marks.has(MessageFlags::FORCED)
+            || request.marks.has(MessageFlags::EXITED) && self.has_exited(primary);
+        let timeout = self.settings.node_timeout;
+        !is_waived && primary.last_received.is_some_and(|at| now.since(at) <= timeout)
     }
 
-    /// Retries a vote request that was deferred because the candidate's primary could still hold a lease.
-    pub(crate) fn retry_deferred_vote(&mut self, now: Millis) {
-        if let Some((id, header)) = self.candidate.take() {
+    /// Retries the vote requests that were deferred.
+    pub(crate) fn retry_deferred_votes(&mut self, now: Millis) {
+        for (id, header) in std::mem::take(&mut self.candidates) {
             self.handle_vote_request(now, id, &header);
         }
     }
 
     fn may_vote(&self, now: Millis, id: NodeId, header: &Header) -> Result<(), VoteRefusal> {
-        let epoch = self.current_epoch;
-        if header.current_epoch < epoch {
-            return Err(VoteRefusal::OldEpoch { requested: header.current_epoch, current: epoch });
+        let failed = self.peers.get(&id).and_then(Node::primary).and_then(|id| self.peers.get(&id));
+        let failed = failed.filter(|primary| primary.has_failed());
+        let current = failed.map_or(self.current_epoch, |node| node.shard_epoch.max(node.epoch));
+        let requested = header.current_epoch;
+        if requested < current {
+            return Err(VoteRefusal::OldEpoch { requested, current });
         }
-        if self.voted_epoch == epoch {
-            return Err(VoteRefusal::AlreadyVoted(epoch));
+        if self.voted.contains(requested) {
+            return Err(VoteRefusal::AlreadyVoted(requested));
         }
         let Some(candidate) = self.peers.get(&id).filter(|peer| !peer.is_primary()) else {
             return Err(VoteRefusal::NotReplica);
@@ -93,7 +140,8 @@ impl Cluster {
         if !primary.has_failed() && !header.marks.has(MessageFlags::FORCED) {
             return Err(VoteRefusal::PrimaryIsUp);
         }
-        if let Some(voted) = primary.voted
+        if let Some((other, voted)) = primary.voted
+            && other != id
             && now.since(voted) < self.twice_the_timeout()
         {
             let left = self.twice_the_timeout().since(now.since(voted));

@@ -2,13 +2,14 @@
 //!
 //! Integers are big-endian, IDs are 40 bytes, and other strings are padded with zeros. A *full* message has a 2256-byte
 //! header that describes the sender, followed by a body. A *light* message, supported since Valkey 8.0, has a 16-byte
-//! header and carries a Pub/Sub message.
+//! header and carries a Pub/Sub message. Between Redoubt nodes, it can also be a [`Brief`] heartbeat.
 //!
 //!     full    0 "RCmb"   4 length   8 version, 1   10 port   12 type   14 gossip entries   16 current epoch
 //!             24 config epoch   32 offset   40 ID   80 slots   2128 primary ID   2168 address
 //!             2214 extensions   2216 zeros   2246 other port   2248 bus port   2250 flags   2252 state
 //!             2253 message flags, 3 bytes   2256 body
 //!     light   0 "RCmb"   4 length   8 version, 1   10 zero   12 type | 0x8000   14 zero   16 body
+//!     brief   as light, with 14 gossip entries   16 baseline   20 offset   28 digest   36 replied   44 gossip
 //!
 //! Untrusted input never causes a panic. A message that cannot be parsed is skipped, and the reason is reported. Only a
 //! framing error closes the connection.
@@ -25,7 +26,8 @@ pub use flags::{Flags, MessageFlags};
 pub use read::{Frame, FramingError, frame};
 
 use crate::slots::SlotSet;
-use base::NodeId;
+use base::{Millis, NodeId};
+use std::num::NonZeroU64;
 
 /// The size of a full message's header.
 pub const HEADER_BYTES: usize = 2256;
@@ -100,11 +102,36 @@ pub struct Gossip {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heartbeat {
     /// A heartbeat that requires a reply.
-    Ping,
+    Ping = 0,
     /// A reply, or the broadcast of a change.
-    Pong,
+    Pong = 1,
     /// A ping that makes the receiver add the sender to the cluster.
-    Meet,
+    Meet = 2,
+}
+
+/// A heartbeat that omits the header and the extensions, because they are those of the last full heartbeat on the
+/// connection. Specific to Redoubt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Brief {
+    /// The type of the heartbeat.
+    pub kind: Heartbeat,
+    /// The number of full heartbeats that were sent on the connection, modulo 2^32.
+    pub baseline: u32,
+    /// The sender's replication offset.
+    pub offset: u64,
+    /// The sender's view of all nodes, unless it suspects one or the heartbeat is about a single node.
+    pub summary: Option<Summary>,
+    /// Some of the nodes that the sender knows.
+    pub gossip: Vec<Gossip>,
+}
+
+/// Replaces the gossip between nodes that agree on which nodes exist and which have failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The hash of the nodes' IDs and FAIL states.
+    pub digest: NonZeroU64,
+    /// A Unix time since which every node that has not failed has replied to some node.
+    pub replied: Millis,
 }
 
 /// A Pub/Sub message.
@@ -173,9 +200,7 @@ impl Body {
     /// Returns the message type, which is an index into [`KINDS`].
     pub fn kind(&self) -> u16 {
         match self {
-            Body::Heartbeat { kind: Heartbeat::Ping, .. } => 0,
-            Body::Heartbeat { kind: Heartbeat::Pong, .. } => 1,
-            Body::Heartbeat { kind: Heartbeat::Meet, .. } => 2,
+            Body::Heartbeat { kind, .. } => *kind as u16,
             Body::Fail(_) => 3,
             Body::Publish(publication) => publication.kind(),
             Body::VoteRequest => 5,
@@ -200,6 +225,8 @@ pub enum Message {
     Full(Box<Header>, Body),
     /// A Pub/Sub message with a light header.
     Light(Publication),
+    /// A heartbeat with a light header.
+    Brief(Brief),
 }
 
 impl Message {
@@ -208,6 +235,7 @@ impl Message {
         match self {
             Message::Full(_, body) => body.kind(),
             Message::Light(publication) => publication.kind(),
+            Message::Brief(brief) => brief.kind as u16,
         }
     }
 }

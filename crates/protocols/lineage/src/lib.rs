@@ -1,4 +1,5 @@
-//! The rule that decides which of two nodes has newer data. [`lease`] decides how long a primary may accept writes.
+//! The rule that decides which of two nodes has newer data. [`lease`] decides how long a primary may accept writes,
+//! and [`exit`] whether its process has exited.
 //!
 //! A [`Position`] is what a node reports about its data, and [`compare`] relates two positions. A replication ID names a
 //! history, which is a stream of writes. Each promotion and each restart branches off a new history, and offsets continue
@@ -20,6 +21,7 @@
 //! - `compare(a, b)` is the reverse of `compare(b, a)`, and never panics.
 //! - A position that is ahead of or supersedes another has the higher offset, so neither relation has cycles.
 
+pub mod exit;
 pub mod lease;
 #[cfg(test)]
 mod tests;

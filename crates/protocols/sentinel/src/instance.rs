@@ -8,12 +8,11 @@ use crate::action::LinkId;
 use crate::tilt::PrimaryView;
 use base::{HostPort, Millis, RunId};
 use lineage::Position;
+use lineage::exit::Refusals;
 use std::collections::VecDeque;
 
 /// The maximum number of pending commands on a link. At this limit, PING and INFO are not sent.
 pub const PENDING_MAX: usize = 100;
-/// The minimum interval between two refused connection attempts that proves that the process has exited.
-pub const ENDED_APART: Millis = Millis(50);
 /// The maximum length of a cached INFO reply, in bytes.
 pub const INFO_BYTES_MAX: usize = 256 * 1024;
 
@@ -165,8 +164,8 @@ pub(crate) struct Instance {
     pub(crate) closed_at: Millis,
     /// Whether the last connection attempt failed.
     pub(crate) refused: bool,
-    /// The times of the first and last refused connection since a link was last open.
-    pub(crate) refused_between: Option<(Millis, Millis)>,
+    /// The refused connections since a link was last open.
+    pub(crate) refusals: Refusals,
     /// The send time of the oldest PING without a valid reply.
     pub(crate) unanswered_ping: Option<Millis>,
     pub(crate) last_ping: Millis,
@@ -226,7 +225,7 @@ impl Instance {
             last_reconnect: None,
             closed_at: now,
             refused: false,
-            refused_between: None,
+            refusals: Refusals::default(),
             unanswered_ping: None,
             last_ping: now,
             last_available: now,
@@ -274,11 +273,9 @@ impl Instance {
         self.unanswered_ping.or_else(|| self.disconnected().then_some(lost))
     }
 
-    /// Returns whether the process has exited: its links are closed, and two connection attempts some time apart were
-    /// refused. A server that drops its clients, or has too many, still listens.
+    /// Returns whether the process has exited.
     pub(crate) fn has_exited(&self) -> bool {
-        let is_sure = |(first, last): (Millis, Millis)| last.since(first) >= ENDED_APART;
-        !self.command.up && !self.subscription.up && self.refused_between.is_some_and(is_sure)
+        !self.command.up && !self.subscription.up && self.refusals.show_exit()
     }
 
     /// Returns whether a link that this kind of instance needs is down.

@@ -6,9 +6,10 @@
 
 use crate::action::{Action, Level, LinkId, Reply};
 use crate::hello::{HELLO_CHANNEL, Hello};
-use crate::instance::{ENDED_APART, InstanceId, Link, PENDING_MAX, Purpose, Reconf, ReplicaState};
+use crate::instance::{InstanceId, Link, PENDING_MAX, Purpose, Reconf, ReplicaState};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
+use lineage::exit::{REFUSAL_INTERVAL, Refusals};
 
 /// The minimum number of connection attempts within `down-after-milliseconds`.
 const RETRIES_PER_DOWN_AFTER: u64 = 5;
@@ -66,8 +67,8 @@ impl Sentinel {
         // as down because it refused the first attempt.
         let pause = self.periods.ping.min(Millis(self.down_after(id).0 / RETRIES_PER_DOWN_AFTER));
         let is_in_doubt =
-            instance.refused_between.is_some() && !instance.has_exited() && self.is_fast(id);
-        let pause = if is_in_doubt { ENDED_APART } else { pause };
+            !instance.refusals.is_empty() && !instance.has_exited() && self.is_fast(id);
+        let pause = if is_in_doubt { REFUSAL_INTERVAL } else { pause };
         if instance.last_reconnect.is_some_and(|last| now.since(last) < pause) {
             return;
         }
@@ -93,7 +94,7 @@ impl Sentinel {
     /// Handles an established link: authenticates, sets the client name, then queries or subscribes.
     pub(crate) fn link_opened(&mut self, id: InstanceId, link: LinkId, host: &str, now: Millis) {
         let is_command = self.at(id).command.id == Some(link);
-        (self.at_mut(id).refused, self.at_mut(id).refused_between) = (false, None);
+        (self.at_mut(id).refused, self.at_mut(id).refusals) = (false, Refusals::default());
         let state = self.link_mut(id, is_command);
         state.up = true;
         host.clone_into(&mut state.local_host);

@@ -14,12 +14,13 @@ use crate::action::{Action, Event, Level, LinkId, Reply};
 use crate::config::{Config, GroupConfig};
 use crate::group::{Group, MEMBERS_MAX, Reboot};
 use crate::instance::Lease;
-use crate::instance::{ENDED_APART, Instance, InstanceId, Kind, ReplicaState, SentinelState};
+use crate::instance::{Instance, InstanceId, Kind, ReplicaState, SentinelState};
 use crate::names::Names;
 use crate::scripts::Job;
 use crate::settings::{Periods, Settings};
 use base::random::Random;
 use base::{HostPort, Millis, RunId};
+use lineage::exit::REFUSAL_INTERVAL;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
@@ -230,12 +231,10 @@ impl Sentinel {
     /// Like [`Sentinel::handle_closed`], for a connection that was refused because no process is listening.
     pub fn handle_refused(&mut self, now: Millis, link: LinkId) {
         if let Some(&id) = self.links.get(&link) {
-            let instance = self.at_mut(id);
-            let first = instance.refused_between.map_or(now, |(first, _)| first);
-            instance.refused_between = Some((first, now));
+            self.at_mut(id).refusals.record(now);
             if self.is_fast(id) {
                 // Schedule a tick to retry, or to mark the instance as down.
-                let pause = if self.at(id).has_exited() { Millis(0) } else { ENDED_APART };
+                let pause = if self.at(id).has_exited() { Millis(0) } else { REFUSAL_INTERVAL };
                 self.next_tick = self.next_tick.min(now + pause);
             }
         }

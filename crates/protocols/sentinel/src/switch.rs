@@ -100,7 +100,7 @@ impl Sentinel {
         fresh.command = std::mem::take(&mut old.command);
         fresh.subscription = std::mem::take(&mut old.subscription);
         fresh.last_reconnect = old.last_reconnect;
-        (fresh.refused, fresh.refused_between) = (old.refused, old.refused_between);
+        (fresh.refused, fresh.refusals) = (old.refused, old.refusals);
         fresh.lossless = old.lossless.map(|report| LosslessReport { has_quorum: false, ..report });
         fresh.last_ping = old.last_ping;
         *old = fresh;

@@ -9,19 +9,23 @@
 //! There are no keys here. Slot migration needs the server, and is tested in [`deployment`](crate::deployment).
 
 mod checks;
+mod convergence;
 mod faults;
+mod large;
 mod machine;
 mod mutation;
 mod network;
 mod redis_node;
 mod world;
 
+pub use large::{Report, simulate_large};
 pub use mutation::Mutation;
 
-use crate::draw::between;
+use crate::draw::{between, pick};
 use crate::trace::Trace;
 use base::Millis;
-use world::World;
+use base::random::Random;
+use world::{Shape, World};
 
 /// The maximum number of rounds in a run.
 const ROUNDS_MAX: u64 = 3;
@@ -62,7 +66,17 @@ pub fn simulate(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome 
 }
 
 fn run_rounds(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
-    let mut world = World::new(seed, mutation, trace);
+    let random = &mut Random::from_seed(seed);
+    let shape = Shape {
+        primaries: pick(random, &[3, 3, 5]),
+        replicas: pick(random, &[1, 2, 2]),
+        timeout: Millis(pick(random, &[1_000, 2_000])),
+        latency: pick(random, &[(0, 2), (1, 10), (10, 60)]),
+        // Mutations are tested only with Redoubt nodes, which follow all the other rules.
+        redis_step: if mutation.is_some() { 0 } else { pick(random, &[0, 0, 2, 3]) },
+        fast_failover: random.one_in(2),
+    };
+    let mut world = World::new(seed, shape, mutation, trace);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     world.form();
     if !world.run_until(FORMING_BOUND, World::is_converged) {
@@ -77,7 +91,7 @@ fn run_rounds(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
         let span = world.plan_faults();
         world.run(span);
         world.heal();
-        let bound = healing_bound(world.timeout);
+        let bound = healing_bound(world.shape.timeout);
         if !world.run_until(bound, World::is_converged) {
             let state = world.describe();
             world.violate(format!("not converged {bound} ms after the faults:\n{state}"));

@@ -44,6 +44,15 @@ enum Subject {
     },
     /// The state machine of the cluster bus, with a model of Redis
     Clusters,
+    /// The state machine of the cluster bus in a large cluster, which loses a zone and almost half of its primaries
+    LargeCluster {
+        /// The number of shards, each with one replica
+        #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u16).range(5..=500))]
+        shards: u16,
+        /// The node timeout in milliseconds
+        #[arg(long, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(500..))]
+        node_timeout: u64,
+    },
     /// The state machine of active-active replication
     Regions,
     #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
@@ -62,6 +71,11 @@ fn main() -> ExitCode {
         Subject::Clusters => campaign.run(&cluster::Mutation::ALL, |seed, mutation| {
             let outcome = cluster::simulate(seed, mutation, campaign.trace());
             (outcome.violation, [("elections", outcome.elections)].into())
+        }),
+        &Subject::LargeCluster { shards, node_timeout } => campaign.run::<()>(&[], |seed, _| {
+            let timeout = base::Millis(node_timeout);
+            let outcome = cluster::simulate_large(seed, shards.into(), timeout, campaign.trace());
+            (outcome.map(|report| println!("{report}")).err(), BTreeMap::new())
         }),
         Subject::Regions => campaign.run(&regions::Mutation::ALL, |seed, mutation| {
             let regions::Outcome { violation, crashes, full_syncs, conflicts } =

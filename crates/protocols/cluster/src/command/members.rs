@@ -5,6 +5,7 @@ use crate::action::Level;
 use crate::file::{BUS_PORT_DISTANCE, SavedConfig};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::manual_failover::FailoverMode;
+use crate::vote::VotedEpochs;
 use crate::wire::Address;
 use base::NodeId;
 use resp::Value;
@@ -147,9 +148,10 @@ impl Cluster {
         self.myself.takes_replicas = false;
         self.data_of = self.myself.id;
         if is_hard {
-            (self.current_epoch, self.myself.epoch, self.voted_epoch) = (0, 0, 0);
+            (self.current_epoch, self.myself.epoch, self.voted) = (0, 0, VotedEpochs::up_to(0));
             self.myself.id = SavedConfig::new(&mut self.random).myself.id;
             self.data_of = self.myself.id;
+            self.role_changed();
             self.log(Level::Notice, format!("Node hard reset, now I'm {}", self.myself.id));
         }
         self.changed(UnsavedChanges::Critical);

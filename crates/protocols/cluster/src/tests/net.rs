@@ -31,6 +31,7 @@ pub(super) struct Host {
     pub(super) log: Vec<String>,
     /// The types of the messages that the node has sent.
     pub(super) sent: Vec<u16>,
+    pub(super) sent_bytes: usize,
     /// The address of its network interface.
     pub(super) local_ip: &'static str,
     settings: Settings,
@@ -53,6 +54,7 @@ enum Event {
     Opened(End),
     Data(End, Vec<u8>),
     Closed(End),
+    Refused(End),
 }
 
 pub(super) struct Net {
@@ -63,6 +65,8 @@ pub(super) struct Net {
     ends: BTreeMap<End, End>,
     /// Pairs of hosts that are partitioned from each other.
     pub(super) cut: BTreeSet<(usize, usize)>,
+    /// The sources and targets of the connections that a firewall rejects.
+    rejected: BTreeSet<(usize, usize)>,
 }
 
 impl Host {
@@ -107,6 +111,7 @@ impl Net {
             planned: 0,
             ends: BTreeMap::new(),
             cut: BTreeSet::new(),
+            rejected: BTreeSet::new(),
         };
         for host in 0..count {
             let mut settings = settings();
@@ -123,6 +128,7 @@ impl Net {
                 published: Vec::new(),
                 log: Vec::new(),
                 sent: Vec::new(),
+                sent_bytes: 0,
                 local_ip: "127.0.0.1",
                 settings,
                 silence: None,
@@ -185,6 +191,27 @@ impl Net {
         }
     }
 
+    /// Changes the settings of all nodes.
+    pub(super) fn configure(&mut self, change: impl Fn(&mut Settings)) {
+        for host in 0..self.hosts.len() {
+            change(&mut self.hosts[host].settings);
+            let settings = self.hosts[host].settings.clone();
+            self.machine(host).set_settings(settings);
+            self.perform(host);
+        }
+    }
+
+    /// Makes a firewall reset the connection that `from` has opened to `to`, and reject new ones.
+    pub(super) fn reject(&mut self, from: usize, to: usize) {
+        self.rejected.insert((from, to));
+        let id = self.id(to);
+        if let Some(link) = self.machine(from).peers[&id].outbound {
+            let end = End { host: from, link };
+            self.close(end);
+            self.plan(Event::Closed(end));
+        }
+    }
+
     pub(super) fn machine(&mut self, host: usize) -> &mut Cluster {
         self.hosts[host].machine.as_mut().expect("the node is running")
     }
@@ -223,6 +250,14 @@ impl Net {
 
     pub(super) fn publish(&mut self, host: usize, publication: wire::Publication) {
         self.machine(host).publish(publication);
+        self.perform(host);
+    }
+
+    /// Makes a node send a heartbeat to all others now.
+    pub(super) fn broadcast_state(&mut self, host: usize) {
+        let now = self.now;
+        self.machine(host).broadcast_state(now);
+        self.machine(host).finish();
         self.perform(host);
     }
 
@@ -352,7 +387,8 @@ impl Net {
                     }
                 }
                 Action::Send(link, bytes) => {
-                    entry.sent.push(u16::from_be_bytes([bytes[12], bytes[13]]));
+                    entry.sent.push(bytes[13].into());
+                    entry.sent_bytes += bytes.len();
                     if let Some(&to) = self.ends.get(&End { host, link })
                         && !self.is_cut(host, to.host)
                     {
@@ -374,8 +410,9 @@ impl Net {
                     return;
                 }
                 let (peer_ip, own_ip) = (self.hosts[from.host].local_ip, self.hosts[to].local_ip);
-                let Some(machine) = &mut self.hosts[to].machine else {
-                    self.plan(Event::Closed(from));
+                let is_rejected = self.rejected.contains(&(from.host, to));
+                let Some(machine) = self.hosts[to].machine.as_mut().filter(|_| !is_rejected) else {
+                    self.plan(Event::Refused(from));
                     return;
                 };
                 let link = machine.handle_accepted(now, peer_ip, own_ip);
@@ -404,9 +441,16 @@ impl Net {
                 }
                 host
             }
+            Event::Refused(End { host, link }) => {
+                self.update_facts(host);
+                if let Some(machine) = &mut self.hosts[host].machine {
+                    machine.handle_refused(now, link);
+                }
+                host
+            }
             Event::Closed(End { host, link }) => {
                 if let Some(machine) = &mut self.hosts[host].machine {
-                    machine.handle_closed(link);
+                    machine.handle_closed(now, link);
                 }
                 host
             }

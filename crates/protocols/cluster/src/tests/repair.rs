@@ -39,6 +39,8 @@ fn a_source_retains_its_keys_when_another_node_claims_the_migrating_slot() {
     for owner in [1, 2] {
         let mut net = interrupted(30);
         claim(&mut net, owner);
+        // The target would claim the slot if it heard first that the source has lost it.
+        net.broadcast_state(owner);
         net.run(2_000);
         assert_keys_retained(&mut net, owner);
         let id = net.id(owner);

@@ -71,6 +71,10 @@ impl MessageFlags {
     pub const LEDGER_OWNS: MessageFlags = MessageFlags(1 << 19);
     /// The node that an UPDATE message describes is a member of a lossless shard. Specific to Redoubt.
     pub const LOSSLESS_OWNER: MessageFlags = MessageFlags(1 << 18);
+    /// The sender accepts brief heartbeats, and votes in the elections of different shards in any order. Specific to Redoubt.
+    pub const BRIEF: MessageFlags = MessageFlags(1 << 17);
+    /// The sender of a vote request has seen the process of its primary exit. Specific to Redoubt.
+    pub const EXITED: MessageFlags = MessageFlags(1 << 16);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {

@@ -1,13 +1,14 @@
 //! Decoding of bus messages.
 
 use super::{
-    ADDRESS_BYTES, Address, Body, Dialect, Extension, Flags, GOSSIP_BYTES, Gossip, HEADER_BYTES,
-    Header, Heartbeat, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Message, MessageFlags,
-    NAME_BYTES_MAX, Publication, SIGNATURE, VERSION,
+    ADDRESS_BYTES, Address, Body, Brief, Dialect, Extension, Flags, GOSSIP_BYTES, Gossip,
+    HEADER_BYTES, Header, Heartbeat, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Message,
+    MessageFlags, NAME_BYTES_MAX, Publication, SIGNATURE, Summary, VERSION,
 };
 use crate::slots::{SET_BYTES, SlotSet};
-use base::NodeId;
 use base::id::ID_LEN;
+use base::{Millis, NodeId};
+use std::num::NonZeroU64;
 use thiserror::Error;
 
 /// The result of decoding the start of a buffer.
@@ -54,12 +55,7 @@ pub fn frame(input: &[u8]) -> Result<Frame, FramingError> {
         return Ok(Frame::Invalid(len, "unsupported protocol version"));
     }
     let mut input = Input::new(bytes);
-    let message = if is_light {
-        input.take(LIGHT_HEADER_BYTES);
-        publication(&mut input, kind & !LIGHT).map(Message::Light)
-    } else {
-        full(&mut input, kind)
-    };
+    let message = if is_light { light(&mut input, kind & !LIGHT) } else { full(&mut input, kind) };
     match message {
         Some(message) if input.is_empty() => Ok(Frame::Complete(len, message)),
         Some(_) => Ok(Frame::Invalid(len, "unexpected trailing bytes")),
@@ -68,6 +64,20 @@ pub fn frame(input: &[u8]) -> Result<Frame, FramingError> {
         }
         None => Ok(Frame::Invalid(len, "malformed message")),
     }
+}
+
+fn light(input: &mut Input<'_>, kind: u16) -> Option<Message> {
+    input.take(LIGHT_HEADER_BYTES - 2)?;
+    let entries = input.u16()?;
+    let Some(kind) = heartbeat(kind) else { return publication(input, kind).map(Message::Light) };
+    let (baseline, offset) = (input.u32()?, input.u64()?);
+    let (digest, replied) = (NonZeroU64::new(input.u64()?), Millis(input.u64()?));
+    let summary = digest.map(|digest| Summary { digest, replied });
+    Some(Message::Brief(Brief { kind, baseline, offset, summary, gossip: gossip(input, entries)? }))
+}
+
+fn heartbeat(kind: u16) -> Option<Heartbeat> {
+    [Heartbeat::Ping, Heartbeat::Pong, Heartbeat::Meet].into_iter().find(|&one| one as u16 == kind)
 }
 
 fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
@@ -97,19 +107,13 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
         finds_down: state != 0,
         marks: MessageFlags(u32::from_le_bytes([first, second, third, 0])),
     };
-    let greeting = |kind, input: &mut Input<'_>| {
-        let mut items = Vec::new();
-        for _ in 0..entries {
-            items.extend(gossip(Input::new(input.take(GOSSIP_BYTES)?)));
-        }
-        let extensions = (0..extensions).map(|_| Extension::read(input, Dialect::of(flags)));
-        let extensions = extensions.collect::<Option<Vec<_>>>()?;
-        Some(Body::Heartbeat { kind, gossip: items, extensions })
-    };
     let body = match kind {
-        0 => greeting(Heartbeat::Ping, input)?,
-        1 => greeting(Heartbeat::Pong, input)?,
-        2 => greeting(Heartbeat::Meet, input)?,
+        0..=2 => {
+            let gossip = gossip(input, entries)?;
+            let extensions = (0..extensions).map(|_| Extension::read(input, Dialect::of(flags)));
+            let extensions = extensions.collect::<Option<Vec<_>>>()?;
+            Body::Heartbeat { kind: heartbeat(kind)?, gossip, extensions }
+        }
         3 => Body::Fail(input.id()?),
         4 | 10 => Body::Publish(publication(input, kind)?),
         5 => Body::VoteRequest,
@@ -128,8 +132,13 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
     Some(Message::Full(Box::new(header), body))
 }
 
-/// Parses a gossip entry. Returns `None` if its node ID is invalid.
-fn gossip(mut entry: Input<'_>) -> Option<Gossip> {
+/// Parses gossip entries, and skips those whose node ID is invalid.
+fn gossip(input: &mut Input<'_>, entries: u16) -> Option<Vec<Gossip>> {
+    let entries = input.take(usize::from(entries) * GOSSIP_BYTES)?.chunks(GOSSIP_BYTES);
+    Some(entries.filter_map(|entry| gossip_entry(Input::new(entry))).collect())
+}
+
+fn gossip_entry(mut entry: Input<'_>) -> Option<Gossip> {
     let id = entry.id()?;
     let (ping_s, pong_s) = (entry.u32()?, entry.u32()?);
     let ip = entry.address()?;

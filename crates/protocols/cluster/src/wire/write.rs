@@ -1,8 +1,8 @@
 //! Encoding of bus messages.
 
 use super::{
-    ADDRESS_BYTES, Body, Gossip, HEADER_BYTES, Header, LIGHT, Message, Publication, SIGNATURE,
-    VERSION,
+    ADDRESS_BYTES, Body, Brief, Gossip, HEADER_BYTES, Header, LIGHT, LIGHT_HEADER_BYTES, Message,
+    Publication, SIGNATURE, VERSION,
 };
 use base::NodeId;
 
@@ -12,16 +12,36 @@ impl Message {
         match self {
             Message::Full(header, body) => header.with(body),
             Message::Light(publication) => {
-                let mut out = SIGNATURE.to_vec();
-                out.extend([0; 4]);
-                for number in [VERSION, 0, LIGHT | publication.kind(), 0] {
+                let mut out = light_header(publication.kind(), 0);
+                publication.write(&mut out);
+                with_length(out)
+            }
+            Message::Brief(Brief { kind, baseline, offset, summary, gossip }) => {
+                let entries = count(gossip.len());
+                let mut out = light_header(*kind as u16, entries);
+                out.extend(baseline.to_be_bytes());
+                let (digest, replied) =
+                    summary.map_or((0, 0), |one| (one.digest.get(), one.replied.0));
+                for number in [*offset, digest, replied] {
                     out.extend(number.to_be_bytes());
                 }
-                publication.write(&mut out);
+                for entry in gossip.iter().take(entries.into()) {
+                    entry.write(&mut out);
+                }
                 with_length(out)
             }
         }
     }
+}
+
+fn light_header(kind: u16, entries: u16) -> Vec<u8> {
+    let mut out = Vec::with_capacity(4 * LIGHT_HEADER_BYTES);
+    out.extend(SIGNATURE);
+    out.extend([0; 4]);
+    for number in [VERSION, 0, LIGHT | kind, entries] {
+        out.extend(number.to_be_bytes());
+    }
+    out
 }
 
 impl Header {
@@ -41,7 +61,7 @@ impl Header {
             out.extend(number.to_be_bytes());
         }
         out.extend(self.sender.as_str().as_bytes());
-        out.extend(self.slots.as_bytes());
+        out.extend_from_slice(&self.slots.to_bytes());
         match self.primary {
             Some(id) => out.extend(id.as_str().as_bytes()),
             None => out.extend([0; base::id::ID_LEN]),
@@ -77,7 +97,7 @@ impl Body {
             Body::Update { node, epoch, slots } => {
                 out.extend(epoch.to_be_bytes());
                 id(out, node);
-                out.extend(slots.as_bytes());
+                out.extend_from_slice(&slots.to_bytes());
             }
             Body::VoteRequest | Body::Vote | Body::ManualFailoverStart | Body::Module => {}
         }

@@ -38,7 +38,8 @@ impl Operation for FanOut {
         let needs =
             Needs { restriction: !round.waiting.client.login.is_free(), ..Needs::default() };
         let part = |(_, slots): (Owner, SlotSet)| {
-            let mut prefix = vec![&b"CLIENT"[..], b"FANOUT", slots.as_bytes()];
+            let bitmap = slots.to_bytes();
+            let mut prefix = vec![&b"CLIENT"[..], b"FANOUT", &bitmap];
             prefix.extend(turn.map(|_| &b"REPLICA"[..]));
             let mut request = resp::command(&prefix);
             resp::command_into(&mut request, &arguments);

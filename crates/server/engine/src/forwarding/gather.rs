@@ -118,7 +118,7 @@ impl Gather {
         route.writes = self.writes;
         let mut request = Vec::new();
         if self.reach == Reach::AllSlots {
-            resp::command_into(&mut request, &[&b"CLIENT"[..], b"FANOUT", slots.as_bytes()]);
+            resp::command_into(&mut request, &[&b"CLIENT"[..], b"FANOUT", &slots.to_bytes()]);
             route.shape = Shape::Prefixed;
         }
         if self.reach == Reach::OtherNodes {

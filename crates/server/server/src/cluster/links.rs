@@ -8,7 +8,7 @@ use net::Listener;
 use net::peer::{LinkError, Peer, PeerLink};
 use net::wake::{Ready, Watch};
 use net::watch_set::WatchSet;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use transport::Socket;
 
@@ -32,11 +32,16 @@ pub(super) struct Links<'s> {
     shared: &'s Shared,
     open: BTreeMap<LinkId, Connection>,
     sockets: WatchSet,
+    /// The connections with output that [`Links::flush`] has not tried to write.
+    queued: BTreeSet<LinkId>,
+    /// The connections that are being established.
+    dialing: BTreeSet<LinkId>,
 }
 
 impl<'s> Links<'s> {
     pub(super) fn new(shared: &'s Shared, sockets: WatchSet) -> Links<'s> {
-        Links { shared, open: BTreeMap::new(), sockets }
+        let (open, queued, dialing) = Default::default();
+        Links { shared, open, sockets, queued, dialing }
     }
 
     /// Returns a watch that is readable when [`Links::serve`] has work.
@@ -56,11 +61,11 @@ impl<'s> Links<'s> {
         let node = &self.shared.node;
         let timeout = Millis(node.settings().cluster_node_timeout.count()).max(CONNECT_MIN);
         match PeerLink::connect(to, Peer::Cluster.options(node, timeout)) {
-            Ok(link) => self.insert(id, link, Some(to.clone())),
-            Err(error) => {
-                log_failure(to, &error);
-                self.fail(id);
+            Ok(link) => {
+                self.dialing.insert(id);
+                self.insert(id, link, Some(to.clone()));
             }
+            Err(error) => self.fail_to_connect(id, to, &error),
         }
     }
 
@@ -99,16 +104,13 @@ impl<'s> Links<'s> {
     pub(super) fn queue(&mut self, id: LinkId, bytes: &[u8]) {
         if let Some(connection) = self.open.get_mut(&id) {
             connection.link.output().extend(bytes);
+            self.queued.insert(id);
         }
     }
 
-    /// Writes as much pending output as the sockets accept.
+    /// Writes as much new output as the sockets accept. The rest is written when they are ready.
     pub(super) fn flush(&mut self) {
-        let waiting = self.open.iter().filter(|(_, one)| {
-            one.link.is_open() && (one.link.unsent() > 0 || one.reported_unsent > 0)
-        });
-        let waiting: Vec<LinkId> = waiting.map(|(&id, _)| id).collect();
-        for id in waiting {
+        for id in std::mem::take(&mut self.queued) {
             self.flush_one(id);
         }
     }
@@ -130,20 +132,37 @@ impl<'s> Links<'s> {
     /// Closes a connection that the state machine has removed.
     pub(super) fn forget(&mut self, id: LinkId) {
         self.open.remove(&id);
+        self.dialing.remove(&id);
     }
 
     fn fail(&mut self, id: LinkId) {
         self.forget(id);
-        self.shared.machine.lock().handle_closed(id);
+        let mut machine = self.shared.machine.lock();
+        let now = self.shared.learn(&mut machine);
+        machine.handle_closed(now, id);
+    }
+
+    fn fail_to_connect(&mut self, id: LinkId, to: &HostPort, error: &LinkError) {
+        if let LinkError::Resolve(cause) = error {
+            tracing::debug!("Cannot resolve the host name of cluster node {to}: {cause}");
+        } else {
+            tracing::trace!("Unable to connect to cluster node {to}: {error}");
+        }
+        if !matches!(error, LinkError::Refused) {
+            return self.fail(id);
+        }
+        self.forget(id);
+        let mut machine = self.shared.machine.lock();
+        let now = self.shared.learn(&mut machine);
+        machine.handle_refused(now, id);
     }
 
     /// Handles expired connect timeouts.
     pub(super) fn advance_late(&mut self) {
         let now = clock::monotonic();
-        let is_late =
-            |one: &Connection| one.link.deadline().is_some_and(|deadline| now >= deadline);
-        let late = self.open.iter().filter(|(_, one)| is_late(one)).map(|(&id, _)| id);
-        for id in late.collect::<Vec<_>>() {
+        let deadline = |id: &LinkId| self.open.get(id)?.link.deadline();
+        let late = self.dialing.iter().filter(|id| deadline(id).is_some_and(|at| now >= at));
+        for id in late.copied().collect::<Vec<_>>() {
             self.advance(id, Ready::default());
         }
     }
@@ -151,12 +170,15 @@ impl<'s> Links<'s> {
     /// Handles a readiness event on a connection.
     fn advance(&mut self, id: LinkId, ready: Ready) {
         let Some(connection) = self.open.get_mut(&id) else { return };
-        let advanced = connection.link.advance(ready);
-        if let (Err(error), Some(to)) = (&advanced, &connection.to) {
-            log_failure(to, error);
-        }
-        let Ok(has_opened) = advanced else { return self.fail(id) };
+        let has_opened = match connection.link.advance(ready) {
+            Ok(has_opened) => has_opened,
+            Err(error) => match connection.to.take() {
+                Some(to) => return self.fail_to_connect(id, &to, &error),
+                None => return self.fail(id),
+            },
+        };
         if has_opened {
+            self.dialing.remove(&id);
             let Some(Ok(own)) = connection.link.socket().map(Socket::local) else {
                 return self.fail(id);
             };
@@ -198,14 +220,6 @@ impl<'s> Links<'s> {
         if is_over {
             self.fail(id);
         }
-    }
-}
-
-fn log_failure(to: &HostPort, error: &LinkError) {
-    if let LinkError::Resolve(cause) = error {
-        tracing::debug!("Cannot resolve the host name of cluster node {to}: {cause}");
-    } else {
-        tracing::trace!("Unable to connect to cluster node {to}: {error}");
     }
 }
 

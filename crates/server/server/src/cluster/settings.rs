@@ -52,6 +52,7 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
     };
     ::cluster::Settings {
         node_timeout: millis(&settings.cluster_node_timeout),
+        fast_failover: settings.cluster_fast_failover.get(),
         ping_interval: millis(&settings.cluster_ping_interval),
         blacklist_ttl: Millis(settings.cluster_blacklist_ttl.get().unsigned_abs() * 1_000),
         manual_failover_timeout: millis(&settings.cluster_manual_failover_timeout),

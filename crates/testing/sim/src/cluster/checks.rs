@@ -3,6 +3,7 @@
 //! - A node votes once per epoch, even across restarts. An epoch has one winner, which has the votes of a majority of
 //!   primaries.
 //! - The current epoch that a node announces never decreases, and neither does its config epoch while it is a primary.
+//! - No two nodes claim a slot under the same config epoch.
 //! - No message depends on state that is not on disk.
 //! - At most one Redoubt node accepts writes for a slot.
 //! - A replaced primary accepts no writes for slots that its successor has served until it has become a replica,
@@ -24,6 +25,8 @@ pub(super) struct Checks {
     votes: BTreeMap<(NodeId, u64), NodeId>,
     /// The nodes that have requested votes in each epoch.
     asked: BTreeSet<(u64, NodeId)>,
+    /// The slots that each primary has claimed under each config epoch.
+    claims: BTreeMap<u64, BTreeMap<NodeId, SlotSet>>,
     winners: BTreeMap<u64, NodeId>,
     /// The highest current epoch and config epoch that each node has announced.
     announced: BTreeMap<NodeId, (u64, u64)>,
@@ -71,7 +74,9 @@ impl World {
         }
         let announced = self.checks.announced.entry(id).or_default();
         let own_epoch = if is_primary { header.epoch } else { announced.1 };
-        let falls = header.current_epoch < announced.0 || own_epoch < announced.1;
+        // These two carry the epoch of their election instead.
+        let is_current = !matches!(body, Body::VoteRequest | Body::Vote);
+        let falls = is_current && header.current_epoch < announced.0 || own_epoch < announced.1;
         *announced = (header.current_epoch.max(announced.0), own_epoch.max(announced.1));
         if falls {
             self.violate(format!("an epoch of {id} decreased"));
@@ -91,8 +96,21 @@ impl World {
                     self.violate(format!("{id} votes twice in epoch {}", header.current_epoch));
                 }
             }
-            _ if is_primary => self.check_winner(id, header.epoch),
+            _ if is_primary => {
+                self.check_winner(id, header.epoch);
+                self.check_claim(id, header.epoch, &header.slots);
+            }
             _ => {}
+        }
+    }
+
+    fn check_claim(&mut self, id: NodeId, epoch: u64, slots: &SlotSet) {
+        let claims = self.checks.claims.entry(epoch).or_default();
+        let own = claims.entry(id).or_default();
+        *own = own.or(slots);
+        let rival = claims.iter().find(|&(&other, claimed)| other != id && claimed.meets(slots));
+        if let Some((&other, _)) = rival {
+            self.violate(format!("{id} and {other} claim the same slots in epoch {epoch}"));
         }
     }
 
@@ -104,7 +122,7 @@ impl World {
         }
         let of_epoch = self.checks.votes.iter().filter(|((_, in_epoch), _)| *in_epoch == epoch);
         let votes = of_epoch.filter(|(_, candidate)| **candidate == id).count();
-        if votes <= self.primaries / 2 {
+        if votes <= self.shape.primaries / 2 {
             self.violate(format!("{id} has won epoch {epoch} with {votes} votes"));
         }
         if let Some(other) = self.checks.winners.insert(epoch, id) {

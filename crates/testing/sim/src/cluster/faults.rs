@@ -21,6 +21,9 @@ pub(super) enum Fault {
     CutOff(usize),
     /// Two nodes are partitioned from each other.
     Cut(usize, usize),
+    /// A firewall resets and rejects the connections between two nodes, so each looks to the other as if it had exited. It
+    /// replaces any earlier one.
+    Firewall(usize, usize),
     /// Disk writes fail.
     Disk(usize),
     /// Voters are killed just after they vote, and restarted immediately.
@@ -30,12 +33,12 @@ pub(super) enum Fault {
 impl World {
     /// Schedules random faults for a round. Returns the time until the last one ends.
     pub(super) fn plan_faults(&mut self) -> Millis {
-        let timeout = self.timeout.0;
+        let timeout = self.shape.timeout.0;
         let mut last = Millis(0);
         for nth in 0..between(&mut self.random, 1, FAULTS_MAX) {
             let hosts = self.hosts.len() as u64;
             // The first fault targets one of the first hosts, which are usually primaries.
-            let among = if nth == 0 { self.primaries as u64 } else { hosts };
+            let among = if nth == 0 { self.shape.primaries as u64 } else { hosts };
             let host = usize::try_from(self.random.below(among)).unwrap_or(0);
             let other = usize::try_from(self.random.below(hosts)).unwrap_or(0);
             let faults = [
@@ -45,6 +48,7 @@ impl World {
                 Fault::CutOff(host),
                 Fault::CutOff(host),
                 Fault::Cut(host, other),
+                Fault::Firewall(host, other),
                 Fault::Disk(host),
                 Fault::Trap,
             ];
@@ -74,6 +78,7 @@ impl World {
             Fault::Kill(host) => self.start(host),
             Fault::Freeze(host) => {
                 self.hosts[host].is_frozen = begins;
+                self.set_timer(host);
                 // Its event loops may resume before the bus thread does.
                 self.check_writers();
             }
@@ -84,12 +89,22 @@ impl World {
             }
             Fault::Cut(one, other) if one != other => self.cut(one, other, begins),
             Fault::Cut(..) => {}
+            Fault::Firewall(one, other) if begins => {
+                self.network.firewall = Some((one.min(other), one.max(other)));
+                for end in self.network.ends_of(one) {
+                    if self.network.other_end(end).is_some_and(|end| end.host == other) {
+                        self.close(end);
+                        self.queue.plan(self.now, Event::Closed(end));
+                    }
+                }
+            }
+            Fault::Firewall(..) => self.network.firewall = None,
             Fault::Disk(host) => self.hosts[host].disk_fails = begins,
             Fault::Trap => self.kills_voters = begins,
         }
     }
 
-    fn cut(&mut self, one: usize, other: usize, begins: bool) {
+    pub(super) fn cut(&mut self, one: usize, other: usize, begins: bool) {
         let count = self.network.cuts.entry((one.min(other), one.max(other))).or_default();
         *count = if begins { *count + 1 } else { count.saturating_sub(1) };
     }
@@ -97,11 +112,12 @@ impl World {
     /// Ends all remaining faults.
     pub(super) fn heal(&mut self) {
         self.network.cuts.clear();
-        self.kills_voters = false;
+        (self.network.firewall, self.kills_voters) = (None, false);
         for host in 0..self.hosts.len() {
             self.hosts[host].is_frozen = false;
             self.hosts[host].disk_fails = false;
             self.start(host);
+            self.set_timer(host);
         }
     }
 }

@@ -120,9 +120,10 @@ impl Machine {
         }
     }
 
-    pub(super) fn handle_closed(&mut self, link: LinkId) {
+    pub(super) fn handle_closed(&mut self, now: Millis, link: LinkId, is_refused: bool) {
         match self {
-            Machine::Redoubt(machine) => machine.handle_closed(link),
+            Machine::Redoubt(machine) if is_refused => machine.handle_refused(now, link),
+            Machine::Redoubt(machine) => machine.handle_closed(now, link),
             Machine::Redis(model) => model.handle_closed(link),
         }
     }

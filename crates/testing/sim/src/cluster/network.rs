@@ -6,6 +6,7 @@ use crate::draw::between;
 use base::Millis;
 use cluster::LinkId;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 /// The retransmission interval during a partition.
 const RETRY: Millis = Millis(200);
@@ -30,43 +31,78 @@ pub(super) enum Event {
     Data(End),
     /// The remote end has closed the connection.
     Closed(End),
+    /// No process listens on the port, or a firewall rejects the connection.
+    Refused(End),
     /// A fault starts or ends.
     Fault(super::faults::Fault, bool),
     /// A killed process restarts.
     Start(usize),
 }
 
-/// The connections and the data in flight.
-#[derive(Debug, Default)]
+/// The remote end of a connection, and the data in flight from there.
+#[derive(Debug)]
+struct Connection {
+    /// `None` once it has closed.
+    other: Option<End>,
+    in_flight: VecDeque<Arc<[u8]>>,
+}
+
+/// The connections, and the faults between hosts.
+#[derive(Debug)]
 pub(super) struct Network {
-    others: BTreeMap<End, End>,
-    /// The data in flight to each end.
-    in_flight: BTreeMap<End, VecDeque<Vec<u8>>>,
+    /// The connections of each host.
+    connections: Vec<BTreeMap<LinkId, Connection>>,
     /// The number of faults that block each path, keyed by the lower and the higher host.
     pub(super) cuts: BTreeMap<(usize, usize), u32>,
+    /// A lower and a higher host between which a firewall rejects connections.
+    pub(super) firewall: Option<(usize, usize)>,
+    /// The hosts without power, each with the remote ends that have not noticed.
+    pub(super) lost: BTreeMap<usize, Vec<End>>,
 }
 
 impl Network {
+    pub(super) fn new(hosts: usize) -> Network {
+        let connections = (0..hosts).map(|_| BTreeMap::new()).collect();
+        Network { connections, cuts: BTreeMap::new(), firewall: None, lost: BTreeMap::new() }
+    }
+
     pub(super) fn is_cut(&self, one: usize, other: usize) -> bool {
         self.cuts.get(&(one.min(other), one.max(other))).is_some_and(|&count| count > 0)
     }
 
-    pub(super) fn other_end(&self, end: End) -> Option<End> {
-        self.others.get(&end).copied()
+    pub(super) fn is_rejected(&self, one: usize, other: usize) -> bool {
+        self.firewall == Some((one.min(other), one.max(other)))
     }
 
-    pub(super) fn take(&mut self, end: End) -> Option<Vec<u8>> {
-        self.in_flight.get_mut(&end)?.pop_front()
+    pub(super) fn other_end(&self, end: End) -> Option<End> {
+        self.connections[end.host].get(&end.link)?.other
+    }
+
+    pub(super) fn take(&mut self, end: End) -> Option<Arc<[u8]>> {
+        let in_flight = &mut self.connections[end.host].get_mut(&end.link)?.in_flight;
+        let bytes = in_flight.pop_front();
+        if in_flight.is_empty() {
+            // A large cluster has millions of connections.
+            in_flight.shrink_to_fit();
+        }
+        bytes
     }
 
     pub(super) fn ends_of(&self, host: usize) -> Vec<End> {
-        self.others.keys().copied().filter(|end| end.host == host).collect()
+        self.connections[host].keys().map(|&link| End { host, link }).collect()
+    }
+
+    /// Removes one end of a connection, and returns the remote end, which can still read the data in flight.
+    pub(super) fn remove(&mut self, end: End) -> Option<End> {
+        let other = self.connections[end.host].remove(&end.link)?.other?;
+        self.connections[other.host].get_mut(&other.link)?.other = None;
+        Some(other)
     }
 }
 
 impl World {
     fn latency(&mut self) -> Millis {
-        Millis(between(&mut self.random, self.latency.0, self.latency.1))
+        Millis(between(&mut self.random, self.shape.latency.0, self.shape.latency.1))
     }
 
     pub(super) fn open(&mut self, from: End, to: usize) {
@@ -77,7 +113,7 @@ impl World {
 
     /// Handles the arrival of a connection request.
     pub(super) fn arrive(&mut self, from: End, to: usize, until: Millis) {
-        if self.network.is_cut(from.host, to) {
+        if self.network.is_cut(from.host, to) || self.network.lost.contains_key(&to) {
             let event = if self.now < until {
                 Event::Open { from, to, until }
             } else {
@@ -88,21 +124,26 @@ impl World {
         }
         let now = self.now;
         let at = now + self.latency();
-        let Some(machine) = &mut self.hosts[to].machine else {
-            self.queue.plan(at, Event::Closed(from));
+        let is_rejected = self.network.is_rejected(from.host, to);
+        let Some(machine) = self.hosts[to].machine.as_mut().filter(|_| !is_rejected) else {
+            self.queue.plan(at, Event::Refused(from));
             return;
         };
         let link = machine.handle_accepted(now);
         let end = End { host: to, link };
-        self.network.others.insert(from, end);
-        self.network.others.insert(end, from);
+        for (own, other) in [(from, end), (end, from)] {
+            let connection = Connection { other: Some(other), in_flight: VecDeque::new() };
+            self.network.connections[own.host].insert(own.link, connection);
+        }
         self.queue.plan(at, Event::Opened(from));
     }
 
-    pub(super) fn transmit(&mut self, from: End, bytes: Vec<u8>) {
+    pub(super) fn transmit(&mut self, from: End, bytes: Arc<[u8]>) {
         let Some(to) = self.network.other_end(from) else { return };
         let at = self.now + self.latency();
-        self.network.in_flight.entry(to).or_default().push_back(bytes);
+        if let Some(connection) = self.network.connections[to.host].get_mut(&to.link) {
+            connection.in_flight.push_back(bytes);
+        }
         self.queue.plan(at, Event::Data(to));
     }
 
@@ -120,9 +161,7 @@ impl World {
 
     /// Closes a connection and schedules the notification of the remote end.
     pub(super) fn close(&mut self, end: End) {
-        self.network.in_flight.remove(&end);
-        if let Some(other) = self.network.others.remove(&end) {
-            self.network.others.remove(&other);
+        if let Some(other) = self.network.remove(end) {
             let at = self.now + self.latency();
             self.queue.plan(at, Event::Closed(other));
         }

@@ -4,13 +4,14 @@ use super::checks::{Checks, on_disk};
 use super::machine::Machine;
 use super::mutation::{Mutation, without_slots, without_votes};
 use super::network::{End, Event, Network};
-use crate::draw::{between, pick};
+use crate::draw::between;
 use crate::queue::Queue;
 use crate::trace::Trace;
 use base::random::Random;
 use base::{Millis, NodeId};
 use cluster::wire::{Body, Frame, Message, frame};
 use cluster::{Action, Facts, Settings, SlotSet};
+use std::collections::BTreeSet;
 
 /// The port of the first node's bus.
 const PORT: u16 = 17_000;
@@ -43,6 +44,23 @@ pub(super) struct Host {
     /// The host from which the server receives the replication stream.
     source: Option<usize>,
     is_paused: bool,
+    /// When its entry in [`World::timers`] is due.
+    timer: Option<Millis>,
+}
+
+/// The size and the settings of a cluster.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shape {
+    /// The number of shards. The first hosts start as their primaries.
+    pub(super) primaries: usize,
+    /// The number of replicas in each shard.
+    pub(super) replicas: usize,
+    pub(super) timeout: Millis,
+    /// The minimum and maximum latency.
+    pub(super) latency: (u64, u64),
+    /// One in this many hosts runs the Redis model. 0 means none.
+    pub(super) redis_step: usize,
+    pub(super) fast_failover: bool,
 }
 
 pub(super) struct World {
@@ -53,11 +71,11 @@ pub(super) struct World {
     pub(super) queue: Queue<Event>,
     pub(super) network: Network,
     pub(super) hosts: Vec<Host>,
-    /// The number of shards. The first hosts start as their primaries.
-    pub(super) primaries: usize,
-    pub(super) timeout: Millis,
-    /// The minimum and maximum latency.
-    pub(super) latency: (u64, u64),
+    pub(super) shape: Shape,
+    /// The next timeout of each running node.
+    timers: BTreeSet<(Millis, usize)>,
+    /// The numbers of messages and bytes that all nodes have sent.
+    pub(super) traffic: (u64, u64),
     pub(super) kills_voters: bool,
     mutation: Option<Mutation>,
     next_step: Millis,
@@ -70,16 +88,11 @@ pub(super) fn host_at(port: u16) -> Option<usize> {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, mutation: Option<Mutation>, trace: Trace) -> World {
-        let mut random = Random::from_seed(seed);
-        let primaries = pick(&mut random, &[3, 3, 5]);
-        let replicas = pick(&mut random, &[1, 2, 2]);
-        let timeout = Millis(pick(&mut random, &[1_000, 2_000]));
-        let latency = pick(&mut random, &[(0, 2), (1, 10), (10, 60)]);
-        // Mutations are tested only with Redoubt nodes, which follow all the other rules.
-        let redis_step = if mutation.is_some() { 0 } else { pick(&mut random, &[0, 0, 2, 3]) };
+    pub(super) fn new(seed: u64, shape: Shape, mutation: Option<Mutation>, trace: Trace) -> World {
+        let Shape { primaries, replicas, timeout, redis_step, fast_failover, .. } = shape;
         let hosts = (0..primaries * (1 + replicas)).map(|host| {
-            let mut settings = Settings { node_timeout: timeout, ..Settings::default() };
+            let mut settings =
+                Settings { node_timeout: timeout, fast_failover, ..Settings::default() };
             let port = PORT + u16::try_from(host).unwrap_or(0);
             (settings.announced.bus_port, settings.announced.port) = (port, port - 10_000);
             Host {
@@ -97,6 +110,7 @@ impl World {
                 silence: None,
                 source: None,
                 is_paused: false,
+                timer: None,
             }
         });
         World {
@@ -104,16 +118,16 @@ impl World {
             trace,
             checks: Checks::default(),
             queue: Queue::default(),
-            network: Network::default(),
+            network: Network::new(hosts.len()),
             hosts: hosts.collect(),
-            primaries,
-            timeout,
-            latency,
+            shape,
+            timers: BTreeSet::new(),
+            traffic: (0, 0),
             kills_voters: false,
             mutation,
             next_step: Millis(0),
             seed,
-            random,
+            random: Random::from_seed(!seed),
         }
     }
 
@@ -122,8 +136,8 @@ impl World {
         for host in 0..self.hosts.len() {
             self.start(host);
         }
-        for host in 0..self.primaries {
-            let range = |nth: usize| nth * usize::from(cluster::SLOTS) / self.primaries;
+        for host in 0..self.shape.primaries {
+            let range = |nth: usize| nth * usize::from(cluster::SLOTS) / self.shape.primaries;
             let (first, last) = (range(host), range(host + 1) - 1);
             self.command(host, &format!("addslotsrange {first} {last}"));
         }
@@ -133,9 +147,18 @@ impl World {
         for host in 1..self.hosts.len() {
             self.command(host, "meet 10.0.0.1 7000");
         }
-        self.run(Millis(self.timeout.0 * 4 + 3_000));
-        for host in self.primaries..self.hosts.len() {
-            if let Some(id) = self.id(host % self.primaries) {
+        let known = format!("cluster_known_nodes:{}\r", self.hosts.len());
+        let knows_all = |world: &mut World, host: usize| {
+            world.hosts[host].is_redis || world.command(host, "info").contains(&known)
+        };
+        if self.shape.redis_step > 0 {
+            self.run(Millis(self.shape.timeout.0 * 4 + 3_000));
+        }
+        self.run_until(Millis(60_000), |world| {
+            (0..world.hosts.len()).all(|host| knows_all(world, host))
+        });
+        for host in self.shape.primaries..self.hosts.len() {
+            if let Some(id) = self.id(host % self.shape.primaries) {
                 self.command(host, &format!("replicate {id}"));
             }
         }
@@ -146,7 +169,7 @@ impl World {
     }
 
     /// Runs `CLUSTER line` on a node, and returns the reply.
-    fn command(&mut self, host: usize, line: &str) -> String {
+    pub(super) fn command(&mut self, host: usize, line: &str) -> String {
         self.update_facts(host);
         let now = self.now;
         let entry = &mut self.hosts[host];
@@ -164,6 +187,9 @@ impl World {
             return;
         }
         entry.lives += 1;
+        for end in self.network.lost.remove(&host).unwrap_or_default() {
+            self.queue.plan(now, Event::Closed(end));
+        }
         let text = match self.mutation {
             Some(Mutation::ForgetVotes) => entry.disk.as_deref().map(without_votes),
             Some(Mutation::ForgetSlots) => entry.disk.as_deref().map(without_slots),
@@ -179,17 +205,46 @@ impl World {
 
     /// Kills the process of a node.
     pub(super) fn kill(&mut self, host: usize) {
+        self.stop(host);
+        for end in self.network.ends_of(host) {
+            self.close(end);
+        }
+    }
+
+    /// Cuts the power of a host, which leaves its connections open at the other end.
+    pub(super) fn lose(&mut self, host: usize) {
+        self.stop(host);
+        let ends = self.network.ends_of(host).into_iter();
+        let others = ends.filter_map(|end| self.network.remove(end)).collect();
+        self.network.lost.insert(host, others);
+        for ends in self.network.lost.values_mut() {
+            ends.retain(|end| end.host != host);
+        }
+    }
+
+    fn stop(&mut self, host: usize) {
         self.hosts[host].machine = None;
+        self.set_timer(host);
         // The next process reuses the same link IDs.
         self.queue.cancel(|event| match event {
             Event::Open { from: end, .. }
             | Event::Opened(end)
             | Event::Data(end)
-            | Event::Closed(end) => end.host == host,
+            | Event::Closed(end)
+            | Event::Refused(end) => end.host == host,
             Event::Fault(..) | Event::Start(_) => false,
         });
-        for end in self.network.ends_of(host) {
-            self.close(end);
+    }
+
+    /// Schedules the next timeout of a node, unless it is stopped or paused.
+    pub(super) fn set_timer(&mut self, host: usize) {
+        let Host { machine, is_frozen, timer, .. } = &mut self.hosts[host];
+        let due = machine.as_ref().filter(|_| !*is_frozen).map(Machine::poll_timeout);
+        if *timer != due {
+            if let Some(at) = std::mem::replace(timer, due) {
+                self.timers.remove(&(at, host));
+            }
+            self.timers.extend(due.map(|at| (at, host)));
         }
     }
 
@@ -201,10 +256,7 @@ impl World {
     pub(super) fn run_until(&mut self, span: Millis, done: impl Fn(&mut World) -> bool) -> bool {
         let until = self.now + span;
         while self.checks.violation.is_none() {
-            let timers = self.hosts.iter().enumerate().filter(|(_, host)| !host.is_frozen);
-            let timers =
-                timers.filter_map(|(at, host)| Some((host.machine.as_ref()?.poll_timeout(), at)));
-            let timer = timers.min();
+            let timer = self.timers.first().copied();
             let event = self.queue.next_at();
             let due = [timer.map(|(at, _)| at), event, Some(self.next_step)];
             let next = due.into_iter().flatten().min().unwrap_or(until).max(self.now);
@@ -240,7 +292,9 @@ impl World {
         let host = match event {
             Event::Open { from, to, .. } if from.host == to => return,
             Event::Open { to, .. } => to,
-            Event::Opened(end) | Event::Data(end) | Event::Closed(end) => end.host,
+            Event::Opened(end) | Event::Data(end) | Event::Closed(end) | Event::Refused(end) => {
+                end.host
+            }
             Event::Fault(fault, begins) => return self.apply_fault(fault, begins),
             Event::Start(host) => return self.start(host),
         };
@@ -265,9 +319,11 @@ impl World {
                     self.receive(end, &bytes);
                 }
             }
-            Event::Closed(end) => {
+            Event::Closed(end) | Event::Refused(end) => {
+                self.close(end);
+                self.update_facts(host);
                 if let Some(machine) = &mut self.hosts[host].machine {
-                    machine.handle_closed(end.link);
+                    machine.handle_closed(now, end.link, matches!(event, Event::Refused(_)));
                 }
             }
             Event::Fault(..) | Event::Start(_) => {}
@@ -359,7 +415,8 @@ impl World {
             let machine = primary.machine.as_ref().filter(|_| !primary.is_frozen);
             machine.is_some_and(|machine| machine.followed().is_none())
         });
-        (is_there && !self.hosts[host].is_frozen && !self.network.is_cut(host, at)).then_some(at)
+        let is_blocked = self.network.is_cut(host, at) || self.network.is_rejected(host, at);
+        (is_there && !self.hosts[host].is_frozen && !is_blocked).then_some(at)
     }
 
     /// Returns the slots for which a node accepts writes.
@@ -388,8 +445,10 @@ impl World {
                     let end = End { host, link };
                     self.check_sent(end, &bytes);
                     self.trace.note(now, format_args!("{host} sends {}", bytes.len()));
-                    self.transmit(end, bytes.to_vec());
-                    if self.kills_voters && bytes.get(13) == Some(&6) && self.random.one_in(2) {
+                    self.traffic = (self.traffic.0 + 1, self.traffic.1 + bytes.len() as u64);
+                    let is_vote = bytes.get(13) == Some(&6);
+                    self.transmit(end, bytes);
+                    if self.kills_voters && is_vote && self.random.one_in(2) {
                         self.trace.note(now, format_args!("{host} is killed after its vote"));
                         self.kill(host);
                         self.queue.plan(now + TRAPPED, Event::Start(host));
@@ -400,6 +459,7 @@ impl World {
                 Action::Log(_, text) => self.trace.note(now, format_args!("{host}: {text}")),
             }
         }
+        self.set_timer(host);
     }
 
     fn save(&mut self, host: usize) {
@@ -426,42 +486,5 @@ impl World {
         if entry.saved.1 < voted {
             self.violate(format!("{host} lost the record of its vote in epoch {voted}"));
         }
-    }
-
-    /// Returns whether all nodes are running, consider the cluster up and have the same slot map.
-    pub(super) fn is_converged(&mut self) -> bool {
-        let mut maps = Vec::new();
-        for host in 0..self.hosts.len() {
-            let is_up = self.hosts[host].machine.as_ref().is_some_and(Machine::is_up);
-            if !is_up {
-                return false;
-            }
-            maps.push(self.map(host));
-        }
-        let mut epochs: Vec<&String> = maps[0].iter().map(|(_, epoch, _)| epoch).collect();
-        epochs.sort();
-        epochs.dedup();
-        maps.iter().all(|map| *map == maps[0]) && epochs.len() == maps[0].len()
-    }
-
-    /// Returns the ID, epoch and slots of each slot owner, from CLUSTER NODES on a node.
-    fn map(&mut self, host: usize) -> Vec<(String, String, Vec<String>)> {
-        let text = self.command(host, "nodes");
-        let owner = |line: &str| {
-            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            (words.len() > 8).then(|| (words[0].clone(), words[6].clone(), words[8..].to_vec()))
-        };
-        let mut map: Vec<_> = text.lines().filter_map(owner).collect();
-        map.sort();
-        map
-    }
-
-    /// Describes the state of the cluster for a violation report.
-    pub(super) fn describe(&mut self) -> String {
-        let nodes = (0..self.hosts.len()).map(|host| {
-            let is_up = self.hosts[host].machine.as_ref().is_some_and(Machine::is_up);
-            format!("{host}, up {is_up}:\n{}", self.command(host, "nodes"))
-        });
-        nodes.collect::<Vec<String>>().concat()
     }
 }

@@ -1,0 +1,84 @@
+//! Fast failover: a primary whose process has [exited](lineage::exit) is suspect without waiting for the node timeout.
+//!
+//! The usual majority must still report it. A voter also disregards the lease that it has granted to the primary, but only if
+//! both it and the candidate have seen the exit. A firewall can produce the same evidence, so any open connection or any
+//! message refutes it.
+
+use crate::action::LinkId;
+use crate::links::{End, Link};
+use crate::machine::Cluster;
+use crate::node::{Health, Node};
+use base::{Millis, NodeId};
+use lineage::exit::REFUSAL_INTERVAL;
+
+impl Cluster {
+    /// Like [`Cluster::handle_closed`], for a connection that was refused because no process is listening.
+    pub fn handle_refused(&mut self, now: Millis, link: LinkId) {
+        if let Some(Link { end: End::Node(id), .. }) = self.links.get(&link)
+            && let Some(peer) = self.peers.get_mut(id)
+            // A node that has not been in contact may be starting.
+            && (self.settings.fast_failover && peer.last_received.is_some())
+        {
+            peer.refusals.record(now);
+        }
+        self.handle_closed(now, link);
+    }
+
+    /// Returns whether the process of `peer` has exited. Its replicas must also have received all of its writes.
+    pub(crate) fn has_exited(&self, peer: &Node) -> bool {
+        let is_open = |id| self.links.get(&id).is_some_and(|link| link.is_open);
+        self.settings.fast_failover
+            && peer.refusals.show_exit()
+            && peer.inbound.is_none()
+            && !peer.outbound.is_some_and(is_open)
+            && !(self.myself.follows(peer.id) && self.facts.is_linked)
+    }
+
+    /// Returns whether this node takes part in a fast failover of `peer`. If no replica can replace it, marking it as failed
+    /// would only take the cluster down while it restarts.
+    pub(crate) fn acts_on_exit_of(&self, peer: &Node) -> bool {
+        let is_candidate = |replica: &Node| !replica.no_failover && replica.health == Health::Fine;
+        self.settings.fast_failover
+            && peer.is_voter()
+            && (self.myself.is_voter() || self.myself.follows(peer.id))
+            && self.replicas(peer.id).any(is_candidate)
+            && !self.is_lossless_shard(peer)
+    }
+
+    /// Collects or acts on the evidence after a connection with `id` has closed. `was_working` means that it was this node's
+    /// connection, and has carried a reply.
+    pub(crate) fn check_exit(&mut self, now: Millis, id: NodeId, was_working: bool) {
+        let Some(peer) = self.peers.get(&id).filter(|peer| self.acts_on_exit_of(peer)) else {
+            return;
+        };
+        if self.has_exited(peer) {
+            self.suspect(now, id);
+            self.retry_deferred_votes(now);
+            self.run_election(now);
+        } else if was_working {
+            self.connect_to(now, id);
+        } else if peer.inbound.is_none()
+            && peer.last_received.is_some_and(|at| now.since(at) < self.settings.node_timeout)
+            && !peer.refusals.show_exit()
+            && self.probes.iter().all(|&(_, other)| other != id)
+        {
+            self.probes.push_back((now + REFUSAL_INTERVAL, id));
+        }
+    }
+
+    /// Connects to the primaries whose exit is in doubt.
+    pub(crate) fn probe_exits(&mut self, now: Millis) {
+        while let Some(&(_, id)) = self.probes.front().filter(|&&(at, _)| at <= now) {
+            self.probes.pop_front();
+            self.connect_to(now, id);
+        }
+    }
+
+    /// Discards the evidence about a node that has sent a message, and the failure that rested on it.
+    pub(crate) fn refute_exit(&mut self, id: NodeId) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        if std::mem::take(&mut peer.refusals).show_exit() {
+            self.clear_failure(id, "its process has restarted.");
+        }
+    }
+}

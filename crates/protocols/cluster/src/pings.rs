@@ -1,0 +1,148 @@
+//! The schedule of pings, and of the checks that visit every peer.
+//!
+//! | Sender | Target | When |
+//! |---|---|---|
+//! | Every node | Any node | It has not replied to this node, or by gossip to another one, for half the node timeout |
+//! | The monitor | Any node | The same, for an eighth. Its summary saves the other nodes those pings |
+//! | Every node | A random node | Every `cluster-ping-interval` |
+//! | A primary | A majority of the primaries | To renew its lease (`health.rs`) |
+//! | A replica | Its primary | Every [`WATCH_INTERVAL`] |
+//! | A primary | A primary | Its replica reports a late reply. The timeouts of all voters then start soon after the failure |
+
+use crate::action::LinkId;
+use crate::machine::{Cluster, TICK};
+use crate::node::Node;
+use crate::wire::Heartbeat;
+use base::{Millis, NodeId};
+
+/// The number of nodes sampled for the random ping. The one with the oldest PONG is pinged.
+const PING_SAMPLE_SIZE: usize = 5;
+/// The interval at which a replica pings its primary.
+const WATCH_INTERVAL: Millis = Millis(400);
+/// The time after which the reply to such a ping is late. It allows for one TCP retransmission.
+const LATE_REPLY: Millis = Millis(300);
+
+/// The times of periodic work.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Schedule {
+    /// When this node's state or its view of another node last changed.
+    pub(crate) last_change: Millis,
+    next_check: Millis,
+    next_random_ping: Millis,
+    next_watch: Millis,
+    /// The time of the last ping that was reported as late.
+    late_ping: Option<Millis>,
+}
+
+impl Schedule {
+    /// Makes the next tick check all peers.
+    pub(crate) fn check_at_next_tick(&mut self) {
+        self.next_check = Millis(0);
+    }
+}
+
+impl Cluster {
+    /// Returns the longest interval between two checks of all peers.
+    pub(crate) fn check_interval(&self) -> Millis {
+        let longest = (self.settings.node_timeout.0 / 16).min(self.settings.ping_interval.0);
+        Millis(longest - longest % TICK.0).max(TICK)
+    }
+
+    /// Connects, pings and detects failures. O(nodes), so it skips ticks while every peer replies in time.
+    pub(crate) fn check_peers(&mut self, now: Millis) {
+        if now < self.schedule.next_check {
+            return;
+        }
+        self.maintain_links(now);
+        let is_waiting =
+            self.peers.values().any(|peer| peer.pinged.is_some() && !peer.has_failed());
+        self.schedule.next_check = if is_waiting { now } else { now + self.check_interval() };
+        self.update_summary(now);
+        self.send_pings(now);
+        self.meet_again(now);
+        self.detect_failures(now);
+        if self.shard_role.is_none() {
+            self.check_orphaned_primaries(now);
+        }
+    }
+
+    /// Returns the connection to `peer`, unless a ping on it is pending.
+    fn idle_link(&self, peer: &Node) -> Option<LinkId> {
+        // The timeout starts before a connection is open, and a node that cannot save its config sends nothing on it.
+        let is_unasked =
+            |link| self.links.get(&link).is_some_and(|link| link.is_open && link.asked.is_empty());
+        peer.outbound.filter(|&link| peer.pinged.is_none() || is_unasked(link))
+    }
+
+    /// Pings a node, unless a ping is pending.
+    pub(crate) fn ping_unless_pending(&mut self, now: Millis, id: NodeId) {
+        if let Some(link) = self.peers.get(&id).and_then(|peer| self.idle_link(peer)) {
+            self.send_heartbeat(now, link, Heartbeat::Ping);
+        }
+    }
+
+    fn send_pings(&mut self, now: Millis) {
+        let part = if self.view().monitor == Some(self.myself.id) { 8 } else { 2 };
+        let period = Millis(self.settings.node_timeout.0 / part);
+        let idle =
+            self.peers.values().filter_map(|peer| Some((peer.last_pong, self.idle_link(peer)?)));
+        let mut idle: Vec<(Option<Millis>, LinkId)> = idle.collect();
+        let due = idle.iter().filter(|(pong, _)| pong.is_none_or(|at| now.since(at) > period));
+        let mut chosen: Vec<LinkId> = due.map(|&(_, link)| link).collect();
+        if now >= self.schedule.next_random_ping {
+            // Checks are not aligned with the interval, so the delay of this ping is not carried over to the next.
+            let next = self.schedule.next_random_ping + self.settings.ping_interval;
+            self.schedule.next_random_ping = next.max(now);
+            let mut sampled = Vec::new();
+            for _ in 0..PING_SAMPLE_SIZE.min(idle.len()) {
+                let at = self.random.below(idle.len() as u64);
+                sampled.push(idle.swap_remove(usize::try_from(at).unwrap_or(0)));
+            }
+            chosen.extend(sampled.into_iter().min().map(|(_, link)| link));
+        }
+        chosen.extend(self.due_for_lease_renewal(now));
+        chosen.sort_unstable();
+        chosen.dedup();
+        for link in chosen {
+            self.send_heartbeat(now, link, Heartbeat::Ping);
+        }
+    }
+
+    /// Pings this replica's primary, and reports a late reply to the voters.
+    pub(crate) fn watch_primary(&mut self, now: Millis) {
+        let primary = self.myself.primary().and_then(|id| self.peers.get(&id));
+        let Some(&Node { id, pinged, .. }) = primary.filter(|node| node.is_voter()) else { return };
+        if pinged.is_some_and(|at| now.since(at) >= LATE_REPLY) && self.schedule.late_ping != pinged
+        {
+            self.schedule.late_ping = pinged;
+            self.send_news(now, id, |peer| peer.is_voter() && peer.knows_brief);
+        } else if now >= self.schedule.next_watch {
+            self.schedule.next_watch = now + WATCH_INTERVAL;
+            self.ping_unless_pending(now, id);
+        }
+    }
+
+    /// Repeats the MEET if a node does not connect back after a handshake, because it has not added this node. This
+    /// also covers a node that connected back but timed out waiting for the reply: its connection closes within the
+    /// handshake timeout.
+    fn meet_again(&mut self, now: Millis) {
+        let handshake_timeout = self.handshake_timeout();
+        let is_over = |since: Millis| now.since(since) > handshake_timeout;
+        let mut unconfirmed = Vec::new();
+        for peer in self.peers.values_mut() {
+            if !peer.met.is_some_and(is_over) {
+                continue;
+            }
+            let call = peer.inbound.and_then(|id| self.links.get(&id));
+            if call.is_some_and(|call| is_over(call.since)) {
+                peer.met = None;
+            } else if let (None, Some(link)) = (call, peer.outbound) {
+                peer.met = Some(now);
+                unconfirmed.push(link);
+            }
+        }
+        for link in unconfirmed {
+            self.send_heartbeat(now, link, Heartbeat::Meet);
+        }
+    }
+}

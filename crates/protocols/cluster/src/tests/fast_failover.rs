@@ -1,0 +1,123 @@
+//! How soon, and on what evidence, primaries are replaced.
+
+use super::agree;
+use super::net::Net;
+use base::Millis;
+
+const TIMEOUT: u64 = 15_000;
+
+fn cluster(primaries: usize, replicas: usize) -> Net {
+    let mut net = Net::cluster(primaries, replicas);
+    net.configure(|settings| {
+        (settings.node_timeout, settings.fast_failover) = (Millis(TIMEOUT), true)
+    });
+    net.run(TIMEOUT);
+    net
+}
+
+fn serves(net: &mut Net, host: usize) -> bool {
+    let (now, machine) = (net.now, net.machine(host));
+    machine.is_primary() && machine.is_up() && machine.has_lease(now)
+}
+
+fn has_logged(net: &Net, text: &str) -> bool {
+    net.hosts.iter().flat_map(|host| &host.log).any(|line| line.contains(text))
+}
+
+#[test]
+fn a_primary_is_replaced_when_its_process_exits() {
+    let mut net = cluster(3, 3);
+    net.kill(0);
+    net.wait(100, |net| serves(net, 3) && agree(net, &[1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn without_the_setting_an_exit_takes_the_node_timeout() {
+    let mut net = cluster(3, 3);
+    net.configure(|settings| settings.fast_failover = false);
+    net.kill(0);
+    assert!(net.wait(TIMEOUT + 1_000, |net| serves(net, 3)) >= TIMEOUT);
+}
+
+#[test]
+fn the_replica_with_the_highest_offset_wins_although_the_bus_has_not_reported_it() {
+    for best in [3, 6] {
+        let mut net = cluster(3, 4);
+        net.kill(0);
+        net.hosts[best].offset += 1;
+        net.wait(100, |net| serves(net, best));
+    }
+}
+
+#[test]
+fn the_elections_of_different_shards_do_not_spoil_each_other() {
+    let mut net = cluster(9, 9);
+    (0..4).for_each(|host| net.kill(host));
+    net.wait(100, |net| (9..13).all(|host| serves(net, host)));
+    let lines = net.hosts.iter().flat_map(|host| &host.log);
+    assert_eq!(lines.filter(|line| line.contains("Starting a failover election")).count(), 4);
+    assert!(!has_logged(&net, "auth denied"));
+}
+
+#[test]
+fn a_lost_host_is_replaced_within_a_second_after_the_node_timeout() {
+    for phase in [0, 150, 390, 1_700] {
+        let mut net = cluster(5, 5);
+        net.run(phase);
+        net.cut.extend((1..10).map(|other| (0, other)));
+        assert!(net.wait(TIMEOUT + 1_000, |net| serves(net, 5)) >= TIMEOUT);
+    }
+}
+
+#[test]
+fn a_firewall_does_not_depose_a_primary_that_a_majority_hears() {
+    let both_ways =
+        |others: &[usize]| others.iter().flat_map(|&other| [(other, 0), (0, other)]).collect();
+    let all_inbound: Vec<_> = (1..6).map(|other| (other, 0)).collect();
+    for rejected in [all_inbound, both_ways(&[3]), both_ways(&[1]), both_ways(&[1, 3, 4, 5])] {
+        let mut net = cluster(3, 3);
+        for &(from, to) in &rejected {
+            net.reject(from, to);
+        }
+        net.run(3 * TIMEOUT);
+        assert!(serves(&mut net, 0) && !has_logged(&net, "Starting a failover"), "{rejected:?}");
+    }
+}
+
+#[test]
+fn voters_wait_for_the_lease_unless_the_replica_has_seen_the_exit_too() {
+    let mut net = cluster(3, 3);
+    for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0)] {
+        net.reject(from, to);
+    }
+    net.wait(TIMEOUT + 1_000, |net| serves(net, 3));
+    let now = net.now;
+    assert!(!net.machine(0).has_lease(now));
+}
+
+#[test]
+fn the_restart_of_a_primary_without_a_replica_does_not_take_the_cluster_down() {
+    let mut net = cluster(3, 0);
+    net.kill(0);
+    net.run(1_000);
+    assert!(serves(&mut net, 1) && serves(&mut net, 2));
+}
+
+#[test]
+fn a_primary_that_was_not_replaced_is_healthy_as_soon_as_it_has_restarted() {
+    let mut net = cluster(3, 3);
+    net.hosts[3].disk_fails = true;
+    net.kill(0);
+    net.wait(200, |net| !net.machine(1).is_up());
+    net.start(0);
+    net.wait(3_000, |net| (0..3).all(|host| serves(net, host)));
+}
+
+#[test]
+fn a_primary_that_starts_late_is_not_taken_for_one_that_has_exited() {
+    let mut net = cluster(3, 3);
+    (0..6).for_each(|host| net.kill(host));
+    (1..6).for_each(|host| net.start(host));
+    net.run(5_000);
+    assert!(!has_logged(&net, "Marking node"));
+}
