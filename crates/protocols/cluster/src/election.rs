@@ -301,15 +301,16 @@ impl Cluster {
         let (timeout, quorum) = (self.vote_timeout(), self.quorum());
         let Some(Election { at, round: Some(round), .. }) = &mut self.election else { return };
         let counts = round.epoch == header.current_epoch && now.since(*at) <= timeout;
-        let Some(voter) = self.peers.get_mut(&from).filter(|peer| counts && peer.is_voter()) else {
+        if !counts || !self.peers.get(&from).is_some_and(Node::is_voter) {
             return;
-        };
+        }
         base::invariant!(!self.myself.is_primary(), "an election outlived the replica role");
-        // A vote replies to a request as a PONG does to a ping, so the winner can serve at once.
-        voter.lease_start = voter.lease_start.max(Some(*at));
         round.votes.insert(from);
         round.progressed = now;
-        if round.votes.len() >= quorum {
+        let (sent, has_won) = (*at, round.votes.len() >= quorum);
+        // A vote replies to a request as a PONG does to a ping, so the winner can serve at once.
+        self.renew_lease(from, sent);
+        if has_won {
             self.log(Level::Notice, "Failover election won: I'm the new master.".to_owned());
             let epoch = header.current_epoch;
             self.log(

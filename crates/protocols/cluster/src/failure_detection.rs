@@ -7,7 +7,7 @@
 //! Gossip carries the reports to all nodes. A voter also sends its report at once to the other nodes of the suspect's shard,
 //! which thereby reach the majority first. Sending it to every node would make each of them broadcast the result.
 
-use crate::action::Level;
+use crate::action::{Level, LinkId};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node};
 use crate::wire::Body;
@@ -74,14 +74,13 @@ impl Cluster {
         }
     }
 
-    /// Records a PONG from a node.
-    pub(crate) fn record_pong(&mut self, now: Millis, id: NodeId) {
+    /// Records a PONG from a node on the connection to it.
+    pub(crate) fn record_pong(&mut self, now: Millis, link: LinkId, id: NodeId) {
         let twice = self.twice_the_timeout();
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        let link = peer.outbound.and_then(|link| self.links.get_mut(&link));
-        if let Some(asked) = link.and_then(|link| link.asked.pop_front()) {
-            peer.lease_start = peer.lease_start.max(Some(asked));
+        if let Some(asked) = self.links.get_mut(&link).and_then(|link| link.asked.pop_front()) {
+            self.renew_lease(id, asked);
         }
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.last_pong = Some(now);
         peer.pinged = None;
         let why = match peer.health {

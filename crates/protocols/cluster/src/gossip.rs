@@ -2,7 +2,7 @@
 //!
 //! A heartbeat describes all suspect nodes and a sample of 10% of the others, with a minimum of 3. The sample spreads new
 //! nodes and addresses, withdraws failure reports, and saves pings to nodes that have replied to others. It is omitted
-//! between nodes whose [`Summary`] is the same.
+//! between nodes whose [`Summary`] is the same, and is complete for a node that knows fewer nodes.
 
 use crate::action::{Action, Level, LinkId};
 use crate::links::End;
@@ -26,7 +26,10 @@ impl Cluster {
             return Vec::new();
         };
         let is_standard = link.dialect.is_some() && !link.baselines.accepts_brief;
-        let agrees = self.own_summary().is_some_and(|own| link.digest == Some(own.digest));
+        let agrees = self
+            .own_summary()
+            .is_some_and(|own| link.summary.is_some_and(|theirs| theirs.digest == own.digest));
+        let is_behind = link.summary.is_some_and(|theirs| theirs.nodes < self.node_count());
         let to = link.end;
         let is_worth_it = |peer: &&Node| {
             let is_there = peer.outbound.is_some() || !peer.slots.is_empty();
@@ -36,9 +39,8 @@ impl Cluster {
         let mut chosen: Vec<&Node> = suspects.filter(is_worth_it).collect();
         if is_standard || !agrees && self.gossiped < GOSSIP_PER_TICK_MAX {
             let known = self.peers.len() + 1;
-            let wanted = (known * self.settings.gossip_percent / 100)
-                .max(GOSSIP_MIN)
-                .min(known.saturating_sub(2));
+            let percent = if is_behind { 100 } else { self.settings.gossip_percent };
+            let wanted = (known * percent / 100).max(GOSSIP_MIN).min(known.saturating_sub(2));
             let others = self.peers.values().filter(|peer| peer.health != Health::Suspect);
             let mut others: Vec<&Node> = others.filter(is_worth_it).collect();
             for _ in 0..wanted.min(others.len()) {
@@ -63,11 +65,15 @@ impl Cluster {
         }
     }
 
+    fn node_count(&self) -> u32 {
+        u32::try_from(self.peers.len() + 1).unwrap_or(u32::MAX)
+    }
+
     /// Returns the summary of this node's view, unless it suspects a node.
     pub(crate) fn own_summary(&self) -> Option<Summary> {
         let view = self.view();
         let known = self.summary.filter(|summary| summary.digest == view.digest);
-        let unknown = Summary { digest: view.digest, replied: Millis(0) };
+        let unknown = Summary { digest: view.digest, nodes: self.node_count(), replied: Millis(0) };
         view.suspects.is_empty().then(|| known.unwrap_or(unknown))
     }
 
@@ -95,14 +101,11 @@ impl Cluster {
         let replied = self.summary.filter(|one| one.digest == digest).map(|one| one.replied);
         let mut oldest = Some(now);
         for peer in self.peers.values_mut().filter(|peer| !peer.has_failed()) {
-            // A change may need an exchange of heartbeats with every node.
-            if peer.lease_start > Some(self.schedule.last_change) {
-                note_reply(peer, now, unix, replied.unwrap_or_default());
-            }
+            note_reply(peer, now, (unix, replied.unwrap_or_default()), self.schedule.last_change);
             oldest = oldest.min(peer.last_pong);
         }
         let replied = replied.max(oldest.map(|at| Millis(self.unix(now, at))));
-        self.summary = replied.map(|replied| Summary { digest, replied });
+        self.summary = replied.map(|replied| Summary { digest, nodes: self.node_count(), replied });
     }
 
     /// Processes gossip from `sender`, which is `None` for a node that is still in the handshake.
@@ -132,7 +135,8 @@ impl Cluster {
             }
             let Some(peer) = self.peers.get_mut(&entry.id) else { continue };
             if !is_down {
-                note_reply(peer, now, self.facts.unix, Millis(u64::from(entry.pong_s) * 1000));
+                let replied = Millis(u64::from(entry.pong_s) * 1000);
+                note_reply(peer, now, (self.facts.unix, replied), self.schedule.last_change);
             }
             let has_moved = peer.health != Health::Fine
                 && !is_down
@@ -184,10 +188,17 @@ impl Cluster {
     }
 }
 
-/// Records that `peer` has replied to another node at the Unix time `replied`, unless its health is in doubt.
-fn note_reply(peer: &mut Node, now: Millis, unix: Millis, replied: Millis) {
+/// Records that `peer` has replied to another node at the Unix time `replied`, which saves a ping. It does not if the health of
+/// the peer is in doubt, or if no heartbeats have been exchanged with it since `last_change`.
+fn note_reply(
+    peer: &mut Node,
+    now: Millis,
+    (unix, replied): (Millis, Millis),
+    last_change: Millis,
+) {
     let is_plausible = replied > Millis(0) && replied <= unix + AHEAD_MAX;
-    if is_plausible && peer.pinged.is_none() && peer.reports.is_empty() {
+    let is_current = peer.lease_start > Some(last_change);
+    if is_plausible && is_current && peer.pinged.is_none() && peer.reports.is_empty() {
         peer.last_pong = peer.last_pong.max(Some(now.since(unix.since(replied))));
     }
 }

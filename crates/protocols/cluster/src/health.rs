@@ -11,7 +11,7 @@
 use crate::action::{Level, LinkId};
 use crate::machine::{Cluster, TICK};
 use crate::slots::SLOTS;
-use base::Millis;
+use base::{Millis, NodeId};
 
 /// How long a primary waits after startup before it serves keys.
 const AFTER_START: Millis = Millis(2_000);
@@ -95,12 +95,22 @@ impl Cluster {
         if self.health_state.is_promotion_unsaved && self.dropped_replies {
             return Some(Millis(0));
         }
-        let timeout = self.settings.node_timeout;
-        // Allow for clock drift, and for the lease being checked only once per tick.
-        let margin = (TICK.0 + timeout.0 / 16).min(timeout.0 / 4);
-        let starts =
-            self.peers.values().filter(|peer| peer.is_voter()).map(|peer| peer.lease_start);
-        lineage::lease::end(starts, self.quorum() - 1, timeout.since(Millis(margin)))
+        *self.lease_end.get_or_init(|| {
+            let timeout = self.settings.node_timeout;
+            // Allow for clock drift, and for the lease being checked only once per tick.
+            let margin = (TICK.0 + timeout.0 / 16).min(timeout.0 / 4);
+            let starts =
+                self.peers.values().filter(|peer| peer.is_voter()).map(|peer| peer.lease_start);
+            lineage::lease::end(starts, self.quorum() - 1, timeout.since(Millis(margin)))
+        })
+    }
+
+    /// Records that a node has replied to a message that was sent at `sent`.
+    pub(crate) fn renew_lease(&mut self, id: NodeId, sent: Millis) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.lease_start = peer.lease_start.max(Some(sent));
+            self.lease_end.take();
+        }
     }
 
     /// Returns whether this node may have been replaced without knowing it, or may be replaced while a disk failure

@@ -2,13 +2,13 @@
 //!
 //! - The current epoch, this node's config epoch and the epoch of its last vote never decrease, except in a hard reset.
 //! - The current epoch is the highest of the three.
-//! - A change to any of them is critical state, which is saved before the next message is sent.
+//! - A change to any of them is saved before the next message is sent.
 //! - No other node is listed as an owner of one of this node's slots.
 //!
 //! They hold for any message and any config file, so a failed assertion is a bug in this crate. The epochs of other nodes
 //! are untrusted input, and are not checked.
 
-use crate::machine::Cluster;
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::OwnEpochs;
 
 impl Cluster {
@@ -32,8 +32,10 @@ impl Cluster {
         };
         base::invariant!(new.config.max(new.voted) <= new.current, "an epoch is too high: {new:?}");
         let Some(old) = self.checked_epochs.replace(new).filter(|old| *old != new) else { return };
+        let is_own = (new.config, new.voted) != (old.config, old.voted);
+        let required = if is_own { UnsavedChanges::Critical } else { UnsavedChanges::Epoch };
         base::invariant!(
-            self.has_unsaved_critical_state(),
+            self.unsaved_changes() >= required,
             "an epoch is not saved: {old:?} {new:?}"
         );
         let is_monotonic =

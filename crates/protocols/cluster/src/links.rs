@@ -8,10 +8,9 @@ use crate::action::{Action, Level, LinkId};
 use crate::brief::Baselines;
 use crate::machine::{Cluster, TIMEOUT_MIN, UnsavedChanges};
 use crate::node::{Handshake, Health, Node};
-use crate::wire::{Address, Body, Dialect, Header, Heartbeat, Message};
+use crate::wire::{Address, Body, Dialect, Header, Heartbeat, Message, Summary};
 use base::{HostPort, Millis, NodeId};
 use std::collections::VecDeque;
-use std::num::NonZeroU64;
 use std::sync::Arc;
 
 /// The identity of a connection's remote end.
@@ -47,8 +46,8 @@ pub(crate) struct Link {
     /// The remote end is a Redoubt node, which this node may have forgotten.
     pub(crate) is_redoubt: bool,
     pub(crate) baselines: Baselines,
-    /// The digest in the last heartbeat from the remote end, if that had a summary.
-    pub(crate) digest: Option<NonZeroU64>,
+    /// The summary in the last heartbeat from the remote end.
+    pub(crate) summary: Option<Summary>,
 }
 
 impl Link {
@@ -66,7 +65,7 @@ impl Link {
             dialect: None,
             is_redoubt: false,
             baselines: Baselines::default(),
-            digest: None,
+            summary: None,
         }
     }
 }

@@ -49,6 +49,8 @@ pub(crate) enum UnsavedChanges {
     /// State that can be learned again, such as addresses and the slot map. It is saved at most once per second,
     /// because every node sees each slot migration and several nodes may share a disk.
     Recoverable,
+    /// A current epoch that was learned from another node. It is critical only once this node repeats it in a message.
+    Epoch,
     /// State that other nodes rely on: this node's ID, votes, epochs and slots.
     Critical,
 }
@@ -145,6 +147,8 @@ pub struct Cluster {
     next_link: u64,
     /// Derived from the nodes on demand, and discarded whenever they change.
     pub(crate) view: OnceCell<View>,
+    /// Derived from the leases in the same way.
+    pub(crate) lease_end: OnceCell<Option<Millis>>,
     /// The latest summary of the current or an earlier view, from this node or another one.
     pub(crate) summary: Option<Summary>,
     /// The number of sampled gossip entries that were sent since the last tick.
@@ -220,6 +224,7 @@ impl Cluster {
             role_changed: true,
             next_link: 0,
             view: OnceCell::new(),
+            lease_end: OnceCell::new(),
             summary: None,
             gossiped: 0,
             probes: VecDeque::new(),
@@ -328,8 +333,13 @@ impl Cluster {
         (self.facts, self.learned) = (Facts { unix, ..facts }, now);
         self.myself.offset = facts.offset;
         if facts.is_synced {
+            let was_incomplete = self.is_incomplete();
             self.data_of = self.shard_of(&self.myself);
             self.stream_of = self.myself.primary();
+            if was_incomplete {
+                // The other nodes regard this one as no candidate, and hide it from clients.
+                self.broadcast_state(now);
+            }
         } else if self.myself.is_primary() {
             self.stream_of = None;
         }
@@ -463,6 +473,7 @@ impl Cluster {
     pub(crate) fn role_changed(&mut self) {
         self.role_changed = true;
         self.view.take();
+        self.lease_end.take();
         self.schedule.last_change = self.learned;
         self.schedule.check_at_next_tick();
     }
@@ -476,9 +487,14 @@ impl Cluster {
     pub(crate) fn finish(&mut self) {
         self.assert_invariants();
         debug_assert!(self.view.get().is_none_or(|view| *view == View::of(self)), "stale view");
+        if self.unsaved_changes() == UnsavedChanges::Epoch
+            && self.caused.iter().any(|one| matches!(one, Action::Send(..)))
+        {
+            self.unsaved = UnsavedChanges::Critical;
+        }
         let is_due = match self.unsaved {
             UnsavedChanges::Nothing => false,
-            UnsavedChanges::Recoverable => {
+            UnsavedChanges::Recoverable | UnsavedChanges::Epoch => {
                 self.save_again.is_none() && self.last_tick >= self.next_lazy_save
             }
             UnsavedChanges::Critical => !self.is_silent,
@@ -518,7 +534,12 @@ impl Cluster {
 
     /// Returns whether state that other nodes rely on is not durable yet.
     pub(crate) fn has_unsaved_critical_state(&self) -> bool {
-        self.unsaved.max(self.being_saved) == UnsavedChanges::Critical
+        self.unsaved_changes() == UnsavedChanges::Critical
+    }
+
+    /// Returns the importance of the changes that are not durable yet.
+    pub(crate) fn unsaved_changes(&self) -> UnsavedChanges {
+        self.unsaved.max(self.being_saved)
     }
 
     /// Handles a failed save. If other nodes would rely on the unsaved state, pending messages are dropped and sending

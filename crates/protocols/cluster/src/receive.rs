@@ -28,7 +28,7 @@ impl Cluster {
         }
         let summary = if let Message::Brief(brief) = &message { brief.summary } else { None };
         if matches!(message, Message::Brief(_) | Message::Full(_, Body::Heartbeat { .. })) {
-            state.digest = summary.map(|summary| summary.digest);
+            state.summary = summary;
         }
         let Some(message) = state.baselines.decode(message) else {
             self.log_invalid_message(link, "it refers to a heartbeat that has not arrived");
@@ -145,7 +145,7 @@ impl Cluster {
     fn process_header(&mut self, now: Millis, id: NodeId, header: &Header) {
         if header.current_epoch > self.current_epoch {
             self.current_epoch = header.current_epoch;
-            self.changed(UnsavedChanges::Critical);
+            self.changed(UnsavedChanges::Epoch);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let gains = peer.offset == 0 && header.offset > 0;
@@ -289,7 +289,7 @@ impl Cluster {
         }
         if kind == Heartbeat::Pong {
             if !is_inbound {
-                self.record_pong(now, id);
+                self.record_pong(now, link, id);
             }
         } else {
             let peer = self.peers.get_mut(&id).filter(|_| kind == Heartbeat::Ping);

@@ -9,7 +9,7 @@
 //!             2214 extensions   2216 zeros   2246 other port   2248 bus port   2250 flags   2252 state
 //!             2253 message flags, 3 bytes   2256 body
 //!     light   0 "RCmb"   4 length   8 version, 1   10 zero   12 type | 0x8000   14 zero   16 body
-//!     brief   as light, with 14 gossip entries   16 baseline   20 offset   28 digest   36 replied   44 gossip
+//!     brief   as light, with 14 gossip entries   16 baseline   20 offset   28 digest   36 replied   44 nodes   48 gossip
 //!
 //! Untrusted input never causes a panic. A message that cannot be parsed is skipped, and the reason is reported. Only a
 //! framing error closes the connection.
@@ -130,6 +130,8 @@ pub struct Brief {
 pub struct Summary {
     /// The hash of the nodes' IDs and FAIL states.
     pub digest: NonZeroU64,
+    /// The number of nodes.
+    pub nodes: u32,
     /// A Unix time since which every node that has not failed has replied to some node.
     pub replied: Millis,
 }

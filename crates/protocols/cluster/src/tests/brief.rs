@@ -21,7 +21,7 @@ fn idle_nodes_send_no_headers_and_no_gossip() {
     net.run(4_000);
     for host in &net.hosts {
         // The size that `wire.rs` documents.
-        assert_eq!(host.sent_bytes, host.sent.len() * 44);
+        assert_eq!(host.sent_bytes, host.sent.len() * 48);
     }
     // Without summaries, each node would ping each other node twice.
     let pings = net.hosts[NODES - 1].sent.iter().filter(|&&kind| kind == 0).count();

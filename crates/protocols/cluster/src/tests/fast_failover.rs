@@ -32,6 +32,16 @@ fn a_primary_is_replaced_when_its_process_exits() {
 }
 
 #[test]
+fn a_replica_that_has_just_synced_takes_part_in_a_fast_failover() {
+    let mut net = cluster(3, 2);
+    let primary = net.id(2);
+    net.ok(3, &format!("replicate {primary}"));
+    net.run(200);
+    net.kill(2);
+    net.wait(100, |net| serves(net, 3));
+}
+
+#[test]
 fn without_the_setting_an_exit_takes_the_node_timeout() {
     let mut net = cluster(3, 3);
     net.configure(|settings| settings.fast_failover = false);

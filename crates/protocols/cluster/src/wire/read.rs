@@ -72,7 +72,8 @@ fn light(input: &mut Input<'_>, kind: u16) -> Option<Message> {
     let Some(kind) = heartbeat(kind) else { return publication(input, kind).map(Message::Light) };
     let (baseline, offset) = (input.u32()?, input.u64()?);
     let (digest, replied) = (NonZeroU64::new(input.u64()?), Millis(input.u64()?));
-    let summary = digest.map(|digest| Summary { digest, replied });
+    let nodes = input.u32()?;
+    let summary = digest.map(|digest| Summary { digest, nodes, replied });
     Some(Message::Brief(Brief { kind, baseline, offset, summary, gossip: gossip(input, entries)? }))
 }
 

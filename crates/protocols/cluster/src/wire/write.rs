@@ -20,11 +20,12 @@ impl Message {
                 let entries = count(gossip.len());
                 let mut out = light_header(*kind as u16, entries);
                 out.extend(baseline.to_be_bytes());
-                let (digest, replied) =
-                    summary.map_or((0, 0), |one| (one.digest.get(), one.replied.0));
+                let (digest, replied, nodes) =
+                    summary.map_or((0, 0, 0), |one| (one.digest.get(), one.replied.0, one.nodes));
                 for number in [*offset, digest, replied] {
                     out.extend(number.to_be_bytes());
                 }
+                out.extend(nodes.to_be_bytes());
                 for entry in gossip.iter().take(entries.into()) {
                     entry.write(&mut out);
                 }

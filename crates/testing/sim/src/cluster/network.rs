@@ -42,8 +42,9 @@ pub(super) enum Event {
 /// The remote end of a connection, and the data in flight from there.
 #[derive(Debug)]
 struct Connection {
-    /// `None` once it has closed.
-    other: Option<End>,
+    other: End,
+    /// Whether the remote end has closed.
+    is_closed: bool,
     in_flight: VecDeque<Arc<[u8]>>,
 }
 
@@ -75,7 +76,7 @@ impl Network {
     }
 
     pub(super) fn other_end(&self, end: End) -> Option<End> {
-        self.connections[end.host].get(&end.link)?.other
+        self.connections[end.host].get(&end.link).filter(|one| !one.is_closed).map(|one| one.other)
     }
 
     pub(super) fn take(&mut self, end: End) -> Option<Arc<[u8]>> {
@@ -94,8 +95,9 @@ impl Network {
 
     /// Removes one end of a connection, and returns the remote end, which can still read the data in flight.
     pub(super) fn remove(&mut self, end: End) -> Option<End> {
-        let other = self.connections[end.host].remove(&end.link)?.other?;
-        self.connections[other.host].get_mut(&other.link)?.other = None;
+        let other =
+            self.connections[end.host].remove(&end.link).filter(|one| !one.is_closed)?.other;
+        self.connections[other.host].get_mut(&other.link)?.is_closed = true;
         Some(other)
     }
 }
@@ -132,7 +134,7 @@ impl World {
         let link = machine.handle_accepted(now);
         let end = End { host: to, link };
         for (own, other) in [(from, end), (end, from)] {
-            let connection = Connection { other: Some(other), in_flight: VecDeque::new() };
+            let connection = Connection { other, is_closed: false, in_flight: VecDeque::new() };
             self.network.connections[own.host].insert(own.link, connection);
         }
         self.queue.plan(at, Event::Opened(from));
@@ -149,10 +151,8 @@ impl World {
 
     /// Returns whether a partition delays the data for `end`, and if so schedules a retry.
     pub(super) fn is_delayed(&mut self, end: End) -> bool {
-        let is_cut = self
-            .network
-            .other_end(end)
-            .is_some_and(|other| self.network.is_cut(end.host, other.host));
+        let connection = self.network.connections[end.host].get(&end.link);
+        let is_cut = connection.is_some_and(|one| self.network.is_cut(end.host, one.other.host));
         if is_cut {
             self.queue.plan(self.now + RETRY, Event::Data(end));
         }
