@@ -16,20 +16,24 @@ use base::{Millis, NodeId};
 impl Cluster {
     /// Marks nodes as suspect if they have not replied within the node timeout, or have exited.
     pub(crate) fn detect_failures(&mut self, now: Millis) {
-        let (timeout, lately) = (self.settings.node_timeout, self.twice_the_timeout());
-        for peer in self.peers.values_mut() {
+        let lately = self.twice_the_timeout();
+        for peer in self.peers.values_mut().filter(|peer| !peer.reports.is_empty()) {
             peer.reports.retain(|_, at| now.since(*at) <= lately);
         }
-        let is_silent = |peer: &Node| {
-            let last_received = peer.last_received.max(peer.pinged);
-            peer.pinged.is_some() && last_received.is_some_and(|at| now.since(at) > timeout)
-        };
-        let healthy = self.peers.values().filter(|peer| peer.health == Health::Fine);
-        let failing = healthy
-            .filter(|peer| is_silent(peer) || self.has_exited(peer) && self.acts_on_exit_of(peer));
+        let is_silent = |peer: &Node| self.reply_deadline(peer).is_some_and(|at| now > at);
+        let has_exited = |peer: &Node| self.has_exited(peer) && self.acts_on_exit_of(peer);
+        let awaited =
+            self.peers.values().filter(|peer| peer.health == Health::Fine && peer.pinged.is_some());
+        let failing = awaited.filter(|peer| is_silent(peer) || has_exited(peer));
         for id in failing.map(|peer| peer.id).collect::<Vec<_>>() {
             self.suspect(now, id);
         }
+    }
+
+    /// Returns the time after which a healthy peer with a pending ping becomes suspect.
+    pub(crate) fn reply_deadline(&self, peer: &Node) -> Option<Millis> {
+        let pinged = peer.pinged.filter(|_| peer.health == Health::Fine)?;
+        Some(peer.last_received.map_or(pinged, |at| at.max(pinged)) + self.settings.node_timeout)
     }
 
     /// Marks a healthy node as suspect, and reports that.

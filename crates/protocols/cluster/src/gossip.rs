@@ -13,8 +13,8 @@ use base::{Millis, NodeId};
 
 /// The minimum number of gossip entries in a heartbeat, if the cluster has enough nodes.
 const GOSSIP_MIN: usize = 3;
-/// The number of sampled entries per tick after which only Redis and Valkey nodes and earlier releases get more. A broadcast
-/// would otherwise be quadratic in the number of nodes.
+/// The number of entries per tick after which gossip is omitted, because a broadcast would be quadratic in the number of nodes.
+/// Redis and Valkey nodes and earlier releases are exempt, and so are the suspects that the monitor is told about.
 const GOSSIP_PER_TICK_MAX: usize = 400;
 /// The maximum time by which a PONG time in gossip may be ahead of the local clock.
 const AHEAD_MAX: Millis = Millis(500);
@@ -36,8 +36,12 @@ impl Cluster {
             to != End::Node(peer.id) && !peer.is_lost() && is_there
         };
         let suspects = self.view().suspects.iter().filter_map(|id| self.peers.get(id));
+        let has_budget = is_standard || self.gossiped < GOSSIP_PER_TICK_MAX;
+        if !has_budget && self.view().monitor.is_none_or(|id| to != End::Node(id)) {
+            return Vec::new();
+        }
         let mut chosen: Vec<&Node> = suspects.filter(is_worth_it).collect();
-        if is_standard || !agrees && self.gossiped < GOSSIP_PER_TICK_MAX {
+        if has_budget && !agrees {
             let known = self.peers.len() + 1;
             let percent = if is_behind { 100 } else { self.settings.gossip_percent };
             let wanted = (known * percent / 100).max(GOSSIP_MIN).min(known.saturating_sub(2));
@@ -46,8 +50,10 @@ impl Cluster {
             for _ in 0..wanted.min(others.len()) {
                 let sampled = self.random.below(others.len() as u64);
                 chosen.push(others.swap_remove(usize::try_from(sampled).unwrap_or(0)));
-                self.gossiped += usize::from(!is_standard);
             }
+        }
+        if !is_standard {
+            self.gossiped += chosen.len();
         }
         chosen.into_iter().map(|peer| self.gossip_entry(now, peer)).collect()
     }

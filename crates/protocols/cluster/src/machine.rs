@@ -151,7 +151,7 @@ pub struct Cluster {
     pub(crate) lease_end: OnceCell<Option<Millis>>,
     /// The latest summary of the current or an earlier view, from this node or another one.
     pub(crate) summary: Option<Summary>,
-    /// The number of sampled gossip entries that were sent since the last tick.
+    /// The number of gossip entries that were sent since the last tick.
     pub(crate) gossiped: usize,
     /// The primaries whose exit is in doubt, with the time at which each is connected to again, in ascending order.
     pub(crate) probes: VecDeque<(Millis, NodeId)>,
@@ -324,6 +324,9 @@ impl Cluster {
     /// Updates the state machine's view of the server.
     pub fn update_facts(&mut self, now: Millis, facts: Facts) {
         let is_write_paused = facts.is_paused && !self.facts.is_paused;
+        if self.facts.is_linked && !facts.is_linked {
+            self.schedule.check_at_next_tick();
+        }
         let expected = self.facts.unix + now.since(self.learned);
         let is_within_tolerance = expected.0.abs_diff(facts.unix.0) <= CLOCK_TOLERANCE.0;
         let unix = if is_within_tolerance { expected } else { facts.unix };

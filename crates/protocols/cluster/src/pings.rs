@@ -48,15 +48,14 @@ impl Cluster {
         Millis(longest - longest % TICK.0).max(TICK)
     }
 
-    /// Connects, pings and detects failures. O(nodes), so it skips ticks while every peer replies in time.
+    /// Connects, pings and detects failures. O(nodes), so it skips the ticks at which nothing can be due.
     pub(crate) fn check_peers(&mut self, now: Millis) {
         if now < self.schedule.next_check {
             return;
         }
         self.maintain_links(now);
-        let is_waiting =
-            self.peers.values().any(|peer| peer.pinged.is_some() && !peer.has_failed());
-        self.schedule.next_check = if is_waiting { now } else { now + self.check_interval() };
+        let deadlines = self.peers.values().filter_map(|peer| self.reply_deadline(peer));
+        self.schedule.next_check = deadlines.fold(now + self.check_interval(), Millis::min);
         self.update_summary(now);
         self.send_pings(now);
         self.meet_again(now);

@@ -38,8 +38,8 @@ pub(super) struct Checks {
 /// Parses the current epoch, the last vote epoch and the config epoch from a config file.
 pub(super) fn on_disk(text: &str) -> (u64, u64, u64) {
     let number = |word: Option<&str>| word.and_then(|word| word.parse().ok()).unwrap_or(0);
-    let after =
-        |name: &str| number(text.split_whitespace().skip_while(|word| *word != name).nth(1));
+    let vars = text.lines().next_back().unwrap_or_default();
+    let after = |name: &str| number(vars.split(' ').skip_while(|word| *word != name).nth(1));
     let own = text.lines().find(|line| line.contains("myself"));
     let epoch = number(own.and_then(|line| line.split(' ').nth(6)));
     (after("currentEpoch"), after("lastVoteEpoch"), epoch)
