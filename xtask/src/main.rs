@@ -15,8 +15,8 @@ mod suites;
 mod tidy;
 
 use blackbox::{
-    alerts, backups, console, crash, differential, drill, endpoint, interop, kubernetes,
-    linearizability, lossless, lua_replies, manual, memory, regions, workers,
+    alerts, backups, cluster_drill, console, crash, differential, drill, endpoint, interop,
+    kubernetes, linearizability, lossless, lua_replies, manual, memory, regions, workers,
 };
 use clap::Parser;
 use harness::failure::{EXIT_SKIPPED, Outcome};
@@ -67,6 +67,8 @@ enum Task {
     },
     /// Kill the primary while clients write, and print gaps and losses
     Drill(drill::Arguments),
+    /// Fast failover of a cluster: kills under client libraries, rejecting firewalls, CPU saturation and packet loss
+    ClusterDrill(cluster_drill::Arguments),
     /// Check the histories of lossless mode, or measure its failovers
     Lossless(lossless::Arguments),
     /// Run job queue workers through switchovers and a rolling restart; none may exit or lose a job
@@ -151,6 +153,7 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
             }
             verdicts.finish()
         }
+        Task::ClusterDrill(arguments) => cluster_drill::task(&arguments),
         Task::Drill(arguments) => drill::task(arguments),
         Task::Lossless(arguments) => lossless::task(arguments),
         Task::Workers(arguments) => workers::task(arguments),

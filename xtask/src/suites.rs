@@ -53,6 +53,7 @@ pub const SHORT: &[Suite] = &[
     suite("kills-mixed", "drill --mixed --runs 2 --program SERVER"),
     suite("partitions", "drill --partitions --sample 3 --program SERVER"),
     suite("switchovers", "drill --switchovers 6 --program SERVER"),
+    suite("cluster-rejections", "cluster-drill --rejections 1 --program SERVER"),
     suite("workers", "workers --switchovers 3 --program SERVER"),
     suite("console", "console --program SERVER"),
     suite("losses", "drill --losses --program SERVER"),
@@ -123,6 +124,9 @@ pub const LONG: &[Suite] = &[
         "migration-differences",
         "interop --only differences-among-a-million-keys --program SERVER",
     ),
+    suite("cluster-kills", "cluster-drill --program SERVER"),
+    suite("cluster-rejections", "cluster-drill --rejections 40 --program SERVER"),
+    suite("cluster-stress", "cluster-drill --stress 600 --program SERVER"),
     suite("cluster-manager", "interop --only cluster-manager-lines --program SERVER"),
     suite("cluster-traps", "interop --only traps-of-clusters --program SERVER"),
     suite(

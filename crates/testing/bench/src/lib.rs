@@ -24,6 +24,7 @@ mod handshakes;
 mod idle;
 mod instructions;
 mod joining;
+mod large_cluster;
 mod latency;
 mod long_script;
 mod lossless;
@@ -94,6 +95,8 @@ pub struct BenchContext<'a> {
     pub plan: Plan,
     /// The number of idle connections.
     pub idle: usize,
+    /// The number of shards of a large cluster.
+    pub shards: usize,
     /// A substring that selects datasets or workloads by name.
     pub only: String,
     /// The directory for the servers' files.
@@ -118,7 +121,7 @@ const fn row(name: &'static str, keys: u64, run: Measure, help: &'static str) ->
 
 /// All benchmarks. The first is the default.
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 31] = [
+const BENCHMARKS: [Benchmark; 32] = [
     row("bench", 1_000_000, comparisons::hot, "the CPU time per GET and SET"),
     row("production", 100_000, production::measure, "a primary and two replicas with an AOF, next to Redis 8.8 and Valkey 9.1"),
     row("broad", 100_000, broad::measure, "every command group, scripts and BullMQ, next to Redis 8.8 and Valkey 9.1"),
@@ -145,7 +148,8 @@ const BENCHMARKS: [Benchmark; 31] = [
     row("saving", 2_000_000, saving::measure, "latency and memory growth during a background save"),
     row("syncing", 2_000_000, syncing::measure, "full sync time and replication lag"),
     row("joining", 1_000_000, joining::measure, "a replica joins a primary at 80% of its maximum write throughput"),
-    row("failovers", 0, failovers::measure, "write downtime of a cluster shard after its primary is killed"),
+    row("failovers", 0, failovers::measure, "write downtime of a cluster shard after its primary is killed or its host is lost, next to Valkey 9.1"),
+    row("large-cluster", 100_000, large_cluster::measure, "a cluster of --shards shards: formation, idle cost, tools and many failovers at once, next to Valkey 9.1"),
     row("lossless", 100_000, lossless::measure, "lossless mode next to appendfsync always, WAITAOF in Redis 8.8, and etcd"),
     row("tier", 2_000_000, tier::measure, "a dataset of 5 times maxmemory in tiered storage, next to kvrocks"),
     row("endpoint", 100_000, endpoint::measure, "pipelines through the endpoint of three shards, next to twemproxy with Redis 8.8"),
@@ -190,6 +194,9 @@ pub struct Arguments {
     /// The number of connections of --idle
     #[arg(long, default_value_t = 10_000)]
     connections: usize,
+    /// The number of shards of --large-cluster, each with one replica
+    #[arg(long, default_value_t = 60)]
+    shards: usize,
     /// Only these datasets or workloads
     #[arg(long, default_value = "", hide_default_value = true)]
     only: String,
@@ -249,8 +256,9 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let measure = arguments.selection.0;
     let plan = plan(&arguments, measure)?;
-    let Arguments { subject, against, baseline, write_docs, connections: idle, only, .. } =
-        arguments;
+    let Arguments {
+        subject, against, baseline, write_docs, connections: idle, shards, only, ..
+    } = arguments;
     if write_docs {
         document::require_block(measure.name)?;
     }
@@ -259,6 +267,9 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     match measure.name {
         "broad" | "cores" | "growth" | "lossless" | "search" | "tier" => {}
         "endpoint" => programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?)),
+        "failovers" | "large-cluster" => {
+            programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
+        }
         "eviction" | "memory" | "production" => {
             programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?));
             programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
@@ -273,7 +284,7 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let mut verdicts = Verdicts::default();
     let directory = workspace::scratch("bench")?;
-    let measuring = BenchContext { programs: &programs, plan, idle, only, directory, argv };
+    let measuring = BenchContext { programs: &programs, plan, idle, shards, only, directory, argv };
     let text = (measure.run)(&measuring, &mut verdicts)?;
     fs::remove_dir_all(&measuring.directory)?;
     println!("{text}");
@@ -291,6 +302,8 @@ fn plan(arguments: &Arguments, measure: &Benchmark) -> Outcome<Plan> {
         ("production", true) => (3, 400),
         ("production" | "endpoint", false) => (5, 1000),
         ("cores", _) => (3, 500),
+        ("failovers", false) => (9, 500),
+        ("large-cluster", false) => (1, 30_000),
         ("growth", _) => (3, 1000),
         ("tier", _) => (1, if quick { 1000 } else { 5000 }),
         ("at-rest" | "console", false) => (9, 500),

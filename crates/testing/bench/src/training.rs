@@ -26,6 +26,7 @@ pub fn execute(program: &Program, directory: &Path) -> Outcome {
         programs: &programs,
         plan: Plan { rounds: 1, warm_ms: 0, window_ms, keys: KEYS, seed: 1 },
         idle: IDLE_CONNECTIONS,
+        shards: 0,
         only: String::new(),
         directory: directory.to_path_buf(),
         argv: &[],

@@ -62,7 +62,7 @@ impl CaseContext {
     /// Creates the context of a case. If the peer cannot be fetched, cases that start it are skipped.
     pub fn new(redoubt: &Program, peer: Peer, directory: PathBuf) -> CaseContext {
         let redis = peer.program().unwrap_or_else(|_| Program::absent(peer.name()));
-        CaseContext { redoubt: redoubt.clone(), peer, redis, directory }
+        CaseContext { redoubt: redoubt.clone().with_fast_failover(), peer, redis, directory }
     }
 }
 

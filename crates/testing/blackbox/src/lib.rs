@@ -7,6 +7,7 @@
 
 pub mod alerts;
 pub mod backups;
+pub mod cluster_drill;
 pub mod console;
 pub mod crash;
 pub mod differential;

@@ -1,4 +1,4 @@
-//! Drops packets between loopback addresses with nftables, in a private network namespace.
+//! Drops or rejects packets between loopback addresses with nftables, in a private network namespace.
 //!
 //! A task first runs itself again in a new namespace, so that its rules cannot affect the host. This requires root.
 
@@ -59,10 +59,22 @@ impl Firewall {
     /// # Errors
     /// Returns an error if `nft` fails.
     pub fn drop_except(&self, matches: &[String], exemptions: &[String]) -> Outcome {
+        let exemptions = exemptions.iter().map(|one| format!("{one} accept"));
+        self.replace_rules(exemptions.chain(matches.iter().map(|one| format!("{one} drop"))))
+    }
+
+    /// Like [`Firewall::drop_only`], but replies to each matching packet with a TCP reset.
+    ///
+    /// # Errors
+    /// Returns an error if `nft` fails.
+    pub fn reject_only(&self, matches: &[String]) -> Outcome {
+        self.replace_rules(matches.iter().map(|one| format!("{one} reject with tcp reset")))
+    }
+
+    #[allow(clippy::unused_self, reason = "a `Firewall` proves that the namespace is private")]
+    fn replace_rules(&self, rules: impl Iterator<Item = String>) -> Outcome {
         let mut script = vec!["flush chain ip faults input".to_owned()];
-        script
-            .extend(exemptions.iter().map(|one| format!("add rule ip faults input {one} accept")));
-        script.extend(matches.iter().map(|one| format!("add rule ip faults input {one} drop")));
+        script.extend(rules.map(|rule| format!("add rule ip faults input {rule}")));
         run::quietly("nft", &[&script.join("; ")])
     }
 }

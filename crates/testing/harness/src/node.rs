@@ -52,6 +52,9 @@ impl Node {
             "save \"\"".to_owned(),
             "repl-diskless-sync-delay 0".to_owned(),
         ];
+        if program.has_fast_failover && settings.iter().any(|line| line == "cluster-enabled yes") {
+            lines.push("cluster-fast-failover yes".to_owned());
+        }
         lines.extend_from_slice(settings);
         Node::launch(program, directory, port, &lines, false)
     }

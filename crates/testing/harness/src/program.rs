@@ -27,6 +27,8 @@ pub struct Program {
     under: Vec<String>,
     /// Whether a server moves every value to tiered storage between commands.
     offloads_all: bool,
+    /// Whether cluster nodes get `cluster-fast-failover yes`.
+    pub(crate) has_fast_failover: bool,
 }
 
 impl Program {
@@ -42,6 +44,7 @@ impl Program {
             redis: Some(redis),
             under: Vec::new(),
             offloads_all: false,
+            has_fast_failover: false,
         })
     }
 
@@ -53,6 +56,7 @@ impl Program {
             redis: None,
             under: Vec::new(),
             offloads_all: false,
+            has_fast_failover: false,
         }
     }
 
@@ -77,6 +81,7 @@ impl Program {
             redis: None,
             under: Vec::new(),
             offloads_all: false,
+            has_fast_failover: false,
         })
     }
 
@@ -110,6 +115,12 @@ impl Program {
     #[must_use]
     pub fn offloading_all(self, offloads_all: bool) -> Program {
         Program { offloads_all, ..self }
+    }
+
+    /// Returns the same program. If it is Redoubt, its cluster nodes run with `cluster-fast-failover yes`.
+    #[must_use]
+    pub fn with_fast_failover(self) -> Program {
+        Program { has_fast_failover: self.kind == Kind::Redoubt, ..self }
     }
 
     /// Returns the command that runs the program without arguments.

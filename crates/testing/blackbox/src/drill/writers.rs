@@ -3,6 +3,7 @@
 use super::absent;
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
+use harness::node::Node;
 use harness::process::Process;
 use harness::setup::clients::Client;
 use harness::wait;
@@ -67,6 +68,33 @@ impl Writer {
         let mut command = client.command();
         command.args(["--defaults", "--sentinels", &group.sentinels()]);
         Writer::of(command, &directory.join(format!("{}.log", client.library())))
+    }
+
+    /// Starts the applications against the cluster of `nodes`, each with its label, and waits for their first writes. Returns
+    /// each with the name of its library.
+    ///
+    /// # Errors
+    /// Returns an error if a process cannot be started, or does not write in time.
+    pub fn of_cluster(
+        directory: &Path,
+        nodes: &[Node],
+        clients: &[Client],
+        labels: impl Iterator<Item = String>,
+    ) -> Outcome<Vec<(&'static str, Writer)>> {
+        let addresses: Vec<_> =
+            nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect();
+        let mut writers = Vec::new();
+        for (client, label) in clients.iter().zip(labels) {
+            let library = client.library();
+            let mut command = client.command();
+            command.args(["--cluster", &addresses.join(","), "--label", &label]);
+            writers
+                .push((library, Writer::of(command, &directory.join(format!("{library}.log")))?));
+        }
+        for (library, writer) in &mut writers {
+            writer.ready().during(|| (*library).to_owned())?;
+        }
+        Ok(writers)
     }
 
     /// Starts the application with a `command` that already contains the servers' addresses. Its standard error goes to

@@ -6,11 +6,10 @@ use base::clock;
 use harness::deployment::cluster_settings;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
-use harness::setup::clients::{self, Client};
+use harness::setup::clients;
 use harness::shards::{self, LIMIT_MS, SHARDS, SLOTS};
 use harness::wire::ValueExt;
 use harness::{run, wait};
-use std::path::Path;
 
 /// The number of keys written before a primary is killed.
 pub(super) const KEYS: u16 = 200;
@@ -76,7 +75,7 @@ pub fn clients(context: &CaseContext) -> Outcome {
     let clients = clients::present_for_clusters()?;
     let mut nodes = shards::start(&context.directory, [&context.redoubt; 2 * SHARDS], false)?;
     let labels = clients.iter().map(|one| format!("{{{}}}{}", SLOTS[0].2, one.library()));
-    let mut writers = write(&context.directory, &nodes, &clients, labels)?;
+    let mut writers = Writer::of_cluster(&context.directory, &nodes, &clients, labels)?;
     let killed = clock::unix().0;
     nodes[0].kill();
     for (library, writer) in &mut writers {
@@ -103,7 +102,7 @@ pub fn clients_of_moving_slots(context: &CaseContext) -> Outcome {
     let tags: Vec<u32> = (0..).filter(moves).take(clients.len()).collect();
     let slots = tags.iter().map(slot).collect::<Outcome<Vec<String>>>()?;
     let labels = tags.iter().map(|tag| format!("{{{tag}}}"));
-    let writers = write(&context.directory, &nodes, &clients, labels)?;
+    let writers = Writer::of_cluster(&context.directory, &nodes, &clients, labels)?;
     let port = ports::free(2)?;
     let directory = context.directory.join("joins");
     nodes.push(Node::server(&context.redoubt, &directory, port, &cluster_settings(port + 1))?);
@@ -154,27 +153,6 @@ fn write_on(node: &Node, slots: &[String]) -> Outcome {
             .during(|| format!("slot {slot}"))?;
     }
     Ok(())
-}
-
-/// Starts the clients with their labels, and waits for the first write of each.
-fn write(
-    directory: &Path,
-    nodes: &[Node],
-    clients: &[Client],
-    labels: impl Iterator<Item = String>,
-) -> Outcome<Vec<(&'static str, Writer)>> {
-    let addresses = nodes.iter().map(address).collect::<Vec<_>>().join(",");
-    let mut writers = Vec::new();
-    for (client, label) in clients.iter().zip(labels) {
-        let library = client.library();
-        let mut command = client.command();
-        command.args(["--cluster", &addresses, "--label", &label]);
-        writers.push((library, Writer::of(command, &directory.join(format!("{library}.log")))?));
-    }
-    for (library, writer) in &mut writers {
-        writer.ready().during(|| (*library).to_owned())?;
-    }
-    Ok(writers)
 }
 
 fn address(node: &Node) -> String {
