@@ -770,6 +770,8 @@ fn a_tls_cluster_is_rolled_without_losing_a_write() {
     let cluster = UpCluster::start(conf, &["--tls"]);
     let timeout = cluster.cli(&["config", "get", "cluster-node-timeout"]);
     assert_eq!(timeout, "cluster-node-timeout\n15000\n");
+    let fast = cluster.cli(&["config", "get", "cluster-fast-failover"]);
+    assert_eq!(fast, "cluster-fast-failover\nyes\n");
     assert!(cluster.output().contains("`up` manages cluster-port"), "{}", cluster.output());
     let before = cluster.processes(6);
     let mut roll = UpCluster::command(cluster.dir.path(), &["--roll"]);

@@ -168,6 +168,9 @@ pub struct Policy {
     pub has_egress: bool,
 }
 
+/// The default `cluster-node-timeout` of a new cluster.
+const NODE_TIMEOUT_MS: u64 = 2_000;
+
 /// The inputs to a group's objects other than its manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Environment {
@@ -178,6 +181,9 @@ pub struct Environment {
     /// The DNS domain of the Kubernetes cluster. `None` for a group of format version 2, which keeps its names: its host
     /// names end in `.svc`, and its config map, lease and RBAC objects have the name of the group.
     pub domain: Option<String>,
+    /// The default `cluster-node-timeout`, which a group retains for life. `None` for a group of an earlier release, which
+    /// uses the server's default.
+    pub node_timeout_ms: Option<u64>,
     /// The platform assigns user and group IDs, as `OpenShift` does.
     pub assigns_ids: bool,
 }
@@ -188,6 +194,7 @@ impl Default for Environment {
             image: concat!("redoubt:", env!("CARGO_PKG_VERSION")).into(),
             pull_secrets: Vec::new(),
             domain: Some("cluster.local".into()),
+            node_timeout_ms: Some(NODE_TIMEOUT_MS),
             assigns_ids: false,
         }
     }

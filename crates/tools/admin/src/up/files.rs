@@ -386,6 +386,9 @@ pub(super) fn create(
         if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {
             add(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
         }
+        if !is_shared("cluster-fast-failover") {
+            add(&["cluster-fast-failover", "yes"]);
+        }
         if plan.is_encrypted {
             add(&["tls-cluster", "yes"]);
         }

@@ -54,7 +54,7 @@ pub(super) struct Options {
     /// Group name that Sentinel clients use [default: mymaster]
     #[arg(long)]
     pub(super) name: Option<String>,
-    /// Milliseconds without a reply before a node is considered down [default: 1000]
+    /// Milliseconds without a reply before a node is considered down [default: 1000; 2000 with --cluster]
     #[arg(long, value_name = "MS")]
     pub(super) down_after: Option<u64>,
     /// Failover timeout in milliseconds [default: 10000]

@@ -23,11 +23,10 @@ impl Operator {
     ) -> Result<(Group, Option<Group>, StoredState), Failure> {
         let invalid = |error: kinds::ManifestError| Failure::Manifest(error.to_string());
         let owner = kinds::owner(object).map_err(invalid)?;
-        let read = || StoredState::read(&self.writer, &owner, self.environment.domain.as_ref());
+        let read = || StoredState::read(&self.writer, &owner, &self.environment);
         let stored = read().await?;
         let assigns_ids = observe::assigns_ids(self, &owner.namespace).await?;
-        let environment =
-            Environment { domain: stored.domain(), assigns_ids, ..self.environment.clone() };
+        let environment = Environment { assigns_ids, ..stored.environment(&self.environment) };
         let selector =
             Selector { object, related, environment: &environment, memory: &stored.memory };
         let before = match stored.manifest_to_adopt() {

@@ -4,7 +4,7 @@
 //! Writes use optimistic concurrency, and happen before any action that depends on them.
 
 use super::{Failure, KubeWriter};
-use crate::group::Owner;
+use crate::group::{Environment, Owner};
 use crate::plan::PlannerState;
 use crate::revision::History;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -18,6 +18,7 @@ const REVISIONS: &str = "revisions.json";
 /// The spec of the good revision, which is all that earlier releases read and write.
 const MANIFEST: &str = "manifest.json";
 const DOMAIN: &str = "domain";
+const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// The stored state, as it was read.
 #[derive(Clone, Debug)]
@@ -30,9 +31,14 @@ pub struct StoredState {
 }
 
 impl StoredState {
-    /// Returns the cluster domain with which the group was created, or `None` for format version 2.
-    pub fn domain(&self) -> Option<String> {
-        self.map.data.as_ref()?.get(DOMAIN).cloned()
+    /// Returns `current` with the defaults that the group was created with. A group of an earlier release may have none.
+    pub fn environment(&self, current: &Environment) -> Environment {
+        let text = |key| self.map.data.as_ref()?.get(key);
+        Environment {
+            domain: text(DOMAIN).cloned(),
+            node_timeout_ms: text(NODE_TIMEOUT).and_then(|text| text.parse().ok()),
+            ..current.clone()
+        }
     }
 
     /// Returns the last known good spec, if an earlier release has stored it.
@@ -41,14 +47,14 @@ impl StoredState {
         self.history.good.as_ref().is_none_or(|good| good.spec != spec).then_some(spec)
     }
 
-    /// Reads the stored state. A new group is assigned `domain`.
+    /// Reads the stored state. A new group is assigned the defaults of `environment`.
     ///
     /// # Errors
     /// Returns an error if the state cannot be read or belongs to another group.
     pub async fn read(
         writer: &KubeWriter,
         owner: &Owner,
-        domain: Option<&String>,
+        environment: &Environment,
     ) -> Result<StoredState, Failure> {
         let api: Api<ConfigMap> = Api::namespaced(writer.client.clone(), &owner.namespace);
         let name = format!("{}-{}-memory", owner.kind.to_lowercase(), owner.name);
@@ -65,7 +71,7 @@ impl StoredState {
         }
         let map = found.unwrap_or_else(|| ConfigMap {
             metadata: new(owner, name),
-            data: domain.map(|domain| [(DOMAIN.to_owned(), domain.clone())].into()),
+            data: Some(defaults(environment)),
             ..ConfigMap::default()
         });
         let text = |key| map.data.as_ref().and_then(|data| data.get(key));
@@ -114,11 +120,52 @@ impl StoredState {
     }
 }
 
+/// Returns the entries that [`StoredState::environment`] reads.
+fn defaults(environment: &Environment) -> BTreeMap<String, String> {
+    let timeout = environment.node_timeout_ms.map(|timeout| timeout.to_string());
+    let entries = [(DOMAIN, environment.domain.clone()), (NODE_TIMEOUT, timeout)];
+    entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
 fn new(owner: &Owner, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(owner.namespace.clone()),
         owner_references: Some(vec![owner.reference()]),
         ..ObjectMeta::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::{Group, Member, Shape};
+    use crate::objects;
+
+    #[test]
+    fn only_a_new_cluster_without_its_own_value_gets_the_default_node_timeout() {
+        let current = Environment::default();
+        let earlier = Environment { node_timeout_ms: None, ..current.clone() };
+        let other = Environment { node_timeout_ms: Some(77), ..current.clone() };
+        let mut templates = Vec::new();
+        for (creator, own, expected) in
+            [(&other, None, 77), (&earlier, None, 15_000), (&current, Some("5000"), 5_000)]
+        {
+            let map = ConfigMap { data: Some(defaults(creator)), ..ConfigMap::default() };
+            let (memory, history) = (PlannerState::default(), History::default());
+            let group = Group {
+                environment: StoredState { memory, history, map }.environment(&current),
+                shape: Shape::Sharded { shards: 3, replicas: 1, forwards: false },
+                settings: own.iter().map(|&own| (NODE_TIMEOUT.into(), own.into())).collect(),
+                ..Group::default()
+            };
+            let (_, mut files) = objects::config_files(&group, None).pop_first().unwrap();
+            let stdin = files.remove(crate::facts::SETTINGS_FILE);
+            let loaded =
+                conf::Settings::load(&conf::LoadRequest { stdin, ..conf::LoadRequest::default() });
+            assert_eq!(loaded.unwrap().settings.cluster_node_timeout.get(), expected);
+            templates.push(objects::template(&objects::pod(&group, &Member::default())));
+        }
+        assert_eq!(templates[0], templates[1], "the default replaces no pod");
     }
 }

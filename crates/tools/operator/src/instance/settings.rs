@@ -102,6 +102,10 @@ fn defaults(mounted: &MountedFiles) -> String {
     let mut text = String::from("repl-diskless-sync-delay 0\nrepl-ping-replica-period 1\n");
     // Clients connect from other hosts. Without a password, access control is left to the network.
     text.push_str("protected-mode no\n");
+    if mounted.facts.is_sharded {
+        // The agent adds this setting, not the controller: only the agent is from the same release as the server.
+        text.push_str("cluster-fast-failover yes\n");
+    }
     if mounted.facts.tls.is_some() {
         text.push_str("tls-auth-clients optional\n");
         // Certificates contain host names, not pod addresses.
@@ -145,6 +149,17 @@ mod tests {
             valid.refused.iter().map(|message| message.split(':').next().unwrap()).collect();
         assert_eq!(names, ["maxmemory-policy", "nonsense", "hz"]);
         assert!(valid.refused[0].contains("one of the following"), "{}", valid.refused[0]);
+    }
+
+    #[test]
+    fn a_cluster_fails_over_fast_unless_the_user_disables_that() {
+        for (is_sharded, settings, expected) in
+            [(true, "", "yes"), (true, "cluster-fast-failover no", "no"), (false, "", "no")]
+        {
+            let mut mounted = MountedFiles { settings: settings.into(), ..MountedFiles::default() };
+            mounted.facts.is_sharded = is_sharded;
+            assert_eq!(ValidSettings::read(&mounted).values["cluster-fast-failover"], expected);
+        }
     }
 
     #[test]

@@ -67,7 +67,10 @@ fn serialize(Configuration { facts, settings }: Configuration) -> Files {
 
 /// Returns the settings file of the servers at index `place` of a shard.
 fn settings(group: &Group, place: u16) -> String {
-    let mut text = lines(&group.settings);
+    // The default comes first, so that the user's value replaces it.
+    let timeout = group.environment.node_timeout_ms.filter(|_| group.is_sharded());
+    let mut text = timeout.map(|ms| format!("cluster-node-timeout {ms}\n")).unwrap_or_default();
+    text.push_str(&lines(&group.settings));
     if let Shape::Sharded { forwards: true, .. } = group.shape {
         text.push_str("cluster-forward yes\n");
     }
