@@ -3,6 +3,8 @@
 //! An essential thread exits the process itself, as in a crash. An orderly shutdown would serve clients in the meantime,
 //! and could wait forever for the thread that has failed.
 
+use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::OnceLock;
@@ -49,19 +51,57 @@ pub fn spawn_scoped<'scope, T: Send + 'scope>(
     Builder::new().name(name.to_owned()).spawn_scoped(scope, move || run(policy, body))
 }
 
-/// Runs `task` for each item on its own thread, and returns the results in order. A panic continues on the calling
-/// thread, which also handles the items for which no thread can be started.
-pub fn map<I: Sync, T: Send>(name: &str, items: &[I], task: impl Fn(&I) -> T + Sync) -> Vec<T> {
-    let task = &task;
-    std::thread::scope(|scope| {
-        let start = |item| spawn_scoped(scope, name, OnPanic::ExitThread, move || task(item));
-        let threads: Vec<_> = items.iter().map(start).collect();
-        let results = threads.into_iter().zip(items).map(|(thread, item)| match thread {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => task(item),
-        });
-        results.collect()
-    })
+/// Runs `task` for each item on at most `threads_max` threads, including the calling one, and returns the results in order.
+/// A thread takes the next item as soon as it is free, so a slow item delays no other. A panic continues on the calling thread.
+pub fn map<I: Send, T: Send>(
+    name: &str,
+    threads_max: usize,
+    items: impl IntoIterator<Item = I>,
+    task: impl Fn(I) -> T + Sync,
+) -> Vec<T> {
+    let Ok(results) = try_map(name, threads_max, items, |item| Ok::<T, Infallible>(task(item)));
+    results
+}
+
+/// Like [`map`], but starts no further item after a failure.
+///
+/// # Errors
+/// Returns the error of the first item that fails, in the order of `items`.
+pub fn try_map<I: Send, T: Send, E: Send>(
+    name: &str,
+    threads_max: usize,
+    items: impl IntoIterator<Item = I>,
+    task: impl Fn(I) -> Result<T, E> + Sync,
+) -> Result<Vec<T>, E> {
+    // This lock needs no rank, because no other lock is taken while it is held.
+    let queue = parking_lot::Mutex::new(items.into_iter().enumerate().collect::<VecDeque<_>>());
+    let next = || queue.lock().pop_front();
+    let work = || {
+        let mut results = Vec::new();
+        while let Some((index, item)) = next() {
+            let result = task(item);
+            if result.is_err() {
+                let skipped = std::mem::take(&mut *queue.lock());
+                drop(skipped);
+            }
+            results.push((index, result));
+        }
+        results
+    };
+    let helpers_max = queue.lock().len().min(threads_max).saturating_sub(1);
+    let mut results = std::thread::scope(|scope| {
+        let needed = (0..helpers_max).take_while(|_| !queue.lock().is_empty());
+        // At a resource limit, the threads that have started do all the work.
+        let start = |_| spawn_scoped(scope, name, OnPanic::ExitThread, work).ok();
+        let helpers: Vec<_> = needed.map_while(start).collect();
+        let mut results = work();
+        for helper in helpers {
+            results.extend(helper.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
+        results
+    });
+    results.sort_unstable_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Returns the handle of a thread that has been started, or else exits the process.
@@ -119,10 +159,42 @@ fn run<T>(policy: OnPanic, body: impl FnOnce() -> T) -> T {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::HashSet;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
 
     #[test]
     fn results_and_panics_reach_the_joining_thread() {
-        assert_eq!(map("double", &[1, 2, 3], |item| item * 2), [2, 4, 6]);
-        assert!(catch_unwind(|| map("check", &[1, 2], |item| assert_eq!(*item, 1))).is_err());
+        assert_eq!(map("double", 2, [1, 2, 3], |item| item * 2), [2, 4, 6]);
+        assert!(catch_unwind(|| map("check", 2, [1, 2], |item| assert_eq!(item, 1))).is_err());
+    }
+
+    #[test]
+    fn a_slow_item_delays_no_other_and_threads_are_bounded() {
+        let (sender, receiver) = channel();
+        // The first item waits for all others.
+        let items = [Some(receiver)].into_iter().chain((0..500).map(|_| None));
+        let threads = map("wait", 3, items, |receiver| {
+            match receiver {
+                Some(all) => {
+                    (0..500).for_each(|_| all.recv_timeout(Duration::from_mins(1)).unwrap())
+                }
+                None => sender.send(()).unwrap(),
+            }
+            std::thread::current().id()
+        });
+        assert!(threads.into_iter().collect::<HashSet<_>>().len() <= 3);
+    }
+
+    #[test]
+    fn the_first_failure_is_returned_and_skips_the_rest() {
+        let calls = AtomicUsize::new(0);
+        let task = |item| {
+            calls.fetch_add(1, Ordering::Relaxed);
+            if item < 5 { Ok(item) } else { Err(item) }
+        };
+        assert_eq!(try_map("fail", 4, 0..100, task), Err(5));
+        assert!(calls.into_inner() <= 9);
     }
 }

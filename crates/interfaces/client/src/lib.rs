@@ -21,6 +21,7 @@ pub mod group;
 pub mod info;
 pub mod lossless;
 pub mod member;
+mod progress;
 pub mod shard;
 pub mod slots;
 mod tls_options;
@@ -31,6 +32,7 @@ pub use amount::bytes;
 pub use connection_config::{ConnectionConfig, Login, shell_word};
 pub use errors::{OptionError, QueryError};
 pub use group::Group;
+pub use progress::Progress;
 use resp::value::FRAME_BYTES_MAX_DEFAULT;
 use resp::{DecodeError, Decoder, Protocol, Value};
 use std::collections::VecDeque;
@@ -44,6 +46,9 @@ pub use transport::tls;
 use transport::tls::Connector;
 use transport::{Read, Socket};
 
+/// Maximum number of nodes that a tool queries at once. It exceeds a third of 1,000 nodes, so that a lost zone costs one
+/// timeout, and leaves most of the usual limit of 1,024 open files free.
+pub const PARALLEL_MAX: usize = 384;
 /// Maximum number of pushes that are queued while waiting for replies.
 pub const PUSHES_MAX: usize = 100_000;
 /// Bytes read from the connection at a time.

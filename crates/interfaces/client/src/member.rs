@@ -8,7 +8,10 @@
 //! appear only in the line of the queried node.
 
 use crate::slots::Slots;
-use std::collections::BTreeMap;
+use base::lock::{Mutex, Rank};
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 /// A cluster member, as reported by the queried node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +67,43 @@ pub fn read(text: &str) -> Option<Vec<Member>> {
     text.lines().filter(|line| !line.is_empty()).map(member).collect()
 }
 
+/// Parses only the line of the queried node in a CLUSTER NODES reply.
+pub fn myself(text: &str) -> Option<Member> {
+    text.lines().filter(|line| line.contains("myself")).filter_map(member).find(Member::is_myself)
+}
+
+/// Parses the CLUSTER NODES replies of many nodes, which mostly repeat each other. Each distinct entry is parsed and stored
+/// once; separate copies would take 2 GB for 1,000 nodes.
+#[derive(Debug)]
+pub struct MemberCache(Mutex<HashMap<String, Arc<Member>>>);
+
+impl Default for MemberCache {
+    fn default() -> MemberCache {
+        MemberCache(Mutex::new(Rank::Leaf, HashMap::new()))
+    }
+}
+
+impl MemberCache {
+    /// Like [`read`], but shares the members with earlier results.
+    pub fn read(&self, text: &str) -> Option<Vec<Arc<Member>>> {
+        let (mut members, mut key) = (self.0.lock(), String::new());
+        let shared = |line: &str| {
+            // The times of the last PING and PONG differ between the replies, and are not parsed.
+            let mut spaces = line.match_indices(' ').map(|(at, _)| at);
+            let (times, rest) = (spaces.nth(3)?, spaces.nth(1)?);
+            key.clear();
+            key.extend([line.get(..times)?, line.get(rest..)?]);
+            if let Some(known) = members.get(&key) {
+                return Some(Arc::clone(known));
+            }
+            let parsed = Arc::new(member(line)?);
+            members.insert(key.clone(), Arc::clone(&parsed));
+            Some(parsed)
+        };
+        text.lines().filter(|line| !line.is_empty()).map(shared).collect()
+    }
+}
+
 fn member(line: &str) -> Option<Member> {
     let mut fields = line.split(' ');
     let (id, address, flags, primary) =
@@ -106,8 +146,8 @@ fn add_slots(member: &mut Member, field: &str) -> Option<()> {
 }
 
 /// Returns the slots of each member that owns any. Nodes agree on the slot assignment if these maps are equal.
-pub fn owners(members: &[Member]) -> BTreeMap<&str, &Slots> {
-    let with_slots = members.iter().filter(|member| !member.slots.is_empty());
+pub fn owners<M: Borrow<Member>>(members: &[M]) -> BTreeMap<&str, &Slots> {
+    let with_slots = members.iter().map(M::borrow).filter(|member| !member.slots.is_empty());
     with_slots.map(|member| (member.id.as_str(), &member.slots)).collect()
 }
 
@@ -144,11 +184,24 @@ mod tests {
     }
 
     #[test]
+    fn equal_entries_of_different_replies_are_stored_once() {
+        let cache = MemberCache::default();
+        let first = cache.read(SEEN).unwrap();
+        assert!(first.iter().map(Arc::as_ref).eq(&read(SEEN).unwrap()));
+        assert_eq!(myself(SEEN).as_ref(), Some(&*first[1]));
+        let later = SEEN.replace("0 1426238317239", "5 7").replace("5462", "5463");
+        let second = cache.read(&later).unwrap();
+        let shared: Vec<bool> = first.iter().zip(&second).map(|(a, b)| Arc::ptr_eq(a, b)).collect();
+        assert_eq!(shared, [true, false, true]);
+    }
+
+    #[test]
     fn rejects_malformed_replies() {
         for text in
             ["x", "a b c", "id h:1@2 master - 0 0 x connected", "id h master - 0 0 1 connected"]
         {
             assert_eq!(read(text), None, "{text}");
+            assert_eq!(MemberCache::default().read(text), None, "{text}");
         }
         assert_eq!(read(""), Some(Vec::new()));
     }

@@ -26,6 +26,7 @@ use crate::info::{Info, Replica};
 use crate::page::Page;
 use crate::{cluster, process, sentinel};
 use base::HostPort;
+use client::member::Member;
 use node::Node;
 use resp::Value;
 use serde_json::json;
@@ -55,8 +56,13 @@ pub const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self
                           base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 /// The client name of scrape connections. Their commands are not shown as slow commands.
 const CLIENT_NAME: &str = "metrics";
-/// The maximum number of nodes to query.
+/// The maximum number of nodes to query, in addition to the members of a cluster.
 const NODES_MAX: usize = 64;
+/// The maximum number of nodes that are queried at once, which must fit the descriptors that a server reserves for its pages.
+const PARALLEL_MAX: usize = 64;
+/// In a cluster with more nodes than this, CLUSTER NODES is sent only to the node that serves the console, because the size
+/// of all replies is quadratic.
+const VIEWS_MAX: usize = 64;
 
 /// Connects to another node. The second argument is whether its address is trusted.
 pub type ConnectFn<'a> = dyn Fn(&HostPort, bool) -> Result<Connection, String> + Sync + 'a;
@@ -132,13 +138,18 @@ pub fn state(
     timeline: &Timeline,
     options: &StateOptions,
 ) -> Result<(serde_json::Value, Addresses), String> {
-    let mut own = Node::query(None, own, options)?;
+    let mut own = Node::query(None, None, own, options)?;
     let groups = sentinel.as_mut().map(groups).unwrap_or_default();
     let mut known = Addresses::new();
     add_addresses(&mut known, groups.iter().flat_map(|(_, nodes)| nodes).chain(&own.others));
     let (mut queried, mut nodes) = (BTreeSet::<HostPort>::new(), Vec::new());
+    let entries = own.members.iter().filter(|_| own.members.len() > VIEWS_MAX);
+    let entries: BTreeMap<HostPort, &Member> = entries
+        .filter(|member| !member.has_flag("handshake"))
+        .map(|member| (HostPort::new(&member.host, member.port), member))
+        .collect();
     loop {
-        let remaining = NODES_MAX.saturating_sub(queried.len());
+        let remaining = (NODES_MAX + own.members.len()).saturating_sub(queried.len());
         let pending = known.iter().filter(|(address, _)| !queried.contains(*address));
         // Trusted nodes go first, because they may confirm the others.
         let is_trusted = pending.clone().any(|(_, is_trusted)| *is_trusted);
@@ -147,7 +158,7 @@ pub fn state(
         if next.is_empty() {
             break;
         }
-        for node in query_all(&next, is_trusted, connect, options) {
+        for node in query_all(&next, is_trusted, &entries, connect, options) {
             let others: Vec<_> = node
                 .others
                 .iter()
@@ -191,15 +202,17 @@ fn add_addresses<'a>(known: &mut Addresses, more: impl Iterator<Item = &'a (Host
 fn query_all(
     nodes: &[HostPort],
     is_trusted: bool,
+    entries: &BTreeMap<HostPort, &Member>,
     connect: &ConnectFn<'_>,
     options: &StateOptions,
 ) -> Vec<Node> {
     let query = |node: &HostPort| {
+        let entry = entries.get(node).copied();
         let reply = connect(node, is_trusted)
-            .and_then(|mut connection| Node::query(Some(node), &mut connection, options));
+            .and_then(|mut connection| Node::query(Some(node), entry, &mut connection, options));
         reply.unwrap_or_else(|error| Node::unreachable(node, &error))
     };
-    base::thread::map("node-query", nodes, query)
+    base::thread::map("node-query", PARALLEL_MAX, nodes, query)
 }
 
 /// Returns the groups that a sentinel monitors, with the addresses of their servers.

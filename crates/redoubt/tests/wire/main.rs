@@ -30,6 +30,7 @@ mod groups;
 mod guard;
 mod guide;
 mod help;
+mod large_cluster;
 mod large_values;
 mod limits;
 mod listening;

@@ -11,6 +11,7 @@ mod compare;
 mod coverage;
 mod diagnosis;
 mod findings;
+mod info_reply;
 mod logins;
 mod options;
 mod report;

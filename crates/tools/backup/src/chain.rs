@@ -345,7 +345,7 @@ impl Chain {
             name,
             snapshot: Snapshot { position, bytes: 0, crc: 0 },
             checksum: CRC.digest(),
-            progress: Progress::new(length),
+            progress: Progress::new(length, matches!(self.source, Source::Shard(_))),
         });
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! after a restart. If that history is lost, the shard that owns the directory's slots continues there. Every change of
 //! a shard's slots is recorded ([`maps`]).
 
+mod own_view;
 mod watcher;
 
 use crate::archive;
@@ -12,14 +13,15 @@ use crate::maps::{self, Map, ShardSlots};
 use crate::naming;
 use crate::options::Run;
 use crate::output::warn;
+use crate::parallel;
 use crate::run::{self, Job};
 use crate::source::{Members, Shard, Source};
 use crate::store::Store;
 use base::thread::{OnPanic, require, spawn_scoped};
 use base::{Millis, Offset, clock};
-use client::slots::Slots;
-use client::{ConnectionConfig, info};
-use std::collections::{BTreeSet, VecDeque};
+use client::slots::{SLOTS, Slots};
+use client::{ConnectionConfig, Progress, info};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -132,16 +134,26 @@ impl ShardDirectory<'_> {
 
 /// Assigns a directory to each primary: the one with its replication history, or else the one with most of its slots.
 fn assign(primaries: &[Primary], directories: &[ShardDirectory<'_>]) -> Vec<Option<usize>> {
+    let mut by_slot = vec![Vec::new(); usize::from(SLOTS)];
+    let mut by_history = BTreeMap::<&str, Vec<usize>>::new();
+    for (to, directory) in directories.iter().enumerate() {
+        directory.slots.iter().for_each(|slot| by_slot[usize::from(slot)].push(to));
+        by_history.entry(&directory.history).or_default().push(to);
+    }
     let mut pairs = Vec::new();
     for (from, primary) in primaries.iter().enumerate() {
-        for (to, directory) in directories.iter().enumerate() {
-            let same = primary.histories.iter().position(|history| *history == directory.history);
-            let common =
-                directory.slots.iter().filter(|slot| primary.slots.contains(*slot)).count();
-            if same.is_some() || common > 0 {
-                pairs.push((same.map_or(0, |entry| 2 - entry), common, from, to));
+        // For each related directory: how recent the common history is, and the number of common slots.
+        let mut related = BTreeMap::<usize, (usize, usize)>::new();
+        for (recency, history) in (1..=2).rev().zip(&primary.histories) {
+            for to in by_history.get(history.as_str()).into_iter().flatten() {
+                related.entry(*to).or_insert((recency, 0));
             }
         }
+        for to in primary.slots.iter().flat_map(|slot| &by_slot[usize::from(slot)]) {
+            related.entry(*to).or_default().1 += 1;
+        }
+        pairs
+            .extend(related.into_iter().map(|(to, (recency, common))| (recency, common, from, to)));
     }
     pairs.sort_unstable_by(|one, other| other.cmp(one));
     let mut chosen = vec![None; primaries.len()];
@@ -163,21 +175,19 @@ fn assign(primaries: &[Primary], directories: &[ShardDirectory<'_>]) -> Vec<Opti
 pub(crate) fn run(store: &Store, job: Job<'_>, stops: &AtomicBool) -> Result<(), String> {
     let unreadable = |error: io::Error| error.to_string();
     let maps = maps::read(store).map_err(unreadable)?;
-    let names = store.list().map_err(unreadable)?.directories;
-    let mut directories = Vec::new();
-    for name in names.iter().filter(|name| naming::is_shard(name)) {
+    let mut names = store.list().map_err(unreadable)?.directories;
+    names.retain(|name| naming::is_shard(name));
+    let histories = parallel::map(&names, |name| {
         let shard = store.within(name);
-        let backups = archive::names(&shard).and_then(|names| archive::newest(&shard, &names, 1));
-        let history = backups
-            .map_err(unreadable)?
-            .pop()
-            .map(|last| last.end.replid.to_string())
-            .unwrap_or_default();
-        let line = maps.last().and_then(|map| map.line(name));
+        let newest = archive::newest(&shard, &archive::names(&shard)?, 1)?.pop();
+        Ok(newest.map(|last| last.end.replid.to_string()).unwrap_or_default())
+    });
+    let mut directories = Vec::new();
+    for (name, history) in names.into_iter().zip(histories.map_err(unreadable)?) {
+        let line = maps.last().and_then(|map| map.line(&name));
         let slots = line.map(|line| line.slots.clone()).unwrap_or_default();
         let behind = line.and_then(|line| line.behind);
-        directories
-            .push(ShardDirectory { behind, ..ShardDirectory::new(name.clone(), history, slots) });
+        directories.push(ShardDirectory { behind, ..ShardDirectory::new(name, history, slots) });
     }
     job.status.count(&[]);
     let watcher = Watcher::new(job.connector, job.options.from.clone());
@@ -191,6 +201,7 @@ pub(crate) fn run(store: &Store, job: Job<'_>, stops: &AtomicBool) -> Result<(),
             maps,
             last_poll: None,
             last_pruned: Millis(0),
+            progress: None,
         };
         let result = coordinator.back_up(stops);
         let workers: Vec<_> =
@@ -217,6 +228,8 @@ struct Coordinator<'scope, 'env> {
     last_poll: Option<Millis>,
     /// The monotonic time at which obsolete data was last removed.
     last_pruned: Millis,
+    /// The number of shards with a backup, while some have none.
+    progress: Option<Progress>,
 }
 
 impl Coordinator<'_, '_> {
@@ -319,6 +332,14 @@ impl Coordinator<'_, '_> {
         let lines: Vec<ShardSlots> = self.directories.iter().filter(has_slots).map(line).collect();
         status.count(&lines.iter().map(|line| line.directory.as_str()).collect::<Vec<_>>());
         let is_complete = lines.iter().all(|line| line.behind.is_none());
+        let stored =
+            lines.iter().filter(|line| !status.of(&line.directory).name.is_empty()).count();
+        if stored < lines.len() {
+            let counter = || Progress::counter("Storing shards", lines.len());
+            self.progress.get_or_insert_with(counter).show_count(stored);
+        } else {
+            self.progress = None;
+        }
         if self.maps.last().is_none_or(|last| last.lines != lines) {
             // Existing backups were stored before this process started.
             let since = self.last_poll.unwrap_or(Millis(time.0.saturating_sub(1)));

@@ -3,14 +3,15 @@
 //! Memory and disk hold one source at a time.
 
 use crate::maps::{self, Map, RestorePart};
-use crate::output;
 use crate::scratch::ScratchServer;
 use crate::search::{self, Pattern};
 use crate::selection::Selection;
 use crate::servers::{DryRun, Servers};
 use crate::store::Store;
 use crate::time::{self, Moment};
+use crate::{output, parallel};
 use base::Millis;
+use client::Progress;
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
@@ -87,16 +88,18 @@ pub(crate) fn select_shards(
     let (moment, fixed) = cluster_moment(store, maps, goal)?;
     let parts = maps::plan(maps, moment.last)
         .ok_or_else(|| unreachable(moment, "there is no backup that old"))?;
-    let (mut sources, mut missing) = (Vec::new(), Vec::new());
-    for part in parts {
+    let selections = parallel::map(&parts, |part| {
         let shard = store.within(&part.directory);
-        let selection = match fixed.get(&part.directory).filter(|_| part.until == moment.last) {
-            Some(selection) => Some(selection.clone()),
+        match fixed.get(&part.directory).filter(|_| part.until == moment.last) {
+            Some(selection) => Ok(Some(selection.clone())),
             None if part.only_absent || goal.time.is_none() || goal.before.is_some() => {
-                Selection::at(&shard, Moment::exactly(part.until))?
+                Selection::at(&shard, Moment::exactly(part.until))
             }
-            None => Selection::at_or_wait(&shard, moment)?,
-        };
+            None => Selection::at_or_wait(&shard, moment),
+        }
+    })?;
+    let (mut sources, mut missing) = (Vec::new(), Vec::new());
+    for (part, selection) in parts.into_iter().zip(selections) {
         let is_required = !part.only_absent && goal.time.is_some() && goal.before.is_none();
         match selection {
             Some(Selection { shortfall: Some(reason), .. }) if is_required => {
@@ -126,13 +129,15 @@ fn cluster_moment(
 ) -> Result<(Moment, BTreeMap<String, Selection>), String> {
     let mut fixed = BTreeMap::new();
     if let Some(pattern) = &goal.before {
-        let mut matches = Vec::new();
-        for shard in maps::shards(maps) {
-            matches.extend(
-                search::last(&store.within(&shard), pattern, goal.time)?
-                    .map(|found| (shard, found)),
-            );
-        }
+        let shards = maps::shards(maps);
+        let progress = Progress::counter("Searching shards", shards.len());
+        let found = parallel::map(&shards, |shard| {
+            progress.count(search::last(&store.within(shard), pattern, goal.time))
+        })?;
+        drop(progress);
+        let found = shards.into_iter().zip(found);
+        let mut matches: Vec<_> =
+            found.filter_map(|(shard, found)| Some((shard, found?))).collect();
         let last = matches
             .iter()
             .map(|(_, found)| found.selection.time)
@@ -151,10 +156,10 @@ fn cluster_moment(
     if let Some(moment) = goal.time {
         return Ok((moment, fixed));
     }
-    for shard in maps.last().iter().flat_map(|map| map.directories()) {
-        fixed.extend(
-            Selection::latest(&store.within(shard))?.map(|selection| (shard.to_owned(), selection)),
-        );
+    let shards: Vec<&str> = maps.last().into_iter().flat_map(Map::directories).collect();
+    let latest = parallel::map(&shards, |shard| Selection::latest(&store.within(shard)))?;
+    for (shard, selection) in shards.into_iter().zip(latest) {
+        fixed.extend(selection.map(|selection| (shard.to_owned(), selection)));
     }
     let times =
         fixed.values().map(|selection| selection.time).chain(maps.last().map(|map| map.time));
@@ -163,13 +168,11 @@ fn cluster_moment(
 
 /// Fails if the latest state is what an interrupted restore with `--flush` has left.
 fn refuse_unfinished_restore(sources: &[Source]) -> Result<(), String> {
-    let mut starts = Vec::new();
-    for source in sources {
-        if let Source::Backup(selection, _) = source {
-            starts.extend(search::unfinished_restore(selection)?);
-        }
-    }
-    starts.into_iter().min().map_or(Ok(()), |start| {
+    let starts = parallel::map(sources, |source| match source {
+        Source::Backup(selection, _) => search::unfinished_restore(selection),
+        Source::File(_) => Ok(None),
+    })?;
+    starts.into_iter().flatten().min().map_or(Ok(()), |start| {
         Err(format!(
             "the latest state is incomplete: a restore with --flush started at {}, and the log does not have its end. \
              Select a state with --before or --to; the state before that restore is --to {}",
@@ -193,14 +196,18 @@ pub(crate) fn restore(
         if *goal == Goal::default() {
             refuse_unfinished_restore(sources).map_err(unchanged)?;
         }
-        for source in sources.iter().skip(1) {
+        let progress = Progress::counter("Checking shards", sources.len());
+        for (index, source) in sources.iter().enumerate().skip(1) {
+            progress.show_count(index);
             let (mut scratch, part) = source.load().map_err(unchanged)?;
             has_keys |= scratch.has_keys()?;
             servers.probe(&mut scratch, part).map_err(unchanged)?;
         }
     }
     let (evicted, mut count) = (servers.evicted_keys()?, 0);
+    let progress = Progress::counter("Restoring shards", sources.len());
     for (index, source) in sources.iter().enumerate() {
+        progress.show_count(index);
         let (mut scratch, part) = source.load()?;
         if flush && index == 0 {
             if goal.before.as_ref().is_some_and(Pattern::is_flush)

@@ -28,6 +28,7 @@ mod options;
 mod output;
 mod owner;
 mod parallel;
+mod pool;
 mod progress;
 mod renames;
 mod replay;
@@ -53,7 +54,7 @@ mod writer;
 pub use options::command;
 pub use status::metric_catalog;
 
-use client::ConnectionConfig;
+use client::{ConnectionConfig, Progress};
 use gather::{Goal, Source};
 use maps::Map;
 use options::{Destination, Request, Target, Task};
@@ -128,7 +129,10 @@ fn perform(location: Location<'_>, renames: &Renames, task: &Task) -> Result<Str
             let (store, maps) = with_maps(location.open_shared()?)?;
             // Shards that no longer exist are not verified.
             let current = maps::shards(maps.last().map(std::slice::from_ref).unwrap_or_default());
-            current.iter().map(|shard| verification::verify(&store.within(shard), None)).collect()
+            // Each test restore may use most of the memory, so they run one at a time.
+            let progress = Progress::counter("Verifying shards", current.len());
+            let verify = |shard: &String| verification::verify(&store.within(shard), None);
+            current.iter().map(|shard| progress.count(verify(shard))).collect()
         }
         Task::Restore(target, goal) => {
             let (store, maps) = with_maps(location.open()?)?;

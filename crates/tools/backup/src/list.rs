@@ -14,8 +14,8 @@ const GAPS_MAX: usize = 5;
 
 /// Lists the backups of `shards`, the directories of a cluster's shards or the store of a group.
 pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
-    let mut rows = Vec::new();
-    for shard in shards {
+    let rows = parallel::map(shards, |shard| {
+        let mut rows = Vec::new();
         let store = store.within(shard);
         let names = archive::names(&store)?;
         let mut backups: Vec<Backup> = parallel::map(&names, |name| Backup::load(&store, name))?
@@ -50,7 +50,9 @@ pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
             let (size, end) = (bytes(backup.snapshot.bytes), time::seconds(backup.end.time));
             rows.push((naming::path(shard, &backup.name), size, end, text));
         }
-    }
+        io::Result::Ok(rows)
+    })?;
+    let rows = rows.concat();
     if rows.is_empty() {
         crate::output::warn("The store has no backups; check its address");
     }

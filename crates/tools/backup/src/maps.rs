@@ -169,6 +169,10 @@ pub(crate) fn plan(maps: &[Map], until: Millis) -> Option<Vec<RestorePart>> {
         }
         let Some(before) = at.checked_sub(1).and_then(|before| maps.get(before)) else { continue };
         for to in &after.lines {
+            // A shard whose slots are unchanged has gained none.
+            if before.line(&to.directory).is_some_and(|line| line.slots == to.slots) {
+                continue;
+            }
             let behind = current.line(&to.directory).and_then(|line| line.behind);
             if after.time > until || behind.is_some_and(|since| since <= after.time) {
                 for from in before.lines.iter().filter(|from| from.directory != to.directory) {

@@ -2,40 +2,32 @@
 
 use base::{Millis, clock};
 use client::bytes;
-use std::io::{self, IsTerminal, Write};
 
 /// The minimum interval between two updates.
 const PERIOD: Millis = Millis(200);
 
-/// A progress line that is updated in place. It is not shown if standard error is not a terminal.
+/// The progress line of one snapshot.
 pub(crate) struct Progress {
+    line: client::Progress,
     /// The size of the snapshot in bytes, if the server has reported it.
     total: Option<u64>,
-    /// The time of the last update; `None` without a terminal.
-    last_update: Option<Millis>,
+    /// The monotonic time of the last update.
+    last_update: Millis,
 }
 
 impl Progress {
-    pub(crate) fn new(total: Option<u64>) -> Progress {
-        Progress { total, last_update: io::stderr().is_terminal().then_some(Millis(0)) }
+    /// Creates the line. That of a shard is not shown, because the terminal shows the number of complete shards.
+    pub(crate) fn new(total: Option<u64>, is_shard: bool) -> Progress {
+        let line = if is_shard { client::Progress::default() } else { client::Progress::line() };
+        Progress { line, total, last_update: Millis(0) }
     }
 
     /// Reports that `stored` bytes are in the store.
     pub(crate) fn report(&mut self, stored: u64) {
         let now = clock::monotonic();
-        let Some(_) = self.last_update.filter(|last_update| now.since(*last_update) >= PERIOD)
-        else {
-            return;
-        };
-        self.last_update = Some(now);
-        write(&format!("\r{}\x1b[K", text(stored, self.total)));
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.last_update.is_some_and(|last_update| last_update > Millis(0)) {
-            write("\r\x1b[K");
+        if now.since(self.last_update) >= PERIOD {
+            self.last_update = now;
+            self.line.show(&text(stored, self.total));
         }
     }
 }
@@ -48,11 +40,6 @@ fn text(stored: u64, total: Option<u64>) -> String {
         }
         None => format!("snapshot: {}", bytes(stored)),
     }
-}
-
-fn write(text: &str) {
-    // A closed terminal must not stop the backup.
-    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 #[cfg(test)]

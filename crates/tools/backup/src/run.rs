@@ -9,6 +9,7 @@ use crate::naming;
 use crate::options::Run;
 use crate::output::{print, warn};
 use crate::owner::{self, Owner};
+use crate::parallel::{Permit, REQUESTS, RETENTIONS, SNAPSHOTS};
 use crate::renames::Renames;
 use crate::source::Source;
 use crate::status::{self, BackupStatus, ShardStatus};
@@ -33,6 +34,8 @@ const RETENTION_PERIOD: Millis = Millis(60_000);
 const RETRY_DELAY: Millis = Millis(5_000);
 /// The limit of that delay.
 const RETRY_DELAY_MAX: Millis = Millis(300_000);
+/// The time for which a shard retains its turn for a snapshot while no server is reachable.
+const TURN_MAX: Millis = Millis(5_000);
 
 /// The error of `--once` when a signal interrupts it.
 pub(crate) const STOPPED: &str =
@@ -150,7 +153,7 @@ pub(crate) fn back_up(
     job: Job<'_>,
     stops: &AtomicBool,
 ) -> Result<(), String> {
-    let last = resume(store, job.options).map_err(|error| error.to_string())?;
+    let last = REQUESTS.run(|| resume(store, job.options)).map_err(|error| error.to_string())?;
     let has_ended = AtomicBool::new(false);
     let result = thread::scope(|scope| {
         require(spawn_scoped(scope, "maintenance", OnPanic::ExitProcess, || {
@@ -169,7 +172,7 @@ pub(crate) fn back_up(
     });
     if job.options.once.is_some() {
         // Also after a failure, so that the next attempt has free space on a full disk.
-        apply_retention(store, job.options, || false);
+        RETENTIONS.run(|| apply_retention(store, job.options, || false));
     }
     result
 }
@@ -205,9 +208,13 @@ fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
     let (mut next, mut newest) = (Millis(0), String::new());
     while !has_ended.load(Ordering::Acquire) {
         let (now, name) = (clock::monotonic(), job.status.of(shard).name);
-        let has_changed = !newest.is_empty() && name != newest;
+        if !newest.is_empty() && name != newest {
+            next = now;
+        }
         newest = name;
-        if now >= next || has_changed {
+        if now >= next
+            && let Some(_permit) = RETENTIONS.try_acquire()
+        {
             next = now + RETENTION_PERIOD.min(job.options.keep.max(RETRY_DELAY));
             apply_retention(store, job.options, || has_ended.load(Ordering::Acquire));
             // If the store cannot be read, the metric keeps its value and ages.
@@ -286,10 +293,11 @@ impl Supervisor<'_, '_> {
     fn start(&mut self, last: Option<&Backup>) {
         let Job { connector, options, status } = self.job;
         let (shard, shared) = (self.shard, Arc::new(Shared::default()));
-        let mut chain =
-            Chain::new(self.store.clone(), connector.clone(), self.source.clone(), last);
+        let (store, source, last) = (self.store.clone(), self.source.clone(), last.cloned());
         let state = Arc::clone(&shared);
         let thread = require(spawn_scoped(self.scope, "chain", OnPanic::ExitThread, move || {
+            let mut permit = last.is_none().then(|| await_turn(shard, status, &state.stops));
+            let mut chain = Chain::new(store, connector.clone(), source, last.as_ref());
             let mut announced = String::new();
             while !state.stops.load(Ordering::Acquire) {
                 chain.step()?;
@@ -301,6 +309,9 @@ impl Supervisor<'_, '_> {
                         limit.0 / 1000
                     )));
                 }
+                // A shard without a reachable server must not hold up the others.
+                permit
+                    .take_if(|_| chain.stored().is_some() || chain.unreachable(TURN_MAX).is_some());
                 status.record(shard, chain.status());
                 let stored = chain.stored().map_or(0, |(_, offset)| offset.0 + 1);
                 if let Some((name, _)) = chain.stored().filter(|(name, _)| *name != announced) {
@@ -317,6 +328,20 @@ impl Supervisor<'_, '_> {
         }));
         self.workers.push(Worker { shared, thread });
     }
+}
+
+/// Waits until `shard` may transfer a snapshot. Returns `None` if `stops` is set first.
+fn await_turn(shard: &str, status: &BackupStatus, stops: &AtomicBool) -> Option<Permit<'static>> {
+    while !stops.load(Ordering::Acquire) {
+        if let Some(permit) = SNAPSHOTS.try_acquire() {
+            return Some(permit);
+        }
+        // `/live` must not fail because of the wait.
+        let last_contact = clock::monotonic();
+        status.record(shard, &ShardStatus { last_contact, ..ShardStatus::default() });
+        thread::sleep(POLL_PERIOD);
+    }
+    None
 }
 
 /// Stops `previous` once `next` has taken its place.

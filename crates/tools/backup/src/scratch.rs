@@ -37,7 +37,7 @@ const RDB_FILE: &str = "dump.rdb";
 /// The environment variable that overrides the `maxmemory` of the server.
 const MAXMEMORY_VARIABLE: &str = "REDOUBT_RESTORE_MAXMEMORY";
 /// The interval between two checks whether the server has loaded the data.
-const POLL_PERIOD: Duration = Duration::from_millis(50);
+const POLL_PERIOD: Duration = Duration::from_millis(10);
 /// How long a reply may take.
 const REPLY_TIMEOUT: Duration = Duration::from_hours(2);
 /// How long the server may take to accept connections, which it does while it loads.

@@ -15,9 +15,10 @@ use crate::maps::RestorePart;
 use crate::marks;
 use crate::scratch::{Key, ScratchServer};
 use crate::source;
+use base::thread::{map, try_map};
 use base::{HostPort, Millis, clock};
 use client::slots::has_moved;
-use client::{Client, ClientError, ConnectionConfig, info, member};
+use client::{Client, ClientError, ConnectionConfig, PARALLEL_MAX, info, member};
 use keyspace::{SLOT_COUNT, Slot};
 use resp::Value;
 use std::collections::BTreeSet;
@@ -48,6 +49,8 @@ pub(crate) struct Servers {
     pub(crate) filter: KeyFilter,
     /// The search definitions that have been sent. Every shard of a cluster has a copy of them.
     sent_definitions: BTreeSet<indexes::Definition>,
+    /// The function libraries that were last sent. The shards of a cluster usually have the same.
+    sent_functions: Option<Vec<u8>>,
 }
 
 struct Primary {
@@ -96,9 +99,18 @@ impl Servers {
             let client = client.map_err(|error| format!("{address}: {error}"))?;
             Ok(Primary { address, client })
         };
-        let primaries = addresses.into_iter().map(connect).collect::<Result<_, String>>()?;
+        let primaries = try_map::<_, _, String>("restore", PARALLEL_MAX, addresses, connect)?;
         let (filter, sent_definitions) = (KeyFilter::default(), BTreeSet::new());
-        Ok(Servers { connector, from, primaries, owners, db: 0, filter, sent_definitions })
+        Ok(Servers {
+            connector,
+            from,
+            primaries,
+            owners,
+            db: 0,
+            filter,
+            sent_definitions,
+            sent_functions: None,
+        })
     }
 
     /// Returns the addresses of the primaries, separated by commas.
@@ -108,7 +120,15 @@ impl Servers {
     }
 
     fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
-        self.primaries.iter_mut().try_for_each(|primary| primary.execute(arguments))
+        self.each(|primary| primary.execute(arguments)).map(drop)
+    }
+
+    /// Runs `task` on all primaries in parallel, and returns the results or the first error.
+    fn each<T: Send>(
+        &mut self,
+        task: impl Fn(&mut Primary) -> Result<T, String> + Sync,
+    ) -> Result<Vec<T>, String> {
+        try_map("restore", PARALLEL_MAX, &mut self.primaries, task)
     }
 
     /// The total number of keys that the primaries have evicted. A user without INFO sees none.
@@ -120,7 +140,7 @@ impl Servers {
                 .unwrap_or(0)
                 .unsigned_abs())
         };
-        self.primaries.iter_mut().map(evicted).sum()
+        Ok(self.each(evicted)?.into_iter().sum())
     }
 
     /// Checks that the servers accept every database and every kind of value in `scratch`, by restoring one value of each
@@ -164,9 +184,8 @@ impl Servers {
         }
         // The data is complete even if a full server rejects the mark. A later restore then requires `--to`.
         let Ok(payload) = scratch.into_empty_functions() else { return };
-        for primary in &mut self.primaries {
-            let _ = primary.execute(&[marks::FUNCTION, b"RESTORE", &payload, marks::END_POLICY]);
-        }
+        let request = [marks::FUNCTION, b"RESTORE", &payload, marks::END_POLICY];
+        map("restore", PARALLEL_MAX, &mut self.primaries, |primary| primary.execute(&request));
     }
 
     /// Writes the keys and libraries of `scratch`, replacing those of the same names, creates its search indexes, and returns
@@ -178,7 +197,11 @@ impl Servers {
     ) -> Result<usize, String> {
         let only_absent = part.is_some_and(|part| part.only_absent);
         if !only_absent && !self.filter.is_selective() {
-            self.execute(&[marks::FUNCTION, b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
+            let functions = scratch.functions()?;
+            if self.sent_functions.as_ref() != Some(&functions) {
+                self.execute(&[marks::FUNCTION, b"RESTORE", &functions, b"REPLACE"])?;
+                self.sent_functions = Some(functions);
+            }
             // An index with SKIPINITIALSCAN covers only the keys that are written after it.
             self.create_indexes(scratch)?;
         }
@@ -239,6 +262,9 @@ impl Servers {
                 return Err("Timed out waiting for slot migrations to finish".to_owned());
             }
             thread::sleep(POLL_PERIOD);
+            // The old connections are closed first, so that each primary needs one descriptor.
+            self.primaries.clear();
+            self.sent_functions = None;
             Servers { primaries: self.primaries, owners: self.owners, .. } =
                 Servers::find(self.connector.clone(), self.from.clone())?;
             self.select(self.db)?;
@@ -266,6 +292,9 @@ impl Servers {
             sent[owner].push(key);
             Ok(())
         })?;
+        for primary in &mut self.primaries {
+            primary.client.flush().map_err(|error| primary.lost(&error))?;
+        }
         let (mut count, mut moving) = (0, Vec::new());
         for (primary, keys) in self.primaries.iter_mut().zip(sent) {
             for key in keys {

@@ -4,6 +4,7 @@
 //! another host and may read from a replica.
 
 use crate::cluster::Watcher;
+use crate::parallel;
 use crate::selection::Selection;
 use crate::store::Store;
 use crate::{maps, source};
@@ -58,8 +59,8 @@ fn check(
     }
     let shards = maps.last().map_or(vec![""], |map| map.directories().collect());
     let mut stored = BTreeMap::new();
-    for shard in shards {
-        let end = Selection::latest(&store.within(shard))?.map(|selection| selection.backup.end);
+    for latest in parallel::map(&shards, |shard| Selection::latest(&store.within(shard)))? {
+        let end = latest.map(|selection| selection.backup.end);
         stored.extend(end.map(|end| (end.replid.to_string(), end.offset)));
     }
     primaries.iter().try_for_each(|(replid, _)| match (stored.get(replid), targets.get(replid)) {

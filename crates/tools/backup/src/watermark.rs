@@ -4,8 +4,9 @@
 //! server writes faster than it is read. So the server is queried for its offset on a second connection. Once the stream is
 //! received, or stored, up to that offset, so is every change that was made before the query.
 
+use crate::pool;
 use base::{HostPort, Millis, Offset, clock};
-use client::{Client, ConnectionConfig, info};
+use client::{ConnectionConfig, info};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -22,7 +23,6 @@ type Mark = (Millis, Offset);
 pub(crate) struct Watermark {
     /// The server that sends the stream.
     server: Option<HostPort>,
-    client: Option<Client>,
     /// The mark that the stream has not reached yet.
     pending: Option<Mark>,
     /// The marks that the stream has reached and the store has not.
@@ -41,7 +41,6 @@ impl Watermark {
         let received = VecDeque::new();
         Watermark {
             server: None,
-            client: None,
             pending: None,
             received,
             received_until: until,
@@ -53,7 +52,7 @@ impl Watermark {
     /// Changes the server that sends the stream.
     pub(crate) fn set_server(&mut self, server: Option<HostPort>) {
         self.link_down_since = None;
-        (self.server, self.client, self.pending, self.is_catching_up) = (server, None, None, true);
+        (self.server, self.pending, self.is_catching_up) = (server, None, true);
     }
 
     /// Queries the server, unless the stream has yet to reach the previous mark.
@@ -97,12 +96,8 @@ impl Watermark {
     }
 
     fn server_offset(&mut self, connector: &ConnectionConfig) -> Option<Offset> {
-        let mut client = self
-            .client
-            .take()
-            .or_else(|| connector.connect(self.server.as_ref()?, TIMEOUT).ok())?;
-        let reply = client.call(&["INFO", "replication"]).ok()?;
-        self.client = Some(client);
+        let request = ["INFO", "replication"];
+        let reply = pool::call(connector, self.server.as_ref()?, &request, TIMEOUT).ok()?;
         let is_forbidden =
             |text: &str| text.starts_with("NOPERM") || text.starts_with("ERR unknown");
         if reply.as_error().is_some_and(|text| is_forbidden(&text)) {

@@ -8,6 +8,7 @@ use crate::archive::{self, Position};
 use crate::compaction;
 use crate::log::{Batch, Log};
 use crate::output;
+use crate::parallel::{COMPACTIONS, REQUESTS};
 use crate::renames::{Renames, Resolver};
 use crate::segment::SegmentWriter;
 use crate::store::Store;
@@ -121,7 +122,7 @@ impl LogWriter {
                 "upload",
                 OnPanic::ExitThread,
                 move || {
-                    let result = upload.write(&store);
+                    let result = REQUESTS.run(|| upload.write(&store));
                     (upload, result)
                 },
             )));
@@ -202,7 +203,7 @@ impl LogWriter {
         self.compaction =
             Some(thread::require(thread::spawn("compaction", OnPanic::ExitThread, move || {
                 drop(previous.map(JoinHandle::join));
-                if let Err(error) = compaction::run(&store, start, now) {
+                if let Err(error) = COMPACTIONS.run(|| compaction::run(&store, start, now)) {
                     output::warn(&format!(
                         "Failed to compact the log, which remains restorable: {error}"
                     ));

@@ -10,6 +10,7 @@ mod backup;
 mod broadcast;
 mod check;
 mod create;
+mod dialer;
 mod fix;
 mod import;
 mod join;

@@ -98,8 +98,10 @@ impl Session {
             let reader = Reader::new(Connection::open(from, &shard.group.primary)?)?;
             Ok(Worker::new(reader, Feed::open(from, shard)?, writer, shard.slots.clone(), options))
         };
-        let workers = base::thread::map("connect", &session.origin.layout.shards, connect);
-        let workers: Vec<Worker> = workers.into_iter().collect::<Result<_>>()?;
+        let shards = &session.origin.layout.shards;
+        let workers: Result<Vec<Worker>> =
+            base::thread::try_map("connect", client::PARALLEL_MAX, shards, connect);
+        let workers = workers?;
         session.method = workers.iter().map(Worker::method).max().unwrap_or(session.method);
         // The first replica of a server changes its replication ID.
         session.fingerprints = session.current_fingerprints()?;

@@ -195,10 +195,8 @@ impl Vectors {
             };
             rows.iter().map(prepare).collect::<Vec<_>>()
         };
-        let prepared = match &rows.chunks(LINKS_PER_THREAD).collect::<Vec<_>>()[..] {
-            [only] => vec![prepare(only)],
-            all => base::thread::map("search-linker", all, prepare),
-        };
+        let chunks: Vec<_> = rows.chunks(LINKS_PER_THREAD).collect();
+        let prepared = base::thread::map("search-linker", chunks.len(), &chunks, prepare);
         let mut graph = self.graph.clone();
         let nodes = prepared.into_iter().flatten().map(|(slot, insertion)| {
             (slot, graph.find_equal(&insertion).unwrap_or_else(|| graph.commit(insertion)))

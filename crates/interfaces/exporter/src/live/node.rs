@@ -65,9 +65,10 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Queries the node on `connection`.
+    /// Queries the node on `connection`. `entry` is the node's line in another node's CLUSTER NODES, and replaces that query.
     pub(super) fn query(
         address: Option<&HostPort>,
+        entry: Option<&Member>,
         connection: &mut Connection,
         options: &StateOptions,
     ) -> Result<Node, String> {
@@ -75,11 +76,11 @@ impl Node {
         let text = connection.text(&["INFO"])?;
         let info = Info::read(&text);
         let lossless = Status::parse(&text);
-        let is_node = info.get("cluster_enabled") == "1";
+        let is_node = info.get("cluster_enabled") == "1" && entry.is_none();
         let cluster = is_node.then(|| connection.text(&["CLUSTER", "NODES"]).ok()).flatten();
         let cluster = cluster.unwrap_or_default();
         let members = member::read(&cluster).unwrap_or_default();
-        let own = members.iter().find(|member| member.is_myself());
+        let own = entry.or_else(|| members.iter().find(|member| member.is_myself()));
         let mut properties = serde_json::Map::new();
         for (name, field) in NUMBERS {
             properties.insert(name.to_owned(), json!(info.number(field)));

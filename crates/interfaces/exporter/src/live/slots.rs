@@ -6,15 +6,17 @@ use base::HostPort;
 use client::member::Member;
 use resp::Value;
 use serde_json::json;
+use std::collections::BTreeMap;
 
 /// The maximum number of migrations shown for each node.
 const MIGRATIONS_MAX: usize = 8;
 
 /// Returns each node with its primary, its slots, and the shard that it has in `nodes`.
 pub(super) fn members(members: &[Member], nodes: &[ClusterNode]) -> serde_json::Value {
+    let shards: BTreeMap<_, _> = nodes.iter().map(|node| (&node.id, &node.shard)).collect();
     let row = |member: &Member| {
         let address = HostPort::new(&member.host, member.port).to_string();
-        let shard = nodes.iter().find(|node| node.id == member.id).map(|node| &node.shard);
+        let shard = shards.get(&member.id);
         json!({ "id": member.id, "address": address, "shard": shard, "primary": member.primary, "ranges": member.slots.ranges() })
     };
     members.iter().filter(|member| !member.has_flag("handshake")).map(row).collect()

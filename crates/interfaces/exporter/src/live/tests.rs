@@ -46,6 +46,24 @@ fn unreachable_node_is_shown() {
 }
 
 #[test]
+fn every_node_of_a_large_cluster_is_shown_with_its_slots() {
+    let start = |info: &str, nodes: &str| {
+        let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
+        let replies = [("INFO", bulk(info)), ("CLUSTER NODES", bulk(nodes))];
+        let address = server(replies.map(|(request, reply)| (request.to_owned(), reply)).into());
+        HostPort::new("127.0.0.1", address.port())
+    };
+    let line = |port: u16| format!("n{port} h:{port}@1 master - 0 0 1 connected {port}\n");
+    let own = start("run_id:a\r\ncluster_enabled:1\r\n", &(1..=200).map(line).collect::<String>());
+    let peer = start("run_id:b\r\ncluster_enabled:1\r\n", "");
+    let (mut own, options) = (connection(&own).unwrap(), StateOptions::default());
+    let (state, _) =
+        state(&mut own, None, &|_, _| connection(&peer), &Timeline::default(), &options).unwrap();
+    let nodes = state["nodes"].as_array().unwrap();
+    assert_eq!(nodes.iter().filter(|node| node["slots"] == 1).count(), 200);
+}
+
+#[test]
 fn the_totals_count_primaries_only() {
     let start = |id: &str, replication: &str, number: u32| {
         let info = format!(

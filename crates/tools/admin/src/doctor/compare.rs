@@ -15,13 +15,13 @@ mod settings;
 mod users;
 
 use crate::doctor::checks::{Check, Outcome, Problem, Topic};
-use crate::doctor::topology::{Server, Topology};
+use crate::doctor::topology::{FailureCause, Server, Topology};
 use base::HostPort;
-use client::ConnectionConfig;
+use client::{ConnectionConfig, PARALLEL_MAX, Progress};
 use pair::Pair;
 
-/// The maximum number of replicas that are compared at once.
-const CONCURRENT_MAX: usize = 32;
+/// The maximum number of connections of a diagnosis for the console, which uses the descriptors of a server.
+const CONSOLE_CONNECTIONS_MAX: usize = 64;
 
 /// How much is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,18 @@ pub(crate) enum Depth {
     Console,
     /// Everything is compared, including this number of keys from each side.
     Sample(usize),
+}
+
+impl Depth {
+    /// Returns the maximum number of connections that are open at once.
+    pub(crate) fn connections_max(self) -> usize {
+        if self == Depth::Console { CONSOLE_CONNECTIONS_MAX } else { PARALLEL_MAX }
+    }
+
+    /// Returns a progress counter, which the console does not show on its server's terminal.
+    pub(crate) fn progress(self, label: &'static str, total: usize) -> Progress {
+        if self == Depth::Console { Progress::default() } else { Progress::counter(label, total) }
+    }
 }
 
 /// A replica, and the server that it must equal.
@@ -47,7 +59,8 @@ pub(crate) fn replicas(
     depth: Depth,
 ) -> Vec<Check> {
     let check = |subject: &Subject| {
-        let outcomes = Topic::OF_REPLICA.into_iter().zip(outcomes(connector, subject, depth));
+        let outcomes =
+            Topic::OF_REPLICA.into_iter().zip(outcomes(connector, topology, subject, depth));
         let checks = outcomes.map(|(topic, outcome)| {
             let (node, primary) = (subject.replica.clone(), Some(subject.primary.clone()));
             Check { topic, node, primary, outcome }
@@ -55,8 +68,10 @@ pub(crate) fn replicas(
         checks.collect::<Vec<_>>()
     };
     let subjects = subjects(topology, depth);
-    let batches = subjects.chunks(CONCURRENT_MAX);
-    batches.flat_map(|batch| base::thread::map("compare", batch, check)).flatten().collect()
+    let progress = depth.progress("Comparing replicas", subjects.len());
+    let pairs = depth.connections_max() / 2;
+    let checks = base::thread::map("compare", pairs, &subjects, |it| progress.count(check(it)));
+    checks.into_iter().flatten().collect()
 }
 
 fn subjects(topology: &Topology, depth: Depth) -> Vec<Subject> {
@@ -94,14 +109,26 @@ fn local_subject(topology: &Topology, server: &Server) -> Option<Subject> {
 }
 
 /// Returns the results in the order of [`Topic::OF_REPLICA`].
-fn outcomes(connector: &ConnectionConfig, subject: &Subject, depth: Depth) -> [Outcome; 5] {
+fn outcomes(
+    connector: &ConnectionConfig,
+    topology: &Topology,
+    subject: &Subject,
+    depth: Depth,
+) -> [Outcome; 5] {
     let skipped = |reason: &str| Outcome::Skipped(reason.to_owned());
     let link = if subject.is_linked {
         Outcome::Passed("up".to_owned())
     } else {
         Outcome::Failed(Problem::LinkDown)
     };
-    let pair = Pair::open(connector, &subject.primary, &subject.replica, subject.is_cross_region);
+    let pair = match topology.failed(&subject.primary).map(|failed| &failed.cause) {
+        // The primary would cost another timeout.
+        Some(FailureCause::Timeout) => Err(format!("cannot query {}: timed out", subject.primary)),
+        Some(FailureCause::Unreachable(reason)) => {
+            Err(format!("cannot query {0}: could not connect to {0}: {reason}", subject.primary))
+        }
+        _ => Pair::open(connector, &subject.primary, &subject.replica, subject.is_cross_region),
+    };
     let mut pair = match pair {
         Ok(pair) => pair,
         Err(error) => {

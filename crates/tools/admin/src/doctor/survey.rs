@@ -9,13 +9,12 @@ use crate::doctor::topology::{
 };
 use crate::doctor::visit::{self, Visit};
 use base::{HostPort, clock};
+use client::member::MemberCache;
 use client::{ConnectionConfig, info};
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-/// The maximum number of concurrent queries.
-const VISITS_MAX: usize = 64;
 /// The number of addresses at which discovery stops.
 const ADDRESSES_MAX: usize = 4096;
 /// The period over which a primary's write rate is measured.
@@ -25,19 +24,30 @@ const SETTLE_SPAN: Duration = Duration::from_millis(1500);
 /// A link that has been down for longer than this is not expected to recover during the diagnosis.
 const RECONNECTING_MAX_S: u64 = 10;
 
+/// The state that all visits share.
+struct Survey {
+    depth: Depth,
+    members: MemberCache,
+    /// The nodes that have already cost a timeout, and are not queried again.
+    unresponsive: Vec<FailedNode>,
+}
+
 /// Queries every node that can be discovered from the addresses in `from`, and checks the replicas.
 pub(crate) fn inspect(logins: &Logins, from: &[HostPort], depth: Depth) -> Topology {
-    let mut topology = discover(logins, from);
+    let mut survey = Survey { depth, members: MemberCache::default(), unresponsive: Vec::new() };
+    let mut topology = discover(&survey, logins, from);
     // The servers are not queried at one instant, so a switchover can look like a cycle.
     if !topology.cycles().is_empty() || is_reconnecting(&topology) {
         thread::sleep(SETTLE_SPAN);
         // A replica that is between two attempts is not listed by its primary.
         let found = topology.servers.iter().map(|server| server.at().clone());
         let found: Vec<HostPort> = found.filter(|at| !from.contains(at)).collect();
-        topology = discover(logins, &[from, &found].concat());
+        survey.unresponsive =
+            topology.failed.into_iter().filter(FailedNode::is_unresponsive).collect();
+        topology = discover(&survey, logins, &[from, &found].concat());
     }
     drop_unrelated_groups(&mut topology, from);
-    measure_writes(&logins.servers, &mut topology);
+    measure_writes(&logins.servers, &mut topology, depth);
     topology.checks = coverage::statuses(&topology);
     topology.checks.extend(compare::replicas(&logins.servers, &topology, depth));
     topology
@@ -52,7 +62,7 @@ fn is_reconnecting(topology: &Topology) -> bool {
     })
 }
 
-fn discover(logins: &Logins, from: &[HostPort]) -> Topology {
+fn discover(survey: &Survey, logins: &Logins, from: &[HostPort]) -> Topology {
     let mut topology = Topology::default();
     let mut known: BTreeSet<HostPort> = BTreeSet::new();
     let mut next: Vec<HostPort> = from.to_vec();
@@ -60,7 +70,7 @@ fn discover(logins: &Logins, from: &[HostPort]) -> Topology {
     let mut logins = logins.clone();
     while !next.is_empty() && known.len() < ADDRESSES_MAX {
         known.extend(next.iter().cloned());
-        for visit in visit_all(&logins, &topology, from, &next) {
+        for visit in visit_all(survey, &logins, &topology, from, &next) {
             add(&mut topology, visit);
         }
         // A client that can announce a sentinel can already redirect the group.
@@ -80,16 +90,20 @@ fn discover(logins: &Logins, from: &[HostPort]) -> Topology {
 }
 
 fn visit_all(
+    survey: &Survey,
     logins: &Logins,
     topology: &Topology,
     from: &[HostPort],
     addresses: &[HostPort],
 ) -> Vec<Visit> {
     let visit_one = |at: &HostPort| {
-        if topology.has_sentinel(at) {
-            return visit::visit(logins.for_sentinels(), at);
+        if let Some(failed) = survey.unresponsive.iter().find(|failed| failed.at == *at) {
+            return Visit::FailedNode(failed.clone());
         }
-        let first = visit::visit(&logins.servers, at);
+        if topology.has_sentinel(at) {
+            return visit::visit(logins.for_sentinels(), at, &survey.members);
+        }
+        let first = visit::visit(&logins.servers, at, &survey.members);
         // Only a starting address can be a sentinel without being known as one.
         let Some(sentinels) = logins.sentinels.as_ref().filter(|_| from.contains(at)) else {
             return first;
@@ -98,14 +112,15 @@ fn visit_all(
             first,
             Visit::Sentinel(_)
                 | Visit::FailedNode(FailedNode { cause: FailureCause::Rejected(_), .. })
-        ) && let second @ Visit::Sentinel(_) = visit::visit(sentinels, at)
+        ) && let second @ Visit::Sentinel(_) = visit::visit(sentinels, at, &survey.members)
         {
             return second;
         }
         first
     };
-    let visit = |some| base::thread::map("survey", some, visit_one);
-    addresses.chunks(VISITS_MAX).flat_map(visit).collect()
+    let progress = survey.depth.progress("Querying nodes", addresses.len());
+    let threads = survey.depth.connections_max();
+    base::thread::map("survey", threads, addresses, |at| progress.count(visit_one(at)))
 }
 
 /// Records a result, merging it with a known node that has the same run ID.
@@ -149,11 +164,11 @@ fn listed(topology: &Topology, from: &[HostPort]) -> Vec<HostPort> {
                 .flat_map(|status| status.voters)
                 .map(|voter| voter.address),
         );
-        let members = server.members.iter().filter(|member| {
-            !member.host.is_empty() && !member.has_flag("noaddr") && !member.has_flag("handshake")
-        });
-        listed.extend(members.map(|member| HostPort::new(&member.host, member.port)));
     }
+    let members = topology.members().filter(|member| {
+        !member.host.is_empty() && !member.has_flag("noaddr") && !member.has_flag("handshake")
+    });
+    listed.extend(members.map(|member| HostPort::new(&member.host, member.port)));
     for sentinel in &topology.sentinels {
         for group in
             sentinel.groups.iter().filter(|group| is_relevant(topology, from, sentinel, group))
@@ -177,6 +192,9 @@ fn is_relevant(
 }
 
 fn drop_unrelated_groups(topology: &mut Topology, from: &[HostPort]) {
+    if topology.sentinels.is_empty() {
+        return;
+    }
     let before = topology.clone();
     for sentinel in &mut topology.sentinels {
         let original = sentinel.clone();
@@ -193,20 +211,22 @@ fn listen(connector: &ConnectionConfig, topology: &Topology) -> Vec<HostPort> {
 }
 
 /// Measures the write rate of each server that has replicas.
-fn measure_writes(connector: &ConnectionConfig, topology: &mut Topology) {
-    let offset = |server: &Server| {
+fn measure_writes(connector: &ConnectionConfig, topology: &mut Topology, depth: Depth) {
+    let offset = |server: &&mut Server| {
         let text = connector.query(server.at(), &["INFO", "replication"]).ok()?;
         Some((clock::monotonic(), info::number(&text.as_text()?, "master_repl_offset")?))
     };
     let has_replicas = |server: &&mut Server| server.number("connected_slaves") > 0;
-    let mut primaries: Vec<_> = topology.servers.iter_mut().filter(has_replicas).collect();
-    let before: Vec<_> = primaries.iter().map(|server| offset(server)).collect();
-    if before.is_empty() {
+    let primaries: Vec<_> = topology.servers.iter_mut().filter(has_replicas).collect();
+    if primaries.is_empty() {
         return;
     }
+    let offsets = || base::thread::map("survey", depth.connections_max(), &primaries, offset);
+    let before = offsets();
     thread::sleep(RATE_SPAN);
-    for (server, before) in primaries.iter_mut().zip(before) {
-        if let (Some((began, from)), Some((ended, to))) = (before, offset(server)) {
+    let after = offsets();
+    for (server, samples) in primaries.into_iter().zip(before.into_iter().zip(after)) {
+        if let (Some((began, from)), Some((ended, to))) = samples {
             let written = u64::try_from(to - from).unwrap_or(0);
             server.write_rate = written * 1000 / ended.since(began).0.max(1);
         }

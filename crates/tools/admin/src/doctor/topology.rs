@@ -1,11 +1,13 @@
 //! The observed state of a group or cluster, which is the only input of the rules.
 
 use crate::doctor::checks::Check;
+use crate::doctor::info_reply::InfoReply;
 use base::HostPort;
 use client::info;
 use client::lossless::Status;
 use client::member::Member;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 /// The state reported by each reachable node, and the nodes that could not be queried.
 #[derive(Clone, Debug, Default)]
@@ -24,12 +26,12 @@ pub(crate) struct Server {
     /// The addresses at which the server was found. The first is used in reports.
     pub(crate) addresses: Vec<HostPort>,
     /// All sections of INFO.
-    pub(crate) info: String,
+    pub(crate) info: InfoReply,
     /// The reply to CONFIG GET, or empty if the command is not permitted.
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) slow: Vec<SlowLogEntry>,
     /// The reply to CLUSTER NODES.
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<Arc<Member>>,
     /// The number of sentinels connected to the server.
     pub(crate) sentinels: usize,
     /// Whether a connected client has sent CLIENT IMPORT-SOURCE ON.
@@ -132,7 +134,7 @@ impl Server {
 
     /// Returns an INFO field, or an empty string if it is missing.
     pub(crate) fn text(&self, field: &str) -> &str {
-        info::field(&self.info, field).unwrap_or_default()
+        self.info.field(field).unwrap_or_default()
     }
 
     /// Returns a numeric INFO field, or 0 if it is missing.
@@ -189,7 +191,7 @@ impl Server {
 
     /// Returns the status of a server that is in lossless mode.
     pub(crate) fn lossless(&self) -> Option<Status> {
-        Status::parse(&self.info)
+        self.info.lossless().cloned()
     }
 
     /// Returns the connected replicas. Entries with port 0 are tools that read the replication stream, and are skipped.
@@ -211,6 +213,13 @@ impl Server {
 fn address(text: &str) -> Option<HostPort> {
     let (host, port) = text.rsplit_once(':')?;
     Some(HostPort::new(host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
+impl FailedNode {
+    /// Returns whether another query would probably wait for a timeout.
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        matches!(self.cause, FailureCause::Timeout | FailureCause::Unreachable(_))
+    }
 }
 
 impl Sentinel {
@@ -235,6 +244,13 @@ impl Topology {
     pub(crate) fn has_sentinel(&self, at: &HostPort) -> bool {
         let mut groups = self.sentinels.iter().flat_map(|sentinel| &sentinel.groups);
         self.announced.contains(at) || groups.any(|group| group.sentinels.contains(at))
+    }
+
+    /// Returns the entries of all CLUSTER NODES replies. An entry that several replies share is returned once.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+        let mut seen = HashSet::new();
+        let all = self.servers.iter().flat_map(|server| &server.members);
+        all.filter(move |member| seen.insert(Arc::as_ptr(member))).map(Arc::as_ref)
     }
 
     /// Returns the reachable primaries.
@@ -300,6 +316,11 @@ pub(crate) mod tests {
         HostPort::new("10.0.0.1", port)
     }
 
+    /// Parses a reply to CLUSTER NODES.
+    pub(crate) fn view(text: &str) -> Vec<Arc<Member>> {
+        client::member::MemberCache::default().read(text).unwrap()
+    }
+
     /// Returns a primary at `port` with replicas at the given ports. `fields` overrides the default INFO fields.
     pub(crate) fn primary(port: u16, fields: &str, replicas: &[u16]) -> Server {
         let mut info =
@@ -309,14 +330,14 @@ pub(crate) mod tests {
                 format!("slave{index}:ip=10.0.0.1,port={replica},state=online,offset=1,lag=0\r\n");
             info.push_str(&row);
         }
-        Server { addresses: vec![at(port)], info, ..Server::default() }
+        Server { addresses: vec![at(port)], info: info.into(), ..Server::default() }
     }
 
     /// Returns a replica of the primary at port `of`.
     pub(crate) fn replica(port: u16, fields: &str, of: u16) -> Server {
         let own = "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_link_status:up\r\n";
         let info = format!("{fields}\r\n{own}master_port:{of}\r\nslave_read_only:1\r\n");
-        Server { addresses: vec![at(port)], info, ..Server::default() }
+        Server { addresses: vec![at(port)], info: info.into(), ..Server::default() }
     }
 
     /// Returns a primary at port 1 with replicas at ports 2 and 3.

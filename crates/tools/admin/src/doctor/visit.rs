@@ -5,7 +5,8 @@ use crate::doctor::topology::{
     FailedNode, FailureCause, MonitoredGroup, Sentinel, Server, SlowLogEntry,
 };
 use base::HostPort;
-use client::{Client, ClientError, ConnectionConfig, info, member};
+use client::member::MemberCache;
+use client::{Client, ClientError, ConnectionConfig, info};
 use resp::Value;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -27,12 +28,16 @@ pub(crate) enum Visit {
 }
 
 /// Queries the node at `at`.
-pub(crate) fn visit(connector: &ConnectionConfig, at: &HostPort) -> Visit {
-    query(connector, at)
+pub(crate) fn visit(connector: &ConnectionConfig, at: &HostPort, members: &MemberCache) -> Visit {
+    query(connector, at, members)
         .unwrap_or_else(|cause| Visit::FailedNode(FailedNode { at: at.clone(), cause }))
 }
 
-fn query(connector: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCause> {
+fn query(
+    connector: &ConnectionConfig,
+    at: &HostPort,
+    members: &MemberCache,
+) -> Result<Visit, FailureCause> {
     let cause = |error: ClientError| diagnosis::cause(connector, at, &error);
     let mut client = connector.connect(at, TIMEOUT).map_err(cause)?;
     let reply = client.call(&["INFO", "everything"]).map_err(cause)?;
@@ -48,7 +53,7 @@ fn query(connector: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCa
         let text = format!("the endpoint does not show the nodes; use the node's port, {port}");
         return Err(FailureCause::Rejected(text));
     }
-    let mut server = Server { addresses: vec![at.clone()], info, ..Server::default() };
+    let mut server = Server { addresses: vec![at.clone()], info: info.into(), ..Server::default() };
     // If one of these commands is not permitted, only the rules that need it are skipped.
     let mut node = OptionalQueries { client, rejections: Vec::new() };
     server.settings = fields(&node.query(&["CONFIG", "GET", "*"]));
@@ -58,7 +63,7 @@ fn query(connector: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCa
     server.has_import_source = has_import_source(&clients);
     if server.is_cluster_node() {
         let text = node.query(&["CLUSTER", "NODES"]);
-        server.members = member::read(&text.as_text().unwrap_or_default()).unwrap_or_default();
+        server.members = members.read(&text.as_text().unwrap_or_default()).unwrap_or_default();
     }
     server.rejections = node.rejections;
     Ok(Visit::Server(Box::new(server)))

@@ -1,10 +1,8 @@
 //! Discovers the servers of a region, and sends them STANDBY commands in parallel.
 
-use base::thread::{OnPanic, require, spawn_scoped};
-use base::{HostPort, NodeId};
-use client::{Client, ConnectionConfig, Group};
+use base::{HostPort, NodeId, thread};
+use client::{Client, ConnectionConfig, Group, PARALLEL_MAX};
 use standby::{PEERS_MAX, Report};
-use std::thread;
 use std::time::Duration;
 
 /// The timeout of a connection attempt.
@@ -63,24 +61,6 @@ fn call(client: &mut Client, arguments: &[&str]) -> Result<Report, String> {
     }
 }
 
-/// Calls `task` for all items at once, and returns the results in order.
-fn in_parallel<I: Send, T: Send>(
-    items: impl IntoIterator<Item = I>,
-    task: impl Fn(I) -> Result<T, String> + Sync,
-) -> Vec<Result<T, String>> {
-    let task = &task;
-    thread::scope(|scope| {
-        let threads: Vec<_> = items
-            .into_iter()
-            .map(|item| {
-                require(spawn_scoped(scope, "survey", OnPanic::ExitThread, move || task(item)))
-            })
-            .collect();
-        let results = threads.into_iter().map(thread::ScopedJoinHandle::join);
-        results.map(|result| result.unwrap_or_else(|_| Err("internal error".to_owned()))).collect()
-    })
-}
-
 impl Region {
     /// Connects to all servers of the region.
     ///
@@ -93,7 +73,9 @@ impl Region {
         while !next.is_empty() {
             let addresses = std::mem::take(&mut next);
             seen.extend_from_slice(&addresses);
-            let opened = in_parallel(&addresses, |address| Server::open(&endpoint.config, address));
+            let opened = thread::map("survey", PARALLEL_MAX, &addresses, |address| {
+                Server::open(&endpoint.config, address)
+            });
             for (address, server) in addresses.into_iter().zip(opened) {
                 match server {
                     Ok(server) => {
@@ -191,7 +173,7 @@ impl Region {
 
     fn send(&mut self, to_primaries: bool, arguments: &[&str]) -> Vec<Result<(), String>> {
         let servers = self.servers.iter_mut().filter(|one| one.report.is_primary == to_primaries);
-        in_parallel(servers, |server| {
+        thread::map("survey", PARALLEL_MAX, servers, |server| {
             let verb = arguments.first().copied().unwrap_or_default();
             server.report = call(&mut server.client, arguments)
                 .map_err(|cause| format!("STANDBY {verb} failed on {}: {cause}", server.address))?;

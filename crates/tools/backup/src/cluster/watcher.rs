@@ -1,14 +1,18 @@
 //! Polls a cluster for its primaries, their addresses and their slots.
 
-use base::{HostPort, Offset};
+use super::own_view::{self, OwnView, TURNS_PER_POLL};
+use crate::pool;
+use base::{HostPort, Offset, thread};
 use client::member::{self, Member};
 use client::slots::Slots;
-use client::{Client, ConnectionConfig, info};
+use client::{ConnectionConfig, info};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a node may take to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of nodes that are queried at once.
+const PARALLEL_MAX: usize = 128;
 
 /// The observed state of a primary.
 #[derive(Clone, Debug, Default)]
@@ -31,34 +35,36 @@ pub(crate) struct Watcher<'w> {
     seed: HostPort,
     /// The known nodes, in the order in which they are queried.
     nodes: Vec<HostPort>,
-    clients: BTreeMap<String, Client>,
+    /// The last view of each primary that has replied, by node ID.
+    views: BTreeMap<String, OwnView>,
+    polls: usize,
 }
 
 impl<'w> Watcher<'w> {
     /// Creates a watcher whose seed node is `from`.
     pub(crate) fn new(connector: &'w ConnectionConfig, from: HostPort) -> Watcher<'w> {
-        Watcher { connector, seed: from.clone(), nodes: vec![from], clients: BTreeMap::new() }
-    }
-
-    fn query(&mut self, node: &HostPort, arguments: &[&str]) -> Result<String, String> {
-        let name = node.to_string();
-        let mut client = match self.clients.remove(&name) {
-            Some(client) => client,
-            None => self
-                .connector
-                .connect(node, REPLY_TIMEOUT)
-                .map_err(|error| format!("{name}: {error}"))?,
-        };
-        let reply = client.call(arguments).map_err(|error| format!("{name}: {error}"))?;
-        if let Some(error) = reply.as_error() {
-            return Err(format!("{name}: {error}"));
+        Watcher {
+            connector,
+            seed: from.clone(),
+            nodes: vec![from],
+            views: BTreeMap::new(),
+            polls: 0,
         }
-        self.clients.insert(name, client);
-        Ok(reply.as_text().unwrap_or_default().into_owned())
     }
 
-    fn members(&mut self, node: &HostPort) -> Result<Vec<Member>, String> {
-        let text = self.query(node, &["CLUSTER", "NODES"])?;
+    /// Returns the reply of `node` or its error reply. The outer error is that of the connection.
+    fn query(&self, node: &HostPort, arguments: &[&str]) -> Result<Result<String, String>, String> {
+        let reply = pool::call(self.connector, node, arguments, REPLY_TIMEOUT);
+        let reply = reply.map_err(|error| format!("{node}: {error}"))?;
+        Ok(match reply.as_error() {
+            Some(error) => Err(format!("{node}: {error}")),
+            None => Ok(reply.as_text().unwrap_or_default().into_owned()),
+        })
+    }
+
+    /// Returns the view of `node`, if it is on the majority side of any partition.
+    fn members(&self, node: &HostPort) -> Result<Vec<Member>, String> {
+        let text = self.query(node, &["CLUSTER", "NODES"])??;
         let mut members = member::read(&text)
             .ok_or_else(|| format!("{node} sent an invalid reply to CLUSTER NODES"))?;
         // A node that has not met another node does not report its own address.
@@ -67,57 +73,78 @@ impl<'w> Watcher<'w> {
         {
             member.host.clone_from(&node.host);
         }
-        Ok(members)
+        let reason = || format!("{node} cannot reach a majority of the primaries with slots");
+        has_majority(&members).then_some(members).ok_or_else(reason)
     }
 
-    /// Returns all primaries, as reported by a node on the majority side of any partition.
-    pub(crate) fn poll(&mut self) -> Result<Vec<Primary>, String> {
+    /// Returns the first known node with a majority view, and that view. The error is that of the last node.
+    fn find_view(&self) -> Result<(HostPort, Vec<Member>), String> {
+        // The roles are swapped, so that the first success ends the search.
+        let attempt = |node: &HostPort| match self.members(node) {
+            Ok(members) => Err((node.clone(), members)),
+            Err(reason) => Ok(reason),
+        };
         let mut reason = String::new();
-        for node in self.nodes.clone() {
-            match self.members(&node) {
-                Ok(members) if has_majority(&members) => {
-                    let known = members.iter().filter(|member| member.is_reachable());
-                    self.nodes = known.map(address).collect();
-                    self.nodes.push(self.seed.clone());
-                    // A failed node may return, and then be the only one left.
-                    let failed = members
-                        .iter()
-                        .filter(|member| member.has_flag("fail") && !member.host.is_empty());
-                    self.nodes.extend(failed.map(address));
-                    return Ok(self.primaries(&members));
-                }
-                Ok(_) => {
-                    reason = format!("{node} cannot reach a majority of the primaries with slots");
-                }
-                Err(error) => reason = error,
+        // The first node almost always replies.
+        for nodes in <[_; 2]>::from(self.nodes.split_at(1)) {
+            match thread::try_map("node-query", PARALLEL_MAX, nodes, attempt) {
+                Ok(mut reasons) => reason = reasons.pop().unwrap_or(reason),
+                Err(found) => return Ok(found),
             }
         }
         Err(reason)
     }
 
+    /// Returns all primaries, as reported by a node on the majority side of any partition.
+    pub(crate) fn poll(&mut self) -> Result<Vec<Primary>, String> {
+        let (node, members) = self.find_view()?;
+        let known = members.iter().filter(|member| member.is_reachable());
+        self.nodes = [node].into_iter().chain(known.map(address)).collect();
+        self.nodes.push(self.seed.clone());
+        // A failed node may return, and then be the only one left.
+        let failed =
+            members.iter().filter(|member| member.has_flag("fail") && !member.host.is_empty());
+        self.nodes.extend(failed.map(address));
+        Ok(self.primaries(&members))
+    }
+
+    /// Returns the own view of `member`, the primary at `index` of `count`, and its reply to INFO.
+    fn visit(&self, member: &Member, index: usize, count: usize) -> Option<(OwnView, String)> {
+        let at = member.is_reachable().then(|| address(member))?;
+        let turns = count.div_ceil(TURNS_PER_POLL);
+        let reusable = self.views.get(&member.id).filter(|_| index % turns != self.polls % turns);
+        let query = |arguments: &[&str]| self.query(&at, arguments).ok();
+        let view = own_view::read(query, member, reusable, turns > 1)?;
+        // This offset is read after the slots, so it includes the keys of all slots gained so far.
+        Some((view, query(&["INFO", "replication"]).and_then(Result::ok).unwrap_or_default()))
+    }
+
     fn primaries(&mut self, members: &[Member]) -> Vec<Primary> {
+        let listed: Vec<_> = members.iter().filter(|member| member.has_flag("master")).collect();
+        let visit = |(index, member): (usize, &&Member)| self.visit(member, index, listed.len());
+        let visits = thread::map("node-query", PARALLEL_MAX, listed.iter().enumerate(), visit);
+        self.polls += 1;
+        self.views.clear();
         let mut claims = Claims::default();
         let mut primaries = Vec::new();
-        for member in members.iter().filter(|member| member.has_flag("master")) {
+        for (member, visit) in listed.into_iter().zip(visits) {
             let mut primary = Primary::default();
-            let mut own = None;
             if member.is_reachable() {
                 primary.servers = servers(members, member);
-                let at = address(member);
-                own = self.members(&at).ok();
-                // This offset is read after the slots, so it includes the keys of all slots gained so far.
-                let text = self.query(&at, &["INFO", "replication"]).unwrap_or_default();
+            }
+            let mut own = Member::default();
+            if let Some((view, text)) = visit {
                 let end = info::number(&text, "master_repl_offset").unwrap_or_default();
                 primary.end = Offset(end.unsigned_abs());
                 let names = ["master_replid", "master_replid2"];
                 let histories = names.iter().filter_map(|name| info::field(&text, name));
                 primary.histories = histories.map(str::to_owned).collect();
+                own.clone_from(&view.member);
+                self.views.insert(member.id.clone(), view);
             }
             if primary.histories.is_empty() && member.slots.is_empty() {
                 continue;
             }
-            // The primary's own view of its slots and migrations is the most recent.
-            let own = own.into_iter().flatten().find(Member::is_myself).unwrap_or_default();
             let open = own.migrating.iter().chain(&own.importing);
             primary.open = open.map(|(slot, _)| *slot).collect();
             claims.add(primaries.len(), member);

@@ -24,14 +24,16 @@ impl Servers {
             }
             _ => {}
         }
-        for primary in &mut self.primaries {
+        let db = self.db;
+        self.each(|primary| {
             if primary.call_if_known(&[marks::FLUSHALL, b"SYNC"])?.is_none() {
                 primary
                     .delete_all()
                     .map_err(|error| format!("cannot empty a server without FLUSHALL: {error}"))?;
-                primary.select(self.db)?;
+                primary.select(db)?;
             }
-        }
+            Ok(())
+        })?;
         self.execute(&[marks::FUNCTION, b"FLUSH"])
     }
 }

@@ -55,10 +55,7 @@ pub(super) fn slots(
         }
         rest.extend(left.iter().map(|&slot| Move { slot, from, to }));
     }
-    if rest.len() < moves.len() {
-        // Wait for the new owners' announcements to reach the other nodes.
-        cluster.agrees_soon();
-    }
+    cluster.is_converging |= rest.len() < moves.len();
     Ok(rest)
 }
 

@@ -24,9 +24,10 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliErr
         manager.log(LogLevel::Step, format!(">>> Node {node} -> Saving RDB..."))?;
         let name = format!("redis-node-{}-{}-{}.rdb", node.host(), node.port(), node.member.id);
         // The connection cannot be reused after a snapshot transfer.
-        let mut connection = manager.connect(node.host(), node.port())?;
+        let connection = manager.dialer.connect(node.host(), node.port());
+        let mut connection = connection.map_err(|error| manager.node_failed(node, &error))?;
         let path = directory.join(name);
-        snapshot::fetch(connection.client(), manager.console, &path, SnapshotKind::Bare)
+        snapshot::fetch(&mut connection, manager.console, &path, SnapshotKind::Bare)
             .map_err(|failure| failure.report(manager.console))?;
     }
     let nodes: Vec<String> = cluster.iter().map(|node| json(node, problems)).collect();

@@ -5,6 +5,7 @@ use super::manager::{LogLevel, Manager};
 use super::nodes::Cluster;
 use crate::format::{self, Delimiters, Output};
 use crate::session::CliError;
+use client::Progress;
 use client::slots::SLOTS;
 
 /// The minimum `cluster-node-timeout`, in milliseconds.
@@ -23,10 +24,9 @@ pub(super) fn info(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliEr
 pub(super) fn summary(manager: &mut Manager, cluster: &mut Cluster) -> Result<(), CliError> {
     let primaries = cluster.primaries();
     let mut total_keys = 0;
-    for &node_index in &primaries {
-        let node = &mut cluster[node_index];
-        let keys =
-            node.count_all_keys().map_err(|node_error| manager.node_failed(node, &node_error))?;
+    for (node_index, keys) in cluster.each(cluster.primaries(), |_, node| node.count_all_keys()) {
+        let node = &cluster[node_index];
+        let keys = keys.map_err(|node_error| manager.node_failed(node, &node_error))?;
         let id = node.member.id.get(..ID_SHOWN).unwrap_or(&node.member.id);
         let (slots, replicas) = (node.member.slots.len(), node.replicas);
         let line =
@@ -48,14 +48,18 @@ pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliEr
     let command = &words[1..];
     let shown: Vec<String> = command.iter().map(|word| arguments::text(word)).collect();
     manager.log(LogLevel::Step, format!(">>> Calling {}", shown.join(" ")))?;
-    for node_index in cluster.indexes() {
-        let node = &mut cluster[node_index];
-        let (is_replica, flags) = (node.is_replica(), manager.flags);
-        if (flags.only_primaries && is_replica) || (flags.only_replicas && !is_replica) {
-            continue;
-        }
-        let mut line = format!("{node}: ").into_bytes();
-        match node.query_all(&[command.to_vec()]).ok().and_then(|mut replies| replies.pop()) {
+    let flags = manager.flags;
+    let is_selected = |node_index: &usize| {
+        if cluster[*node_index].is_replica() { !flags.only_primaries } else { !flags.only_replicas }
+    };
+    let selected: Vec<_> = cluster.indexes().filter(is_selected).collect();
+    let (progress, requests) =
+        (Progress::counter("Calling nodes", selected.len()), [command.to_vec()]);
+    let replies = cluster.each(selected, |_, node| progress.count(node.query_all(&requests)));
+    drop(progress);
+    for (node_index, replies) in replies {
+        let mut line = format!("{}: ", cluster[node_index]).into_bytes();
+        match replies.ok().and_then(|mut replies| replies.pop()) {
             Some(reply) => {
                 line.extend(format::reply(&reply, Output::Raw, false, &Delimiters::default()));
             }
@@ -79,11 +83,12 @@ pub(super) fn set_timeout(manager: &mut Manager, words: &[Vec<u8>]) -> Result<()
     let mut cluster = Cluster::find(manager, &host, port)?;
     manager.log(LogLevel::Step, ">>> Reconfiguring node timeout in every cluster node...")?;
     let (mut set, mut node_failed) = (0, 0);
-    for node_index in cluster.indexes() {
-        let node = &mut cluster[node_index];
-        let done = node
-            .query(&["CONFIG", "SET", "cluster-node-timeout", &timeout])
-            .and_then(|_| node.query(&["CONFIG", "REWRITE"]));
+    let results = cluster.each(cluster.indexes(), |_, node| {
+        node.query(&["CONFIG", "SET", "cluster-node-timeout", &timeout])?;
+        node.query(&["CONFIG", "REWRITE"])
+    });
+    for (node_index, done) in results {
+        let node = &cluster[node_index];
         match done {
             Ok(_) => {
                 set += 1;

@@ -131,8 +131,8 @@ fn coverage(
     findings: &mut Findings,
 ) -> Result<(), CliError> {
     manager.log(LogLevel::Step, ">>> Check slots coverage...")?;
-    let is_covered = |slot: &u16| cluster.iter().any(|node| node.member.slots.contains(*slot));
-    let uncovered: Slots = (0..SLOTS).filter(|slot| !is_covered(slot)).collect();
+    let covered: Slots = cluster.iter().flat_map(|node| node.member.slots.iter()).collect();
+    let uncovered: Slots = (0..SLOTS).filter(|slot| !covered.contains(*slot)).collect();
     if uncovered.is_empty() {
         manager.log(LogLevel::Good, format!("[OK] All {SLOTS} slots covered."))?;
         return Ok(());
@@ -157,15 +157,12 @@ fn owners(
     manager.log(LogLevel::Step, ">>> Check for multiple slot owners...")?;
     let all: Vec<u16> = (0..SLOTS).collect();
     let mut owners: Vec<Vec<NodeIndex>> = vec![Vec::new(); all.len()];
-    for node_index in cluster.primaries() {
-        let node = &mut cluster[node_index];
-        let counts =
-            node.count_keys(&all).map_err(|node_error| manager.node_failed(node, &node_error))?;
-        for ((slot, count), owners) in all.iter().zip(counts).zip(&mut owners) {
-            if count > 0 || cluster[node_index].member.slots.contains(*slot) {
-                owners.push(node_index);
-            }
-        }
+    let claims = cluster.try_each(manager, "Counting keys", cluster.primaries(), |_, node| {
+        let stored = node.slots_with_keys(&all)?;
+        Ok(stored.iter().chain(node.member.slots.iter()).collect::<Slots>())
+    })?;
+    for (node_index, slots) in claims {
+        slots.iter().for_each(|slot| owners[usize::from(slot)].push(node_index));
     }
     let mut left = 0;
     for (slot, owners) in all.into_iter().zip(owners).filter(|(_, owners)| owners.len() > 1) {

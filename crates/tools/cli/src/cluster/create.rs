@@ -1,31 +1,21 @@
 //! `create`: forms a cluster from empty nodes.
 
 use super::check::{self, CheckOptions};
+use super::dialer::Dialer;
 use super::manager::{LogLevel, Manager};
+use super::node::{Failure, Node};
 use super::nodes::{self, Cluster, NodeIndex};
 use super::placement::{self, AntiAffinity, Plan};
 use super::{arguments, join};
 use crate::session::CliError;
-use client::member::Member;
 use client::slots::Slots;
+use client::{PARALLEL_MAX, Progress};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub(super) fn run(manager: &mut Manager, addresses: &[Vec<u8>]) -> Result<(), CliError> {
-    let mut cluster = Cluster::of(Vec::new());
-    for address in addresses {
-        let Some((host, port)) = arguments::address(address) else {
-            let address = String::from_utf8_lossy(address);
-            manager.console.print_error(format!("Invalid address format: {address}"));
-            return Err(CliError::Failed);
-        };
-        let mut node = manager.connect(&host, port)?;
-        nodes::require_cluster_mode(manager, &mut node)?;
-        let members = nodes::members(manager, &mut node)?;
-        node.member = members.into_iter().find(Member::is_myself).unwrap_or_default();
-        // A node cannot determine its own address until it meets another node.
-        node.member.host.clear();
-        nodes::require_empty(manager, &mut node)?;
-        cluster.add(node);
-    }
+    let nodes = connect(&manager.dialer, addresses).map_err(|failure| manager.report(failure))?;
+    let mut cluster = Cluster::of(nodes);
     let plan = plan(manager, &cluster)?;
     show(manager, &mut cluster, &plan)?;
     let question = "Can I set the above configuration? (type 'yes' to accept): ";
@@ -33,9 +23,28 @@ pub(super) fn run(manager: &mut Manager, addresses: &[Vec<u8>]) -> Result<(), Cl
         return Ok(());
     }
     apply(manager, &mut cluster, &plan)?;
+    // Its connections are not needed next to those of the check.
+    drop(cluster);
     let (host, port) = arguments::address(&addresses[0]).unwrap_or_default();
     let mut cluster = Cluster::find(manager, &host, port)?;
     check::run(manager, &mut cluster, CheckOptions::default()).map(drop)
+}
+
+/// Connects to the nodes, and checks that they are empty.
+fn connect(dialer: &Arc<Dialer>, addresses: &[Vec<u8>]) -> Result<Vec<Node>, Failure> {
+    let progress = Progress::counter("Querying nodes", addresses.len());
+    let addresses = addresses.iter().enumerate();
+    base::thread::try_map("node-query", PARALLEL_MAX, addresses, |(node_index, address)| {
+        let (host, port) = arguments::address(address).ok_or_else(|| {
+            Failure::Stderr(format!("Invalid address format: {}", arguments::text(address)))
+        })?;
+        let mut node = Node::connect(dialer, &host, port)?;
+        nodes::require_new(&mut node)?;
+        // A node cannot determine its own address until it meets another node.
+        node.member.host.clear();
+        nodes::release(node_index, &mut node);
+        Ok(progress.count(node))
+    })
 }
 
 fn plan(manager: &mut Manager, cluster: &Cluster) -> Result<Plan, CliError> {
@@ -101,30 +110,33 @@ fn show(manager: &mut Manager, cluster: &mut Cluster, plan: &Plan) -> Result<(),
 }
 
 fn apply(manager: &mut Manager, cluster: &mut Cluster, plan: &Plan) -> Result<(), CliError> {
-    for (node_index, first, last) in &plan.primaries {
-        let slots = (*first..=*last).map(|slot| slot.to_string());
+    let primaries = plan.primaries.iter().map(|(node_index, ..)| *node_index);
+    cluster.try_each(manager, "Assigning slots", primaries, |_, node| {
+        let slots = node.member.slots.iter().map(|slot| slot.to_string());
         let request: Vec<String> =
             ["CLUSTER", "ADDSLOTS"].into_iter().map(str::to_owned).chain(slots).collect();
-        manager.query(&mut cluster[*node_index], &request)?;
-    }
+        node.query(&request)
+    })?;
     manager.log(LogLevel::Step, ">>> Nodes configuration updated")?;
     manager.log(LogLevel::Step, ">>> Assign a different config epoch to each node")?;
-    for node_index in cluster.indexes() {
-        let epoch = (node_index + 1).to_string();
-        // A node that already has an epoch keeps it. Epochs only need to differ, and the nodes resolve collisions.
-        let _ = cluster[node_index].query(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
-    }
+    // A node that already has an epoch keeps it. Epochs only need to differ, and the nodes resolve collisions.
+    cluster.each(cluster.indexes(), |node_index, node| {
+        node.query(&["CLUSTER", "SET-CONFIG-EPOCH", &(node_index + 1).to_string()])
+    });
     manager.log(LogLevel::Step, ">>> Sending CLUSTER MEET messages to join the cluster")?;
-    let others: Vec<NodeIndex> = cluster.indexes().skip(1).collect();
-    for node_index in others {
-        let (first, newcomer) = cluster.first_and(node_index);
-        join::meet(manager, newcomer, first)?;
-    }
+    let (meet, others) = (join::meet_request(&cluster[0]), cluster.indexes().skip(1));
+    cluster.try_each(manager, "Introducing nodes", others, |_, node| node.query(&meet))?;
     join::wait(manager, cluster)?;
-    for (replica, primary) in &plan.replicas {
-        let primary = cluster[*primary].member.id.clone();
-        join::replicate(manager, &mut cluster[*replica], &primary)?;
-    }
+    let id = |(replica, primary): &(NodeIndex, NodeIndex)| {
+        (*replica, cluster[*primary].member.id.clone())
+    };
+    let primaries: BTreeMap<_, _> = plan.replicas.iter().map(id).collect();
+    cluster.try_each(
+        manager,
+        "Assigning replicas",
+        primaries.keys().copied(),
+        |replica, node| join::replicate(node, &primaries[&replica]),
+    )?;
     join::wait_until_served(cluster);
     Ok(())
 }

@@ -8,11 +8,14 @@ pub(super) mod open;
 pub(super) mod owners;
 
 use super::manager::Manager;
+use super::node::{Node, NodeError};
 use super::nodes::{self, Cluster, NodeIndex};
 use super::slot_move::{self, Step};
 use crate::session::CliError;
 use client::slots::Slots;
 use resp::Value;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -51,14 +54,22 @@ fn with_most_keys(
     indexes: &[NodeIndex],
     slot: u16,
 ) -> Result<Option<NodeIndex>, CliError> {
-    let mut best = None;
-    for &node_index in indexes {
-        let count = count_keys(manager, cluster, node_index, slot)?;
-        if best.is_none_or(|(most, _)| count > most) {
-            best = Some((count, node_index));
-        }
-    }
-    Ok(best.map(|(_, node_index)| node_index))
+    let counts = count_keys_at(manager, cluster, indexes, slot)?;
+    Ok(indexes.iter().copied().min_by_key(|node_index| Reverse(counts[node_index])))
+}
+
+/// Returns the number of keys that each node in `indexes` has in `slot`.
+fn count_keys_at(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    indexes: &[NodeIndex],
+    slot: u16,
+) -> Result<BTreeMap<NodeIndex, i64>, CliError> {
+    let counts =
+        cluster.try_each(manager, "Counting keys", indexes.iter().copied(), |_, node| {
+            Ok(node.count_keys(&[slot])?.first().copied().unwrap_or(0))
+        })?;
+    Ok(counts.into_iter().collect())
 }
 
 fn count_keys(
@@ -67,23 +78,12 @@ fn count_keys(
     node_index: NodeIndex,
     slot: u16,
 ) -> Result<i64, CliError> {
-    let node = &mut cluster[node_index];
-    let counts =
-        node.count_keys(&[slot]).map_err(|node_error| manager.node_failed(node, &node_error))?;
-    Ok(counts.first().copied().unwrap_or(0))
+    Ok(count_keys_at(manager, cluster, &[node_index], slot)?[&node_index])
 }
 
 /// Returns an epoch field of CLUSTER INFO.
-fn epoch(
-    manager: &mut Manager,
-    cluster: &mut Cluster,
-    node_index: NodeIndex,
-    name: &str,
-) -> Result<u64, CliError> {
-    let node = &mut cluster[node_index];
-    let info = node
-        .query(&["CLUSTER", "INFO"])
-        .map_err(|node_error| manager.node_failed(node, &node_error))?;
+fn epoch(node: &mut Node, name: &str) -> Result<u64, NodeError> {
+    let info = node.query(&["CLUSTER", "INFO"])?;
     let text = info.as_text().unwrap_or_default();
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     Ok(value.and_then(|value| value.parse().ok()).unwrap_or(0))
@@ -96,12 +96,14 @@ fn await_highest_epoch(
     cluster: &mut Cluster,
     node_index: NodeIndex,
 ) -> Result<(), CliError> {
-    let mut highest = 0;
-    for primary in cluster.primaries() {
-        highest = highest.max(epoch(manager, cluster, primary, "cluster_my_epoch")?);
-    }
+    let epochs = cluster.try_each(manager, "Reading epochs", cluster.primaries(), |_, node| {
+        epoch(node, "cluster_my_epoch")
+    })?;
+    let highest = epochs.into_iter().map(|(_, epoch)| epoch).max().unwrap_or(0);
     for _ in 0..EPOCH_POLLS {
-        if epoch(manager, cluster, node_index, "cluster_current_epoch")? >= highest {
+        let node = &mut cluster[node_index];
+        let current = epoch(node, "cluster_current_epoch");
+        if current.map_err(|node_error| manager.node_failed(node, &node_error))? >= highest {
             return Ok(());
         }
         sleep(EPOCH_POLL_INTERVAL);

@@ -10,6 +10,7 @@ use super::nodes::{Cluster, NodeIndex};
 use super::{arguments, nodes};
 use crate::session::CliError;
 use resp::Value;
+use std::sync::Arc;
 
 /// The COUNT argument of SCAN.
 const KEYS_AT_ONCE: &str = "1000";
@@ -54,8 +55,8 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliErr
 
 /// Connects to the source with the credentials from `--cluster-from-user` and related options.
 fn source(manager: &mut Manager, host: &str, port: u16) -> Result<Node, CliError> {
-    let client = manager.open(host, port)?;
-    let mut source = Node::new(host, port, client);
+    let dialer = Arc::new(manager.dialer.without_login());
+    let mut source = Node::connect(&dialer, host, port).map_err(|it| manager.report(it))?;
     if let Some(password) = &manager.flags.from_password {
         let mut request = vec!["AUTH"];
         request.extend(manager.flags.from_user.as_deref());

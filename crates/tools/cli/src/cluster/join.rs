@@ -1,7 +1,7 @@
 //! Joins nodes into a cluster and waits for the configuration to converge.
 
 use super::manager::{LogLevel, Manager};
-use super::node::Node;
+use super::node::{Node, NodeError};
 use super::nodes::Cluster;
 use crate::session::CliError;
 use base::clock;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The interval between convergence checks.
+/// The interval between attempts of CLUSTER REPLICATE.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of checks per progress dot.
 const POLLS_PER_DOT: u32 = 10;
@@ -24,12 +24,8 @@ const READY_TIMEOUT_MS: u64 = 10_000;
 /// The timeout for a node to learn about its designated primary.
 const REPLICATE_TIMEOUT_MS: u64 = 10_000;
 
-/// Sends CLUSTER MEET to `newcomer` with the address of an existing node.
-pub(super) fn meet(
-    manager: &mut Manager,
-    newcomer: &mut Node,
-    known: &Node,
-) -> Result<(), CliError> {
+/// Returns the CLUSTER MEET request with the address of an existing node.
+pub(super) fn meet_request(known: &Node) -> Vec<String> {
     let (host, port) = (known.ip_for_others(), known.port());
     let bus_port = known.member.bus_port;
     let (port_text, bus_text) = (port.to_string(), bus_port.to_string());
@@ -38,7 +34,7 @@ pub(super) fn meet(
     if bus_port != 0 && Some(bus_port) != port.checked_add(BUS_OFFSET) {
         request.push(&bus_text);
     }
-    manager.query(newcomer, &request).map(drop)
+    request.into_iter().map(str::to_owned).collect()
 }
 
 /// Waits until all nodes, including new ones, agree on the slot owners. There is no timeout; unreachable nodes are
@@ -47,7 +43,7 @@ pub(super) fn wait(manager: &mut Manager, cluster: &mut Cluster) -> Result<(), C
     manager.print("Waiting for the cluster to join\n")?;
     let (mut polls, mut dots) = (0, 0);
     while !cluster.agrees() {
-        sleep(POLL_INTERVAL);
+        sleep(cluster.poll_interval());
         polls += 1;
         if polls % POLLS_PER_DOT == 0 {
             manager.print(".")?;
@@ -62,7 +58,7 @@ pub(super) fn wait(manager: &mut Manager, cluster: &mut Cluster) -> Result<(), C
 
 fn report_missing_links(manager: &mut Manager, cluster: &mut Cluster) -> Result<(), CliError> {
     let mut missing: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let views = cluster.views().unwrap_or_default();
+    let views = cluster.views();
     for (node, view) in cluster.iter().zip(views) {
         for member in view.iter().filter(|member| !member.is_myself()) {
             if !member.is_linked || member.has_flag("handshake") {
@@ -82,11 +78,7 @@ fn report_missing_links(manager: &mut Manager, cluster: &mut Cluster) -> Result<
 
 /// Makes a node a replica of the primary with the given ID. Retries while a node that has just joined does not
 /// recognize the ID.
-pub(super) fn replicate(
-    manager: &mut Manager,
-    node: &mut Node,
-    primary: &str,
-) -> Result<(), CliError> {
+pub(super) fn replicate(node: &mut Node, primary: &str) -> Result<(), NodeError> {
     let began = clock::monotonic();
     loop {
         match node.query(&["CLUSTER", "REPLICATE", primary]) {
@@ -94,7 +86,7 @@ pub(super) fn replicate(
             Err(node_error) => {
                 let is_early = node_error.to_string().contains("Unknown node");
                 if !is_early || clock::monotonic().since(began).0 > REPLICATE_TIMEOUT_MS {
-                    return Err(manager.node_failed(node, &node_error));
+                    return Err(node_error);
                 }
                 sleep(POLL_INTERVAL);
             }
@@ -107,13 +99,11 @@ pub(super) fn replicate(
 pub(super) fn wait_until_served(cluster: &mut Cluster) {
     let began = clock::monotonic();
     let serves = |node: &mut Node| {
-        let state = node.query(&["CLUSTER", "INFO"]);
+        let state = node.inspect(&["CLUSTER", "INFO"]);
         let state = state.as_ref().ok().and_then(Value::as_text).unwrap_or_default();
         info::field(&state, "cluster_state") == Some("ok")
     };
-    while !cluster.indexes().all(|node_index| serves(&mut cluster[node_index]))
-        && clock::monotonic().since(began).0 < READY_TIMEOUT_MS
-    {
-        sleep(POLL_INTERVAL);
+    while !cluster.all(serves) && clock::monotonic().since(began).0 < READY_TIMEOUT_MS {
+        sleep(cluster.poll_interval());
     }
 }

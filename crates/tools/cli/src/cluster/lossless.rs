@@ -13,8 +13,7 @@ const DISABLE_POLLS: usize = 400;
 
 /// Returns a line for each primary whose voters are incomplete, or that is not in the mode of the others.
 pub(super) fn warnings(cluster: &mut Cluster) -> Vec<String> {
-    let statuses: Vec<(NodeIndex, Option<Status>)> =
-        cluster.primaries().into_iter().map(|index| (index, cluster[index].lossless())).collect();
+    let statuses = cluster.each(cluster.primaries(), |_, node| node.lossless());
     let is_lossless = statuses.iter().any(|(_, status)| status.is_some());
     let warning = |(index, status): (NodeIndex, Option<Status>)| {
         let problem = status

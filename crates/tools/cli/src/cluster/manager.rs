@@ -3,15 +3,14 @@
 //! Output is colored only on a terminal whose `TERM` is an xterm. redis-cli also colors piped output, which breaks
 //! scripts that search for `[OK]`.
 
-use super::node::{Node, NodeError};
+use super::dialer::Dialer;
+use super::node::{Failure, Node, NodeError};
 use crate::console::Console;
-use crate::family;
 use crate::options::{ClusterOptions, Options};
 use crate::session::CliError;
-use client::tls::Connector;
-use client::{Address, Client, ClientError};
 use resp::Value;
 use std::io::{self, BufRead};
+use std::sync::Arc;
 
 /// The kind of a message, which determines its color.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +25,7 @@ pub(super) struct Manager<'a> {
     pub(super) console: &'a mut Console,
     pub(super) options: &'a Options,
     pub(super) flags: &'a ClusterOptions,
-    connector: Option<Connector>,
+    pub(super) dialer: Arc<Dialer>,
     is_coloured: bool,
 }
 
@@ -41,7 +40,8 @@ impl<'a> Manager<'a> {
         })?;
         let is_xterm = console.environment.get("TERM").is_some_and(|term| term.contains("xterm"));
         let is_coloured = is_xterm && console.output_is_terminal;
-        Ok(Manager { console, options, flags: &options.cluster, connector, is_coloured })
+        let dialer = Arc::new(Dialer::new(options, connector));
+        Ok(Manager { console, options, flags: &options.cluster, dialer, is_coloured })
     }
 
     /// Prints text verbatim.
@@ -74,9 +74,17 @@ impl<'a> Manager<'a> {
 
     /// Prints a node's error and returns the error that aborts the subcommand.
     pub(super) fn node_failed(&mut self, node: &Node, node_error: &NodeError) -> CliError {
-        match node_error {
-            NodeError::Reply(text) => self.fail(format!("Node {node} replied with error:\n{text}")),
-            NodeError::Connection(error) => self.fail(format!("Node {node}: {error}")),
+        self.report(node.failure(node_error))
+    }
+
+    /// Prints a failure and returns the error that aborts the subcommand.
+    pub(super) fn report(&mut self, failure: Failure) -> CliError {
+        match failure {
+            Failure::Stdout(line) => self.fail(line),
+            Failure::Stderr(line) => {
+                self.console.print_error(line);
+                CliError::Failed
+            }
         }
     }
 
@@ -91,33 +99,7 @@ impl<'a> Manager<'a> {
 
     /// Connects to a node and authenticates with the credentials from the options.
     pub(super) fn connect(&mut self, host: &str, port: u16) -> Result<Node, CliError> {
-        let client = self.open(host, port)?;
-        let mut node = Node::new(host, port, client);
-        let Options { user, password, .. } = self.options;
-        match (user, password) {
-            (_, None) => {}
-            (None, Some(password)) => drop(self.query(&mut node, &["AUTH", password])?),
-            (Some(user), Some(password)) => drop(self.query(&mut node, &["AUTH", user, password])?),
-        }
-        Ok(node)
-    }
-
-    /// Connects without authenticating.
-    pub(super) fn open(&mut self, host: &str, port: u16) -> Result<Client, CliError> {
-        let name = self.options.secure.name.as_deref();
-        let tls = self.connector.as_ref().map(|connector| (connector, name));
-        let address = family::preferred(&Address::tcp(host, port), self.options.family);
-        let connected = Client::connect_over(&address, self.options.connect_timeout, tls)
-            .and_then(|mut client| client.set_timeout(None).map(|()| client));
-        connected.map_err(|error| {
-            let reason = match &error {
-                ClientError::Connect { source, .. } => base::reason(source),
-                other => other.to_string(),
-            };
-            self.console
-                .print_error(format!("Could not connect to Redis at {host}:{port}: {reason}"));
-            CliError::Failed
-        })
+        Node::connect(&self.dialer, host, port).map_err(|failure| self.report(failure))
     }
 
     /// Prompts the user for a line. End of input aborts the subcommand.

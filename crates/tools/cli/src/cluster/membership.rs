@@ -6,7 +6,6 @@ use super::node::{Node, NodeError};
 use super::nodes::{self, Cluster, NodeIndex};
 use super::{arguments, join, lossless};
 use crate::session::CliError;
-use client::member::Member;
 
 /// Implements `add-node NEW EXISTING`. Adds a primary without slots, or a replica with `--cluster-slave`.
 pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
@@ -22,10 +21,7 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliErr
         // The cause is already on standard error; report the outcome on standard output.
         let _ = manager.fail(format!("[ERR] Sorry, can't connect to node {new_host}:{new_port}"));
     })?;
-    nodes::require_cluster_mode(manager, &mut node)?;
-    let members = nodes::members(manager, &mut node)?;
-    node.member = members.into_iter().find(Member::is_myself).unwrap_or_default();
-    nodes::require_empty(manager, &mut node)?;
+    nodes::require_new(&mut node).map_err(|failure| manager.report(failure))?;
     if primary.is_none() && node.lossless().is_some() {
         lossless::require_no_functions(manager, &mut cluster)?;
     } else if primary.is_none() {
@@ -34,14 +30,15 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliErr
     }
     let message = format!(">>> Send CLUSTER MEET to node {node} to make it join the cluster.");
     manager.log(LogLevel::Step, message)?;
-    join::meet(manager, &mut node, &cluster[0])?;
+    manager.query(&mut node, &join::meet_request(&cluster[0]))?;
     let node_index = cluster.add(node);
     if let Some(primary) = primary {
         join::wait(manager, &mut cluster)?;
         let message = format!(">>> Configure node as replica of {}.", cluster[primary]);
         manager.log(LogLevel::Step, message)?;
         let id = cluster[primary].member.id.clone();
-        join::replicate(manager, &mut cluster[node_index], &id)?;
+        let node = &mut cluster[node_index];
+        join::replicate(node, &id).map_err(|error| manager.node_failed(node, &error))?;
     }
     join::wait_until_served(&mut cluster);
     manager.log(LogLevel::Good, "[OK] New node added correctly.")?;
@@ -120,10 +117,8 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Cli
         }
     }
     let forget = ["CLUSTER", "FORGET", &id];
-    for &node_index in &remaining {
-        // The second round reports failures.
-        let _ = cluster[node_index].query(&forget);
-    }
+    // The second round reports failures.
+    cluster.each(remaining.iter().copied(), |_, node| node.query(&forget));
     manager.log(LogLevel::Step, ">>> Sending CLUSTER RESET SOFT to the deleted node.")?;
     let node = &mut cluster[removed];
     let mut result = node.query(&["CLUSTER", "RESET", "SOFT"]).map(drop).map_err(|cause| {
@@ -132,9 +127,9 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Cli
         ))
     });
     // Until the reset, the node may have completed a handshake, or have sent MEET to a node that had just forgotten it.
-    for node_index in remaining {
-        let node = &mut cluster[node_index];
-        if let Err(cause) = node.query(&forget)
+    for (node_index, reply) in cluster.each(remaining, |_, node| node.query(&forget)) {
+        let node = &cluster[node_index];
+        if let Err(cause) = reply
             && !cause.to_string().contains("Unknown node")
         {
             result = Err(manager.fail(format!("[ERR] Node {node} failed to forget {id}: {cause}. If it still lists the ID, run del-node again.")));
@@ -156,5 +151,6 @@ fn move_replica(
     manager.log(LogLevel::Step, message)?;
     let id = cluster[primary].member.id.clone();
     cluster[primary].replicas += 1;
-    join::replicate(manager, &mut cluster[replica], &id)
+    let node = &mut cluster[replica];
+    join::replicate(node, &id).map_err(|error| manager.node_failed(node, &error))
 }

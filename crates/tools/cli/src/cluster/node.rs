@@ -1,11 +1,17 @@
 //! A reachable cluster node: its own CLUSTER NODES entry and the connection to it.
+//!
+//! A connection that was closed to save descriptors, or after a failure, is opened again for the next request.
 
+use super::dialer::Dialer;
 use client::lossless::Status;
 use client::member::Member;
+use client::slots::Slots;
 use client::{Client, ClientError};
 use resp::Value;
 use std::fmt::{self, Write};
 use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
 use thiserror::Error;
 
 /// The failure of a request to a node.
@@ -19,6 +25,36 @@ pub(super) enum NodeError {
     Connection(#[from] ClientError),
 }
 
+/// A message about a failure, by the stream on which redis-cli prints it. Worker threads return it, so that the output has
+/// the order of the nodes.
+#[derive(Debug)]
+pub(super) enum Failure {
+    Stdout(String),
+    Stderr(String),
+}
+
+impl Failure {
+    /// Describes a failed request to the node at `host` and `port`.
+    pub(super) fn of(host: &str, port: u16, node_error: &NodeError) -> Failure {
+        match node_error {
+            NodeError::Reply(text) => {
+                Failure::Stdout(format!("Node {host}:{port} replied with error:\n{text}"))
+            }
+            NodeError::Connection(ClientError::Connect { source, .. }) => {
+                Failure::unreachable(host, port, &base::reason(source))
+            }
+            NodeError::Connection(ClientError::TimedOut) => {
+                Failure::unreachable(host, port, "timed out waiting for a reply")
+            }
+            NodeError::Connection(error) => Failure::Stdout(format!("Node {host}:{port}: {error}")),
+        }
+    }
+
+    pub(super) fn unreachable(host: &str, port: u16, reason: &str) -> Failure {
+        Failure::Stderr(format!("Could not connect to Redis at {host}:{port}: {reason}"))
+    }
+}
+
 pub(super) struct Node {
     /// The host as specified by the user or reported by the first node.
     host: String,
@@ -26,7 +62,12 @@ pub(super) struct Node {
     pub(super) member: Member,
     /// The number of replicas of this node.
     pub(super) replicas: usize,
-    client: Client,
+    dialer: Arc<Dialer>,
+    client: Option<Client>,
+    /// The address that the first connection has reached.
+    peer: Option<IpAddr>,
+    /// The timeout for replies. Most requests have none, because they take as long as the data requires.
+    timeout: Option<Duration>,
     /// Whether the node supports multiple databases. `None` until first needed.
     has_databases: Option<bool>,
     /// The database selected on the connection.
@@ -41,32 +82,61 @@ impl fmt::Display for Node {
 }
 
 impl Node {
-    pub(super) fn new(host: &str, port: u16, client: Client) -> Node {
-        Node {
+    /// Connects to a node and authenticates.
+    pub(super) fn connect(dialer: &Arc<Dialer>, host: &str, port: u16) -> Result<Node, Failure> {
+        let client = dialer.connect(host, port).map_err(|error| Failure::of(host, port, &error))?;
+        Ok(Node {
             host: host.to_owned(),
             port,
             member: Member::default(),
             replicas: 0,
-            client,
+            dialer: Arc::clone(dialer),
+            peer: client.peer().ok().map(|peer| peer.ip()),
+            client: Some(client),
+            timeout: None,
             has_databases: None,
             db: 0,
+        })
+    }
+
+    /// Closes the connection until the next request.
+    pub(super) fn disconnect(&mut self) {
+        self.client = None;
+    }
+
+    /// Describes a failed request to this node.
+    pub(super) fn failure(&self, node_error: &NodeError) -> Failure {
+        Failure::of(&self.host, self.port, node_error)
+    }
+
+    /// Runs `task` on the connection. A failure closes it, because a late reply would be taken for the next one.
+    fn exchange<T>(
+        &mut self,
+        task: impl FnOnce(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<T, NodeError> {
+        let is_new = self.client.is_none();
+        let mut client =
+            self.client.take().map_or_else(|| self.dialer.connect(&self.host, self.port), Ok)?;
+        client.set_timeout(self.timeout)?;
+        if is_new && self.db != 0 {
+            checked(client.call(&["SELECT", &self.db.to_string()])?)?;
         }
+        let result = task(&mut client)?;
+        self.client = Some(client);
+        Ok(result)
     }
 
     /// Sends a request and waits for its reply.
     pub(super) fn query<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Result<Value, NodeError> {
-        self.send(request)?;
-        self.receive()
+        checked(self.exchange(|client| client.call(request))?)
     }
 
-    /// Sends a request. [`Node::receive`] returns its reply.
-    pub(super) fn send<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Result<(), NodeError> {
-        self.client.send(request)?;
-        Ok(self.client.flush()?)
-    }
-
-    pub(super) fn receive(&mut self) -> Result<Value, NodeError> {
-        checked(self.client.receive()?)
+    /// Like [`Node::query`], with a timeout, for a request that a working node replies to at once.
+    pub(super) fn inspect(&mut self, request: &[&str]) -> Result<Value, NodeError> {
+        self.timeout = Some(self.dialer.reply_timeout());
+        let reply = self.query(request);
+        self.timeout = None;
+        reply
     }
 
     /// Pipelines requests and returns their replies, including error replies. Fails only if the connection fails.
@@ -74,16 +144,18 @@ impl Node {
         &mut self,
         requests: &[Vec<A>],
     ) -> Result<Vec<Value>, NodeError> {
-        let mut replies = Vec::with_capacity(requests.len());
-        for some in requests.chunks(REQUESTS_AT_ONCE) {
-            for request in some {
-                self.client.send(request)?;
+        self.exchange(|client| {
+            let mut replies = Vec::with_capacity(requests.len());
+            for some in requests.chunks(REQUESTS_AT_ONCE) {
+                for request in some {
+                    client.send(request)?;
+                }
+                for _ in some {
+                    replies.push(client.receive()?);
+                }
             }
-            for _ in some {
-                replies.push(self.client.receive()?);
-            }
-        }
-        Ok(replies)
+            Ok(replies)
+        })
     }
 
     /// Returns the host at which other nodes reach this node: its address in the cluster or, failing that, the peer
@@ -92,7 +164,7 @@ impl Node {
         if !self.member.host.is_empty() {
             return self.member.host.clone();
         }
-        self.client.peer().map_or(self.host.clone(), |peer| peer.ip().to_string())
+        self.peer.map_or(self.host.clone(), |ip| ip.to_string())
     }
 
     /// Like [`Node::host_for_others`], for CLUSTER MEET, which accepts no host name.
@@ -104,14 +176,9 @@ impl Node {
         let found = (host.as_str(), self.port).to_socket_addrs();
         let resolved: Vec<IpAddr> = found.into_iter().flatten().map(|at| at.ip()).collect();
         // The node may not listen on every address of its name, and the name may only resolve inside the cluster.
-        let connected = self.client.peer().ok().map(|peer| peer.ip());
+        let connected = self.peer;
         let proven = connected.filter(|ip| resolved.contains(ip));
         proven.or(resolved.first().copied()).or(connected).map_or(host, |ip| ip.to_string())
-    }
-
-    /// Returns the connection, for raw transfers.
-    pub(super) fn client(&mut self) -> &mut Client {
-        &mut self.client
     }
 
     pub(super) fn host(&self) -> &str {
@@ -180,6 +247,16 @@ impl Node {
             ["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()].map(str::to_owned).to_vec()
         };
         self.totals(&slots.iter().map(request).collect::<Vec<_>>())
+    }
+
+    /// Returns those of `slots` that have keys.
+    pub(super) fn slots_with_keys(&mut self, slots: &[u16]) -> Result<Slots, NodeError> {
+        let mut stored = Slots::default();
+        for some in slots.chunks(REQUESTS_AT_ONCE) {
+            let counts = some.iter().zip(self.count_keys(some)?);
+            counts.filter(|(_, count)| *count > 0).for_each(|(slot, _)| stored.insert(*slot));
+        }
+        Ok(stored)
     }
 
     /// Returns the total number of keys.

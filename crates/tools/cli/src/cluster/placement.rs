@@ -111,7 +111,8 @@ impl Plan {
             }
             for right in 0..self.replicas.len() {
                 let second = self.replicas[right].1;
-                if first == second {
+                if first == second || hosts[self.replicas[left].0] == hosts[self.replicas[right].0]
+                {
                     continue;
                 }
                 let before = self.cost(hosts, first) + self.cost(hosts, second);

@@ -33,7 +33,9 @@ pub(super) fn reshard(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Cl
         return Err(CliError::Failed);
     }
     let progress = Progress::bar_or(manager, moves.len(), Progress::Lines);
-    slot_move::slots(manager, &mut cluster, &moves, progress)
+    slot_move::slots(manager, &mut cluster, &moves, progress)?;
+    cluster.converge();
+    Ok(())
 }
 
 fn count(manager: &mut Manager) -> Result<usize, CliError> {
@@ -172,6 +174,7 @@ pub(super) fn rebalance(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), 
         let progress = Progress::bar_or(manager, count, Progress::Marks);
         slot_move::slots(manager, &mut cluster, &moves, progress)?;
     }
+    cluster.converge();
     Ok(())
 }
 

@@ -64,13 +64,11 @@ fn set_slot_at(
     let mut request = vec!["CLUSTER", "SETSLOT", &slot, state];
     let id = other.map(|other| cluster[other].member.id.clone());
     request.extend(id.as_deref());
-    let sent: Vec<_> =
-        indexes.iter().map(|node_index| cluster[*node_index].send(&request)).collect();
     let mut result = Ok(());
-    for (&node_index, sent) in indexes.iter().zip(sent) {
-        let node = &mut cluster[node_index];
-        // Read every reply, or the next request would receive this one.
-        let Err(node_error) = sent.and_then(|()| node.receive()) else { continue };
+    let replies = cluster.each(indexes.iter().copied(), |_, node| node.query(&request));
+    for (node_index, reply) in replies {
+        let Err(node_error) = reply else { continue };
+        let node = &cluster[node_index];
         let became_replica = matches!(step, Step::Node(owner) if owner != node_index)
             && node_error.to_string().contains(BECAME_REPLICA);
         if !became_replica {
@@ -78,6 +76,18 @@ fn set_slot_at(
         }
     }
     result
+}
+
+/// Sets the owner of `slot` on all other primaries.
+pub(super) fn announce(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    slot: u16,
+    owner: NodeIndex,
+) -> Result<(), CliError> {
+    let mut others = cluster.primaries();
+    others.retain(|node_index| *node_index != owner);
+    set_slot_at(manager, cluster, &others, slot, Step::Node(owner))
 }
 
 /// Moves one slot with its keys.
@@ -88,20 +98,19 @@ pub(super) fn slot(
     progress: &mut Progress,
 ) -> Result<(), CliError> {
     let Move { slot, from, to } = one;
+    cluster.converge();
     progress.begin(manager, &describe(cluster, one))?;
     set_slot(manager, cluster, to, slot, Step::Importing(from))?;
     set_slot(manager, cluster, from, slot, Step::Migrating(to))?;
     migrate::keys(manager, cluster, one, progress)?;
     set_slot(manager, cluster, to, slot, Step::Node(to))?;
-    let others: Vec<NodeIndex> =
-        cluster.primaries().into_iter().filter(|node_index| *node_index != to).collect();
-    set_slot_at(manager, cluster, &others, slot, Step::Node(to))?;
+    announce(manager, cluster, slot, to)?;
     cluster[from].member.slots.remove(slot);
     cluster[to].member.slots.insert(slot);
     Ok(progress.end_slot(manager)?)
 }
 
-/// Moves slots, atomically where possible.
+/// Moves slots, atomically where possible. [`Cluster::converge`] must follow the last call.
 pub(super) fn slots(
     manager: &mut Manager,
     cluster: &mut Cluster,

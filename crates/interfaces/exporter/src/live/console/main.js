@@ -4,11 +4,14 @@ const consoles = new Map(); // by node: the URL of its console
 let latest = null, ownNode = null, isPaused = false, wasUnreachable = false;
 const currentView = () => VIEWS.find(view => location.hash === "#" + view) || VIEWS[0];
 
+// Each refresh queries all nodes, so the periods grow with a cluster of more than 100 nodes.
+const slowdown = () => Math.max(1, (latest?.nodes.length || 0) / 100);
+
 // Returns a function that runs `task` at most every `period`, unless its argument has changed, and never concurrently.
 function throttled(period, task) {
   let last = -Infinity, lastKey, isRunning = false;
   return async key => {
-    if (isRunning || key === lastKey && performance.now() - last < period) return;
+    if (isRunning || key === lastKey && performance.now() - last < period * slowdown()) return;
     [isRunning, lastKey] = [true, key];
     try { await task() } finally { [isRunning, last] = [false, performance.now()] }
   };
@@ -83,7 +86,7 @@ async function poll() {
     document.body.classList.toggle("stale", wasUnreachable);
     offerConsoles();
   }
-  setTimeout(poll, Math.max(50, PERIOD_MS - (performance.now() - started)));
+  setTimeout(poll, Math.max(50, PERIOD_MS * slowdown() - (performance.now() - started)));
 }
 
 const on = (id, event, handler) => $(id).addEventListener(event, handler);

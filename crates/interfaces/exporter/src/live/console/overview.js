@@ -25,11 +25,20 @@ function persistence({ persistence: { errors, is_saving, has_aof, is_rewriting, 
   return has_aof ? (is_rewriting ? "AOF on, rewriting; " : "AOF on; ") + snapshot : `AOF off; ${snapshot}; ${short(unsaved)} unsaved changes`;
 }
 
+// Returns a map from each key to its items.
+function grouped(items, keyOf) {
+  const groups = new Map();
+  for (const item of items) (groups.get(keyOf(item)) || groups.set(keyOf(item), []).get(keyOf(item))).push(item);
+  return groups;
+}
+
 // A backup reports to any one server of its group or shard. This moves the newest report to the primary.
 function assignBackups(nodes, members, now) {
-  const shardOf = node => members.find(member => member.id === node.cluster_id)?.primary || node.cluster_id;
+  const primaries = new Map(members.map(member => [member.id, member.primary]));
+  const shardOf = node => primaries.get(node.cluster_id) || node.cluster_id;
+  const reporters = grouped(nodes.filter(node => node.backup), shardOf);
   for (const primary of nodes.filter(isPrimary)) {
-    const reports = nodes.filter(node => node.backup && shardOf(node) === shardOf(primary)).map(node => node.backup);
+    const reports = (reporters.get(shardOf(primary)) || []).map(node => node.backup);
     if (reports.length) primary.backupState = backupState(reports.sort((a, b) => a.report_age - b.report_age)[0], now / 1000);
   }
 }
@@ -99,16 +108,17 @@ const slotCount = member => sum(member.ranges.map(([first, last]) => last - firs
 
 function showCluster(members, nodes, now) {
   // A failed primary that has been replaced has neither slots nor a primary, but retains its shard ID.
-  const successorOf = member => member.shard && !slotCount(member) && members.find(other => other.shard === member.shard && slotCount(other));
+  const serving = grouped(members.filter(slotCount), member => member.shard), byId = grouped(members, member => member.id);
+  const successorOf = member => member.shard && !slotCount(member) && serving.get(member.shard)?.[0];
   const ownerOf = member => {
-    const primary = members.find(other => other.id === member.primary) || member;
+    const primary = byId.get(member.primary)?.[0] || member;
     return successorOf(primary) || primary;
   };
-  const owners = [...new Set(members.map(ownerOf))];
+  const shards = grouped(members, ownerOf), owners = [...shards.keys()];
   owners.sort((a, b) => (a.ranges[0]?.[0] ?? SLOTS) - (b.ranges[0]?.[0] ?? SLOTS) || a.address.localeCompare(b.address));
   const nodeOf = member => nodes.find(node => node.cluster_id === member.id) || nodes.find(node => node.address === member.address);
   $("nodes").replaceChildren(...owners.map((owner, index) => {
-    const own = [owner, ...members.filter(member => !owners.includes(member) && ownerOf(member) === owner)
+    const own = [owner, ...shards.get(owner).filter(member => !shards.has(member))
       .sort((a, b) => a.address.localeCompare(b.address))];
     const title = slotCount(owner) ? `Shard ${index + 1}: ${count(slotCount(owner))} slots` : "No slots";
     return make("div", { class: "shard" }, make("p", {}, swatch(index), title), ...own.map(nodeOf).filter(Boolean).map(node => card(node, nodes, now)));

@@ -10,17 +10,17 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
     let nodes: Vec<&Server> =
         topology.servers.iter().filter(|server| server.is_cluster_node()).collect();
     let Some(first) = nodes.first() else { return };
-    let members = || nodes.iter().flat_map(|node| &node.members);
     // Other nodes list a lossless primary as the owner of the slots that it has released, until another one claims them.
     let lossless = nodes.iter().filter(|node| node.lossless().is_some());
     let own_entries = lossless.flat_map(|node| &node.members).filter(|member| member.is_myself());
     let first_hand: BTreeSet<&str> = own_entries.map(|member| member.id.as_str()).collect();
-    let served: BTreeSet<u16> = members()
+    let served: Slots = topology
+        .members()
         .filter(|member| member.is_myself() || !first_hand.contains(member.id.as_str()))
         .filter(|member| !member.has_flag("fail") && !member.has_flag("noaddr"))
         .flat_map(|member| member.slots.iter())
         .collect();
-    let free: Slots = (0..SLOTS).filter(|slot| !served.contains(slot)).collect();
+    let free: Slots = (0..SLOTS).filter(|slot| !served.contains(*slot)).collect();
     // The slots of a shard without a quorum have their own finding, and cannot be reassigned.
     if !free.is_empty() && !super::lossless::lacks_quorum(topology) {
         findings.push(Finding {
@@ -33,7 +33,8 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
             ],
         });
     }
-    let open: Slots = members()
+    let open: Slots = topology
+        .members()
         .flat_map(|member| member.migrating.iter().chain(&member.importing))
         .map(|(slot, _)| *slot)
         .collect();
@@ -93,11 +94,11 @@ mod tests {
     use super::super::tests::{found, names, words};
     use super::*;
     use crate::doctor::topology::tests::primary;
-    use client::member;
+    use crate::doctor::topology::tests::view;
 
     fn cluster(lines: &str) -> Topology {
         let mut server = primary(1, "cluster_enabled:1", &[]);
-        server.members = member::read(lines).unwrap();
+        server.members = view(lines);
         Topology { servers: vec![server], ..Topology::default() }
     }
 
@@ -109,10 +110,7 @@ mod tests {
         ];
         let fields =
             "cluster_enabled:1\nlossless_enabled:1\nlossless_state:primary\nlossless_has_quorum:1";
-        let server = |(port, view)| Server {
-            members: member::read(view).unwrap(),
-            ..primary(port, fields, &[])
-        };
+        let server = |(port, text)| Server { members: view(text), ..primary(port, fields, &[]) };
         let topology =
             Topology { servers: (1..).zip(views).map(server).collect(), ..Topology::default() };
         assert_eq!(names(slots, &topology), ["slots-without-node"]);

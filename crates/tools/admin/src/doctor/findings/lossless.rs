@@ -17,13 +17,18 @@ use super::{Finding, Step};
 use crate::doctor::topology::{FailedNode, FailureCause, Topology};
 use base::HostPort;
 use group::{Family, Group, members};
+use std::borrow::Cow;
 
 fn is_listed(topology: &Topology, at: &HostPort) -> bool {
-    members(topology).any(|(_, status)| status.voters.iter().any(|voter| voter.address == *at))
+    let mut statuses = topology.servers.iter().filter_map(|server| server.info.lossless());
+    statuses.any(|status| status.voters.iter().any(|voter| voter.address == *at))
 }
 
 /// Returns the topology without lossless servers and the sentinels' views of them.
-pub(super) fn asynchronous(topology: &Topology) -> Topology {
+pub(super) fn asynchronous(topology: &Topology) -> Cow<'_, Topology> {
+    if members(topology).next().is_none() {
+        return Cow::Borrowed(topology);
+    }
     let is_lossless = |at: &HostPort| {
         is_listed(topology, at) || topology.server(at).is_some_and(|it| it.lossless().is_some())
     };
@@ -34,7 +39,7 @@ pub(super) fn asynchronous(topology: &Topology) -> Topology {
             .groups
             .retain(|group| !group.primary.iter().chain(&group.replicas).any(is_lossless));
     }
-    rest
+    Cow::Owned(rest)
 }
 
 /// Returns whether [`groups`] reports this node. Other causes, such as a wrong password, have their own rule.
@@ -64,6 +69,8 @@ pub(super) fn restart_warning(topology: &Topology) -> Option<Step> {
 /// Reports groups and shards without a quorum, with a voter that is not in sync, or with a wrong number of voters.
 /// Groups that another one has replaced are left to [`splits`], because they must not be repaired.
 pub(super) fn groups(topology: &Topology, findings: &mut Vec<Finding>) {
+    let owners = topology.members().filter(|member| !member.slots.is_empty());
+    let owners = owners.map(|member| member.id.as_str()).collect();
     for Family { current, others } in Family::all(topology) {
         findings.extend(quorum::read_only(&current));
         let Some(primary) = current.primary() else {
@@ -78,7 +85,7 @@ pub(super) fn groups(topology: &Topology, findings: &mut Vec<Finding>) {
         let listed = current.voters();
         findings
             .extend(listed.iter().filter_map(|voter| voters::degraded(topology, primary, voter)));
-        findings.extend(shards::misrouted(topology, primary, &current.members));
+        findings.extend(shards::misrouted(topology, primary, &current.members, &owners));
         findings.extend(voters::count(primary, listed));
     }
 }

@@ -181,7 +181,7 @@ mod tests {
         let server = &mut topology.servers[index];
         let own = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         server.settings = own.collect();
-        server.info = format!("{fields}\r\n{}", server.info);
+        server.info = format!("{fields}\r\n{}", &*server.info).into();
         topology
     }
 

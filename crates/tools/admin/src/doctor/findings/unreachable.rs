@@ -7,16 +7,15 @@ use crate::doctor::topology::{
 
 /// Reports each node that could not be queried.
 pub(super) fn failed_nodes(topology: &Topology, findings: &mut Vec<Finding>) {
+    let members: Vec<_> = topology.members().collect();
     for failed in
         topology.failed.iter().filter(|failed| !super::lossless::is_lost_voter(topology, failed))
     {
         let Some(evidence) = evidence(&failed.cause) else { continue };
         let mut finding = Finding { evidence: vec![evidence], ..Finding::default() };
         let views = views(topology, failed);
-        let member = topology
-            .servers
+        let member = members
             .iter()
-            .flat_map(|server| &server.members)
             .find(|member| member.host == failed.at.host && member.port == failed.at.port);
         if let FailureCause::Rejected(reply) = &failed.cause {
             closed(topology, failed, reply, &mut finding);

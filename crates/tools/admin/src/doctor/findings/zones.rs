@@ -88,10 +88,9 @@ mod tests {
             let shard = |(port, zones): (u16, [&str; 2])| {
                 let [own, other] =
                     zones.map(|zone| format!("cluster_enabled:1\r\navailability_zone:{zone}"));
-                let members = client::member::read(&format!(
+                let members = crate::doctor::topology::tests::view(&format!(
                     "a h:1@2 myself,master - 0 0 1 connected {port}"
-                ))
-                .unwrap();
+                ));
                 [Server { members, ..primary(port, &own, &[]) }, replica(port + 10, &other, port)]
             };
             let servers = (1..).zip(shards).flat_map(shard).collect();

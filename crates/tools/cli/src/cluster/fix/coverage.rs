@@ -18,18 +18,14 @@ pub(in super::super) fn cover(
 ) -> Result<(), CliError> {
     manager.log(LogLevel::Step, ">>> Fixing slots coverage...")?;
     let slots: Vec<u16> = uncovered.iter().collect();
-    let mut holders: Vec<Vec<NodeIndex>> = vec![Vec::new(); slots.len()];
-    for node_index in cluster.primaries() {
-        let node = &mut cluster[node_index];
-        let counts =
-            node.count_keys(&slots).map_err(|node_error| manager.node_failed(node, &node_error))?;
-        counts.iter().zip(&mut holders).filter(|(count, _)| **count > 0).for_each(
-            |(_, holders)| {
-                holders.push(node_index);
-            },
-        );
-    }
-    let cases = slots.into_iter().zip(holders).collect::<Vec<_>>();
+    let stored = cluster.try_each(manager, "Counting keys", cluster.primaries(), |_, node| {
+        node.slots_with_keys(&slots)
+    })?;
+    let holders = |slot: u16| {
+        let holders = stored.iter().filter(|(_, slots)| slots.contains(slot));
+        (slot, holders.map(|(node_index, _)| *node_index).collect::<Vec<_>>())
+    };
+    let cases = slots.into_iter().map(holders).collect::<Vec<_>>();
     let of = |fits: fn(usize) -> bool| -> Vec<(u16, Vec<NodeIndex>)> {
         cases.iter().filter(|(_, holders)| fits(holders.len())).cloned().collect()
     };

@@ -3,7 +3,7 @@
 use super::super::manager::{LogLevel, Manager};
 use super::super::nodes::{Cluster, NodeIndex};
 use super::super::slot_move::{self, Step};
-use super::{assign_slots, count_keys, release, with_most_keys};
+use super::{assign_slots, count_keys, count_keys_at, release, with_most_keys};
 use crate::session::CliError;
 
 /// The nodes involved in an open slot.
@@ -40,13 +40,14 @@ pub(in super::super) fn close(
 
 fn find(manager: &mut Manager, cluster: &mut Cluster, slot: u16) -> Result<Participants, CliError> {
     let mut participants = Participants { claimants: vec![], sources: vec![], targets: vec![] };
-    for node_index in cluster.primaries() {
+    let primaries = cluster.primaries();
+    for (node_index, keys) in count_keys_at(manager, cluster, &primaries, slot)? {
         let member = &cluster[node_index].member;
         let is_open_in = |slots: &[(u16, String)]| slots.iter().any(|(open, _)| *open == slot);
         let (is_source, is_target) = (is_open_in(&member.migrating), is_open_in(&member.importing));
         if member.slots.contains(slot) {
             participants.claimants.push(node_index);
-        } else if count_keys(manager, cluster, node_index, slot)? > 0 {
+        } else if keys > 0 {
             let node = &cluster[node_index];
             let message = format!("*** Found keys about slot {slot} in non-owner node {node}!");
             manager.log(LogLevel::Warning, message)?;
@@ -157,10 +158,7 @@ fn gather(
     if targets.contains(&owner) {
         slot_move::set_slot(manager, cluster, owner, slot, Step::Stable)?;
     }
-    for node_index in cluster.primaries().into_iter().filter(|node_index| *node_index != owner) {
-        slot_move::set_slot(manager, cluster, node_index, slot, Step::Node(owner))?;
-    }
-    Ok(())
+    slot_move::announce(manager, cluster, slot, owner)
 }
 
 /// Handles a slot with one source and several targets. If no target has keys yet, moves it to the target that the

@@ -4,17 +4,22 @@ use super::group::Member;
 use super::{Finding, Step};
 use crate::doctor::topology::{Server, Topology};
 use base::HostPort;
+use std::collections::BTreeSet;
 
-/// Reports a shard whose slots the cluster assigns to another voter than the elected `primary`.
+/// Reports a shard whose slots the cluster assigns to another voter than the elected `primary`. `owners` has the IDs
+/// of the nodes that own slots in any view.
 pub(super) fn misrouted(
     topology: &Topology,
     primary: &HostPort,
     group: &[Member<'_>],
+    owners: &BTreeSet<&str>,
 ) -> Option<Finding> {
     let elected = topology.server(primary)?;
     let replicas = group.iter().map(|(server, _)| *server).filter(|server| !server.is_primary());
     let (owner, witness) = replicas.into_iter().find_map(|replica| {
         let id = &replica.members.iter().find(|it| it.is_myself())?.id;
+        // The search for a witness reads every view, so it runs only if there is one.
+        owners.contains(id.as_str()).then_some(())?;
         let routes =
             |node: &&Server| node.members.iter().any(|it| it.id == *id && !it.slots.is_empty());
         Some((replica, topology.servers.iter().find(routes)?))

@@ -1,11 +1,10 @@
 //! Tests of the lossless rules, which run all rules so that they also detect conflicting advice.
 
 use crate::doctor::findings::{Finding, all, tests::words};
-use crate::doctor::topology::tests::{at, primary, replica, watched};
+use crate::doctor::topology::tests::{at, primary, replica, view, watched};
 use crate::doctor::topology::{
     FailedNode, FailureCause, MonitoredGroup, Sentinel, Server, Topology,
 };
-use client::member;
 use std::fmt::Write;
 
 /// Returns a server whose primary is on port 1. The voter on port N has the state `voters[N - 1]`.
@@ -19,7 +18,7 @@ fn server(port: u16, state: &str, has_quorum: bool, voters: &[&str]) -> Server {
         writeln!(info, "lossless_voter{port}:id={port},address={},state={state}", at(port))
             .unwrap();
     }
-    Server { addresses: vec![at(port)], info, ..Server::default() }
+    Server { addresses: vec![at(port)], info: info.into(), ..Server::default() }
 }
 
 fn group(voters: &[&str]) -> Topology {
@@ -74,8 +73,11 @@ fn a_lost_majority_is_never_fixed_by_a_promotion() {
 
 #[test]
 fn a_voter_that_has_missed_the_conversion_back_is_never_recovered() {
-    let primary =
-        Server { addresses: vec![at(1)], info: "role:master".to_owned(), ..Server::default() };
+    let primary = Server {
+        addresses: vec![at(1)],
+        info: "role:master".to_owned().into(),
+        ..Server::default()
+    };
     let servers = vec![primary, server(2, "candidate", false, &["unknown"; 3])];
     assert_eq!(
         report(&Topology { servers, ..Topology::default() }),
@@ -86,8 +88,7 @@ fn a_voter_that_has_missed_the_conversion_back_is_never_recovered() {
 #[test]
 fn slots_of_a_voter_that_is_not_the_primary_are_reported() {
     let mut topology = group(&["primary", "in-sync", "in-sync"]);
-    topology.servers[1].members =
-        member::read("b h:2@2 myself,master - 0 0 1 connected 5").unwrap();
+    topology.servers[1].members = view("b h:2@2 myself,master - 0 0 1 connected 5");
     assert_eq!(report(&topology), r#"lossless-wrong-slot-owner ["2: CLUSTER MEET 10.0.0.1 1"]"#);
 }
 
@@ -120,10 +121,11 @@ fn servers_that_are_not_voters_are_reported() {
 fn shards_in_different_modes_are_reported() {
     let mut topology = group(&["primary", "in-sync", "in-sync"]);
     let info = "role:master".to_owned();
-    topology.servers.insert(1, Server { addresses: vec![at(7)], info, ..Server::default() });
+    topology
+        .servers
+        .insert(1, Server { addresses: vec![at(7)], info: info.into(), ..Server::default() });
     for (server, slot) in topology.servers.iter_mut().zip(0..2) {
-        server.members =
-            member::read(&format!("a h:1@2 myself,master - 0 0 1 connected {slot}")).unwrap();
+        server.members = view(&format!("a h:1@2 myself,master - 0 0 1 connected {slot}"));
     }
     assert_eq!(report(&topology), r#"lossless-mixed-shards ["7: LOSSLESS BOOTSTRAP"]"#);
 }
@@ -140,7 +142,7 @@ fn voter(port: u16, id: &str, state: &str, voters: &[u16]) -> Server {
         writeln!(info, "lossless_voter{port}:id={id}{port},address={},state=in-sync", at(*port))
             .unwrap();
     }
-    Server { addresses: vec![at(port)], info, ..Server::default() }
+    Server { addresses: vec![at(port)], info: info.into(), ..Server::default() }
 }
 
 /// Returns a topology of `servers`, in which the servers at the ports in `down` have exited.
@@ -248,14 +250,15 @@ fn a_server_that_was_reset_rejoins_its_group() {
     for (server, slots) in topology.servers.iter_mut().zip(["", " 0-99", " 100-16383"]) {
         server.info.push_str("cluster_enabled:1\n");
         let line = format!("n{} h:1@2 myself,master - 0 0 1 connected{slots}", server.at().port);
-        server.members = member::read(&line).unwrap();
+        server.members = view(&line);
     }
     assert_eq!(report(&topology), expected);
     // No shard lacks a voter, so only the operator knows where the server belongs.
-    topology.servers[1].info = voter(3, "new", "primary", &[3, 7, 8]).info + "cluster_enabled:1\n";
+    topology.servers[1].info = voter(3, "new", "primary", &[3, 7, 8]).info;
+    topology.servers[1].info.push_str("cluster_enabled:1\n");
     assert_eq!(report(&topology), "lossless-not-a-voter []");
     // An empty node is a new shard.
-    topology.servers[0].info = topology.servers[0].info.replace("keys=5", "keys=0");
+    topology.servers[0].info = topology.servers[0].info.replace("keys=5", "keys=0").into();
     assert_eq!(
         report(&topology),
         r#"lossless-not-bootstrapped ["1: LOSSLESS BOOTSTRAP", "1: LOSSLESS DISABLE"]"#
