@@ -13,7 +13,7 @@ const MUTATION_RUNS: u64 = 250;
 const DEPLOYMENTS: &str = "deployments --program release/redoubt --redis redis8/bin/redis-server";
 
 /// The options of the task.
-#[derive(clap::Args, Clone, Copy)]
+#[derive(clap::Args, Clone)]
 pub struct Arguments {
     /// The number of runs of the server, in all topologies except active-active regions
     #[arg(long, default_value_t = 16)]
@@ -24,6 +24,9 @@ pub struct Arguments {
     /// The number of runs of the state machine of the cluster bus
     #[arg(long, default_value_t = 500)]
     clusters: u64,
+    /// The sizes, in shards, at which the state machine of the cluster bus survives mass failures
+    #[arg(long, value_delimiter = ',', default_value = "5,50")]
+    shards: Vec<u16>,
     /// The number of runs of the state machine of active-active replication
     #[arg(long, default_value_t = 500)]
     regions: u64,
@@ -40,7 +43,8 @@ pub struct Arguments {
 /// # Errors
 /// Returns an error if an invariant is violated or a broken rule goes undetected.
 pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { deployments, active_regions, clusters, regions, short, seed } = arguments;
+    let Arguments { deployments, active_regions, clusters, shards, regions, short, seed } =
+        arguments;
     run::loudly("cargo", &build::RELEASE)?;
     let mut subjects = vec![("clusters", clusters), ("regions", regions)];
     let mut runs = Vec::new();
@@ -62,6 +66,9 @@ pub fn task(arguments: Arguments) -> Outcome {
         let firsts = (0..count.div_ceil(size)).map(|part| seed + part * size);
         runs.extend(firsts.map(|first| format!("{subject} --seed {first} --runs {size}")));
     }
+    runs.extend(
+        shards.iter().map(|shards| format!("large-cluster --seed {seed} --shards {shards}")),
+    );
     let simulate = |options: String| {
         let mut simulator = Command::new(workspace::target().join("release/sim"));
         let outcome =

@@ -50,7 +50,7 @@ enum Subject {
         #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u16).range(5..=500))]
         shards: u16,
         /// The node timeout in milliseconds
-        #[arg(long, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(500..))]
+        #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(500..))]
         node_timeout: u64,
     },
     /// The state machine of active-active replication

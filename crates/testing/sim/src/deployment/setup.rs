@@ -178,9 +178,11 @@ impl Setup {
             Topology::Group | Topology::Regions | Topology::ActiveRegions => {
                 &["replica-forward yes", FENCE, "sentinel fast-failover main yes"][..]
             }
-            Topology::Cluster => &["cluster-forward yes"],
+            Topology::Cluster => &["cluster-forward yes", "cluster-fast-failover yes"],
             Topology::LosslessGroup => &["replica-forward yes", "lossless-lease 0"],
-            Topology::LosslessCluster => &["cluster-forward yes", "lossless-lease 0"],
+            Topology::LosslessCluster => {
+                &["cluster-forward yes", "lossless-lease 0", "cluster-fast-failover yes"]
+            }
         };
         let mut settings = vec![if topology.is_lossless() {
             "appendonly yes"
