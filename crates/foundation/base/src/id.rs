@@ -28,7 +28,10 @@ impl RunId {
     /// Parses an ID. Returns `None` if `text` is not 40 hexadecimal digits.
     pub fn parse(text: &[u8]) -> Option<RunId> {
         let id: [u8; ID_LEN] = text.try_into().ok()?;
-        id.iter().all(u8::is_ascii_hexdigit).then_some(RunId(id))
+        // Without an early exit, the loop has no branches on random digits.
+        id.iter()
+            .fold(true, |is_valid, digit| is_valid & digit.is_ascii_hexdigit())
+            .then_some(RunId(id))
     }
 
     /// Returns the all-zero ID, which Redis uses for an absent second replication ID.

@@ -14,7 +14,7 @@ use base::{Millis, NodeId};
 /// The minimum number of gossip entries in a heartbeat, if the cluster has enough nodes.
 const GOSSIP_MIN: usize = 3;
 /// The number of entries per tick after which gossip is omitted, because a broadcast would be quadratic in the number of nodes.
-/// Redis and Valkey nodes and earlier releases are exempt, and so are the suspects that the monitor is told about.
+/// Redis and Valkey nodes, earlier releases and joining nodes are exempt, and so are the suspects that the monitor is told about.
 const GOSSIP_PER_TICK_MAX: usize = 400;
 /// The maximum time by which a PONG time in gossip may be ahead of the local clock.
 const AHEAD_MAX: Millis = Millis(500);
@@ -29,14 +29,17 @@ impl Cluster {
         let agrees = self
             .own_summary()
             .is_some_and(|own| link.summary.is_some_and(|theirs| theirs.digest == own.digest));
-        let is_behind = link.summary.is_some_and(|theirs| theirs.nodes < self.node_count());
+        // A node ignores the gossip of one that it does not know, so only one that has connected is told about all nodes.
+        let their_count = link.summary.filter(|_| link.is_inbound).map(|theirs| theirs.nodes);
+        let is_behind = their_count.is_some_and(|count| count < self.node_count());
+        let is_joining = their_count.is_some_and(|count| count < self.node_count() / 2);
         let to = link.end;
         let is_worth_it = |peer: &&Node| {
             let is_there = peer.outbound.is_some() || !peer.slots.is_empty();
             to != End::Node(peer.id) && !peer.is_lost() && is_there
         };
         let suspects = self.view().suspects.iter().filter_map(|id| self.peers.get(id));
-        let has_budget = is_standard || self.gossiped < GOSSIP_PER_TICK_MAX;
+        let has_budget = is_standard || is_joining || self.gossiped < GOSSIP_PER_TICK_MAX;
         if !has_budget && self.view().monitor.is_none_or(|id| to != End::Node(id)) {
             return Vec::new();
         }

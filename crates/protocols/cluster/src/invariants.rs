@@ -14,11 +14,11 @@ use crate::node::OwnEpochs;
 impl Cluster {
     /// Asserts that the routes that the server is about to apply have one owner for each of its slots. O(nodes).
     pub(crate) fn assert_sole_owner(&self) {
-        let other = self
-            .peers
-            .values()
-            .find(|peer| peer.slots.meets(&self.myself.slots))
-            .map(|peer| peer.id);
+        if self.myself.slots.is_empty() {
+            return;
+        }
+        let mut peers = self.peers.values();
+        let other = peers.find(|peer| peer.slots.meets(&self.myself.slots)).map(|peer| peer.id);
         base::invariant!(other.is_none(), "a slot of this node also belongs to {other:?}");
     }
 
