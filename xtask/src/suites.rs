@@ -74,6 +74,10 @@ pub const LONG: &[Suite] = &[
         "simulate --deployments 0 --active-regions 0 --clusters 4000 --regions 0",
     ),
     suite(
+        "simulated-large-clusters",
+        "simulate --deployments 0 --active-regions 0 --clusters 0 --regions 0 --shards 5,50,500",
+    ),
+    suite(
         "simulated-regions",
         "simulate --deployments 0 --active-regions 40 --clusters 0 --regions 3000",
     ),

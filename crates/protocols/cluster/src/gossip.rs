@@ -25,35 +25,37 @@ impl Cluster {
         let Some(link) = self.links.get(&link).filter(|link| link.is_open) else {
             return Vec::new();
         };
-        let is_standard = link.dialect.is_some() && !link.baselines.accepts_brief;
-        let agrees = self
+        if self
             .own_summary()
-            .is_some_and(|own| link.summary.is_some_and(|theirs| theirs.digest == own.digest));
+            .is_some_and(|own| link.summary.is_some_and(|one| one.digest == own.digest))
+        {
+            return Vec::new();
+        }
         // A node ignores the gossip of one that it does not know, so only one that has connected is told about all nodes.
         let their_count = link.summary.filter(|_| link.is_inbound).map(|theirs| theirs.nodes);
         let is_behind = their_count.is_some_and(|count| count < self.node_count());
         let is_joining = their_count.is_some_and(|count| count < self.node_count() / 2);
-        let to = link.end;
-        let is_worth_it = |peer: &&Node| {
-            let is_there = peer.outbound.is_some() || !peer.slots.is_empty();
-            to != End::Node(peer.id) && !peer.is_lost() && is_there
-        };
-        let suspects = self.view().suspects.iter().filter_map(|id| self.peers.get(id));
+        let is_standard = link.dialect.is_some() && !link.baselines.accepts_brief;
         let has_budget = is_standard || is_joining || self.gossiped < GOSSIP_PER_TICK_MAX;
-        if !has_budget && self.view().monitor.is_none_or(|id| to != End::Node(id)) {
+        let monitor = self.view.get().and_then(|view| view.monitor);
+        if !has_budget && monitor.is_none_or(|id| link.end != End::Node(id)) {
             return Vec::new();
         }
-        let mut chosen: Vec<&Node> = suspects.filter(is_worth_it).collect();
-        if has_budget && !agrees {
-            let known = self.peers.len() + 1;
-            let percent = if is_behind { 100 } else { self.settings.gossip_percent };
-            let wanted = (known * percent / 100).max(GOSSIP_MIN).min(known.saturating_sub(2));
-            let others = self.peers.values().filter(|peer| peer.health != Health::Suspect);
-            let mut others: Vec<&Node> = others.filter(is_worth_it).collect();
-            for _ in 0..wanted.min(others.len()) {
-                let sampled = self.random.below(others.len() as u64);
-                chosen.push(others.swap_remove(usize::try_from(sampled).unwrap_or(0)));
-            }
+        let is_worth_it = |peer: &&Node| {
+            let is_there = peer.outbound.is_some() || !peer.slots.is_empty();
+            link.end != End::Node(peer.id) && !peer.is_lost() && is_there
+        };
+        let (mut chosen, mut others): (Vec<&Node>, Vec<&Node>) = self
+            .peers
+            .values()
+            .filter(is_worth_it)
+            .partition(|peer| peer.health == Health::Suspect);
+        let known = self.peers.len() + 1;
+        let percent = if is_behind { 100 } else { self.settings.gossip_percent };
+        let wanted = if has_budget { (known * percent / 100).max(GOSSIP_MIN) } else { 0 };
+        for _ in 0..wanted.min(known.saturating_sub(2)).min(others.len()) {
+            let sampled = self.random.below(others.len() as u64);
+            chosen.push(others.swap_remove(usize::try_from(sampled).unwrap_or(0)));
         }
         if !is_standard {
             self.gossiped += chosen.len();
@@ -78,17 +80,18 @@ impl Cluster {
         u32::try_from(self.peers.len() + 1).unwrap_or(u32::MAX)
     }
 
-    /// Returns the summary of this node's view, unless it suspects a node.
+    /// Returns the summary of this node's view, unless it suspects a node. There is none between a change and the next use of
+    /// the view, because deriving it for each of many changes would be quadratic.
     pub(crate) fn own_summary(&self) -> Option<Summary> {
-        let view = self.view();
+        let view = self.view.get().filter(|view| !view.has_suspects)?;
         let known = self.summary.filter(|summary| summary.digest == view.digest);
         let unknown = Summary { digest: view.digest, nodes: self.node_count(), replied: Millis(0) };
-        view.suspects.is_empty().then(|| known.unwrap_or(unknown))
+        Some(known.unwrap_or(unknown))
     }
 
     /// Processes a summary from `sender`. If it matches, it says as much as gossip about every node would.
     pub(crate) fn process_summary(&mut self, sender: NodeId, theirs: Summary) {
-        if theirs.digest != self.view().digest {
+        if self.view.get().is_none_or(|view| view.digest != theirs.digest) {
             return;
         }
         if self.peers.get_mut(&sender).is_some_and(|peer| std::mem::take(&mut peer.has_reported)) {

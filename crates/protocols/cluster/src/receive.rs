@@ -41,6 +41,8 @@ impl Cluster {
             }
             return self.finish();
         }
+        let is_from_primary =
+            matches!(&message, Message::Full(header, _) if header.primary.is_none());
         match message {
             Message::Light(publication) => match end {
                 End::Node(id) => {
@@ -71,7 +73,7 @@ impl Cluster {
         if self.my_primary().is_some_and(Node::has_failed) {
             self.run_election(now);
         }
-        if self.has_role_changed() && !self.is_up() {
+        if is_from_primary && self.has_role_changed() && !self.is_up() {
             self.update_health(now);
         }
         self.finish();

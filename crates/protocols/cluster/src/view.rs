@@ -18,8 +18,8 @@ pub(crate) struct View {
     pub(crate) healthy_voters: usize,
     /// The number of slots whose owner has not failed.
     pub(crate) served_slots: usize,
-    /// The suspect nodes.
-    pub(crate) suspects: Vec<NodeId>,
+    /// Whether any node is suspect.
+    pub(crate) has_suspects: bool,
     /// The hash of the IDs and FAIL states, for [`Summary`](crate::wire::Summary).
     pub(crate) digest: NonZeroU64,
     /// The node that pings all others for the summary: the first healthy voter that supports it.
@@ -35,7 +35,7 @@ impl View {
             voters: 0,
             healthy_voters: 0,
             served_slots: 0,
-            suspects: Vec::new(),
+            has_suspects: false,
             digest: NonZeroU64::MIN,
             monitor: None,
             needs_serial_elections: false,
@@ -48,7 +48,7 @@ impl View {
                 view.served_slots += node.slots.len();
             }
             if node.health == Health::Suspect {
-                view.suspects.push(node.id);
+                view.has_suspects = true;
             } else if node.health == Health::Fine && node.is_voter() {
                 view.healthy_voters += 1;
                 if node.knows_brief || node.id == cluster.myself.id {
