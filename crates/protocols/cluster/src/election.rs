@@ -16,10 +16,6 @@ use base::{Millis, NodeId};
 use lineage::{Position, compare};
 use std::collections::BTreeSet;
 
-/// The node timeout is divided by this to get the longest wait for the offsets of the other replicas.
-const OFFSET_WAIT_PART: u64 = 30;
-/// The upper bound of that wait, in milliseconds.
-const OFFSET_WAIT_MAX: u64 = 500;
 /// The additional delay for each replica with a better rank, in milliseconds.
 const DELAY_PER_RANK: u64 = 1_000;
 /// The additional delay for each failed primary that is replaced first, if elections take turns.
@@ -135,10 +131,12 @@ impl Cluster {
             return;
         };
         let (since, rank) = (election.since, self.rank());
-        let mut others = self.peers.values().filter(|peer| peer.follows(primary) && competes(peer));
-        let is_certain = others.all(|peer| peer.lease_start >= Some(since));
-        let wait = (self.settings.node_timeout.0 / OFFSET_WAIT_PART).min(OFFSET_WAIT_MAX);
-        let delay = (rank * DELAY_PER_RANK).max(if is_certain { 0 } else { wait });
+        let others = self.peers.values().filter(|peer| peer.follows(primary) && competes(peer));
+        // One that is connected and has not replied ranks first, from the time of its oldest pending ping.
+        let silent =
+            others.filter(|peer| peer.outbound.is_some() && peer.lease_start < Some(since));
+        let awaited = silent.map(|peer| peer.pinged.unwrap_or(since) + Millis(DELAY_PER_RANK));
+        let due = awaited.fold(since + Millis(rank * DELAY_PER_RANK), Millis::max);
         if rank > election.rank {
             let more = (rank - election.rank) * DELAY_PER_RANK;
             self.log(
@@ -147,7 +145,7 @@ impl Cluster {
             );
         }
         if let Some(election) = &mut self.election {
-            let at = (since + Millis(delay)).max(election.not_before).max(now);
+            let at = due.max(election.not_before).max(now);
             (election.at, election.rank) = (at, rank);
         }
     }
@@ -317,6 +315,7 @@ impl Cluster {
                 Level::Notice,
                 format!("configEpoch set to {epoch} after successful failover"),
             );
+            self.health_state.end_delay(now);
             self.promote_self(now, epoch);
         }
     }

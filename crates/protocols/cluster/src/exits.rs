@@ -24,24 +24,40 @@ impl Cluster {
         self.handle_closed(now, link);
     }
 
-    /// Returns whether the process of `peer` has exited. Its replicas must also have received all of its writes.
+    /// Returns whether the process of `peer` has exited. Its replica must also have its writes.
     pub(crate) fn has_exited(&self, peer: &Node) -> bool {
         let is_open = |id| self.links.get(&id).is_some_and(|link| link.is_open);
         self.settings.fast_failover
             && peer.refusals.show_exit()
             && peer.inbound.is_none()
             && !peer.outbound.is_some_and(is_open)
-            && !(self.myself.follows(peer.id) && self.facts.is_linked)
+            && !(self.myself.follows(peer.id) && self.lacks_writes_of(peer))
     }
 
-    /// Returns whether this node takes part in a fast failover of `peer`. If no replica can replace it, marking it as failed
-    /// would only take the cluster down while it restarts.
+    /// Returns whether this replica is still reading the stream of `primary`, or has heard of writes since its link went down.
+    /// The primary then gets the node timeout to restart with them.
+    fn lacks_writes_of(&self, primary: &Node) -> bool {
+        self.facts.is_linked
+            || self.myself.offset < primary.offset && self.facts.silence < primary.last_received
+    }
+
+    /// Tells the replicas the final offset of this primary, whose process is about to exit.
+    pub fn handle_stopping(&mut self, now: Millis) {
+        let id = self.myself.id;
+        self.send_state_to(now, |peer| peer.follows(id));
+        self.finish();
+    }
+
+    /// Returns whether this node takes part in a fast failover of `peer`. If its replicas do not, marking it as failed would take
+    /// the cluster down while it restarts, or let a Valkey replica force an election without any evidence.
     pub(crate) fn acts_on_exit_of(&self, peer: &Node) -> bool {
-        let is_candidate = |replica: &Node| !replica.no_failover && replica.health == Health::Fine;
+        let is_candidate = |replica: &&Node| !replica.no_failover && replica.health == Health::Fine;
+        let candidates = || self.replicas(peer.id).filter(is_candidate);
         self.settings.fast_failover
             && peer.is_voter()
             && (self.myself.is_voter() || self.myself.follows(peer.id))
-            && self.replicas(peer.id).any(is_candidate)
+            && candidates().next().is_some()
+            && candidates().all(|replica| replica.fast_failover)
             && !self.is_lossless_shard(peer)
     }
 

@@ -81,6 +81,7 @@ impl Cluster {
     /// Records a PONG from a node on the connection to it.
     pub(crate) fn record_pong(&mut self, now: Millis, link: LinkId, id: NodeId) {
         let twice = self.twice_the_timeout();
+        let is_first = self.peers.get(&id).is_some_and(|peer| peer.lease_start.is_none());
         if let Some(asked) = self.links.get_mut(&link).and_then(|link| link.asked.pop_front()) {
             self.renew_lease(id, asked);
         }
@@ -93,6 +94,8 @@ impl Cluster {
             Health::Failed(_) if peer.slots.is_empty() => {
                 "master without slots is reachable again."
             }
+            // The config file can be older than the recovery of the node.
+            Health::Failed(_) if is_first => "it is reachable after this node's start.",
             // Its replicas have had enough time to fail over.
             Health::Failed(since) if now.since(since) > twice => {
                 "is reachable again and nobody is serving its slots after some time."

@@ -43,6 +43,11 @@ impl ClusterHealth {
         }
     }
 
+    /// Lets the winner of an election serve at once. The delay is for a primary that may have been replaced.
+    pub(crate) fn end_delay(&mut self, now: Millis) {
+        self.not_before = now;
+    }
+
     pub(crate) fn is_up(&self) -> bool {
         self.is_up
     }

@@ -38,6 +38,7 @@ impl Cluster {
             marks: MessageFlags::EXTENSIONS
                 | MessageFlags::MOVES
                 | MessageFlags::BRIEF
+                | MessageFlags::FAST_FAILOVER.when(self.settings.fast_failover)
                 | MessageFlags::LEDGER_OWNS
                     .when(self.ledger().is_some() && self.disputed_slots().is_empty())
                 | MessageFlags::LOSSLESS.when(self.shard_role.is_some())

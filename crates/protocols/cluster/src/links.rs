@@ -7,7 +7,7 @@
 use crate::action::{Action, Level, LinkId};
 use crate::brief::Baselines;
 use crate::machine::{Cluster, TIMEOUT_MIN, UnsavedChanges};
-use crate::node::{Handshake, Health, Node};
+use crate::node::{Handshake, Node};
 use crate::wire::{Address, Body, Dialect, Header, Heartbeat, Message, Summary};
 use base::{HostPort, Millis, NodeId};
 use std::collections::VecDeque;
@@ -278,10 +278,9 @@ impl Cluster {
             self.peers.get_mut(&id).filter(|peer| peer.outbound.is_none() && !peer.is_lost());
         let Some(peer) = peer else { return };
         // Start the timeout now, in case the node never accepts the connection.
-        let since = *peer.pinged.get_or_insert(now);
-        if peer.health != Health::Fine || now.since(since) >= backoff {
-            peer.next_connect = now + backoff;
-        }
+        peer.pinged.get_or_insert(now);
+        // A node that returns connects to this one, and its first message ends the backoff.
+        peer.next_connect = now + backoff;
         let to = HostPort::new(peer.address.ip.clone(), peer.address.bus_port);
         let link = self.connect(now, End::Node(id), to);
         if let Some(peer) = self.peers.get_mut(&id) {

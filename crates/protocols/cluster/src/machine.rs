@@ -144,6 +144,8 @@ pub struct Cluster {
     /// Whether replies may have been dropped while sending was suspended.
     pub(crate) dropped_replies: bool,
     role_changed: bool,
+    /// Whether `actions` has a `DesiredRole`.
+    is_role_queued: bool,
     next_link: u64,
     /// Derived from the nodes on demand, and discarded whenever they change.
     pub(crate) view: OnceCell<View>,
@@ -222,6 +224,7 @@ impl Cluster {
             is_silent: false,
             dropped_replies: false,
             role_changed: true,
+            is_role_queued: false,
             next_link: 0,
             view: OnceCell::new(),
             lease_end: OnceCell::new(),
@@ -313,6 +316,7 @@ impl Cluster {
         self.myself.client_ports = announced.client_ports;
         self.myself.zone.clone_from(&announced.zone);
         self.myself.no_failover = self.settings.no_failover;
+        self.myself.fast_failover = self.settings.fast_failover;
         if self.myself.address != address {
             self.myself.address = address;
             self.changed(UnsavedChanges::Recoverable);
@@ -357,7 +361,9 @@ impl Cluster {
 
     /// Returns the next action to perform. O(1).
     pub fn poll_action(&mut self) -> Option<Action> {
-        self.actions.pop_front()
+        let action = self.actions.pop_front();
+        self.is_role_queued &= action != Some(Action::DesiredRole);
+        action
     }
 
     /// Returns when [`Cluster::handle_timeout`] must be called next.
@@ -508,7 +514,10 @@ impl Cluster {
         }
         if std::mem::take(&mut self.role_changed) {
             self.assert_sole_owner();
-            self.actions.push_back(Action::DesiredRole);
+            // The driver applies the state of that time, so one action after the last save is enough.
+            if !std::mem::replace(&mut self.is_role_queued, true) || is_due {
+                self.actions.push_back(Action::DesiredRole);
+            }
         }
         self.actions.extend(self.caused.drain(..));
     }

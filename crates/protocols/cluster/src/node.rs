@@ -62,6 +62,8 @@ pub struct Node {
     pub health: Health,
     /// Whether automatic failover is disabled on the node.
     pub no_failover: bool,
+    /// Whether fast failover is enabled on the node.
+    pub fast_failover: bool,
     /// Whether replicas may migrate to the node.
     pub takes_replicas: bool,
     /// Whether the node supports extensions newer than Redis 7.0.
@@ -144,6 +146,7 @@ impl Node {
             offset: 0,
             health: Health::Fine,
             no_failover: false,
+            fast_failover: false,
             takes_replicas: false,
             knows_extensions: false,
             knows_light: false,

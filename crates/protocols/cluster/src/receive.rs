@@ -177,6 +177,7 @@ impl Cluster {
         peer.knows_light = header.flags.has(Flags::LIGHT);
         peer.knows_extensions = shows_more || would || peer.knows_light;
         peer.no_failover = header.flags.has(Flags::NO_FAILOVER);
+        peer.fast_failover = header.marks.has(MessageFlags::FAST_FAILOVER);
         peer.takes_replicas = header.flags.has(Flags::TAKES_REPLICAS);
         if peer.knows_brief != header.marks.has(MessageFlags::BRIEF) {
             peer.knows_brief = !peer.knows_brief;

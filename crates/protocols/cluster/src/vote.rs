@@ -80,6 +80,11 @@ impl Cluster {
         if !self.myself.is_voter() {
             return;
         }
+        let chosen = primary.and_then(|id| self.node(id)?.voted);
+        if chosen.is_some_and(|(candidate, _)| candidate == id) && self.voted.contains(epoch) {
+            // The request was repeated before the vote arrived.
+            return;
+        }
         if let Err(why) = self.may_vote(now, id, header) {
             self.log(Level::Warning, format!("Failover auth denied to {id}: {why}"));
             // The candidate may have missed a slot migration or its primary's last epoch. It will retry.

@@ -114,6 +114,21 @@ fn a_replica_replaces_its_dead_primary_and_has_its_data() {
 }
 
 #[test]
+fn a_resumed_primary_does_not_acknowledge_a_write_after_it_was_replaced() {
+    let nodes = cluster();
+    let mut client = nodes[0].server.connect();
+    assert_eq!(ask(&mut client, "set hello world"), "OK");
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
+    detect_failures(&nodes);
+    nodes[0].server.freeze();
+    nodes[3].wait("info replication", |text| text.contains("role:master"));
+    client.send(b"SET hello lost\r\n");
+    nodes[0].server.signal("CONT");
+    let reply = client.reply();
+    assert!(matches!(reply, Value::Error(_)), "{reply:?}");
+}
+
+#[test]
 fn a_manual_failover_loses_no_data() {
     let nodes = cluster();
     nodes[0].ok("set hello world");

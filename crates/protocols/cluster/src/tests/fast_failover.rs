@@ -131,3 +131,62 @@ fn a_primary_that_starts_late_is_not_taken_for_one_that_has_exited() {
     net.run(5_000);
     assert!(!has_logged(&net, "Marking node"));
 }
+
+#[test]
+fn a_replica_that_has_missed_writes_lets_its_primary_restart() {
+    let mut net = cluster(3, 3);
+    net.hosts[3].is_link_broken = true;
+    net.hosts[0].offset += 100;
+    net.run(50);
+    let now = net.now;
+    net.machine(0).handle_stopping(now);
+    net.perform(0);
+    net.run(10);
+    net.kill(0);
+    net.run(1_000);
+    net.start(0);
+    net.wait(3_000, |net| serves(net, 0));
+    assert!(!has_logged(&net, "election won"));
+}
+
+#[test]
+fn a_better_replica_that_stalls_briefly_is_waited_for() {
+    let mut net = cluster(3, 4);
+    net.kill(0);
+    net.hosts[3].offset += 1;
+    net.cut.insert((3, 6));
+    net.hosts[3].disk_fails = true;
+    net.run(800);
+    assert!(!net.machine(6).is_primary());
+}
+
+#[test]
+fn an_exit_is_not_reported_if_a_replica_lacks_the_setting() {
+    let mut net = cluster(3, 4);
+    let settings = crate::Settings { fast_failover: false, ..net.machine(6).settings.clone() };
+    net.machine(6).set_settings(settings);
+    net.run(TIMEOUT);
+    net.kill(0);
+    net.run(1_000);
+    assert!(!has_logged(&net, "has exited") && serves(&mut net, 1));
+}
+
+#[test]
+fn a_replica_that_has_just_started_serves_as_soon_as_it_wins() {
+    let mut net = cluster(3, 3);
+    net.kill(3);
+    net.start(3);
+    net.run(200);
+    net.kill(0);
+    net.wait(100, |net| serves(net, 3));
+}
+
+#[test]
+fn a_stale_failure_in_the_config_file_ends_with_the_first_reply() {
+    let mut net = cluster(3, 3);
+    net.kill(3);
+    let file = net.hosts[3].disk.take().unwrap();
+    net.hosts[3].disk = Some(file.replace(" master ", " master,fail "));
+    net.start(3);
+    net.wait(200, |net| net.machine(3).is_up());
+}

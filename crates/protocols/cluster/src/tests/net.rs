@@ -22,6 +22,8 @@ pub(super) struct Host {
     pub(super) machine: Option<Cluster>,
     pub(super) disk: Option<String>,
     pub(super) disk_fails: bool,
+    /// The replication link is down, although the bus works.
+    pub(super) is_link_broken: bool,
     /// How many times the config file was written.
     pub(super) saves: usize,
     /// The replication offset of the server.
@@ -122,6 +124,7 @@ impl Net {
                 machine: None,
                 disk: None,
                 disk_fails: false,
+                is_link_broken: false,
                 saves: 0,
                 offset: 1,
                 keys: BTreeMap::new(),
@@ -306,6 +309,7 @@ impl Net {
         });
         let source =
             primary.filter(|&at| self.hosts[at].machine.is_some() && !self.is_cut(host, at));
+        let source = source.filter(|_| !self.hosts[host].is_link_broken);
         // A replica needs some time to reconnect to a primary with a lower offset and sync from it.
         let copied = |at: &usize| {
             let (there, here) = (&self.hosts[*at], &self.hosts[host]);

@@ -75,6 +75,8 @@ impl MessageFlags {
     pub const BRIEF: MessageFlags = MessageFlags(1 << 17);
     /// The sender of a vote request has seen the process of its primary exit. Specific to Redoubt.
     pub const EXITED: MessageFlags = MessageFlags(1 << 16);
+    /// The sender has fast failover enabled. Specific to Redoubt.
+    pub const FAST_FAILOVER: MessageFlags = MessageFlags(1 << 15);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {

@@ -31,6 +31,11 @@ pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: Watch
     while !shared.stopping.load(Ordering::Acquire) {
         driver.run_once();
     }
+    let mut machine = shared.machine.lock();
+    let now = shared.learn(&mut machine);
+    machine.handle_stopping(now);
+    drop(machine);
+    driver.perform();
 }
 
 struct Driver<'s> {
@@ -58,18 +63,19 @@ impl Driver<'_> {
         if must_yield {
             self.movers.yield_slots(now);
         }
+        self.publish();
+        self.try_apply_role();
+        // The fence must not be lifted before the routes of a primary that is down or demoted are applied.
+        self.perform();
         let fence = self.shared.node.role().fence();
         if lease_end.is_none_or(|end| now < end) {
             // After a process pause, the event loops wait until this thread has received messages from the other nodes.
             fence.confirm(now);
         }
-        self.publish();
-        self.try_apply_role();
         // The fence covers the time until this thread notices the end of the lease. Clients then get CLUSTERDOWN.
         if is_up || !self.has_pending_role {
-            self.shared.node.role().fence().set_lease(now, lease_end.filter(|_| is_up));
+            fence.set_lease(now, lease_end.filter(|_| is_up));
         }
-        self.perform();
         if !unanswered.is_empty() {
             self.answer(unanswered);
         }

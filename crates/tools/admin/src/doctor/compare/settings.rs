@@ -26,6 +26,7 @@ const SETTINGS: &[(&str, Scope, bool)] = &[
     ("databases", Scope::OutsideCluster, true),
     ("cluster-databases", Scope::Cluster, true),
     ("cluster-require-full-coverage", Scope::Cluster, false),
+    ("cluster-fast-failover", Scope::Cluster, false),
 ];
 
 pub(super) fn compare(pair: &mut Pair) -> Result<Outcome, String> {
