@@ -76,16 +76,16 @@ impl Cluster {
         } else if peer.inbound.is_none()
             && peer.last_received.is_some_and(|at| now.since(at) < self.settings.node_timeout)
             && !peer.refusals.show_exit()
-            && self.probes.iter().all(|&(_, other)| other != id)
+            && self.schedule.probes.iter().all(|&(_, other)| other != id)
         {
-            self.probes.push_back((now + REFUSAL_INTERVAL, id));
+            self.schedule.probes.push_back((now + REFUSAL_INTERVAL, id));
         }
     }
 
     /// Connects to the primaries whose exit is in doubt.
     pub(crate) fn probe_exits(&mut self, now: Millis) {
-        while let Some(&(_, id)) = self.probes.front().filter(|&&(at, _)| at <= now) {
-            self.probes.pop_front();
+        while let Some(&(_, id)) = self.schedule.probes.front().filter(|&&(at, _)| at <= now) {
+            self.schedule.probes.pop_front();
             self.connect_to(now, id);
         }
     }

@@ -129,8 +129,10 @@ impl SavedConfig {
         let missing = || FileError { line: text.lines().count(), cause: LineError::NoSelf };
         let myself = parser.myself.ok_or_else(missing)?;
         let epochs = std::iter::once(&myself).chain(parser.peers.values()).map(|node| node.epoch);
+        let current_epoch = epochs.fold(parser.current_epoch.max(parser.voted_epoch), u64::max);
+        parser.peers.values_mut().for_each(|peer| peer.shard_epoch = current_epoch);
         Ok(Some(SavedConfig {
-            current_epoch: epochs.fold(parser.current_epoch.max(parser.voted_epoch), u64::max),
+            current_epoch,
             voted_epoch: parser.voted_epoch,
             left: parser.left,
             grants: parser.grants,
@@ -147,6 +149,8 @@ impl SavedConfig {
 struct FileParser {
     myself: Option<Node>,
     peers: BTreeMap<NodeId, Node>,
+    /// The slots of all nodes so far. The first owner of a slot keeps it.
+    taken: SlotSet,
     moves: BTreeMap<u16, Move>,
     current_epoch: u64,
     voted_epoch: u64,
@@ -215,10 +219,12 @@ impl FileParser {
             self.moves.insert(slot_number(slot)?, one);
             return Ok(());
         }
-        let range = slot_range(word)?;
-        let others = self.peers.values().chain(&self.myself);
-        let taken = others.fold(SlotSet::default(), |all, other| all.or(&other.slots));
-        range.filter(|&slot| !taken.contains(slot)).for_each(|slot| node.slots.insert(slot));
+        for slot in slot_range(word)? {
+            if !self.taken.contains(slot) {
+                self.taken.insert(slot);
+                node.slots.insert(slot);
+            }
+        }
         Ok(())
     }
 

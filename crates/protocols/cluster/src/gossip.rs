@@ -36,7 +36,7 @@ impl Cluster {
         let is_behind = their_count.is_some_and(|count| count < self.node_count());
         let is_joining = their_count.is_some_and(|count| count < self.node_count() / 2);
         let is_standard = link.dialect.is_some() && !link.baselines.accepts_brief;
-        let has_budget = is_standard || is_joining || self.gossiped < GOSSIP_PER_TICK_MAX;
+        let has_budget = is_standard || is_joining || self.schedule.gossiped < GOSSIP_PER_TICK_MAX;
         let monitor = self.view.get().and_then(|view| view.monitor);
         if !has_budget && monitor.is_none_or(|id| link.end != End::Node(id)) {
             return Vec::new();
@@ -58,7 +58,7 @@ impl Cluster {
             chosen.push(others.swap_remove(usize::try_from(sampled).unwrap_or(0)));
         }
         if !is_standard {
-            self.gossiped += chosen.len();
+            self.schedule.gossiped += chosen.len();
         }
         chosen.into_iter().map(|peer| self.gossip_entry(now, peer)).collect()
     }
@@ -84,7 +84,7 @@ impl Cluster {
     /// the view, because deriving it for each of many changes would be quadratic.
     pub(crate) fn own_summary(&self) -> Option<Summary> {
         let view = self.view.get().filter(|view| !view.has_suspects)?;
-        let known = self.summary.filter(|summary| summary.digest == view.digest);
+        let known = self.schedule.summary.filter(|summary| summary.digest == view.digest);
         let unknown = Summary { digest: view.digest, nodes: self.node_count(), replied: Millis(0) };
         Some(known.unwrap_or(unknown))
     }
@@ -99,25 +99,27 @@ impl Cluster {
                 peer.reports.remove(&sender);
             }
         }
-        self.summary = self.summary.filter(|own| own.digest == theirs.digest);
+        self.schedule.summary = self.schedule.summary.filter(|own| own.digest == theirs.digest);
         if theirs.replied <= self.facts.unix + AHEAD_MAX
-            && self.summary.is_none_or(|own| own.replied < theirs.replied)
+            && self.schedule.summary.is_none_or(|own| own.replied < theirs.replied)
         {
-            self.summary = Some(theirs);
+            self.schedule.summary = Some(theirs);
         }
     }
 
     /// Applies the summary to the PONG times of the nodes, and derives the next one from those.
     pub(crate) fn update_summary(&mut self, now: Millis) {
         let (digest, unix) = (self.view().digest, self.facts.unix);
-        let replied = self.summary.filter(|one| one.digest == digest).map(|one| one.replied);
+        let replied =
+            self.schedule.summary.filter(|one| one.digest == digest).map(|one| one.replied);
         let mut oldest = Some(now);
         for peer in self.peers.values_mut().filter(|peer| !peer.has_failed()) {
             note_reply(peer, now, (unix, replied.unwrap_or_default()), self.schedule.last_change);
             oldest = oldest.min(peer.last_pong);
         }
         let replied = replied.max(oldest.map(|at| Millis(self.unix(now, at))));
-        self.summary = replied.map(|replied| Summary { digest, nodes: self.node_count(), replied });
+        self.schedule.summary =
+            replied.map(|replied| Summary { digest, nodes: self.node_count(), replied });
     }
 
     /// Processes gossip from `sender`, which is `None` for a node that is still in the handshake.

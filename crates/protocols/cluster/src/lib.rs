@@ -41,6 +41,7 @@ mod recent_imports;
 mod repair;
 mod restart;
 mod routes;
+mod schedule;
 mod secret;
 mod settings;
 mod slots;
@@ -53,6 +54,7 @@ mod transfers;
 mod versions;
 mod view;
 mod vote;
+mod voted_epochs;
 pub mod wire;
 
 pub use action::{Action, Level, LinkId};

@@ -18,14 +18,14 @@ use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
 use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
-use crate::pings::Schedule;
 use crate::restart::RelocatedPrimary;
+use crate::schedule::Schedule;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
 use crate::transfers::Transfers;
 use crate::view::View;
-use crate::vote::VotedEpochs;
-use crate::wire::{Header, KINDS, Summary};
+use crate::voted_epochs::VotedEpochs;
+use crate::wire::{Header, KINDS};
 use base::random::Random;
 use base::{Millis, NodeId};
 use std::cell::OnceCell;
@@ -144,19 +144,11 @@ pub struct Cluster {
     /// Whether replies may have been dropped while sending was suspended.
     pub(crate) dropped_replies: bool,
     role_changed: bool,
-    /// Whether `actions` has a `DesiredRole`.
-    is_role_queued: bool,
     next_link: u64,
     /// Derived from the nodes on demand, and discarded whenever they change.
     pub(crate) view: OnceCell<View>,
     /// Derived from the leases in the same way.
     pub(crate) lease_end: OnceCell<Option<Millis>>,
-    /// The latest summary of the current or an earlier view, from this node or another one.
-    pub(crate) summary: Option<Summary>,
-    /// The number of gossip entries that were sent since the last tick.
-    pub(crate) gossiped: usize,
-    /// The primaries whose exit is in doubt, with the time at which each is connected to again, in ascending order.
-    pub(crate) probes: VecDeque<(Millis, NodeId)>,
     pub(crate) schedule: Schedule,
     pub(crate) next_tick: Millis,
     pub(crate) last_tick: Millis,
@@ -173,13 +165,12 @@ impl Cluster {
         let is_new = saved.is_none();
         let mut saved = saved.unwrap_or_else(|| SavedConfig::new(&mut random));
         saved.order_ports(settings.is_encrypted);
-        saved.peers.values_mut().for_each(|peer| peer.shard_epoch = saved.current_epoch);
-        let data_of = saved.myself.id;
-        let health_state = ClusterHealth::new(now, !saved.myself.slots.is_empty());
         let mut cluster = Cluster {
             settings: Settings::default(),
             facts: Facts::default(),
             learned: now,
+            data_of: saved.myself.id,
+            health_state: ClusterHealth::new(now, !saved.myself.slots.is_empty()),
             myself: saved.myself,
             peers: saved.peers,
             handshakes: BTreeMap::new(),
@@ -198,13 +189,11 @@ impl Cluster {
             contested: SlotSet::default(),
             abandoned: (SlotSet::default(), now),
             unknown_voter: None,
-            data_of,
             stream_of: None,
             moved: None,
             current_epoch: saved.current_epoch,
             voted: VotedEpochs::up_to(saved.voted_epoch),
             checked_epochs: None,
-            health_state,
             election: None,
             blocked_reason: None,
             order: None,
@@ -224,13 +213,9 @@ impl Cluster {
             is_silent: false,
             dropped_replies: false,
             role_changed: true,
-            is_role_queued: false,
             next_link: 0,
             view: OnceCell::new(),
             lease_end: OnceCell::new(),
-            summary: None,
-            gossiped: 0,
-            probes: VecDeque::new(),
             schedule: Schedule::default(),
             next_tick: now,
             last_tick: now,
@@ -361,15 +346,13 @@ impl Cluster {
 
     /// Returns the next action to perform. O(1).
     pub fn poll_action(&mut self) -> Option<Action> {
-        let action = self.actions.pop_front();
-        self.is_role_queued &= action != Some(Action::DesiredRole);
-        action
+        self.actions.pop_front()
     }
 
     /// Returns when [`Cluster::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Millis {
         let election = self.election.as_ref().and_then(Election::due);
-        let probe = self.probes.front().map(|&(at, _)| at);
+        let probe = self.schedule.probes.front().map(|&(at, _)| at);
         election.into_iter().chain(probe).fold(self.next_tick, Millis::min)
     }
 
@@ -377,7 +360,7 @@ impl Cluster {
     pub fn handle_timeout(&mut self, now: Millis) {
         if now >= self.next_tick {
             self.reset_timeouts_after_pause(now);
-            self.gossiped = 0;
+            self.schedule.gossiped = 0;
             (self.last_tick, self.next_tick) = (now, now + TICK);
             self.save_again(now);
             self.forgotten.retain(|_, one| one.until > now);
@@ -449,6 +432,15 @@ impl Cluster {
         (self.links.len(), self.links.values().map(bytes).sum())
     }
 
+    pub(crate) fn view(&self) -> &View {
+        self.view.get_or_init(|| View::of(self.nodes(), self.myself.id))
+    }
+
+    /// Returns the size of a majority of the primaries with slots.
+    pub(crate) fn quorum(&self) -> usize {
+        self.view().voters / 2 + 1
+    }
+
     /// Returns twice the node timeout, which is how long votes and failure reports are valid.
     pub(crate) fn twice_the_timeout(&self) -> Millis {
         Millis(self.settings.node_timeout.0.saturating_mul(2))
@@ -495,7 +487,10 @@ impl Cluster {
     /// Finishes an input: queues the save of its changes ahead of the actions that it caused.
     pub(crate) fn finish(&mut self) {
         self.assert_invariants();
-        debug_assert!(self.view.get().is_none_or(|view| *view == View::of(self)), "stale view");
+        debug_assert!(
+            self.view.get().is_none_or(|view| *view == View::of(self.nodes(), self.myself.id)),
+            "stale view"
+        );
         if self.unsaved_changes() == UnsavedChanges::Epoch
             && self.caused.iter().any(|one| matches!(one, Action::Send(..)))
         {
@@ -515,7 +510,8 @@ impl Cluster {
         if std::mem::take(&mut self.role_changed) {
             self.assert_sole_owner();
             // The driver applies the state of that time, so one action after the last save is enough.
-            if !std::mem::replace(&mut self.is_role_queued, true) || is_due {
+            let mut queued = self.actions.iter().rev().take_while(|&one| *one != Action::Save);
+            if !queued.any(|one| *one == Action::DesiredRole) {
                 self.actions.push_back(Action::DesiredRole);
             }
         }

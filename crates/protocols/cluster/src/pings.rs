@@ -22,25 +22,6 @@ const WATCH_INTERVAL: Millis = Millis(400);
 /// The time after which the reply to such a ping is late. It allows for one TCP retransmission.
 const LATE_REPLY: Millis = Millis(300);
 
-/// The times of periodic work.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Schedule {
-    /// When this node's state or its view of another node last changed.
-    pub(crate) last_change: Millis,
-    next_check: Millis,
-    next_random_ping: Millis,
-    next_watch: Millis,
-    /// The time of the last ping that was reported as late.
-    late_ping: Option<Millis>,
-}
-
-impl Schedule {
-    /// Makes the next tick check all peers.
-    pub(crate) fn check_at_next_tick(&mut self) {
-        self.next_check = Millis(0);
-    }
-}
-
 impl Cluster {
     /// Returns the longest interval between two checks of all peers.
     pub(crate) fn check_interval(&self) -> Millis {

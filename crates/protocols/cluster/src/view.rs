@@ -1,7 +1,6 @@
 //! The facts about all nodes that messages and ticks need. They are derived once per change, because the cost of a message
 //! must not grow with the cluster.
 
-use crate::machine::Cluster;
 use crate::node::{Health, Node};
 use base::NodeId;
 use std::num::NonZeroU64;
@@ -29,8 +28,8 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// Derives the view. O(nodes).
-    pub(crate) fn of(cluster: &Cluster) -> View {
+    /// Derives the view of the node `own`. O(nodes).
+    pub(crate) fn of<'a>(nodes: impl Iterator<Item = &'a Node>, own: NodeId) -> View {
         let mut view = View {
             voters: 0,
             healthy_voters: 0,
@@ -41,7 +40,7 @@ impl View {
             needs_serial_elections: false,
         };
         let mut digest: u64 = 0;
-        for node in cluster.nodes() {
+        for node in nodes {
             digest = digest.wrapping_add(hash(node));
             view.voters += usize::from(node.is_voter());
             if !node.has_failed() {
@@ -51,7 +50,7 @@ impl View {
                 view.has_suspects = true;
             } else if node.health == Health::Fine && node.is_voter() {
                 view.healthy_voters += 1;
-                if node.knows_brief || node.id == cluster.myself.id {
+                if node.knows_brief || node.id == own {
                     view.monitor = Some(view.monitor.map_or(node.id, |id| id.min(node.id)));
                 } else {
                     view.needs_serial_elections = true;
@@ -68,15 +67,4 @@ fn hash(node: &Node) -> u64 {
     words.iter().fold(u64::from(node.has_failed()), |hash, &word| {
         (hash ^ u64::from_le_bytes(word)).wrapping_mul(MULTIPLIER).rotate_left(32)
     })
-}
-
-impl Cluster {
-    pub(crate) fn view(&self) -> &View {
-        self.view.get_or_init(|| View::of(self))
-    }
-
-    /// Returns the size of a majority of the primaries with slots.
-    pub(crate) fn quorum(&self) -> usize {
-        self.view().voters / 2 + 1
-    }
 }

@@ -12,40 +12,6 @@ use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::Node;
 use crate::wire::{Body, Header, MessageFlags};
 use base::{Millis, NodeId};
-use std::collections::BTreeSet;
-
-/// The number of votes that are remembered individually. It exceeds the number of concurrent elections in the largest cluster.
-const VOTES_KNOWN_MAX: usize = 1_024;
-
-/// The epochs in which this node has voted. Only the highest is saved, so after a restart all lower ones count as used.
-#[derive(Clone, Debug)]
-pub(crate) struct VotedEpochs {
-    /// All epochs up to this one count as used.
-    floor: u64,
-    above: BTreeSet<u64>,
-}
-
-impl VotedEpochs {
-    pub(crate) fn up_to(floor: u64) -> VotedEpochs {
-        VotedEpochs { floor, above: BTreeSet::new() }
-    }
-
-    pub(crate) fn highest(&self) -> u64 {
-        self.above.last().copied().unwrap_or(self.floor)
-    }
-
-    fn contains(&self, epoch: u64) -> bool {
-        epoch <= self.floor || self.above.contains(&epoch)
-    }
-
-    pub(crate) fn insert(&mut self, epoch: u64) {
-        base::invariant!(!self.contains(epoch), "two votes in one epoch");
-        self.above.insert(epoch);
-        if self.above.len() > VOTES_KNOWN_MAX {
-            self.floor = self.above.pop_first().unwrap_or(self.floor);
-        }
-    }
-}
 
 /// The reason why a candidate gets no vote. The texts are those of Redis.
 #[derive(Debug, thiserror::Error)]

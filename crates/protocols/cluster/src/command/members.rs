@@ -5,7 +5,7 @@ use crate::action::Level;
 use crate::file::{BUS_PORT_DISTANCE, SavedConfig};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::manual_failover::FailoverMode;
-use crate::vote::VotedEpochs;
+use crate::voted_epochs::VotedEpochs;
 use crate::wire::Address;
 use base::NodeId;
 use resp::Value;
