@@ -178,7 +178,7 @@ mod tests {
         let threads = map("wait", 3, items, |receiver| {
             match receiver {
                 Some(all) => {
-                    (0..500).for_each(|_| all.recv_timeout(Duration::from_mins(1)).unwrap())
+                    (0..500).for_each(|_| all.recv_timeout(Duration::from_mins(1)).unwrap());
                 }
                 None => sender.send(()).unwrap(),
             }

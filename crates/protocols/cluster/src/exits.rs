@@ -34,11 +34,10 @@ impl Cluster {
             && !(self.myself.follows(peer.id) && self.lacks_writes_of(peer))
     }
 
-    /// Returns whether this replica is still reading the stream of `primary`, or has heard of writes since its link went down.
+    /// Returns whether this replica is still reading the stream of `primary`, or has heard of writes while its link was down.
     /// The primary then gets the node timeout to restart with them.
     fn lacks_writes_of(&self, primary: &Node) -> bool {
-        self.facts.is_linked
-            || self.myself.offset < primary.offset && self.facts.silence < primary.last_received
+        self.facts.is_linked || self.myself.offset < primary.offset && !primary.was_linked
     }
 
     /// Tells the replicas the final offset of this primary, whose process is about to exit.

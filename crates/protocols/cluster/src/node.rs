@@ -58,6 +58,8 @@ pub struct Node {
     pub slots: SlotSet,
     /// The node's replication offset.
     pub offset: u64,
+    /// Whether this node had a replication link when `offset` arrived.
+    pub was_linked: bool,
     /// The node's failure detection state.
     pub health: Health,
     /// Whether automatic failover is disabled on the node.
@@ -144,6 +146,7 @@ impl Node {
             epoch: 0,
             slots: SlotSet::default(),
             offset: 0,
+            was_linked: false,
             health: Health::Fine,
             no_failover: false,
             fast_failover: false,

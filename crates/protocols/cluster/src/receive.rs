@@ -151,7 +151,7 @@ impl Cluster {
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let gains = peer.offset == 0 && header.offset > 0;
-        peer.offset = header.offset;
+        (peer.offset, peer.was_linked) = (header.offset, self.facts.is_linked);
         peer.shard_epoch = peer.shard_epoch.max(header.current_epoch);
         if gains {
             self.role_changed();

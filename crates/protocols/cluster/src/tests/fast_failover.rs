@@ -9,7 +9,7 @@ const TIMEOUT: u64 = 15_000;
 fn cluster(primaries: usize, replicas: usize) -> Net {
     let mut net = Net::cluster(primaries, replicas);
     net.configure(|settings| {
-        (settings.node_timeout, settings.fast_failover) = (Millis(TIMEOUT), true)
+        (settings.node_timeout, settings.fast_failover) = (Millis(TIMEOUT), true);
     });
     net.run(TIMEOUT);
     net

@@ -121,7 +121,9 @@ impl World {
         let minority = zones.filter(|(count, _)| count * 2 < primaries.len()).max();
         let (_, hosts) = minority.expect("one of three zones has a minority");
         for other in (0..self.hosts.len()).filter(|host| !hosts.contains(host)) {
-            hosts.iter().for_each(|&host| self.cut(host, other, true));
+            for &host in &hosts {
+                self.cut(host, other, true);
+            }
         }
     }
 

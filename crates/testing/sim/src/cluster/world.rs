@@ -398,9 +398,7 @@ impl World {
             let takes_writes = !self.writable(host).is_empty();
             let now = self.now;
             let entry = &mut self.hosts[host];
-            if std::mem::replace(&mut entry.source, followed).is_some() {
-                entry.silence = Some(now);
-            }
+            entry.source = followed;
             if let Some(offset) = offset {
                 (entry.offset, entry.silence) = (offset, Some(now));
             } else if takes_writes && !entry.is_paused {
