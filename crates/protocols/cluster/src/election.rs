@@ -50,8 +50,10 @@ pub(crate) struct Election {
 struct Round {
     epoch: u64,
     votes: BTreeSet<NodeId>,
-    /// When the requests were last sent, and whether they reported the exit of the primary.
-    asked: (Millis, bool),
+    /// When the requests were last sent.
+    asked: Millis,
+    /// Whether they reported the exit of the primary.
+    reported_exit: bool,
     /// When the round began or last gained a vote.
     progressed: Millis,
     /// The time without progress after which a round is replaced if a higher epoch exists. It doubles with each round, so that
@@ -164,11 +166,10 @@ impl Cluster {
             let patience = round.patience + round.patience;
             return self.begin_round(now, patience);
         }
-        let (asked, had_exited) = round.asked;
-        if now.since(asked.max(round.progressed)) >= VOTE_RETRY_INTERVAL
-            || has_exited && !had_exited
+        if now.since(round.asked.max(round.progressed)) >= VOTE_RETRY_INTERVAL
+            || has_exited && !round.reported_exit
         {
-            round.asked = (now, has_exited);
+            (round.asked, round.reported_exit) = (now, has_exited);
             let votes = round.votes.clone();
             self.request_votes(&self.links_to(|peer| !votes.contains(&peer.id)));
         }
@@ -273,11 +274,17 @@ impl Cluster {
     }
 
     fn begin_round(&mut self, now: Millis, patience: Millis) {
-        let (epoch, asked) = (self.next_election_epoch(), (now, self.has_primary_exited()));
+        let (epoch, reported_exit) = (self.next_election_epoch(), self.has_primary_exited());
         let Some(election) = &mut self.election else { return };
         election.at = now;
-        election.round =
-            Some(Round { epoch, votes: BTreeSet::new(), asked, progressed: now, patience });
+        election.round = Some(Round {
+            epoch,
+            votes: BTreeSet::new(),
+            asked: now,
+            reported_exit,
+            progressed: now,
+            patience,
+        });
         self.current_epoch = epoch;
         self.changed(UnsavedChanges::Critical);
         self.log(Level::Notice, format!("Starting a failover election for epoch {epoch}."));

@@ -67,6 +67,7 @@ impl Cluster {
                 }
                 self.process_body(now, link, sender, &header, body);
             }
+            // `decode` has restored its full form.
             Message::Brief(_) => {}
         }
         // A failover does not wait for ticks.

@@ -151,13 +151,16 @@ fn a_replica_that_has_missed_writes_lets_its_primary_restart() {
 
 #[test]
 fn a_better_replica_that_stalls_briefly_is_waited_for() {
-    let mut net = cluster(3, 4);
-    net.kill(0);
-    net.hosts[3].offset += 1;
-    net.cut.insert((3, 6));
-    net.hosts[3].disk_fails = true;
-    net.run(800);
-    assert!(!net.machine(6).is_primary());
+    // In one of the two cases, the tie-break by ID would delay the other replica anyway.
+    for (better, other) in [(3, 6), (6, 3)] {
+        let mut net = cluster(3, 4);
+        net.kill(0);
+        net.hosts[better].offset += 1;
+        net.cut.insert((better, other));
+        net.hosts[better].disk_fails = true;
+        net.run(800);
+        assert!(!net.machine(other).is_primary());
+    }
 }
 
 #[test]
