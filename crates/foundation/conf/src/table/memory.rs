@@ -27,7 +27,7 @@ macro_rules! memory_settings {
         lfu_log_factor: Number = Row::number("lfu-log-factor", 10, 0, INT);
         /// Minutes after which the LFU counter of an idle key is decremented by 1. 0 disables decay.
         lfu_decay_time: Number = Row::number("lfu-decay-time", 1, 0, INT).unit(Unit::Minutes);
-        /// Accepted for compatibility; has no effect. Active expiry scans only tables in which a key may be due,
+        /// Accepted for compatibility; has no effect. Active expiry scans only buckets in which a key may be due,
         /// within a fixed time budget.
         active_expire_effort: Number = Row::number("active-expire-effort", 1, 1, 10);
         /// Frees evicted values in the background.

@@ -80,7 +80,7 @@ macro_rules! redis8_settings {
         /// RDB file or AOF to load at startup instead of the files in `dir`.
         preload_file: Text =
             Row::text("preload-file", "").immutable().hidden().refused(Part::Preload);
-        /// Accepted for compatibility; has no effect. A Redoubt primary does not compress its stream.
+        /// Accepted for compatibility; has no effect. Only the links between regions are compressed.
         repl_compression_max_latency: Number =
             Row::number("repl-compression-max-latency", 100, 0, INT).unit(Unit::Millis).hidden();
         /// Names of which the certificate of another server must contain one.
