@@ -1,8 +1,13 @@
-//! Links the string functions of `musl/string.c` into the static x86-64 binary, in place of those of musl.
+//! Embeds the commit ID, and links the string functions of `musl/string.c` into the static x86-64 binary, in place of
+//! those of musl.
+
+#[path = "build/commit.rs"]
+mod commit;
 
 use std::env;
 
 fn main() {
+    commit::embed("../..".as_ref());
     println!("cargo:rerun-if-changed=musl/string.c");
     if env::var("TARGET").as_deref() != Ok("x86_64-unknown-linux-musl") {
         // glibc has fast string functions, and so has musl for copying and filling on ARM.

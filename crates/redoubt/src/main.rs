@@ -84,6 +84,7 @@ fn role_of(name: &str, first: Option<&str>) -> (Role, usize) {
 }
 
 fn main() -> ExitCode {
+    base::version::set_commit(env!("REDOUBT_COMMIT"));
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let program = arguments.first().map_or("redoubt".into(), |word| word.to_string_lossy());
     let called_as = program.clone().into_owned();
@@ -137,7 +138,7 @@ fn main() -> ExitCode {
         Role::Exporter => exporter::run(&name, &rest),
         Role::Operator => print_error(&companion::become_operator(&arguments[1..])),
         Role::Docs => documents::print(&texts),
-        Role::Version => print_output(&format!("redoubt {}\n", env!("CARGO_PKG_VERSION"))),
+        Role::Version => print_output(&format!("redoubt {}\n", base::version::full())),
         Role::Usage => print_output(&definition::overview()),
         Role::Unknown(word) => {
             print_error(&format!("redoubt: unknown command '{word}'\n\n{}", definition::overview()))

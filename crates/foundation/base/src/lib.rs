@@ -22,6 +22,7 @@ pub mod reason;
 pub mod text;
 pub mod thread;
 pub mod units;
+pub mod version;
 
 pub use cpu_list::CpuList;
 pub use host_port::HostPort;

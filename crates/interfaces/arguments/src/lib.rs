@@ -94,6 +94,7 @@ pub fn with_conventions(command: Command) -> Command {
     if command.get_version().is_none() {
         return command;
     }
+    let command = command.version(base::version::full());
     let version = Arg::new("version").long("version").short('V').short_alias('v');
     let version = version.action(ArgAction::Version).help("Print the version");
     // The default display order lists the option last, next to `--help`.

@@ -9,7 +9,7 @@ use crate::{clients, config, fields, keys, sentinel};
 
 /// The gauges that are in no collector's table, separated by spaces.
 const GAUGES: &str = "\
-    cluster_slot_key_count commandlog_execution_slower_than commandlog_large_reply_length \
+    build_info cluster_slot_key_count commandlog_execution_slower_than commandlog_large_reply_length \
     commandlog_large_reply_max_len commandlog_large_request_length commandlog_large_request_max_len \
     commandlog_reply_larger_than commandlog_request_larger_than commandlog_slow_execution_max_len \
     commandlog_slow_length commands_slowlog_duration_seconds_max config_client_output_buffer_limit_bytes \

@@ -9,6 +9,7 @@ const ORIGINS: &[(&str, &str)] = &[
     ("cluster_slot_", "Per-slot statistic from CLUSTER SLOT-STATS."),
     ("cluster_", "Value from CLUSTER INFO."),
     ("commandlog_", "Length or limit of a COMMANDLOG log."),
+    ("build_info", "Version and commit of a Redoubt server; always 1."),
     ("commands_latencies_usec", "Command latency in microseconds, from LATENCY HISTOGRAM."),
     ("commands_", "Per-command statistic from INFO commandstats."),
     ("config_", "Setting from CONFIG GET."),

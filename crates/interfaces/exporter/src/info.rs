@@ -165,6 +165,10 @@ fn server(page: &mut Page, info: &Info<'_>, now: f64) {
     let zone = info.find("availability_zone").filter(|zone| !zone.is_empty());
     labels.extend(zone.map(|zone| ("availability_zone", zone)));
     page.gauge("instance_info", 1.0, &labels);
+    if let Some(version) = info.find("redoubt_version") {
+        let labels = [("redoubt_version", version), ("commit", info.get("redis_git_sha1"))];
+        page.gauge("build_info", 1.0, &labels);
+    }
     if info.get("role") == "slave" {
         let labels = [
             ("master_host", info.get("master_host")),

@@ -53,7 +53,7 @@ use web::Encrypt;
 pub fn run(program: &str, arguments: &[OsString]) -> i32 {
     let options = match options::parse(program, arguments, &|name| std::env::var(name).ok()) {
         Ok(Action::Version) => {
-            return print_output(&format!("{program} {}\n", env!("CARGO_PKG_VERSION")));
+            return print_output(&format!("{program} {}\n", base::version::full()));
         }
         Ok(Action::Serve(options)) => *options,
         Err(error) => return arguments::report(&error).into(),

@@ -202,7 +202,7 @@ impl Service {
         if !self.options.redis_only {
             let labels = [
                 ("version", env!("CARGO_PKG_VERSION")),
-                ("commit_sha", ""),
+                ("commit_sha", base::version::commit()),
                 ("build_date", ""),
                 ("golang_version", ""),
             ];

@@ -81,7 +81,8 @@ fn own_commands_print_help_to_standard_output_and_usage_errors_to_standard_error
         let (code, out, error) = output("--help");
         assert!(out.contains(&format!("Usage: redoubt {name} ")), "{out}");
         assert_eq!((code, error.as_str()), (Some(0), ""), "{name}");
-        let version = format!("redoubt {name} {}\n", env!("CARGO_PKG_VERSION"));
+        base::version::set_commit(env!("REDOUBT_COMMIT"));
+        let version = format!("redoubt {name} {}\n", base::version::full());
         assert_eq!(output("--version"), (Some(0), version, String::new()));
         let (code, out, error) = output("--bogus=hunter2");
         assert!(error.contains("--bogus"), "{name}: {error}");

@@ -52,7 +52,7 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
     let result = match options::parse(&args) {
         Ok(Action::Help) => return i32::from(write!(out, "{}", help::usage(program)).is_err()),
         Ok(Action::Version) => {
-            let version = env!("CARGO_PKG_VERSION");
+            let version = base::version::full();
             return i32::from(writeln!(out, "redoubt benchmark {version}").is_err());
         }
         Ok(Action::Run(options)) => run_all(out, &options),

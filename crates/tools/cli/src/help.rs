@@ -8,12 +8,16 @@ use std::io;
 
 /// Returns the version line.
 pub(crate) fn version() -> String {
-    format!("redoubt-cli {}\n", env!("CARGO_PKG_VERSION"))
+    format!("redoubt-cli {}\n", base::version::full())
 }
 
 /// Returns the text of `--help`. `program` is the name of the executable.
 pub fn usage(program: &str) -> String {
-    format!("{}\nUsage: {program} [OPTIONS] [COMMAND [ARGUMENT ...]]\n\n{OPTIONS}", version())
+    // The manual contains this text, so it omits the commit.
+    let version = base::version::NUMBER;
+    format!(
+        "redoubt-cli {version}\n\nUsage: {program} [OPTIONS] [COMMAND [ARGUMENT ...]]\n\n{OPTIONS}"
+    )
 }
 
 const OPTIONS: &str = "\

@@ -46,6 +46,7 @@ fn render_command() -> Command {
 }
 
 fn main() -> ExitCode {
+    base::version::set_commit(env!("REDOUBT_COMMIT"));
     let mut args = env::args_os();
     let program = args.next().unwrap_or_default();
     let mut args: Vec<OsString> = args.collect();
@@ -73,7 +74,7 @@ fn main() -> ExitCode {
         "internal-metrics" => print_text(&controller::metric_catalog()),
         "internal-command-line" => print_text(&arguments::markdown(&definition(), &[])),
         "-h" | "--help" | "help" => print_text(&arguments::help(definition(), PROGRAM)),
-        "-V" | "--version" => print_text(&format!("{PROGRAM} {}\n", env!("CARGO_PKG_VERSION"))),
+        "-V" | "--version" => print_text(&format!("{PROGRAM} {}\n", base::version::full())),
         unknown => {
             let help = arguments::help(definition(), PROGRAM);
             // A failure to write to standard error cannot be reported.

@@ -33,6 +33,16 @@ fn fields_use_the_names_of_redis_exporter() {
 }
 
 #[test]
+fn only_redoubt_reports_its_build() {
+    let redis = "# Server\r\nredis_git_sha1:0123abcd\r\n";
+    assert!(!page(redis, InfoSelection::default()).contains("redis_build_info"));
+    check(
+        &format!("{redis}redoubt_version:1.2.3\r\n"),
+        &[r#"redis_build_info{commit="0123abcd",redoubt_version="1.2.3"} 1"#],
+    );
+}
+
+#[test]
 fn primary_reports_its_replicas() {
     check(
         "# Replication\r\nrole:master\r\nconnected_slaves:2\r\n\

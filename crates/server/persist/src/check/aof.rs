@@ -68,7 +68,7 @@ fn run(
     let (decryption, args) = Decryption::parse(args).map_err(CheckError)?;
     let (options, name) = match args[..] {
         ["-v" | "--version"] => {
-            writeln!(out, "{program} {}", env!("CARGO_PKG_VERSION"))?;
+            writeln!(out, "{program} {}", base::version::full())?;
             return Ok(());
         }
         [name] => (CheckOptions { fix: false, until: None }, name),

@@ -87,7 +87,7 @@ fn run(
         return Ok(1);
     };
     if matches!(name, "-v" | "--version") {
-        writeln!(out, "{program} {}", env!("CARGO_PKG_VERSION"))?;
+        writeln!(out, "{program} {}", base::version::full())?;
         return Ok(0);
     }
     let file = match File::open(name).map(|file| decryption.open(bar.watch(name, file))) {

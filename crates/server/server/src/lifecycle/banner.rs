@@ -7,9 +7,10 @@ use std::path::Path;
 /// Returns the output of `--version`, in the format that scripts parse.
 pub(crate) fn version_line() -> String {
     format!(
-        "Redis server v={} sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=redoubt-{}\n",
+        "Redis server v={} sha={}:0 malloc=jemalloc-5.3.0 bits=64 build=redoubt-{}\n",
         spec::REDIS_VERSION,
-        env!("CARGO_PKG_VERSION")
+        base::version::commit(),
+        base::version::NUMBER
     )
 }
 
@@ -20,7 +21,7 @@ pub(crate) fn announce(settings: &Settings, path: Option<&Path>, sentinel: bool)
     tracing::info!(
         "Redis version={}, bits=64, Redoubt version={}, modified=0, pid={pid}, just started",
         spec::REDIS_VERSION,
-        env!("CARGO_PKG_VERSION")
+        base::version::full()
     );
     if let Some(path) = path {
         tracing::info!("Configuration loaded from {}", path.display());
@@ -37,7 +38,7 @@ pub(crate) fn announce(settings: &Settings, path: Option<&Path>, sentinel: bool)
         let mode = if sentinel { "sentinel" } else { "standalone" };
         let text = format!(
             "\n    Redoubt {} (64 bit)\n    Running in {mode} mode\n    Port: {}\n    PID: {pid}\n\n",
-            env!("CARGO_PKG_VERSION"),
+            base::version::full(),
             settings.own_port(),
         );
         // A closed standard output must not prevent startup.

@@ -70,7 +70,7 @@ fn of_server(origin: &ProcessInfo<'_>) -> Lines {
     let executable = std::env::current_exe().unwrap_or_default();
     vec![
         ("redis_version", REDIS_VERSION.to_owned()),
-        ("redis_git_sha1", "00000000".to_owned()),
+        ("redis_git_sha1", base::version::commit().to_owned()),
         ("redis_git_dirty", "0".to_owned()),
         ("redis_build_id", "0".to_owned()),
         ("redis_mode", "sentinel".to_owned()),

@@ -66,8 +66,13 @@ impl Metrics {
     fn text(&self, is_leader: bool) -> String {
         let mut text = format!(
             "# HELP redoubt_operator_leads Whether this operator is the leader.\n# TYPE redoubt_operator_leads gauge\n\
-             redoubt_operator_leads {}\n",
-            u8::from(is_leader)
+             redoubt_operator_leads {}\n\
+             # HELP redoubt_operator_build_info Version and commit of the operator; always 1.\n\
+             # TYPE redoubt_operator_build_info gauge\n\
+             redoubt_operator_build_info{{commit=\"{}\",redoubt_version=\"{}\"}} 1\n",
+            u8::from(is_leader),
+            base::version::commit(),
+            base::version::NUMBER
         );
         let all = self.0.lock();
         for (name, help) in HELP {

@@ -5,9 +5,6 @@ use engine::services::ProcessService;
 use spec::REDIS_VERSION;
 use std::sync::LazyLock;
 
-/// Redoubt's own version.
-const VERSION: &str = env!("CARGO_PKG_VERSION");
-
 // Constants that take a system call to read.
 static OS: LazyLock<String> = LazyLock::new(os);
 static PROCESS_ID: LazyLock<u32> = LazyLock::new(std::process::id);
@@ -17,7 +14,7 @@ static EXECUTABLE: LazyLock<String> = LazyLock::new(|| {
 
 pub(super) const FIELDS: &[Field] = &[
     Always("redis_version", |_| REDIS_VERSION.into()),
-    Always("redis_git_sha1", |_| "00000000".into()),
+    Always("redis_git_sha1", |_| base::version::commit().into()),
     Always("redis_git_dirty", |_| "0".into()),
     Always("redis_build_id", |_| "0".into()),
     Always("redis_mode", |info| {
@@ -61,7 +58,7 @@ pub(super) const FIELDS: &[Field] = &[
         Some(info.node.role().pause().stop_deadline()?.since(info.now).0.to_string())
     }),
     Always("server_name", |_| "redoubt".into()),
-    Always("redoubt_version", |_| VERSION.into()),
+    Always("redoubt_version", |_| base::version::NUMBER.into()),
     Always("redoubt_node_id", |info| info.node.role().node_id().to_string()),
     Always("redoubt_group_id", |info| info.replication().group.to_string()),
     Always("redoubt_epoch", |info| info.replication().epoch.to_string()),
