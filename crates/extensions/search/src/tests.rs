@@ -22,8 +22,7 @@ use testnode::TestNode;
 /// Returns a node that has run `lines`.
 fn node_with(lines: &[&str]) -> TestNode {
     let mut node = TestNode::new(&commands::all(), &[&json::EXTENSION, &EXTENSION]);
-    // Some tests advance the clock of the process.
-    run(&mut node, "config set search-timeout 0 search-cursor-max-idle 1000000000000");
+    run(&mut node, "config set search-timeout 0");
     for line in lines {
         run(&mut node, line);
     }

@@ -110,7 +110,7 @@ fn disturb(node: &mut TestNode, random: &mut Random) {
         // A full sync ends like this.
         2 => node.node().set_aux_data(node.node().aux_data()),
         3..10 => maintain(node),
-        10..16 => base::clock::pass(Millis(STEP_S * 1000)),
+        10..16 => base::clock::pass_unix(Millis(STEP_S * 1000)),
         16 => node.expire(),
         // The search makes the script roll back and start again.
         17..22 => {
