@@ -6,7 +6,7 @@ use std::path::Path;
 
 pub(crate) const SERVER: &str = "\
 Usage: {} [/path/to/redis.conf] [options] [-]
-       {} - (read config from stdin)
+       {} - (read the configuration from standard input)
        {} -v or --version
        {} -h or --help
        {} --check-config /path/to/redis.conf
@@ -14,12 +14,12 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} ... --restore-to SECONDS (load the append-only file up to that Unix time)
 
 Examples:
-       {} (run the server with default conf)
+       {} (start with the default settings)
        echo 'maxmemory 128mb' | {} -
        {} /etc/redis/6379.conf
        {} --port 7777
        {} --port 7777 --replicaof 127.0.0.1 8888
-       {} /etc/myredis.conf --loglevel verbose -
+       {} /etc/redis/redis.conf --loglevel verbose -
 
 Sentinel mode:
        {} /etc/sentinel.conf --sentinel

@@ -130,10 +130,10 @@ pub enum TlsError {
         reason: String,
     },
     /// The CA certificates cannot be loaded.
-    #[error("Failed to configure CA certificate(s) file/directory: {0}")]
+    #[error("Cannot load the CA certificates of tls-ca-cert-file or tls-ca-cert-dir: {0}")]
     Authorities(String),
     /// A TLS version is unknown or unsupported.
-    #[error("Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3': {0}")]
+    #[error("Invalid tls-protocols; the supported values are 'TLSv1.2' and 'TLSv1.3': {0}")]
     Protocol(String),
     /// The cipher list of TLS 1.2 cannot be used.
     #[error("Failed to configure ciphers: {0}")]

@@ -107,7 +107,8 @@ impl Cluster {
             self.log(
                 Level::Notice,
                 format!(
-                    "I'm a sub-replica! Reconfiguring myself as a replica of grandmaster {name}"
+                    "I'm a sub-replica! This node's primary is a replica of {name}; replicating \
+                     from that node instead"
                 ),
             );
             self.follow(now, next);
@@ -241,9 +242,7 @@ impl Cluster {
         {
             self.log(
                 Level::Notice,
-                format!(
-                    "Configuration change detected. Reconfiguring myself as a replica of {next}"
-                ),
+                format!("This shard has lost its last slot; replicating from {next}"),
             );
             self.follow(now, next);
         } else if self.myself.is_primary() {
@@ -271,8 +270,7 @@ impl Cluster {
         if !self.settings.replicas_may_move {
             return self.log_empty_primary(owner);
         }
-        let text =
-            format!("Configuration change detected. Reconfiguring myself as a replica of {owner}");
+        let text = format!("The slots of this shard have a new owner; replicating from {owner}");
         self.log(Level::Notice, text);
         self.follow(now, owner);
     }
@@ -280,7 +278,9 @@ impl Cluster {
     /// Logs that this primary has migrated its last slot to `owner` and remains a primary.
     pub(crate) fn log_empty_primary(&mut self, owner: NodeId) {
         let owner = self.display_name(owner);
-        let text = format!("My last slot was migrated to node {owner}. I am now an empty primary.");
+        let text = format!(
+            "Node {owner} has taken over the last slot of this node; I am now an empty primary"
+        );
         self.log(Level::Notice, text);
     }
 
@@ -297,7 +297,7 @@ impl Cluster {
             self.log(
                 Level::Verbose,
                 format!(
-                    "WARNING: configEpoch collision with node {id}. configEpoch set to {epoch}"
+                    "Node {id} has the same config epoch as this node; advancing to epoch {epoch}"
                 ),
             );
         }

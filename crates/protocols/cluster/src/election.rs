@@ -78,8 +78,8 @@ impl Cluster {
             }
             self.log_blocked_failover(
                 now,
-                "Disconnected from master for longer than allowed. Please check the \
-                 'cluster-replica-validity-factor' configuration option.",
+                "the link to the primary has been down for too long. Raise \
+                 cluster-replica-validity-factor, or run CLUSTER FAILOVER FORCE",
             );
             return;
         }
@@ -117,9 +117,7 @@ impl Cluster {
         self.election = Some(Election { since: now, at, not_before, rank, round: None });
         self.log(
             Level::Notice,
-            format!(
-                "Start of election delayed for {delay} milliseconds (rank #{rank}, offset {offset})."
-            ),
+            format!("Start of election in {delay} ms (rank #{rank}, offset {offset})"),
         );
         let primary = self.myself.primary();
         for link in self.links_to(|peer| peer.primary() == primary) {
@@ -143,7 +141,7 @@ impl Cluster {
             let more = (rank - election.rank) * DELAY_PER_RANK;
             self.log(
                 Level::Notice,
-                format!("Replica rank updated to #{rank}, added {more} milliseconds of delay."),
+                format!("Postponing the election by {more} ms: this replica now has rank #{rank}"),
             );
         }
         if let Some(election) = &mut self.election {
@@ -173,7 +171,7 @@ impl Cluster {
             let votes = round.votes.clone();
             self.request_votes(&self.links_to(|peer| !votes.contains(&peer.id)));
         }
-        self.log_blocked_failover(now, "Waiting for votes, but majority still not reached.");
+        self.log_blocked_failover(now, "a majority of the primaries has not voted yet");
     }
 
     fn has_primary_exited(&self) -> bool {
@@ -193,7 +191,7 @@ impl Cluster {
             .is_some_and(|(logged, at)| logged == why && now.since(at) < LOG_REPEAT_INTERVAL);
         if is_due && !self.settings.no_failover && self.shard_role.is_none() && !is_logged {
             self.blocked_reason = Some((why, now));
-            self.log(Level::Warning, format!("Currently unable to failover: {why}"));
+            self.log(Level::Warning, format!("Cannot fail over: {why}"));
         }
     }
 
@@ -287,7 +285,7 @@ impl Cluster {
         });
         self.current_epoch = epoch;
         self.changed(UnsavedChanges::Critical);
-        self.log(Level::Notice, format!("Starting a failover election for epoch {epoch}."));
+        self.log(Level::Notice, format!("Requesting failover votes for epoch {epoch}"));
         self.request_votes(&self.links_to(|_| true));
     }
 
@@ -316,12 +314,12 @@ impl Cluster {
         // A vote replies to a request as a PONG does to a ping, so the winner can serve at once.
         self.renew_lease(from, sent);
         if has_won {
-            self.log(Level::Notice, "Failover election won: I'm the new master.".to_owned());
-            let epoch = header.current_epoch;
             self.log(
                 Level::Notice,
-                format!("configEpoch set to {epoch} after successful failover"),
+                "Failover election won: this node is now the primary".to_owned(),
             );
+            let epoch = header.current_epoch;
+            self.log(Level::Notice, format!("The failover advanced the config epoch to {epoch}"));
             self.health_state.end_delay(now);
             self.promote_self(now, epoch);
         }

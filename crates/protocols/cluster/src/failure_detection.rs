@@ -65,7 +65,7 @@ impl Cluster {
         };
         if peer.has_failed() {
             let name = self.display_name(id);
-            self.log(Level::Notice, format!("Clear FAIL state for node {name}: {why}"));
+            self.log(Level::Notice, format!("Node {name} is no longer marked as failed: {why}"));
         }
         self.set_health(id, Health::Fine);
     }
@@ -90,15 +90,13 @@ impl Cluster {
         peer.pinged = None;
         let why = match peer.health {
             Health::Suspect => return self.set_health(id, Health::Fine),
-            Health::Failed(_) if !peer.is_primary() => "replica is reachable again.",
-            Health::Failed(_) if peer.slots.is_empty() => {
-                "master without slots is reachable again."
-            }
+            Health::Failed(_) if !peer.is_primary() => "it is a replica and responds again",
+            Health::Failed(_) if peer.slots.is_empty() => "it has no slots and responds again",
             // The config file can be older than the recovery of the node.
             Health::Failed(_) if is_first => "it is reachable after this node's start.",
             // Its replicas have had enough time to fail over.
             Health::Failed(since) if now.since(since) > twice => {
-                "is reachable again and nobody is serving its slots after some time."
+                "it responds again, and no replica has taken over its slots"
             }
             Health::Fine | Health::Failed(_) => return,
         };
@@ -114,14 +112,14 @@ impl Cluster {
         if !is_down {
             if peer.reports.remove(&from).is_some() {
                 let (from, about) = (self.display_name(from), self.display_name(about));
-                let text = format!("Node {from} reported node {about} is back online.");
+                let text = format!("Node {from} withdrew its failure report about node {about}");
                 self.log(Level::Verbose, text);
             }
             return;
         }
         if peer.reports.insert(from, now).is_none() {
             let (from, about) = (self.display_name(from), self.display_name(about));
-            let text = format!("Node {from} reported node {about} as not reachable.");
+            let text = format!("Node {from} sent a failure report about node {about}");
             self.log(Level::Verbose, text);
         }
         if let Some(sender) = self.peers.get_mut(&from) {
@@ -147,7 +145,12 @@ impl Cluster {
             && self.reports_on(now, id) + own >= self.quorum()
         {
             let name = self.display_name(id);
-            self.log(Level::Notice, format!("Marking node {name} as failing (quorum reached)."));
+            self.log(
+                Level::Notice,
+                format!(
+                    "Marking node {name} as failed: a majority of the primaries cannot reach it"
+                ),
+            );
             self.set_health(id, Health::Failed(now));
             self.broadcast(Body::Fail(id));
         }
@@ -159,7 +162,7 @@ impl Cluster {
             let (sender_name, name) = (self.display_name(from), self.display_name(about));
             self.log(
                 Level::Notice,
-                format!("FAIL message received from {sender_name} about {name}"),
+                format!("Node {sender_name} announced that node {name} has failed"),
             );
             self.set_health(about, Health::Failed(now));
             if self.myself.follows(about) {

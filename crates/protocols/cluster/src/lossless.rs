@@ -174,10 +174,7 @@ impl Cluster {
             (peer.role, peer.slots) = (Role::Primary, peer.slots.or(&slots));
             peer.shard.get_or_insert(shard);
         }
-        self.log(
-            Level::Notice,
-            format!("Reconfiguring myself as a replica of the elected primary {primary}"),
-        );
+        self.log(Level::Notice, format!("Replicating from the elected primary {primary}"));
         self.become_replica(now, primary);
     }
 

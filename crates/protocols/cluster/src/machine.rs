@@ -264,17 +264,15 @@ impl Cluster {
                 self.log(
                     Level::Notice,
                     format!(
-                        "I have keys for slot {slot}, but the slot is assigned to another node. Setting it \
-                         to importing state."
+                        "Marking slot {slot} as importing: it belongs to another node, but this \
+                         node has keys in it"
                     ),
                 );
                 self.moves.insert(slot, Move::From(owner));
             } else {
                 self.log(
                     Level::Notice,
-                    format!(
-                        "I have keys for unassigned slot {slot}. Taking responsibility for it."
-                    ),
+                    format!("Claiming slot {slot}: it has no owner, and this node has keys in it"),
                 );
                 self.myself.slots.insert(slot);
             }

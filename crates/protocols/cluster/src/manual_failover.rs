@@ -66,17 +66,17 @@ impl Cluster {
             FailoverMode::Coordinated => {
                 self.order = Some(ManualFailover { until, step: Step::AwaitingPause });
                 self.ask_primary();
-                "Manual failover user request accepted."
+                "Starting a manual failover (CLUSTER FAILOVER)"
             }
             FailoverMode::Forced => {
                 self.order = Some(ManualFailover { until, step: Step::Ready });
                 self.run_election(now);
-                "Forced failover user request accepted."
+                "Starting a manual failover without the primary (CLUSTER FAILOVER FORCE)"
             }
             FailoverMode::Takeover => {
                 self.current_epoch = self.current_epoch.saturating_add(1);
                 self.promote_self(now, self.current_epoch);
-                "Taking over the master (user request)."
+                "Becoming the primary without an election (CLUSTER FAILOVER TAKEOVER)"
             }
         };
         self.log(Level::Warning, text.to_owned());
@@ -147,7 +147,10 @@ impl Cluster {
             let until = now + self.settings.manual_failover_timeout;
             self.failover_pause = Some(FailoverPause { to: id, until });
             self.role_changed();
-            self.log(Level::Warning, format!("Manual failover requested by replica {id}."));
+            self.log(
+                Level::Warning,
+                format!("Pausing writes for a manual failover to replica {id}"),
+            );
         }
     }
 
@@ -175,7 +178,7 @@ impl Cluster {
             order.step = Step::CatchingUp(offset);
             self.log(
                 Level::Warning,
-                format!("Received replication offset for paused master manual failover: {offset}"),
+                format!("Manual failover: the primary has paused writes at offset {offset}"),
             );
             self.follow_to_end(now);
         }
@@ -190,7 +193,7 @@ impl Cluster {
             order.step = Step::Ready;
             self.log(
                 Level::Warning,
-                "All master replication stream processed, manual failover can start.".to_owned(),
+                "Manual failover: this replica has caught up with the primary".to_owned(),
             );
             self.run_election(now);
         }

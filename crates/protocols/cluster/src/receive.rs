@@ -257,7 +257,9 @@ impl Cluster {
     fn lose(&mut self, link: LinkId, expected: NodeId, found: NodeId) {
         self.log(
             Level::Debug,
-            format!("PONG contains mismatching sender ID. About node {expected}, found {found}"),
+            format!(
+                "Expected a PONG from node {expected}, but node {found} replied at its address"
+            ),
         );
         if let Some(peer) = self.peers.get_mut(&expected) {
             peer.address = Address::default();
@@ -320,7 +322,7 @@ impl Cluster {
             inbound.filter(|link| link.own_ip == ip).count()
         };
         if kind == Heartbeat::Meet || recorded.is_empty() || peers_at(&ip) > peers_at(recorded) {
-            self.log(Level::Warning, format!("IP address for this node updated to {ip}"));
+            self.log(Level::Warning, format!("This node's IP address is now {ip}"));
             self.myself.address.ip = ip;
             self.changed(UnsavedChanges::Recoverable);
             self.role_changed();
@@ -353,7 +355,7 @@ impl Cluster {
             if let Some(link) = outbound {
                 self.close(link);
             }
-            let text = format!("Address updated for node {id}, now {}:{}", at.ip, at.port);
+            let text = format!("Node {id} has moved to {}:{}", at.ip, at.port);
             self.log(Level::Warning, text);
         }
     }

@@ -342,7 +342,7 @@ impl Cluster {
                 self.log(
                     Level::Notice,
                     format!(
-                        "Configuration change detected. Reconfiguring myself as a replica of {}",
+                        "The slots of this shard have been migrated; replicating from {}",
                         one.target
                     ),
                 );

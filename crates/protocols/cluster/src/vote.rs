@@ -13,22 +13,22 @@ use crate::node::Node;
 use crate::wire::{Body, Header, MessageFlags};
 use base::{Millis, NodeId};
 
-/// The reason why a candidate gets no vote. The texts are those of Redis.
+/// The reason why a candidate gets no vote.
 #[derive(Debug, thiserror::Error)]
 enum VoteRefusal {
     #[error("reqEpoch ({requested}) < curEpoch({current})")]
     OldEpoch { requested: u64, current: u64 },
     #[error("already voted for epoch {0}")]
     AlreadyVoted(u64),
-    #[error("it is a master node")]
+    #[error("it is a primary")]
     NotReplica,
-    #[error("I don't know its master")]
+    #[error("its primary is unknown to this node")]
     UnknownPrimary,
-    #[error("its master is up")]
+    #[error("its primary has not failed")]
     PrimaryIsUp,
     #[error("its shard is lossless, and only the voters of the shard elect its primary")]
     Lossless,
-    #[error("can't vote about this master before {0} milliseconds")]
+    #[error("a recent vote to replace its primary is binding for another {0} ms")]
     TooSoon(Millis),
     #[error("slots of {owner} have epoch {epoch} > reqConfigEpoch ({claimed})")]
     NewerClaim { owner: NodeId, epoch: u64, claimed: u64 },
@@ -52,7 +52,7 @@ impl Cluster {
             return;
         }
         if let Err(why) = self.may_vote(now, id, header) {
-            self.log(Level::Warning, format!("Failover auth denied to {id}: {why}"));
+            self.log(Level::Warning, format!("Denied a failover vote to {id}: {why}"));
             // The candidate may have missed a slot migration or its primary's last epoch. It will retry.
             self.correct(id, header);
             return;
@@ -68,7 +68,7 @@ impl Cluster {
             self.changed(UnsavedChanges::Critical);
         }
         self.voted.insert(epoch);
-        self.log(Level::Notice, format!("Failover auth granted to {id} for epoch {epoch}"));
+        self.log(Level::Notice, format!("Granted a failover vote to {id} for epoch {epoch}"));
         self.send_to(id, Header { current_epoch: epoch, ..self.header() }, Body::Vote);
     }
 

@@ -16,7 +16,7 @@
 //! The driver calls this state machine with exclusive access to the keyspace, and performs its actions before it
 //! releases the lock.
 //!
-//! Source: Redis documentation, "FAILOVER"; behavior and messages of Redis 7.0.15.
+//! Source: Redis documentation, "FAILOVER"; behavior and error replies of Redis 7.0.15.
 
 use crate::History;
 use crate::encode::integer;
@@ -214,9 +214,11 @@ impl Failover {
         if until.is_some_and(|until| until <= now) {
             let forced = request.to.clone().filter(|_| request.force);
             let Some((host, port)) = forced else {
-                return self.abort_with("Replica never caught up before timeout");
+                return self.abort_with("No replica caught up within the timeout");
             };
-            self.log(format!("FAILOVER to {host}:{port} time out exceeded, failing over."));
+            self.log(format!(
+                "FAILOVER to {host}:{port} is forced: time out exceeded, failing over."
+            ));
             return self
                 .start_switchover(now, HostPort::new(host, u16::try_from(port).unwrap_or(0)));
         }
@@ -229,7 +231,7 @@ impl Failover {
         if let Some(&Candidate { host, port, .. }) =
             eligible.find(|replica| replica.is_caught_up(end))
         {
-            self.log(format!("Failover target {host}:{port} is synced, failing over."));
+            self.log(format!("Replica {host}:{port} has caught up; starting the switchover"));
             self.start_switchover(now, HostPort::new(host, port));
         }
     }

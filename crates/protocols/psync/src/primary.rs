@@ -394,7 +394,8 @@ impl Primary {
             self.no_replicas_since = None;
             let seconds = self.settings.backlog_ttl.0 / 1000;
             self.notice(format!(
-                "Replication backlog freed after {seconds} seconds without connected replicas."
+                "Released the replication backlog: no replica has been connected for {seconds} s \
+                 (repl-backlog-ttl)"
             ));
             self.actions.push_back(Action::ReleaseBacklog);
         }
@@ -549,7 +550,8 @@ impl Link {
         let what = match self.state {
             State::AwaitMain { .. } => {
                 return format!(
-                    "Replica main channel failed to establish PSYNC within the grace period ({} seconds): {}",
+                    "Dual-channel sync failed: no PSYNC on the main channel within {} s from \
+                     replica {}",
                     main_wait.0 / 1000,
                     self.name()
                 );

@@ -343,7 +343,7 @@ impl Replica {
     /// Handles an established connection.
     pub fn handle_connected(&mut self, now: Millis) {
         if matches!(self.state, State::Connecting) {
-            self.notice("Non blocking connect for SYNC fired the event.".to_owned());
+            self.notice("Connected to the primary; starting the handshake".to_owned());
             self.last_io = now;
             let (handshake, hello) = Handshake::start();
             self.state = State::Handshake(handshake);

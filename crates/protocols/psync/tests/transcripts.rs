@@ -102,7 +102,7 @@ fn full_sync_with_eof_marker() {
     harness.introduce();
     let output = harness.receive(ACCEPTED);
     assert_eq!(output.sent, PSYNC_ANY);
-    assert_eq!(output.log, ["Partial resynchronization not possible (no cached master)"]);
+    assert_eq!(output.log, ["Requesting a full sync: there is no replication history to resume"]);
     for _ in 0..5 {
         assert_eq!(harness.receive("\n"), Output::default());
     }
@@ -113,10 +113,7 @@ fn full_sync_with_eof_marker() {
         replica::Action::StartSnapshot { replid: id(REPLID), offset: Offset(42), length: None };
     assert_eq!(output.others, [start, replica::Action::EndSnapshot]);
     assert_eq!(output.log[0], format!("Full resync from master: {REPLID}:42"));
-    assert_eq!(
-        output.log[1],
-        "MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to parser"
-    );
+    assert_eq!(output.log[1], "Full sync: receiving a diskless snapshot of unknown size");
     assert!(!harness.machine.wants_bytes());
     harness.machine.handle_loaded(harness.now, Ok(()));
     assert_eq!(harness.take_output().sent, ack(42));
@@ -159,7 +156,7 @@ fn full_sync_with_eof_marker() {
     let output = harness.receive(&format!("+CONTINUE {REPLID}\r\n*1\r\n$4\r\nping\r\n"));
     assert_eq!(output.others, [replica::Action::Continue { replid: id(REPLID) }]);
     assert_eq!(output.stream, b"*1\r\n$4\r\nping\r\n");
-    assert_eq!(output.log[0], "Successful partial resynchronization with master.");
+    assert_eq!(output.log[0], "Successful partial resynchronization; no snapshot is needed");
 }
 
 #[test]
@@ -229,11 +226,11 @@ fn full_sync_with_length_prefix() {
     harness.introduce();
     let output = harness.receive(ACCEPTED);
     assert_eq!(output.sent, format!("*3\r\n$5\r\nPSYNC\r\n$40\r\n{own}\r\n$3\r\n249\r\n"));
-    assert_eq!(output.log, [format!("Trying a partial resynchronization (request {own}:249).")]);
+    assert_eq!(output.log, [format!("Requesting a partial resync from {own}:249")]);
     harness.receive(&format!("+FULLRESYNC {REPLID} 171\r\n"));
     let output = harness.receive("\n$9\r\nREDIS0010*1\r\n");
     assert_eq!(output.snapshot, b"REDIS0010");
-    assert_eq!(output.log[0], "MASTER <-> REPLICA sync: receiving 9 bytes from master to parser");
+    assert_eq!(output.log[0], "Full sync: receiving a snapshot of 9 bytes");
     assert!(output.stream.is_empty());
     harness.now = Millis(1000);
     harness.machine.handle_timeout(harness.now);
@@ -467,18 +464,39 @@ fn unneeded_password_does_not_fail_the_handshake() {
 fn replies_that_fail_the_attempt() {
     let before_psync = "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n";
     let rows: &[(&str, &str)] = &[
-        ("-LOADING Redis is loading\r\n", "Error reply to PING from master: '-LOADING"),
+        (
+            "-LOADING Redis is loading\r\n",
+            "Replication handshake failed: the primary replied to PING with '-LOADING",
+        ),
         ("+PONG\r\n-WRONGPASS invalid\r\n", "Unable to AUTH to MASTER: -WRONGPASS invalid"),
-        ("{}-NOMASTERLINK Can't SYNC\r\n", "Master is currently unable to PSYNC but should be"),
-        ("{}-LOADING Redis is loading\r\n", "Master is currently unable to PSYNC but should be"),
-        ("{}-ERR unknown command\r\n", "Unexpected reply to PSYNC from master: -ERR unknown"),
-        ("{}+CONTINUE\r\n", "Unexpected reply to PSYNC from master: +CONTINUE"),
-        ("{}+FULLRESYNC abc 1\r\n", "Bad protocol from MASTER: +FULLRESYNC abc 1"),
-        ("{}+FULLRESYNC {id} -1\r\n", "Bad protocol from MASTER: +FULLRESYNC"),
-        ("{}+FULLRESYNC {id} 9223372036854775808\r\n", "Bad protocol from MASTER: +FULLRESYNC"),
-        ("{}+FULLRESYNC {id} 1\r\n-ERR no memory\r\n", "Bad protocol from MASTER: MASTER aborted"),
-        ("{}+FULLRESYNC {id} 1\r\n$x\r\n", "Bad protocol from MASTER: the first byte is not"),
-        ("{}+FULLRESYNC {id} 1\r\n$EOF:ab\r\n", "Bad protocol from MASTER: the first byte is not"),
+        ("{}-NOMASTERLINK Can't SYNC\r\n", "The primary cannot serve PSYNC yet"),
+        ("{}-LOADING Redis is loading\r\n", "The primary cannot serve PSYNC yet"),
+        (
+            "{}-ERR unknown command\r\n",
+            "Replication handshake failed: the primary replied to PSYNC with -ERR unknown",
+        ),
+        (
+            "{}+CONTINUE\r\n",
+            "Replication handshake failed: the primary replied to PSYNC with +CONTINUE",
+        ),
+        ("{}+FULLRESYNC abc 1\r\n", "Invalid replication data from the primary: +FULLRESYNC abc 1"),
+        ("{}+FULLRESYNC {id} -1\r\n", "Invalid replication data from the primary: +FULLRESYNC"),
+        (
+            "{}+FULLRESYNC {id} 9223372036854775808\r\n",
+            "Invalid replication data from the primary: +FULLRESYNC",
+        ),
+        (
+            "{}+FULLRESYNC {id} 1\r\n-ERR no memory\r\n",
+            "Invalid replication data from the primary: expected a snapshot, but received the error",
+        ),
+        (
+            "{}+FULLRESYNC {id} 1\r\n$x\r\n",
+            "Invalid replication data from the primary: expected a snapshot, but received '",
+        ),
+        (
+            "{}+FULLRESYNC {id} 1\r\n$EOF:ab\r\n",
+            "Invalid replication data from the primary: expected a snapshot, but received '",
+        ),
     ];
     for (answers, expected) in rows {
         let answers = answers.replace("{}", before_psync).replace("{id}", REPLID);

@@ -64,8 +64,7 @@ impl Sentinel {
             if group.delay_logged != Some(not_before) {
                 group.delay_logged = Some(not_before);
                 let wait = not_before.since(now);
-                let text =
-                    format!("Next failover delay: I will not start a failover for {wait} ms");
+                let text = format!("Postponing the next failover attempt by {wait} ms");
                 self.log(Level::Warning, text);
             }
             return;

@@ -136,7 +136,10 @@ impl Sentinel {
                     .to_owned(),
             );
         }
-        self.log(Level::Notice, format!("Executing user requested FAILOVER of '{name}'"));
+        self.log(
+            Level::Notice,
+            format!("Starting a manual failover of '{name}' (SENTINEL FAILOVER)"),
+        );
         Ok(Reply::ok())
     }
 }

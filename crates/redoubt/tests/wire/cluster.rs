@@ -206,7 +206,7 @@ fn a_node_keeps_its_id_and_rejects_a_damaged_file() {
         let output_text;
         (dir, output_text) = Server::start_in(dir, ENABLED).map(drop).unwrap_err();
         assert!(
-            output_text.contains("Unrecoverable error: corrupted cluster config file."),
+            output_text.contains("Cannot start: corrupted cluster config file."),
             "{output_text}"
         );
     }

@@ -115,5 +115,5 @@ fn a_server_without_listeners_does_not_start() {
     let ended = server.args(["server", "--port", "0"]).current_dir(dir.path()).output().unwrap();
     assert_eq!(ended.status.code(), Some(1));
     let output_text = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(output_text.contains("Configured to not listen anywhere, exiting."), "{output_text}");
+    assert!(output_text.contains("Cannot start: no listener is configured."), "{output_text}");
 }

@@ -71,14 +71,14 @@ fn startup_fails_if_the_snapshot_cannot_be_opened() {
         std::os::unix::fs::symlink("dump.rdb", dir.path().join("dump.rdb")).unwrap();
         let (_, output_text) = Server::start_in(dir, options).err().unwrap();
         assert!(
-            output_text.contains("can't open the RDB file dump.rdb for reading: Too many levels"),
+            output_text.contains("Cannot open the RDB file dump.rdb: Too many levels"),
             "{output_text}"
         );
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("dump.rdb")).unwrap();
         let (_, output_text) = Server::start_in(dir, options).err().unwrap();
         assert!(
-            output_text.contains("can't open the RDB file dump.rdb for reading: Is a directory"),
+            output_text.contains("Cannot open the RDB file dump.rdb: Is a directory"),
             "{output_text}"
         );
     }

@@ -381,8 +381,8 @@ impl<'n> Outbound<'n> {
             let Some(info) = info else { continue };
             if overcame {
                 tracing::warn!(
-                    "Client id={client} addr={} scheduled to be closed ASAP for overcoming of \
-                     output buffer limits.",
+                    "Disconnecting replica id={client} addr={} for overcoming of output buffer \
+                     limits. It reads too slowly; see client-output-buffer-limit",
                     info.address
                 );
                 self.node.telemetry().stats().output_buffer_limit_disconnections.add(1);

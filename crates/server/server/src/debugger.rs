@@ -91,9 +91,12 @@ impl DebugSessions {
                     );
                 };
                 for debug_session in debug_sessions {
-                    tracing::warn!("Redis synchronous debugging eval session started");
+                    tracing::warn!(
+                        "A synchronous script debugging session has started; other clients are \
+                         blocked"
+                    );
                     debug_session.run(&mut worker, &node, false);
-                    tracing::warn!("Redis synchronous debugging eval session ended");
+                    tracing::warn!("The synchronous script debugging session has ended");
                 }
             })?;
             *exclusive = Some(sender);

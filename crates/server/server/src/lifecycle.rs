@@ -250,7 +250,7 @@ fn write_pid_file(settings: &Settings) -> Option<daemon::PidFile> {
     });
     let path = pid_path(settings)?;
     daemon::PidFile::create(Path::new(&path))
-        .inspect_err(|error| tracing::warn!("Failed to write PID file {path}: {error}"))
+        .inspect_err(|error| tracing::warn!("Cannot create the PID file {path}: {error}"))
         .ok()
 }
 

@@ -160,7 +160,7 @@ impl Options {
 #[derive(Debug, Error)]
 pub enum StartError {
     /// The ACL configuration is invalid.
-    #[error("Aborting Redoubt startup because of ACL errors: {0}")]
+    #[error("Cannot load the ACL users: {0}")]
     Users(user_errors::UsersError),
     /// A line of the state file is invalid.
     #[error("{}, at line {line_number}: {error}", path.display())]
@@ -173,7 +173,8 @@ pub enum StartError {
         error: ConfigError,
     },
     /// The state file cannot be read or written.
-    #[error("Sentinel config file {} is not writable: {}. Exiting...", path.display(), base::reason(error))]
+    #[error("Cannot start Sentinel: its configuration file {} is not writable: {}. Sentinel saves its \
+         state in that file.", path.display(), base::reason(error))]
     File {
         /// The path of the state file.
         path: PathBuf,

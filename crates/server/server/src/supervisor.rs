@@ -58,18 +58,19 @@ impl Supervisor {
         };
         match (supervised, upstart, systemd) {
             (Supervised::Upstart, Some(_), _) => Supervisor::Upstart,
-            (Supervised::Upstart, None, _) => {
-                Supervisor::Missing("upstart supervision requested, but UPSTART_JOB not found!")
-            }
+            (Supervised::Upstart, None, _) => Supervisor::Missing(
+                "Cannot notify upstart: UPSTART_JOB is not set. Check the supervised setting",
+            ),
             (Supervised::Systemd, _, Some(name)) => match connect(name.as_bytes()) {
                 Ok(socket) => Supervisor::Systemd(Arc::new(socket)),
                 Err(_) => Supervisor::Missing(
-                    "systemd supervision error: NOTIFY_SOCKET cannot be reached!",
+                    "Cannot notify systemd: the socket in NOTIFY_SOCKET is unreachable",
                 ),
             },
-            (Supervised::Systemd, _, None) => {
-                Supervisor::Missing("systemd supervision error: NOTIFY_SOCKET not found!")
-            }
+            (Supervised::Systemd, _, None) => Supervisor::Missing(
+                "Cannot notify systemd: NOTIFY_SOCKET is not set. Use Type=notify in the unit, or \
+                 set supervised to no",
+            ),
             _ => Supervisor::Unsupervised,
         }
     }
@@ -93,7 +94,7 @@ impl Supervisor {
         match self {
             Supervisor::Missing(text) => tracing::warn!("{text}"),
             Supervisor::Upstart => {
-                tracing::info!("supervised by upstart, will stop to signal readiness.");
+                tracing::info!("Reporting readiness to upstart with SIGSTOP");
                 if let Err(error) = signal_hook::low_level::raise(signal_hook::consts::SIGSTOP) {
                     tracing::warn!("Cannot signal readiness to upstart: {error}");
                 }

@@ -28,8 +28,8 @@ pub(crate) enum TlsSetupError {
     #[error("No tls-key-file configured!")]
     NoKey,
     #[error(
-        "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, tls-replication or \
-         tls-auth-clients are enabled!"
+        "No CA certificates are configured. Set tls-ca-cert-file or tls-ca-cert-dir; \
+         tls-auth-clients, tls-cluster and tls-replication require them."
     )]
     NoCaCertificate,
     #[error(transparent)]

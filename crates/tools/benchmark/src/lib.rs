@@ -114,7 +114,7 @@ fn read_input(options: &Options) -> Result<Option<Vec<u8>>, String> {
 }
 
 fn run_idle(out: &mut dyn Write, options: &Options, servers: &Servers) -> Result<(), String> {
-    let text = "idle connections and waiting forever (Ctrl+C when done)";
+    let text = "idle connections; press Ctrl-C to exit";
     writeln!(out, "Creating {} {text}", options.clients).map_err(|error| error.to_string())?;
     let request = batch::Request::Resp(vec![b"PING".to_vec()]);
     let batch = Batch::new(&request, 1, false);

@@ -195,9 +195,9 @@ fn help(manager: &mut Manager, _: &[Vec<u8>]) -> Result<(), CliError> {
         }
     }
     text.push_str(
-        "\nFor check, fix, reshard, del-node, set-timeout, info, rebalance, call, import, backup you can specify the \
-         host and port of any working node in the cluster.\n\nCluster Manager Options:\n  --cluster-yes  Automatic yes \
-         to cluster commands prompts\n\n",
+        "\nThe address of any reachable node identifies the cluster in check, fix, reshard, \
+         del-node, set-timeout, info, rebalance, call, import and backup.\n\nCluster Manager \
+         Options:\n  --cluster-yes  Confirm prompts automatically\n\n",
     );
     manager.print(text)?;
     Err(CliError::Failed)

@@ -56,10 +56,10 @@ pub(crate) fn begin(
     eval: &Eval,
 ) -> Result<bool, CliError> {
     console.print(
-        "Lua debugging session started, please use:\n\
-         quit    -- End the session.\n\
-         restart -- Restart the script in debug mode again.\n\
-         help    -- Show Lua script debugging commands.\n\n",
+        "Lua debugging session started. Commands:\n\
+         quit    -- Exit the debugger.\n\
+         restart -- Debug the script again from the start.\n\
+         help    -- List all debugger commands.\n\n",
     )?;
     let command = eval.command(console, &session.options.command.clone())?;
     session.connect(console)?;

@@ -125,8 +125,9 @@ impl Search {
     /// Returns the text printed before the results.
     fn introduction(what: &str) -> String {
         format!(
-            "\n# Scanning the entire keyspace to find {what} keys as well as\n# average sizes per key type.  You can \
-             use -i 0.1 to sleep 0.1 sec\n# per 100 SCAN commands (not usually needed).\n\n"
+            "\n# Scanning all keys to find the {what} ones and the average size\n# of each type. \
+             To reduce the load on the server, add -i 0.1, which\n# pauses for 100 ms after every \
+             100 SCAN calls.\n\n"
         )
     }
 

@@ -380,10 +380,10 @@ fn debugger(request: &str) -> Option<&'static str> {
     })
 }
 
-const STARTED: &str = "Lua debugging session started, please use:\n\
-                       quit    -- End the session.\n\
-                       restart -- Restart the script in debug mode again.\n\
-                       help    -- Show Lua script debugging commands.\n\n";
+const STARTED: &str = "Lua debugging session started. Commands:\n\
+                       quit    -- Exit the debugger.\n\
+                       restart -- Debug the script again from the start.\n\
+                       help    -- List all debugger commands.\n\n";
 const STOPPED: &str = "* Stopped at 1, stop reason = step over\n-> 1   return KEYS\n";
 const ENDED: &str = "\n1) \"a\"\n2) \"b\"\n\n(Lua debugging session ended";
 

@@ -8,7 +8,7 @@ use spec::{CommandSpec, Flag, ReplyShape};
 pub(super) const VCARD: Command = Command {
     spec: CommandSpec {
         name: "vcard",
-        summary: "Returns the number of elements in a vector set.",
+        summary: "Counts the elements of a vector set.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         args: &[KEY],

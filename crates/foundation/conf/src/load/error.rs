@@ -26,7 +26,7 @@ pub enum LoadError {
         reason: LineError,
     },
     /// The main file cannot be read.
-    #[error("Fatal error, can't open config file '{path}': {}", base::reason(source), path = path.display())]
+    #[error("Cannot open the configuration file '{path}': {}", base::reason(source), path = path.display())]
     Open {
         /// The file.
         path: PathBuf,
@@ -75,7 +75,7 @@ pub enum LineError {
     #[error("too many included files")]
     Includes,
     /// An included file cannot be read.
-    #[error("can't open config file '{path}': {}", base::reason(source), path = path.display())]
+    #[error("cannot open the configuration file '{path}': {}", base::reason(source), path = path.display())]
     Include {
         /// The file.
         path: PathBuf,

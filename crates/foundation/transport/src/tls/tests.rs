@@ -369,7 +369,11 @@ fn files_that_cannot_be_used_are_named() {
     assert!(error(&of(with_key("ca.crt"))).starts_with("Failed to load private key: "));
     let empty = Authorities { file: Some(fixture.path("server.key")), directory: None };
     let rules = ServerTlsOptions { authorities: empty, ..server.clone() };
-    assert!(error(&rules).starts_with("Failed to configure CA certificate(s) file/directory: "));
+    assert!(
+        error(&rules).starts_with(
+            "Cannot load the CA certificates of tls-ca-cert-file or tls-ca-cert-dir: "
+        )
+    );
     let directory = Authorities { file: None, directory: Some(fixture.path("")) };
     assert!(Acceptor::new(&ServerTlsOptions { authorities: directory, ..server }).is_ok());
 }

@@ -152,7 +152,10 @@ impl Cluster {
             self.myself.id = SavedConfig::new(&mut self.random).myself.id;
             self.data_of = self.myself.id;
             self.role_changed();
-            self.log(Level::Notice, format!("Node hard reset, now I'm {}", self.myself.id));
+            self.log(
+                Level::Notice,
+                format!("CLUSTER RESET HARD changed the node ID to {}", self.myself.id),
+            );
         }
         self.changed(UnsavedChanges::Critical);
         self.finish();

@@ -223,7 +223,10 @@ impl Cluster {
         if is_me && let Some(Move::From(source)) = ended {
             self.note_import(request.now, slot, source);
             if self.ensure_highest_epoch() {
-                self.log(Level::Notice, format!("configEpoch updated after importing slot {slot}"));
+                self.log(
+                    Level::Notice,
+                    format!("Advanced the config epoch to claim the imported slot {slot}"),
+                );
             }
             self.broadcast_state(request.now);
         }
@@ -269,7 +272,7 @@ impl Cluster {
         self.current_epoch = self.current_epoch.max(epoch);
         self.log(
             Level::Warning,
-            format!("configEpoch set to {epoch} via CLUSTER SET-CONFIG-EPOCH"),
+            format!("CLUSTER SET-CONFIG-EPOCH changed the config epoch to {epoch}"),
         );
         Ok(self.map_changed(request.now))
     }

@@ -65,8 +65,8 @@ fn the_elections_of_different_shards_do_not_spoil_each_other() {
     (0..4).for_each(|host| net.kill(host));
     net.wait(100, |net| (9..13).all(|host| serves(net, host)));
     let lines = net.hosts.iter().flat_map(|host| &host.log);
-    assert_eq!(lines.filter(|line| line.contains("Starting a failover election")).count(), 4);
-    assert!(!has_logged(&net, "auth denied"));
+    assert_eq!(lines.filter(|line| line.contains("Requesting failover votes")).count(), 4);
+    assert!(!has_logged(&net, "Denied a failover vote"));
 }
 
 #[test]
@@ -90,7 +90,10 @@ fn a_firewall_does_not_depose_a_primary_that_a_majority_hears() {
             net.reject(from, to);
         }
         net.run(3 * TIMEOUT);
-        assert!(serves(&mut net, 0) && !has_logged(&net, "Starting a failover"), "{rejected:?}");
+        assert!(
+            serves(&mut net, 0) && !has_logged(&net, "Requesting failover votes"),
+            "{rejected:?}"
+        );
     }
 }
 

@@ -24,7 +24,7 @@ pub enum Frame {
 
 /// The input is not a stream of bus messages, so the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("Bad message length or signature received from Cluster bus.")]
+#[error("Cannot decode a cluster bus message: invalid length or signature")]
 pub struct FramingError;
 
 /// Decodes the message at the start of `input`.

@@ -80,7 +80,7 @@ fn first_replica_to_catch_up_is_promoted() {
     let mut failover = started(FailoverRequest::default());
     assert_eq!(check_replicas(&mut failover, 1001, &[replica(1, 99), replica(2, 95)]), []);
     let expected = [
-        log("Failover target 10.0.0.1:2 is synced, failing over."),
+        log("Replica 10.0.0.1:2 has caught up; starting the switchover"),
         Action::Switchover(HostPort::new("10.0.0.1", 2)),
     ];
     assert_eq!(check_replicas(&mut failover, 1002, &[replica(1, 99), replica(2, 100)]), expected);
@@ -109,12 +109,12 @@ fn timeout_aborts_unless_forced() {
     let mut failover = started(to(1, Some(500), false));
     assert_eq!(failover.poll_timeout(), Some(Millis(1500)));
     assert_eq!(check_replicas(&mut failover, 1499, &late), []);
-    let text = "FAILOVER to 10.0.0.1:1 aborted: Replica never caught up before timeout";
+    let text = "FAILOVER to 10.0.0.1:1 aborted: No replica caught up within the timeout";
     assert_eq!(check_replicas(&mut failover, 1500, &late), [log(text), Action::Resume]);
     assert!(!failover.is_under_way());
     let mut failover = started(to(1, Some(500), true));
     let expected = [
-        log("FAILOVER to 10.0.0.1:1 time out exceeded, failing over."),
+        log("FAILOVER to 10.0.0.1:1 is forced: time out exceeded, failing over."),
         Action::Switchover(HostPort::new("10.0.0.1", 1)),
     ];
     assert_eq!(check_replicas(&mut failover, 1500, &late), expected);

@@ -110,8 +110,8 @@ impl Primary {
         if is_enabled {
             let name = self.name(id);
             self.notice(format!(
-                "Replica {name} is capable of dual channel synchronization, and partial sync isn't possible. \
-                 Full sync will continue with dedicated RDB channel."
+                "Replica {name} requires a full sync; the snapshot will use a separate connection \
+                 (dual-channel replication)"
             ));
             self.actions.push_back(Action::Send(id, b"+DUALCHANNELSYNC\r\n".to_vec()));
         }

@@ -102,8 +102,8 @@ impl Primary {
             link.state = State::AwaitAck { offset, since: now };
             let name = link.name();
             self.notice(format!(
-                "Streamed RDB transfer with replica {name} succeeded (socket). Waiting for REPLCONF \
-                 ACK from replica to enable streaming"
+                "Sent the snapshot to replica {name}; the replication stream starts after its \
+                 REPLCONF ACK"
             ));
         } else {
             let acked = if has_acked { offset } else { Offset(0) };
@@ -178,9 +178,9 @@ impl Primary {
             }
         }
         let (format, target) =
-            if marks { (Format::Mark, "replicas sockets") } else { (Format::Length, "disk") };
+            if marks { (Format::Mark, "replica sockets") } else { (Format::Length, "disk") };
         self.scans.insert(id, SnapshotScan { format, offset: None });
-        self.notice(format!("Starting BGSAVE for SYNC with target: {target}"));
+        self.notice(format!("Starting a snapshot for a full sync (target: {target})"));
         self.actions.push_back(Action::StartSnapshot { scan: id, replicas, format, kind });
     }
 
@@ -209,8 +209,7 @@ impl Primary {
     /// Handles a replica that disconnected before it received its complete snapshot.
     pub(super) fn note_loss(&mut self, id: SnapshotScanId) {
         if self.is_by_mark(id) && self.replicas_of(id).is_empty() {
-            // Operators search for these Redis log lines.
-            let text = "Diskless rdb transfer, last replica dropped, killing fork child.";
+            let text = "Aborting the diskless snapshot: all of its replicas have disconnected";
             self.notice(text.to_owned());
             let text = "Background RDB transfer error".to_owned();
             self.actions.push_back(Action::Log(Level::Warning, text));

@@ -116,7 +116,7 @@ impl Primary {
         let name = self.name(id);
         self.notice(format!("Replica {name} asks for synchronization"));
         let Some(request) = Request::parse(replid, offset) else {
-            let text = format!("Replica {name} asks for synchronization but with a wrong offset");
+            let text = format!("Rejected PSYNC from replica {name}: the offset is not an integer");
             self.actions.push_back(Action::Log(Level::Warning, text));
             return PsyncOutcome::Error(OptionError::NotAnInteger.to_string());
         };
@@ -228,8 +228,8 @@ impl Primary {
         self.actions.push_back(Action::StartStream { id, from });
         let bytes = window.map_or(0, |window| window.end - from);
         self.notice(format!(
-            "Partial resynchronization request from {name} accepted. Sending {bytes} bytes of \
-             backlog starting from offset {}.",
+            "Accepted a partial resync of replica {name}: sending {bytes} bytes from the backlog, \
+             from offset {}",
             from + 1
         ));
     }
@@ -243,7 +243,10 @@ impl Primary {
         }
         self.start_due_scans(now);
         if self.links.get(&id).is_some_and(|link| link.state.scan().is_none()) {
-            self.notice("Delay next BGSAVE for diskless SYNC".to_owned());
+            self.notice(
+                "Postponing the snapshot for the full sync, so that more replicas can share it"
+                    .to_owned(),
+            );
         }
     }
 
@@ -256,7 +259,7 @@ impl Primary {
         window: Option<Window>,
     ) {
         if reason == FullReason::Requested {
-            self.notice(format!("Full resync requested by replica {name}"));
+            self.notice(format!("Replica {name} requested a full sync"));
             return;
         }
         self.counts.partial_err += 1;
@@ -277,17 +280,18 @@ impl Primary {
         let history = self.history;
         self.notice(match (reason, window) {
             (FullReason::OutOfBacklog, Some(window)) => format!(
-                "Unable to partial resync with replica {name} for lack of backlog (Replica request \
-                 was: {from}, the backlog holds {} to {}).",
+                "Unable to partial resync with replica {name} for lack of backlog: it requested \
+                 offset {from}, but the backlog holds {} to {}. If this recurs, raise \
+                 repl-backlog-size",
                 window.first + 1,
                 window.end
             ),
             (FullReason::OutOfBacklog, None) => {
-                format!("Unable to partial resync with replica {name}: there is no backlog.")
+                format!("Replica {name} requires a full sync: there is no backlog")
             }
             _ => format!(
-                "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for \
-                 '{requested}', my replication IDs are '{}' and '{}')",
+                "Replica {name} requires a full sync: it requested the replication ID \
+                 '{requested}', but this node has '{}' and '{}'",
                 history.replid, history.replid2
             ),
         });

@@ -126,7 +126,9 @@ impl Replica {
     /// Opens the snapshot channel at the primary's request.
     pub(super) fn open_snapshot_channel(&mut self, peer: Option<PeerIdentity>) {
         let Some(target) = self.target.clone() else { return };
-        self.notice("PSYNC is not possible, initialize RDB channel.".to_owned());
+        self.notice(
+            "A full sync is required; opening a separate connection for the snapshot".to_owned(),
+        );
         self.main_channel = Some(MainChannel {
             peer,
             line: LineBuffer::default(),
@@ -196,7 +198,11 @@ impl Replica {
             let was_below_limit = self.pending.bytes() < capacity;
             self.pending.push(std::mem::take(input));
             if was_below_limit && self.pending.bytes() >= capacity {
-                self.notice("Replication buffer limit reached, stopping buffering.".to_owned());
+                self.notice(
+                    "Replication buffer limit reached; the primary buffers the stream until the \
+                     snapshot is loaded"
+                        .to_owned(),
+                );
             }
             return Ok(());
         }
@@ -210,16 +216,20 @@ impl Replica {
                 command(&[b"PSYNC", replid.as_str().as_bytes(), next.as_bytes()], &mut out);
                 self.actions.push_back(Action::Send(out));
                 self.notice(format!(
-                    "Trying a partial resynchronization using main channel (request {replid}:{next})."
+                    "Requesting the replication stream from {replid}:{next} on the main channel"
                 ));
             }
             (MainChannelState::Requested, _) if line.starts_with(b"+CONTINUE") => {
                 main_channel.main = MainChannelState::Streaming;
-                let text = "MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization, RDB load in \
-                            background.";
+                let text = "The primary is sending the replication stream on the main channel, in \
+                     parallel with the snapshot";
                 self.notice(text.to_owned());
                 if let State::Joining { peer } = self.state {
-                    self.notice("Dual channel sync - psync established after rdb load".to_owned());
+                    self.notice(
+                        "Dual-channel sync: the replication stream started after the snapshot was \
+                         loaded"
+                            .to_owned(),
+                    );
                     self.join(now, peer);
                 }
             }

@@ -8,34 +8,36 @@ use base::Offset;
 pub(crate) enum Fault {
     #[error("Connection with master lost.")]
     Lost,
-    #[error("Error condition on socket for SYNC: {0}")]
+    #[error("Cannot connect to the primary: {0}")]
     ConnectFailed(String),
-    #[error("Timeout connecting to the MASTER...")]
+    #[error("Timeout connecting to the MASTER: check the network and the address in replicaof")]
     ConnectTimeout,
     #[error(
-        "Timeout receiving bulk data from MASTER... If the problem persists try to set the \
-         'repl-timeout' parameter in redis.conf to a larger value."
+        "Full sync failed: timed out waiting for the primary's snapshot. If this recurs, raise \
+         repl-timeout"
     )]
     TransferTimeout,
-    #[error("MASTER timeout: no data nor PING received...")]
+    #[error(
+        "Closing the replication link: the primary has sent nothing for longer than repl-timeout"
+    )]
     OnlineTimeout,
-    #[error("Error reply to PING from master: '{0}'")]
+    #[error("Replication handshake failed: the primary replied to PING with '{0}'")]
     Ping(String),
-    #[error("Unable to AUTH to MASTER: {0}")]
+    #[error("Unable to AUTH to MASTER: {0} (check masteruser and masterauth)")]
     Auth(String),
-    #[error("Master is currently unable to PSYNC but should be in the future: {0}")]
+    #[error("The primary cannot serve PSYNC yet; retrying: {0}")]
     TryLater(String),
-    #[error("Unexpected reply to PSYNC from master: {0}")]
+    #[error("Replication handshake failed: the primary replied to PSYNC with {0}")]
     Psync(String),
-    #[error("Bad protocol from MASTER: {0}")]
+    #[error("Invalid replication data from the primary: {0}")]
     Protocol(String),
     #[error(
         "Cannot decompress the primary's stream: {0}. If this recurs, set repl-compression to no"
     )]
     Decompression(String),
-    #[error("Failed trying to load the MASTER synchronization DB: {0}")]
+    #[error("Full sync failed: cannot load the primary's snapshot: {0}")]
     Load(String),
-    #[error("Failed to apply the MASTER's stream, a full sync is needed: {0}")]
+    #[error("Failed to apply the primary's stream, a full sync is needed: {0}")]
     Apply(String),
     #[error("Cannot continue replication: the replication offset would overflow")]
     OffsetOverflow,
@@ -58,10 +60,10 @@ pub(super) fn refused_transfer(line: &[u8]) -> Fault {
     let text = printable(line);
     match text.strip_prefix('-') {
         Some(error) => {
-            Fault::Protocol(format!("MASTER aborted replication with an error: {error}"))
+            Fault::Protocol(format!("expected a snapshot, but received the error {error}"))
         }
         None => Fault::Protocol(format!(
-            "the first byte is not '$' (we received '{text}'), are you sure the host and port are right?"
+            "expected a snapshot, but received '{text}'. Check the address in replicaof"
         )),
     }
 }

@@ -141,7 +141,7 @@ impl Replica {
         if !(accepted || is_for_clients && self.settings.voter.is_some()) {
             return Err(Fault::Ping(printable(line)));
         }
-        self.notice("Master replied to PING, replication can continue...".to_owned());
+        self.notice("The primary responds to PING; continuing the handshake".to_owned());
         Ok(())
     }
 
@@ -206,10 +206,12 @@ impl Replica {
                 args.push(b"FAILOVER");
             }
             command(&args, &mut out);
-            self.notice(format!("Trying a partial resynchronization (request {replid}:{next})."));
+            self.notice(format!("Requesting a partial resync from {replid}:{next}"));
         } else {
             command(&[b"PSYNC", b"?", b"-1"], &mut out);
-            self.notice("Partial resynchronization not possible (no cached master)".to_owned());
+            self.notice(
+                "Requesting a full sync: there is no replication history to resume".to_owned(),
+            );
         }
         self.actions.push_back(Action::Send(out));
         if self.promotion_requests.is_some() {
@@ -347,17 +349,19 @@ impl Replica {
         }
         let replid = resume.replid;
         self.received = resume.applied;
-        self.notice("Successful partial resynchronization with master.".to_owned());
+        self.notice("Successful partial resynchronization; no snapshot is needed".to_owned());
         self.actions.push_back(Action::Continue { replid });
         self.enter_online(now, peer);
-        let text = "MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.";
+        let text = "Resumed replication from the primary's backlog";
         self.notice(text.to_owned());
         Ok(())
     }
 
     fn not_critical(&mut self, option: &str, line: &[u8]) {
         let reply = printable(line);
-        let text = format!("(Non critical) Master does not understand REPLCONF {option}: {reply}");
+        let text = format!(
+            "The primary rejected the optional REPLCONF {option}; continuing without it: {reply}"
+        );
         self.actions.push_back(Action::Log(Level::Notice, text));
     }
 }

@@ -29,7 +29,7 @@ impl Replica {
         }
         let may_continue = worked && self.resume.is_some();
         if may_continue {
-            self.notice("Caching the disconnected master state.".to_owned());
+            self.notice("Retaining the replication ID and offset for a partial resync".to_owned());
         }
         self.close(&fault.to_string());
         if may_continue

@@ -43,16 +43,12 @@ impl Replica {
                 *phase = Phase::Payload { decoder, total, read: 0 };
                 self.notice(match total {
                     Some(total) => {
-                        format!(
-                            "MASTER <-> REPLICA sync: receiving {total} bytes from master to parser"
-                        )
+                        format!("Full sync: receiving a snapshot of {total} bytes")
                     }
-                    None => "MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF \
-                             to parser"
-                        .to_owned(),
+                    None => "Full sync: receiving a diskless snapshot of unknown size".to_owned(),
                 });
                 // The snapshot is loaded while it is being received.
-                self.notice("MASTER <-> REPLICA sync: Loading DB in memory".to_owned());
+                self.notice("Full sync: Loading DB in memory".to_owned());
                 let FullSync { replid, offset, .. } = sync;
                 self.actions.push_back(Action::StartSnapshot { replid, offset, length: total });
                 (total, 0, total == Some(0))

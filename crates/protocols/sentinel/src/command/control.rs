@@ -82,7 +82,10 @@ impl Sentinel {
         if self.is_lossless(&name) {
             return self.request_lossless_switchover(&name);
         }
-        self.log(Level::Notice, format!("Executing user requested FAILOVER of '{name}'"));
+        self.log(
+            Level::Notice,
+            format!("Starting a manual failover of '{name}' (SENTINEL FAILOVER)"),
+        );
         self.start_failover(&name, Cause::Manual, now);
         Ok(Reply::ok())
     }

@@ -115,7 +115,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arguments: 1..=1,
         help: &[
             "GET-MASTER-ADDR-BY-NAME <master-name>",
-            "    Return the ip and port of the master with that name.",
+            "    Return the current address of the named primary.",
         ],
         needs_persist: never,
         run: |sentinel, args, _| Ok(sentinel.primary_address(&args[0])),

@@ -32,7 +32,7 @@ pub const BITCOUNT: Command = Command {
             .optional(),
         ],
         reply: &[ReplyShape::Integer("The number of set bits.")],
-        history: &[("7.0.0", "Added the `BYTE|BIT` option.")],
+        history: &[("7.0.0", "Accepts `BYTE|BIT`.")],
         ..CommandSpec::EMPTY
     },
     run: bitcount,

@@ -34,7 +34,7 @@ pub const BITPOS: Command = Command {
             .optional(),
         ],
         reply: &[ReplyShape::Integer("The position of the bit, or -1 if there is none.")],
-        history: &[("7.0.0", "Added the `BYTE|BIT` option.")],
+        history: &[("7.0.0", "Accepts `BYTE|BIT`.")],
         ..CommandSpec::EMPTY
     },
     run: bitpos,

@@ -28,10 +28,7 @@ pub const FLUSHDB: Command = Command {
             .optional()],
         reply: &[ReplyShape::Status("OK")],
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        history: &[
-            ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
-            ("6.2.0", "Added the `SYNC` flushing mode modifier."),
-        ],
+        history: &[("4.0.0", "Accepts `ASYNC`."), ("6.2.0", "Accepts `SYNC`.")],
         endpoint: EndpointRoute::AllSlots(ReplyJoin::Same),
         ..CommandSpec::EMPTY
     },

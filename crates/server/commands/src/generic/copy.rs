@@ -47,7 +47,7 @@ pub const MOVE: Command = Command {
         name: "move",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Moves a key to another database.",
+        summary: "Transfers a key from the selected database to a different one.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("db")],

@@ -63,9 +63,9 @@ pub const RESTORE: Command = Command {
         ],
         reply: &[ReplyShape::Status("OK")],
         history: &[
-            ("3.0.0", "Added the `REPLACE` modifier."),
-            ("5.0.0", "Added the `ABSTTL` modifier."),
-            ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
+            ("3.0.0", "Accepts `REPLACE`."),
+            ("5.0.0", "Accepts `ABSTTL`."),
+            ("5.0.0", "Accepts `IDLETIME` and `FREQ`."),
         ],
         ..CommandSpec::EMPTY
     },

@@ -18,7 +18,7 @@ pub const EXISTS: Command = Command {
         args: &[Arg::key("key").multiple()],
         reply: &[ReplyShape::Integer("The number of keys that exist.")],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
-        history: &[("3.0.3", "Accepts multiple `key` arguments.")],
+        history: &[("3.0.3", "Accepts several keys.")],
         values: ValueUse::Never,
         forwarding: Forwarding::PerSlot(ReplyJoin::Sum),
         ..CommandSpec::EMPTY

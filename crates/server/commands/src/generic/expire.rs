@@ -25,7 +25,7 @@ pub const EXPIRE: Command = Command {
         reply: &[ReplyShape::Integer(
             "1 if the expiry was set; 0 if the key does not exist or the condition is not met.",
         )],
-        history: &[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")],
+        history: &[("7.0.0", "Accepts `NX`, `XX`, `GT` and `LT`.")],
         values: ValueUse::Never,
         ..CommandSpec::EMPTY
     },

@@ -78,10 +78,10 @@ pub const MIGRATE: Command = Command {
         reply: &[ReplyShape::Status("OK"), ReplyShape::Status("NOKEY, if none of the keys exists")],
         tips: &["nondeterministic_output"],
         history: &[
-            ("3.0.0", "Added the `COPY` and `REPLACE` options."),
-            ("3.0.6", "Added the `KEYS` option."),
-            ("4.0.7", "Added the `AUTH` option."),
-            ("6.0.0", "Added the `AUTH2` option."),
+            ("3.0.0", "Accepts `COPY` and `REPLACE`."),
+            ("3.0.6", "Accepts `KEYS`."),
+            ("4.0.7", "Accepts `AUTH`."),
+            ("6.0.0", "Accepts `AUTH2`."),
         ],
         ..CommandSpec::EMPTY
     },

@@ -37,10 +37,7 @@ pub const RENAMENX: Command = Command {
         reply: &[ReplyShape::Integer(
             "1 if the key was renamed, 0 if the new name already exists.",
         )],
-        history: &[(
-            "3.2.0",
-            "The command no longer returns an error when source and destination names are the same.",
-        )],
+        history: &[("3.2.0", "Accepts a destination that equals the source.")],
         ..RENAME.spec
     },
     run: renamenx,

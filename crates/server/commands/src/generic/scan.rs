@@ -41,7 +41,7 @@ pub const SCAN: Command = Command {
             "The next cursor (0 when the iteration is complete) and an array of keys.",
         )],
         tips: &["nondeterministic_output", "request_policy:special"],
-        history: &[("6.0.0", "Added the `TYPE` subcommand.")],
+        history: &[("6.0.0", "Accepts `TYPE`.")],
         endpoint: EndpointRoute::Cursor,
         ..CommandSpec::EMPTY
     },

@@ -24,7 +24,7 @@ pub const TTL: Command = Command {
             "The time, -1 if the key has no expiry, or -2 if it does not exist.",
         )],
         tips: &["nondeterministic_output"],
-        history: &[("2.8.0", "Added the -2 reply.")],
+        history: &[("2.8.0", "Returns -2 for a missing key.")],
         values: ValueUse::Never,
         ..CommandSpec::EMPTY
     },

@@ -28,7 +28,7 @@ pub const GEOADD: Command = Command {
             .multiple(),
         ],
         reply: &[ReplyShape::Integer("The number of members added; with CH, added or moved.")],
-        history: &[("6.2.0", "Added the `CH`, `NX` and `XX` options.")],
+        history: &[("6.2.0", "Accepts `CH`, `NX` and `XX`.")],
         ..CommandSpec::EMPTY
     },
     run: geoadd,

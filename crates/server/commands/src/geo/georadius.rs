@@ -35,13 +35,10 @@ pub const GEORADIUS: Command = Command {
             ReplyShape::Integer("The number of members stored."),
         ],
         history: &[
-            ("6.2.0", "Added the `ANY` option for `COUNT`."),
-            ("7.0.0", "Added support for uppercase unit names."),
+            ("6.2.0", "Accepts `ANY` after `COUNT`."),
+            ("7.0.0", "Accepts units in uppercase."),
         ],
-        deprecated: Some((
-            "6.2.0",
-            "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument",
-        )),
+        deprecated: Some(("6.2.0", "`GEOSEARCH ... BYRADIUS` or `GEOSEARCHSTORE ... BYRADIUS`")),
         ..CommandSpec::EMPTY
     },
     run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: false, stores: true }),
@@ -58,8 +55,8 @@ pub const GEORADIUS_RO: Command = Command {
         keys: &[SOURCE],
         args: without_stores(GEORADIUS.spec.args),
         reply: FOUND,
-        history: &[("6.2.0", "Added the `ANY` option for `COUNT`.")],
-        deprecated: Some(("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")),
+        history: &[("6.2.0", "Accepts `ANY` after `COUNT`.")],
+        deprecated: Some(("6.2.0", "`GEOSEARCH ... BYRADIUS`")),
         ..GEORADIUS.spec
     },
     run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: false, stores: false }),
@@ -85,10 +82,10 @@ pub const GEORADIUSBYMEMBER: Command = Command {
             Arg::key("key").token("STORE").optional(),
             Arg::key("key").token("STOREDIST").optional(),
         ],
-        history: &[("7.0.0", "Added support for uppercase unit names.")],
+        history: &[("7.0.0", "Accepts units in uppercase.")],
         deprecated: Some((
             "6.2.0",
-            "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments",
+            "`GEOSEARCH ... FROMMEMBER ... BYRADIUS`, or the same form of `GEOSEARCHSTORE`",
         )),
         ..GEORADIUS.spec
     },
@@ -103,7 +100,7 @@ pub const GEORADIUSBYMEMBER_RO: Command = Command {
         summary: "Finds members within a distance of a member, without storing the result.",
         args: without_stores(GEORADIUSBYMEMBER.spec.args),
         history: &[],
-        deprecated: Some(("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")),
+        deprecated: Some(("6.2.0", "`GEOSEARCH ... FROMMEMBER ... BYRADIUS`")),
         ..GEORADIUS_RO.spec
     },
     run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: true, stores: false }),

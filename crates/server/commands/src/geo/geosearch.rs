@@ -17,7 +17,7 @@ pub const GEOSEARCH: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), FROM, BY, ORDER, COUNT, WITHCOORD, WITHDIST, WITHHASH],
         reply: &[ReplyShape::Array("The members, each with the requested details.")],
-        history: &[("7.0.0", "Added support for uppercase unit names.")],
+        history: &[("7.0.0", "Accepts units in uppercase.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| run(cx, args, SearchCommand::Search { stores: false }),

@@ -26,7 +26,7 @@ pub const HSET: Command = Command {
             Arg::block("field_value", &[Arg::bytes("field"), Arg::bytes("value")]).multiple(),
         ],
         reply: &[ReplyShape::Integer("The number of fields added.")],
-        history: &[("4.0.0", "Accepts multiple `field` and `value` arguments.")],
+        history: &[("4.0.0", "Accepts several fields with their values.")],
         ..CommandSpec::EMPTY
     },
     run: hset,
@@ -48,7 +48,7 @@ pub const HMSET: Command = Command {
             Arg::block("field_value", &[Arg::bytes("field"), Arg::bytes("value")]).multiple(),
         ],
         reply: &[ReplyShape::Status("OK")],
-        deprecated: Some(("4.0.0", "`HSET` with multiple field-value pairs")),
+        deprecated: Some(("4.0.0", "`HSET`, which accepts several fields")),
         ..CommandSpec::EMPTY
     },
     run: hmset,
@@ -240,7 +240,7 @@ pub const HDEL: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::bytes("field").multiple()],
         reply: &[ReplyShape::Integer("The number of fields removed.")],
-        history: &[("2.4.0", "Accepts multiple `field` arguments.")],
+        history: &[("2.4.0", "Accepts several fields.")],
         ..CommandSpec::EMPTY
     },
     run: hdel,

@@ -28,7 +28,7 @@ pub const BLPOP: Command = Command {
             ReplyShape::Array("The key and the element."),
             ReplyShape::Null("The timeout expired."),
         ],
-        history: &[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")],
+        history: &[("6.0.0", "Accepts fractions of a second in `timeout`.")],
         forwarding: Forwarding::FirstReady,
         ..CommandSpec::EMPTY
     },
@@ -99,8 +99,8 @@ pub const BRPOPLPUSH: Command = Command {
         summary: "Moves the last element of a list to the head of another, or blocks until one is available.",
         keys: SOURCE_AND_DESTINATION,
         args: &[Arg::key("source"), Arg::key("destination"), Arg::double("timeout")],
-        history: &[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")],
-        deprecated: Some(("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")),
+        history: &[("6.0.0", "Accepts fractions of a second in `timeout`.")],
+        deprecated: Some(("6.2.0", "`BLMOVE ... RIGHT LEFT`")),
         ..BLMOVE.spec
     },
     run: brpoplpush,

@@ -42,7 +42,7 @@ pub const RPOPLPUSH: Command = Command {
         since: "1.2.0",
         summary: "Moves the last element of a list to the head of another.",
         args: &[Arg::key("source"), Arg::key("destination")],
-        deprecated: Some(("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")),
+        deprecated: Some(("6.2.0", "`LMOVE ... RIGHT LEFT`")),
         ..LMOVE.spec
     },
     run: rpoplpush,

@@ -22,7 +22,7 @@ pub const LPOP: Command = Command {
             ReplyShape::Array("The elements, if a count is given."),
             ReplyShape::Null("The key does not exist."),
         ],
-        history: &[("6.2.0", "Added the `count` argument.")],
+        history: &[("6.2.0", "Accepts `count`.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| pop(cx, args, End::Left),

@@ -20,7 +20,7 @@ pub const LPUSH: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("element").multiple()],
         reply: &[ReplyShape::Integer("The new length of the list.")],
-        history: &[("2.4.0", "Accepts multiple `element` arguments.")],
+        history: &[("2.4.0", "Accepts several elements.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| push(cx, args, End::Left, true),
@@ -47,7 +47,7 @@ pub const LPUSHX: Command = Command {
         reply: &[ReplyShape::Integer(
             "The new length of the list, or 0 if the key does not exist.",
         )],
-        history: &[("4.0.0", "Accepts multiple `element` arguments.")],
+        history: &[("4.0.0", "Accepts several elements.")],
         ..LPUSH.spec
     },
     run: |cx, args| push(cx, args, End::Left, false),

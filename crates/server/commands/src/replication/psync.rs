@@ -63,7 +63,7 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     if request.len() > 2 && values::string::parse_i64(request.argument(2)).is_none() {
         let name = &cx.session.info.address;
-        tracing::warn!("Replica {name} asks for synchronization but with a wrong offset");
+        tracing::warn!("Rejected PSYNC from replica {name}: the offset is not an integer");
         return Err(CommandError::NotInteger);
     }
     let allows_foreign = cx.check_operation(Operation::ServeForeignReplica);

@@ -17,7 +17,7 @@ pub const SINTER: Command = Command {
         since: "1.0.0",
         group: Group::Set,
         summary: "Intersects sets.",
-        complexity: "O(N*M), where N is the size of the smallest set and M is the number of sets.",
+        complexity: "O(N*M) for M sets, of which the smallest has N members.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::range(1, -1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key").multiple()],
@@ -37,7 +37,7 @@ pub const SINTERSTORE: Command = Command {
         since: "1.0.0",
         group: Group::Set,
         summary: "Intersects sets and stores the result.",
-        complexity: "O(N*M), where N is the size of the smallest set and M is the number of sets.",
+        complexity: "O(N*M) for M sets, of which the smallest has N members.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update]),
@@ -105,7 +105,7 @@ pub const SINTERCARD: Command = Command {
         since: "7.0.0",
         group: Group::Set,
         summary: "Counts the members that the sets have in common.",
-        complexity: "O(N*M), where N is the size of the smallest set and M is the number of sets.",
+        complexity: "O(N*M) for M sets, of which the smallest has N members.",
         flags: &[Flag::ReadOnly, Flag::MovableKeys],
         keys: &[KeySpec::counted(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[

@@ -18,7 +18,7 @@ pub const SDIFFCARD: Command = Command {
         name: "sdiffcard",
         since: "8.10.0",
         summary: "Counts the members of the first set that are in none of the others.",
-        complexity: "O(N*M), where N is the size of the first set and M is the number of sets.",
+        complexity: "O(N*M) for M sets, of which the first has N members.",
         reply: &[ReplyShape::Integer("The size of the difference, at most the limit.")],
         ..SINTERCARD.spec
     },

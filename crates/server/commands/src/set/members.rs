@@ -20,7 +20,7 @@ pub const SADD: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
         reply: &[ReplyShape::Integer("The number of members added.")],
-        history: &[("2.4.0", "Accepts multiple `member` arguments.")],
+        history: &[("2.4.0", "Accepts several members.")],
         ..CommandSpec::EMPTY
     },
     run: sadd,
@@ -39,7 +39,7 @@ pub const SREM: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
         reply: &[ReplyShape::Integer("The number of members removed.")],
-        history: &[("2.4.0", "Accepts multiple `member` arguments.")],
+        history: &[("2.4.0", "Accepts several members.")],
         ..CommandSpec::EMPTY
     },
     run: srem,
@@ -128,7 +128,7 @@ pub const SMOVE: Command = Command {
         name: "smove",
         since: "1.0.0",
         group: Group::Set,
-        summary: "Moves a member from one set to another.",
+        summary: "Removes a member from the source set and adds it to the destination set.",
         complexity: "O(1)",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[

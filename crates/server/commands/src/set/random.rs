@@ -35,7 +35,7 @@ pub const SPOP: Command = Command {
             ReplyShape::Array("The members."),
         ],
         tips: &["nondeterministic_output"],
-        history: &[("3.2.0", "Added the `count` argument.")],
+        history: &[("3.2.0", "Accepts `count`.")],
         ..CommandSpec::EMPTY
     },
     run: spop,
@@ -59,7 +59,7 @@ pub const SRANDMEMBER: Command = Command {
             ReplyShape::Array("The members."),
         ],
         tips: &["nondeterministic_output"],
-        history: &[("2.6.0", "Added the optional `count` argument.")],
+        history: &[("2.6.0", "Accepts `count`.")],
         ..CommandSpec::EMPTY
     },
     run: srandmember,

@@ -34,8 +34,8 @@ pub const ZADD: Command = Command {
         ],
         history: &[
             ("2.4.0", "Accepts multiple elements."),
-            ("3.0.2", "Added the `XX`, `NX`, `CH` and `INCR` options."),
-            ("6.2.0", "Added the `GT` and `LT` options."),
+            ("3.0.2", "Accepts `XX`, `NX`, `CH` and `INCR`."),
+            ("6.2.0", "Accepts `GT` and `LT`."),
         ],
         ..CommandSpec::EMPTY
     },

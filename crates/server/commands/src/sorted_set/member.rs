@@ -93,7 +93,7 @@ pub const ZRANK: Command = Command {
             ReplyShape::Array("With WITHSCORE: the rank and the score."),
             ReplyShape::Null("The key or member does not exist."),
         ],
-        history: &[("7.2.0", "Added the optional `WITHSCORE` argument.")],
+        history: &[("7.2.0", "Accepts `WITHSCORE`.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| rank(cx, args, false),

@@ -86,7 +86,7 @@ pub const BZPOPMIN: Command = Command {
             ReplyShape::Array("The key, the member and its score."),
             ReplyShape::Null("The timeout expired."),
         ],
-        history: &[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")],
+        history: &[("6.0.0", "Accepts fractions of a second in `timeout`.")],
         forwarding: Forwarding::FirstReady,
         ..CommandSpec::EMPTY
     },

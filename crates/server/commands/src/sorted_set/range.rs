@@ -17,7 +17,7 @@ const SORT_BY: Arg =
         .optional();
 const WITHSCORES: Arg = Arg::word("withscores", "WITHSCORES").optional();
 const FOUND: &[ReplyShape] = &[ReplyShape::Array("The members, with their scores if requested.")];
-const BY_RANGE: (&str, &str) = ("6.2.0", "`ZRANGE` with the `BYSCORE` argument");
+const BY_RANGE: (&str, &str) = ("6.2.0", "`ZRANGE ... BYSCORE`");
 
 /// ZRANGE.
 pub const ZRANGE: Command = Command {
@@ -39,7 +39,7 @@ pub const ZRANGE: Command = Command {
             WITHSCORES,
         ],
         reply: FOUND,
-        history: &[("6.2.0", "Added the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")],
+        history: &[("6.2.0", "Accepts `REV`, `BYSCORE`, `BYLEX` and `LIMIT`.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| range(cx, args, None, false),
@@ -53,7 +53,7 @@ pub const ZREVRANGE: Command = Command {
         summary: "Returns the members between two ranks, highest score first.",
         args: &[Arg::key("key"), Arg::integer("start"), Arg::integer("stop"), WITHSCORES],
         history: &[],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` argument")),
+        deprecated: Some(("6.2.0", "`ZRANGE ... REV`")),
         ..ZRANGE.spec
     },
     run: |cx, args| range(cx, args, Some(RangeBy::Rank), true),
@@ -67,7 +67,7 @@ pub const ZRANGEBYSCORE: Command = Command {
         since: "1.0.5",
         summary: "Returns the members between two scores.",
         args: &[Arg::key("key"), Arg::double("min"), Arg::double("max"), WITHSCORES, LIMIT],
-        history: &[("2.0.0", "Added the `WITHSCORES` modifier.")],
+        history: &[("2.0.0", "Accepts `WITHSCORES`.")],
         deprecated: Some(BY_RANGE),
         ..ZRANGE.spec
     },
@@ -82,8 +82,8 @@ pub const ZREVRANGEBYSCORE: Command = Command {
         since: "2.2.0",
         summary: "Returns the members between two scores, highest score first.",
         args: &[Arg::key("key"), Arg::double("max"), Arg::double("min"), WITHSCORES, LIMIT],
-        history: &[("2.1.6", "`min` and `max` can be exclusive.")],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")),
+        history: &[("2.1.6", "Accepts exclusive bounds.")],
+        deprecated: Some(("6.2.0", "`ZRANGE ... BYSCORE REV`")),
         ..ZRANGE.spec
     },
     run: |cx, args| range(cx, args, Some(RangeBy::Score), true),
@@ -98,7 +98,7 @@ pub const ZRANGEBYLEX: Command = Command {
         summary: "Returns the members between two lexicographical bounds, if all scores are equal.",
         args: &[Arg::key("key"), Arg::bytes("min"), Arg::bytes("max"), LIMIT],
         history: &[],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `BYLEX` argument")),
+        deprecated: Some(("6.2.0", "`ZRANGE ... BYLEX`")),
         ..ZRANGE.spec
     },
     run: |cx, args| range(cx, args, Some(RangeBy::Lex), false),
@@ -111,7 +111,7 @@ pub const ZREVRANGEBYLEX: Command = Command {
         name: "zrevrangebylex",
         summary: "Returns the members between two lexicographical bounds in reverse, if all scores are equal.",
         args: &[Arg::key("key"), Arg::bytes("max"), Arg::bytes("min"), LIMIT],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")),
+        deprecated: Some(("6.2.0", "`ZRANGE ... BYLEX REV`")),
         ..ZRANGEBYLEX.spec
     },
     run: |cx, args| range(cx, args, Some(RangeBy::Lex), true),

@@ -39,13 +39,10 @@ pub const XADD: Command = Command {
         ],
         tips: &["nondeterministic_output"],
         history: &[
-            (
-                "6.2.0",
-                "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option.",
-            ),
-            ("7.0.0", "Added support for the `<ms>-*` explicit ID form."),
-            ("8.2.0", "Added the `KEEPREF`, `DELREF` and `ACKED` options."),
-            ("8.6.0", "Added the `IDMP` and `IDMPAUTO` options."),
+            ("6.2.0", "Accepts `NOMKSTREAM`, `MINID` and `LIMIT`."),
+            ("7.0.0", "Accepts IDs of the form `<ms>-*`."),
+            ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
+            ("8.6.0", "Accepts `IDMP` and `IDMPAUTO`."),
         ],
         ..CommandSpec::EMPTY
     },

@@ -19,7 +19,7 @@ pub const XAUTOCLAIM: Command = Command {
         since: "6.2.0",
         group: Group::Stream,
         summary: "Transfers pending entries that have been idle for a minimum time to a consumer.",
-        complexity: "O(1) if COUNT is small.",
+        complexity: "O(1) for a small COUNT.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[
@@ -38,8 +38,8 @@ pub const XAUTOCLAIM: Command = Command {
         tips: &["nondeterministic_output"],
         history: &[(
             "7.0.0",
-            "Added an element to the reply array, containing deleted entries the command cleared \
-             from the PEL",
+            "The reply also lists the pending entries that were dropped because they had been \
+             deleted.",
         )],
         ..CommandSpec::EMPTY
     },

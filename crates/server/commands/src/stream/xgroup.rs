@@ -43,7 +43,7 @@ const CREATE: Command = Command {
             Arg::integer("entries_read").token("ENTRIESREAD").optional(),
         ],
         reply: &[ReplyShape::Status("OK")],
-        history: &[("7.0.0", "Added the `entries_read` named argument.")],
+        history: &[("7.0.0", "Accepts `entries_read`.")],
         ..ROW
     },
     run: create,
@@ -63,7 +63,7 @@ const SETID: Command = Command {
             Arg::integer("entries_read").token("ENTRIESREAD").optional(),
         ],
         reply: &[ReplyShape::Status("OK")],
-        history: &[("7.0.0", "Added the optional `entries_read` argument.")],
+        history: &[("7.0.0", "Accepts `entries_read`.")],
         ..ROW
     },
     run: setid,

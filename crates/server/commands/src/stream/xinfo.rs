@@ -46,11 +46,11 @@ const STREAM: Command = Command {
         ],
         reply: &[ReplyShape::Map("The properties of the stream, by name.")],
         history: &[
-            ("6.0.0", "Added the `FULL` modifier."),
+            ("6.0.0", "Accepts `FULL`."),
             (
                 "7.0.0",
-                "Added the `max-deleted-entry-id`, `entries-added`, `recorded-first-entry-id`, \
-                 `entries-read` and `lag` fields",
+                "The reply includes `max-deleted-entry-id`, `entries-added`, \
+                 `recorded-first-entry-id`, `entries-read` and `lag`.",
             ),
         ],
         ..ROW
@@ -65,7 +65,7 @@ const GROUPS: Command = Command {
         summary: "Lists the consumer groups of a stream.",
         args: &[Arg::key("key")],
         reply: &[ReplyShape::Array("The properties of each group, by name.")],
-        history: &[("7.0.0", "Added the `entries-read` and `lag` fields")],
+        history: &[("7.0.0", "The reply includes `entries-read` and `lag`.")],
         ..ROW
     },
     run: groups,

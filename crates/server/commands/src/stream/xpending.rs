@@ -37,7 +37,7 @@ pub const XPENDING: Command = Command {
              interval, for each entry: ID, consumer, milliseconds since delivery and delivery count.",
         )],
         tips: &["nondeterministic_output"],
-        history: &[("6.2.0", "Added the `IDLE` option and exclusive range intervals.")],
+        history: &[("6.2.0", "Accepts `IDLE` and exclusive bounds.")],
         ..CommandSpec::EMPTY
     },
     run: xpending,

@@ -16,7 +16,7 @@ const ROW: CommandSpec = CommandSpec {
         ReplyShape::Array("The entries, each with its ID and a list of fields and values."),
         ReplyShape::Null("COUNT is 0."),
     ],
-    history: &[("6.2.0", "Added exclusive ranges.")],
+    history: &[("6.2.0", "Accepts exclusive bounds.")],
     ..CommandSpec::EMPTY
 };
 

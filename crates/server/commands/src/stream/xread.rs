@@ -41,7 +41,7 @@ pub const XREAD: Command = Command {
             ),
             ReplyShape::Null("There are no entries to read, or the timeout expired."),
         ],
-        history: &[("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options.")],
+        history: &[("8.10.0", "Accepts `MAXCOUNT` and `MAXSIZE`.")],
         forwarding: Forwarding::PerStream,
         ..CommandSpec::EMPTY
     },

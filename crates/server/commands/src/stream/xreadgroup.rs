@@ -50,7 +50,7 @@ pub const XREADGROUP: Command = Command {
             ),
             ReplyShape::Null("There are no entries to read, or the timeout expired."),
         ],
-        history: &[("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options.")],
+        history: &[("8.10.0", "Accepts `MAXCOUNT` and `MAXSIZE`.")],
         ..CommandSpec::EMPTY
     },
     run: xreadgroup,

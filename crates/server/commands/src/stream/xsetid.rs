@@ -24,7 +24,7 @@ pub const XSETID: Command = Command {
             Arg::bytes("max_deleted_entry_id").token("MAXDELETEDID").optional(),
         ],
         reply: &[ReplyShape::Status("OK")],
-        history: &[("7.0.0", "Added the `entries_added` and `max_deleted_entry_id` arguments.")],
+        history: &[("7.0.0", "Accepts `entries_added` and `max_deleted_entry_id`.")],
         ..CommandSpec::EMPTY
     },
     run: xsetid,

@@ -24,8 +24,8 @@ pub const XTRIM: Command = Command {
         reply: &[ReplyShape::Integer("The number of entries removed.")],
         tips: &["nondeterministic_output"],
         history: &[
-            ("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option."),
-            ("8.2.0", "Added the `KEEPREF`, `DELREF` and `ACKED` options."),
+            ("6.2.0", "Accepts `MINID` and `LIMIT`."),
+            ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         ..CommandSpec::EMPTY
     },

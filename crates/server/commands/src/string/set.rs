@@ -52,11 +52,11 @@ pub const SET: Command = Command {
             ReplyShape::Null("The condition was not met or, with GET, the key did not exist."),
         ],
         history: &[
-            ("2.6.12", "Added the `EX`, `PX`, `NX` and `XX` options."),
-            ("6.0.0", "Added the `KEEPTTL` option."),
-            ("6.2.0", "Added the `GET`, `EXAT` and `PXAT` option."),
-            ("7.0.0", "Allowed the `NX` and `GET` options to be used together."),
-            ("8.4.0", "Added the `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` options."),
+            ("2.6.12", "Accepts `EX`, `PX`, `NX` and `XX`."),
+            ("6.0.0", "Accepts `KEEPTTL`."),
+            ("6.2.0", "Accepts `GET`, `EXAT` and `PXAT`."),
+            ("7.0.0", "Accepts `NX` together with `GET`."),
+            ("8.4.0", "Accepts `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
         ],
         values: ValueUse::WithOption(3, &["GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE"]),
         ..CommandSpec::EMPTY

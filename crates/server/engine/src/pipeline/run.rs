@@ -69,10 +69,9 @@ impl Worker<'_> {
             // These errors are also sent to unauthenticated clients, as in Redis.
             Err(CommandError::UnknownCommand { name, .. }) if is_foreign_protocol(&name) => {
                 tracing::warn!(
-                    "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or \
-                     Host: commands to Redoubt. This is likely due to an attacker attempting to use \
-                     Cross Protocol Scripting to compromise your instance. Connection from {} \
-                     aborted.",
+                    "Possible SECURITY ATTACK: closed the connection from {}, which sent an HTTP \
+                     request (POST or Host:). A web page may be attempting cross-protocol \
+                     scripting. Check which hosts can reach this port",
                     session.info.address
                 );
                 return Outcome::Abort;

@@ -295,7 +295,7 @@ impl Call<'_, '_> {
             host.call.worker.script_reply = std::mem::take(host.call.reply);
         }
         if host.end == Some(AbortReason::Killed) {
-            tracing::warn!("Lua script killed by user with SCRIPT KILL.");
+            tracing::warn!("SCRIPT KILL terminated the running Lua script");
             if !self.reply[start..].starts_with(b"-") {
                 self.reply.truncate(start);
                 Writer::new(self.reply, self.session.protocol).error(KILLED);

@@ -266,8 +266,8 @@ impl RunningGuard<'_> {
         if let Some(running) = self.programs.running() {
             let spent_ms = base::clock::monotonic_us().saturating_sub(running.began_us) / 1000;
             tracing::warn!(
-                "Slow script detected: still in execution after {spent_ms} milliseconds. You can try killing the \
-                 script using the {} KILL command. Script name is: {}.",
+                "Slow script detected: it has been running for {spent_ms} ms. To terminate it, \
+                 use {} KILL. Script: {}",
                 running.killer(),
                 running.name
             );

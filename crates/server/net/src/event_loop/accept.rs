@@ -90,7 +90,7 @@ impl LoopState<'_> {
             };
             if listener.is_encrypted() {
                 if let Err(error) = self.start_handshake(socket) {
-                    tracing::warn!("Error accepting a client connection: {error}");
+                    tracing::warn!("Cannot start the TLS handshake with a client: {error}");
                 }
                 continue;
             }

@@ -177,7 +177,7 @@ impl Shared {
             address.map_or_else(|_| "?:0".to_owned(), |address| address.to_string())
         };
         let (addr, laddr) = (text(handshake.socket.peer()), text(handshake.socket.local()));
-        tracing::warn!("Error accepting a client connection: {reason} (addr={addr} laddr={laddr})");
+        tracing::warn!("Failed to accept a TLS connection: {reason} (addr={addr} laddr={laddr})");
         self.forget(handshake);
     }
 }

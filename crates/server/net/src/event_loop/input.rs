@@ -63,7 +63,8 @@ impl LoopState<'_> {
                 if (connection.input.len() - connection.consumed) as u64 > limit {
                     self.node.telemetry().stats().query_buffer_limit_disconnections.add(1);
                     tracing::warn!(
-                        "Closing client that reached max query buffer length: id={} addr={}",
+                        "Disconnecting client id={} addr={}: its unprocessed input exceeds the \
+                         query buffer limit (client-query-buffer-limit)",
                         info.id,
                         info.address
                     );

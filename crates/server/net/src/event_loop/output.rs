@@ -127,7 +127,8 @@ impl LoopState<'_> {
         let Some(connection) = self.slots[slot].as_ref() else { return };
         let info = &connection.session.info;
         tracing::warn!(
-            "Client id={} addr={} closed for overcoming of output buffer limits.",
+            "Client id={} addr={} closed for overcoming of output buffer limits. It reads too \
+             slowly; see client-output-buffer-limit",
             info.id,
             info.address
         );

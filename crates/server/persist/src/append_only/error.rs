@@ -59,7 +59,7 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] oplog::OutOfBacklog),
     /// The existing file cannot be continued.
-    #[error("Can't open the append-only file: {0}")]
+    #[error("Cannot open the AOF: {0}")]
     Open(#[from] DirectoryError),
     /// The thread cannot be started.
     #[error("Cannot start the AOF writer thread: {0}")]

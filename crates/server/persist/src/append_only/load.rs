@@ -64,14 +64,13 @@ pub enum AofError {
     #[error("{0}")]
     Directory(#[from] DirectoryError),
     /// An RDB preamble cannot be read.
-    #[error("Error reading the RDB preamble of the AOF file {0}: {1}")]
+    #[error("Cannot load the snapshot at the start of the AOF {0}: {1}")]
     Snapshot(String, LoadError),
     /// A file is truncated.
     #[error(
-        "Unexpected end of file reading the append only file {file} at offset {offset}. You can: 1) \
-         Make a backup of your AOF file, then use redoubt check-aof --fix <filename.manifest>. 2) \
-         Alternatively you can set the 'aof-load-truncated' configuration option to yes and restart \
-         the server."
+        "Unexpected end of file reading the append only file {file} at offset {offset}. To \
+         discard the incomplete write, restart with aof-load-truncated yes, or copy the AOF \
+         directory and run redoubt check-aof --fix <filename.manifest>"
     )]
     Truncated {
         /// The file name.
@@ -81,8 +80,9 @@ pub enum AofError {
     },
     /// A file is corrupt.
     #[error(
-        "Bad file format reading the append only file {file}: {reason} at offset {offset}: make a \
-         backup of your AOF file, then use redoubt check-aof --fix <filename.manifest>"
+        "Bad file format reading the append only file {file}: {reason} at offset {offset}. To \
+         discard everything from that offset, copy the AOF directory and run redoubt check-aof \
+         --fix <filename.manifest>"
     )]
     Corrupt {
         /// The file name.
@@ -354,7 +354,7 @@ impl<'n> AofLoader<'n> {
                 let (file, from) = (piece.name.clone(), written_s);
                 return Err(AofError::TimeUnavailable { until, file, from });
             }
-            tracing::info!("Reading the remaining AOF tail...");
+            tracing::info!("Replaying the commands that follow the snapshot in the AOF");
             let mut records = Records::new(head, offset);
             let damage = self.requests(node, piece, &mut records)?;
             return match damage {
@@ -484,8 +484,11 @@ fn check_corruption(
 ) -> Result<(), AofError> {
     let file = piece.name.clone();
     if torn && node.settings().aof_load_truncated.get() {
-        tracing::warn!("!!! Warning: short read while loading the AOF file {file}!!!");
-        tracing::warn!("AOF {file} loaded anyway because aof-load-truncated is enabled: {damage}");
+        tracing::warn!("The AOF {file} ends with an incomplete write");
+        tracing::warn!(
+            "Loaded the AOF {file} up to the last complete write (aof-load-truncated yes): \
+             {damage}"
+        );
         return Ok(());
     }
     let offset = damage.offset;

@@ -297,7 +297,7 @@ impl Writer {
         self.end_rewrite(Err(WriterError::Aborted("the append-only file was turned off")));
         self.write_all();
         if let Err(error) = self.sync() {
-            tracing::warn!("Fail to fsync the AOF file: {error}");
+            tracing::warn!("Failed to sync the AOF to disk before closing it: {error}");
         }
         if let Some(mut open) = self.open.take() {
             open.end();
@@ -314,7 +314,7 @@ impl Writer {
     fn drop_temporary(&self, open: &OpenIncrement) {
         if let Some(path) = &open.temporary {
             let name = path.file_name().unwrap_or_default().display();
-            tracing::info!("Removing the temp incr aof file {name} in the background");
+            tracing::info!("Deleting the temporary incremental AOF {name}");
             // If this fails, the next file with this name truncates it anyway.
             let _ = self.directory.disk().remove(path);
         }
@@ -368,7 +368,10 @@ impl Writer {
                 Ok(()) => {}
                 Err(AppendError::Refused(error)) => {
                     if self.retry_at.is_none() {
-                        tracing::error!("Error writing to the AOF file: {error}");
+                        tracing::error!(
+                            "Failed to write to the AOF: {error}. Check the disk; the write is \
+                             retried"
+                        );
                     }
                     self.retry_at = Some(now + RETRY);
                     self.node.set_append_error(Some(base::reason(&error)));
@@ -412,7 +415,7 @@ impl Writer {
         }
         self.retry_at = None;
         if open.is_listed() && self.node.persistence().append_only().refuses() {
-            tracing::warn!("AOF write error looks solved. The server can write again.");
+            tracing::warn!("The AOF is writable again; accepting writes");
             self.node.set_append_error(None);
         }
         Ok(())

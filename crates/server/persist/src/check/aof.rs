@@ -242,10 +242,9 @@ impl Checker<'_> {
         };
         if !is_last {
             return fail(format!(
-                "Failed to truncate AOF {name} to timestamp {time} to offset {at} because it is not \
-                 the last file.\nIf you insist, please delete all files after this file according \
-                 to the manifest file and delete the corresponding records in manifest file \
-                 manually. Then re-run redis-check-aof."
+                "Failed to truncate AOF {name} to timestamp {time} to offset {at} because it is \
+                 not the last file.\nTo truncate it anyway, delete the files that follow it in \
+                 the manifest, remove their lines from the manifest, and run this command again."
             ));
         }
         self.truncate(path, name, at)?;

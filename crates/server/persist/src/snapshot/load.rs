@@ -138,11 +138,11 @@ impl Default for LoadOptions<'_> {
 }
 
 impl Dataset {
-    /// Logs the load statistics with the same message as Redis, which operators search for.
+    /// Logs the load statistics.
     pub fn log_loaded(&self) {
         let Dataset { keys, expired, empty, .. } = self;
         tracing::info!(
-            "Done loading RDB, keys loaded: {keys}, keys expired: {expired}, empty keys skipped: {empty}."
+            "Done loading RDB: {keys} keys loaded, {expired} expired, empty keys skipped: {empty}"
         );
     }
 

@@ -60,7 +60,7 @@ impl Inbound<'_> {
             return;
         }
         if let Some(file) = file {
-            tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
+            tracing::info!("Full sync: discarding the previous dataset");
             return self.start_reload(exclusive, Some(source), |node| match reload(node, file) {
                 Ok(dataset) => Message::Reloaded(Box::new(dataset)),
                 Err(error) => fail_reload(&error),

@@ -91,9 +91,8 @@ impl Fanout {
 
     /// Reports that the remaining replicas have been sent the complete snapshot.
     pub(super) fn finish(self) {
-        // This is the Redis message, which users search for.
         tracing::info!(
-            "Diskless rdb transfer, done reading from pipe, {} replicas still up.",
+            "The diskless snapshot is complete; {} replicas are still connected",
             self.targets.len()
         );
         for target in &self.targets {

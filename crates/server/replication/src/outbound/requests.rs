@@ -78,7 +78,8 @@ impl Outbound<'_> {
             Some(name) => {
                 // A reply would corrupt the replication stream.
                 tracing::warn!(
-                    "Replica generated a reply to command '{name}', disconnecting it: id={client} addr={address}"
+                    "Disconnecting replica id={client} addr={address}: a reply to its command \
+                     '{name}' would corrupt the replication stream"
                 );
                 Err(io::ErrorKind::InvalidInput.into())
             }

@@ -42,7 +42,9 @@ impl Outbound<'_> {
         }
         if self.takeover.since.is_none() {
             let replid = String::from_utf8_lossy(replid).replace(char::is_control, "?");
-            tracing::warn!("Failover request received for replid {replid}.");
+            tracing::warn!(
+                "The primary requested a switchover to this node (replication ID {replid})"
+            );
         }
         let since = *self.takeover.since.get_or_insert(now);
         if socket.has_ended() {
@@ -91,7 +93,9 @@ impl Outbound<'_> {
         drop(exclusive);
         let from = self.node.connections().clients().get(client).map(|info| info.address.clone());
         let from = from.unwrap_or_default();
-        tracing::info!("MASTER MODE enabled (failover request from 'id={client} addr={from}')");
+        tracing::info!(
+            "MASTER MODE enabled by a switchover that client id={client} addr={from} requested"
+        );
         TakeoverDecision::Now
     }
 

@@ -11,28 +11,28 @@ pub(crate) enum StartError {
     #[error("replicaof directive not allowed in cluster mode")]
     ReplicaOf,
     #[error(
-        "Redis port number too high for cluster mode. The cluster bus port number is calculated by adding 10000 \
-         to the Redis port number. Port 55535 is the highest, or set cluster-port."
+        "Cannot start in cluster mode: the cluster bus port (port + 10000) would exceed 65535. \
+         Use a port up to 55535, or set cluster-port."
     )]
     PortTooHigh,
     #[error("{error}\nFailed listening on port {port} (cluster), aborting.")]
     Listen { port: u16, error: net::BindError },
     #[error("{}: {}", .0, base::reason(.1))]
     Path(String, io::Error),
-    #[error("Can't open {} in order to acquire a lock: {}", .0, base::reason(.1))]
+    #[error("Cannot open and lock the cluster configuration file {}: {}", .0, base::reason(.1))]
     Open(String, io::Error),
     #[error(
-        "Sorry, the cluster configuration file {0} is already used by a different Redis Cluster node. Please make \
-         sure that different nodes use different cluster configuration files."
+        "Cannot lock the cluster configuration file {0}: it is already used by another node. Give \
+         each node its own cluster-config-file or dir."
     )]
     InUse(String),
     #[error(
-        "{0} is empty, but was previously written by this node ({1}), which other cluster nodes may still list. \
-         Restore the file from a copy, or remove it to start as a new node.\nUnrecoverable error: corrupted \
-         cluster config file."
+        "{0} is empty, but was previously written by this node ({1}), which other cluster nodes \
+         may still list. Restore the file from a copy, or remove it to start as a new \
+         node.\nCannot start: corrupted cluster config file."
     )]
     Emptied(String, RunId),
-    #[error("{0}, {1}\nUnrecoverable error: corrupted cluster config file.")]
+    #[error("{0}, {1}\nCannot start: corrupted cluster config file.")]
     Corrupted(String, ::cluster::FileError),
     #[error(
         "{name} belongs to a node with {had}, and cluster-databases cannot change between 1 and a higher value. \

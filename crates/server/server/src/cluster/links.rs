@@ -146,7 +146,7 @@ impl<'s> Links<'s> {
         if let LinkError::Resolve(cause) = error {
             tracing::debug!("Cannot resolve the host name of cluster node {to}: {cause}");
         } else {
-            tracing::trace!("Unable to connect to cluster node {to}: {error}");
+            tracing::trace!("Cannot open a cluster bus link to {to}: {error}");
         }
         if !matches!(error, LinkError::Refused) {
             return self.fail(id);

@@ -27,8 +27,8 @@ pub(crate) fn announce(settings: &Settings, path: Option<&Path>, sentinel: bool)
         tracing::info!("Configuration loaded from {}", path.display());
     } else {
         tracing::warn!(
-            "Warning: no config file specified, using the default config. In order to specify a \
-             config file use redoubt server /path/to/redis.conf"
+            "Using the default settings: no config file specified. To load one, run redoubt \
+             server /path/to/redis.conf"
         );
     }
     // A log collector expects only structured lines.

@@ -352,7 +352,7 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), DataE
         if !options.hides_keys {
             log_corruption(node.settings(), &error);
         }
-        tracing::error!("Terminating server after rdb file reading failure.");
+        tracing::error!("Exiting because the snapshot cannot be loaded");
         DataError::LoadSnapshot(name, error)
     })?;
     let Some(dataset) = loaded else { return Ok(()) };

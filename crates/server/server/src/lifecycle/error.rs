@@ -41,7 +41,7 @@ pub(crate) enum StartError {
     Role(engine::role::RoleError),
     #[error("Cannot start active-active replication: {0}")]
     RegionSettings(&'static str),
-    #[error("{0}\nFailed to configure TLS. Check logs for more info.")]
+    #[error("{0}\nFailed to configure TLS; check the tls-* settings.")]
     Tls(#[from] TlsSetupError),
     #[error(transparent)]
     KeyFile(#[from] encryption::KeyFileError),
@@ -49,7 +49,7 @@ pub(crate) enum StartError {
     Bind(#[from] net::BindError),
     #[error("{error}\nFailed listening on port {port} ({kind}), aborting.")]
     Listen { error: net::BindError, port: i64, kind: &'static str },
-    #[error("Configured to not listen anywhere, exiting.")]
+    #[error("Cannot start: no listener is configured. Set port, tls-port or unixsocket.")]
     NoListeners,
     #[error("cannot use the data directory: {0}")]
     Directory(io::Error),
@@ -57,7 +57,7 @@ pub(crate) enum StartError {
     DirectoryInUse(#[from] DirectoryInUse),
     #[error(transparent)]
     Identity(#[from] SaveIdentityError),
-    #[error("Aborting Redoubt startup because of ACL errors: {0}")]
+    #[error("Cannot load the ACL users: {0}")]
     Users(#[from] acl::FileError),
     #[error("'fence-isolated-primary yes' requires an embedded sentinel; set sentinel-port")]
     FenceWithoutSentinel,
@@ -101,11 +101,11 @@ pub(crate) enum TierError {
 /// Data files that cannot be loaded or preserved.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DataError {
-    #[error("Fatal error: can't open the RDB file {0} for reading: {1}")]
+    #[error("Cannot open the RDB file {0}: {1}")]
     OpenSnapshot(String, io::Error),
-    #[error("Fatal error: can't read the RDB file {0}: {1}")]
+    #[error("Cannot read the RDB file {0}: {1}")]
     ReadSnapshot(String, io::Error),
-    #[error("Fatal error loading the DB, check server logs. {0}: {1}")]
+    #[error("Fatal error loading the DB from {0}: {1}")]
     LoadSnapshot(String, rdb::LoadError),
     #[error("Cannot determine the origin of the snapshot: {0}")]
     Origin(io::Error),

@@ -55,8 +55,8 @@ pub(super) fn purge_in_background(settings: &Settings) {
 pub(super) fn lower_maxclients(settings: &Settings, clients: u64) {
     if clients < settings.maxclients.count() {
         tracing::warn!(
-            "maxclients has been reduced to {clients} to compensate for low ulimit. If you need \
-             higher maxclients increase 'ulimit -n'."
+            "Lowered maxclients to {clients} to fit the open file limit. To allow more clients, \
+             raise that limit (ulimit -n)"
         );
         settings.maxclients.set(i64::try_from(clients).unwrap_or(i64::MAX));
     }

@@ -114,7 +114,10 @@ fn opens_discovery(settings: &Settings) -> Option<bool> {
 pub(crate) fn run(ready: &PreparedConfig) -> i32 {
     let settings = &ready.settings;
     let Some(path) = &ready.loaded.path else {
-        report_fatal("Sentinel needs config file on disk to save state. Exiting...");
+        report_fatal(
+            "Cannot start Sentinel without a configuration file, in which it saves its state. \
+             Pass the path of a writable file.",
+        );
         return 1;
     };
     let started = Tls::start(settings).map_err(StartError::Tls).and_then(|tls| {

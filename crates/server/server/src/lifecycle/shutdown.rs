@@ -170,14 +170,16 @@ pub(crate) fn prepare(
     log_replica_status(node);
     let (is_open, begins, lost_to) = append_only_file(node);
     if begins && !request.force {
-        tracing::warn!("Writing initial AOF, can't exit.");
+        tracing::warn!(
+            "Writing initial AOF, can't exit. Retry when it is complete, or use SHUTDOWN FORCE"
+        );
         end_pause(node);
         return false;
     }
     if is_open && !begins {
         // No write may be acknowledged that is missing from the file.
         begin_pause(node);
-        tracing::info!("Calling fsync() on the AOF file.");
+        tracing::info!("Syncing the AOF to disk before shutdown");
     }
     let flushed = match lost_to {
         Some(text) => Err(WriterError::Refusing(text)),
@@ -198,11 +200,11 @@ pub(crate) fn prepare(
 fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
     let wanted = request.save.unwrap_or_else(|| !node.settings().save.get().is_empty());
     if wanted {
-        tracing::info!("Saving the final RDB snapshot before exiting.");
+        tracing::info!("Saving a snapshot before shutdown");
         // No write may be acknowledged that is missing from the snapshot.
         begin_pause(node);
         if let Err(text) = persist::snapshot::save_at_exit(node) {
-            tracing::error!("Error trying to save the DB, can't exit: {text}");
+            tracing::error!("Cannot save the snapshot for the shutdown: {text}");
             if !request.force {
                 end_pause(node);
                 return false;
@@ -246,7 +248,7 @@ fn log_replica_status(node: &Node) {
     let lagging = state.replicas.iter().filter(|row| row.offset < end);
     for row in lagging.clone() {
         tracing::info!(
-            "Lagging replica {}:{} reported offset {} behind master, lag={}, state={}.",
+            "Lagging replica {}:{} is {} bytes behind at shutdown (lag={}, state={})",
             row.host,
             row.port,
             end - row.offset,
@@ -257,13 +259,16 @@ fn log_replica_status(node: &Node) {
     let count = state.replicas.len();
     if count > 0 {
         let synced = count - lagging.count();
-        tracing::info!("{synced} of {count} replicas are in sync when shutting down.");
+        tracing::info!("Shutting down: {synced} of {count} replicas are in sync");
     }
 }
 
 /// Reports a failed shutdown to the client that requested it.
 pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
-    tracing::warn!("Errors trying to shut down the server. Check the logs for more information.");
+    tracing::warn!(
+        "Errors trying to shut down; the server keeps running. The preceding messages give the \
+         cause"
+    );
     if let Some((client, home)) = request.requested_by
         && let Some(mailbox) = node.connections().loops().mailboxes().get(home)
     {
@@ -283,7 +288,7 @@ fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> boo
     if node.role().is_replica() || !lagging() {
         return true;
     }
-    tracing::info!("Waiting for replicas before shutting down.");
+    tracing::info!("Delaying the shutdown until the replicas have caught up (shutdown-timeout)");
     begin_pause(node);
     // Set this before the replicas thread checks whether it may still request acknowledgements.
     node.role().pause().set_stop_deadline(Some(deadline));

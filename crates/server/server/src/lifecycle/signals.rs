@@ -48,7 +48,7 @@ pub(super) fn watch(
                 leave(&node, 1);
             }
             if node.data().is_loading() {
-                tracing::warn!("Received shutdown signal during loading, exiting now.");
+                tracing::warn!("Aborting the load and exiting because of a shutdown signal");
                 leave(&node, 0);
             }
             let settings = node.settings();

@@ -83,8 +83,7 @@ pub(super) fn load(
     accounts.load(&SystemDisk, lines)?;
     for user in accounts.users().iter().filter(|user| !user.is_on()) {
         tracing::info!(
-            "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this \
-             is not a configuration error.",
+            "User '{}' cannot authenticate because it is disabled. To enable it, add the rule 'on'",
             String::from_utf8_lossy(user.name())
         );
     }

@@ -303,7 +303,8 @@ impl Driver {
         if let Err(error) = self.state.write(state) {
             let (path, reason) = (self.state.path().display(), base::reason(&error));
             tracing::warn!(
-                "WARNING: Sentinel was not able to save the new configuration on disk!!!: {path}: {reason}"
+                "Cannot save the Sentinel state in {path}: {reason}. This sentinel cannot vote \
+                 until the file is writable"
             );
             self.machine.handle_persist_failed(clock::monotonic());
         }

@@ -196,7 +196,7 @@ fn filled(program: &Program, context: &CaseContext) -> Outcome<Node> {
 }
 
 /// Runs the CLI in a shell and returns its exit status, output and errors. For modes with variable output, numbers are
-/// masked and lines are sorted.
+/// masked, explanations are omitted and lines are sorted.
 fn capture(
     program: &Program,
     context: &CaseContext,
@@ -215,12 +215,22 @@ fn capture(
         if !line.starts_with("--") || FORMATS[1..6].iter().any(|format| line.starts_with(format)) {
             return text;
         }
-        let mut lines: Vec<String> = text.lines().map(mask_numbers).collect();
+        let mut lines: Vec<String> =
+            text.lines().filter(|line| !is_explanation(line)).map(mask_numbers).collect();
         lines.sort_unstable();
         lines.join("\n")
     });
     let [printed, errors] = texts;
     Ok([output.status.to_string(), printed, errors])
+}
+
+/// Returns whether a line is an explanation for human readers, which each CLI words differently: a comment before a
+/// report, or one of the closing notes of `--cluster help`.
+pub(super) fn is_explanation(line: &str) -> bool {
+    line.starts_with("# ")
+        || line.starts_with("  --cluster-yes  ")
+        || line
+            .contains("check, fix, reshard, del-node, set-timeout, info, rebalance, call, import")
 }
 
 /// Replaces each number with `N`.

@@ -2,6 +2,7 @@
 //! servers, and must produce the same lines and exit codes, apart from IDs and ports.
 
 use super::CaseContext;
+use super::client::is_explanation;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
@@ -247,7 +248,7 @@ impl Fixture<'_> {
         // The number of progress dots depends on timing.
         let dots_only = line.bytes().all(|byte| byte == b'.');
         let about_luck = line.contains("anti-affinity") || line.contains("in the same host");
-        if dots_only || about_luck {
+        if dots_only || about_luck || is_explanation(line) {
             return None;
         }
         let mut line = line.replace(&self.directory.display().to_string(), "FOLDER");

@@ -7,7 +7,7 @@ use crate::kernel::HostId;
 use std::collections::BTreeMap;
 
 /// The texts before a candidate's ID, in a line that ends with the epoch of the vote.
-const VOTES: [&str; 2] = ["+vote-for-leader ", "Failover auth granted to "];
+const VOTES: [&str; 2] = ["+vote-for-leader ", "Granted a failover vote to "];
 /// The text before the term of a lossless primary.
 const TERM: &str = "Elected as the primary of term ";
 /// The texts of the other victories, which do not name their epoch.

@@ -120,9 +120,9 @@ fn with_keys(request: &str) -> Option<&'static str> {
 fn the_largest_keys_are_found() {
     let server = server(with_keys);
     let expected = r#"
-# Scanning the entire keyspace to find biggest keys as well as
-# average sizes per key type.  You can use -i 0.1 to sleep 0.1 sec
-# per 100 SCAN commands (not usually needed).
+# Scanning all keys to find the biggest ones and the average size
+# of each type. To reduce the load on the server, add -i 0.1, which
+# pauses for 100 ms after every 100 SCAN calls.
 
 [00.00%] Biggest string found so far '"a"' with 4 bytes
 [00.00%] Biggest list   found so far '"l1"' with 2 items

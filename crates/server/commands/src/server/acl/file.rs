@@ -59,7 +59,7 @@ fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let path = path(cx)?;
     if let Err(error) = cx.node.connections().accounts().save(&path) {
         tracing::warn!(
-            "Writing ACL file for ACL SAVE: {}: {}",
+            "ACL SAVE failed: cannot write {}: {}",
             path.display(),
             base::reason(&error)
         );

@@ -75,6 +75,6 @@ pub fn rewrite_config(node: &Node, everything: bool) -> CommandResult {
     if let Some(users) = &configured {
         node.connections().accounts().replicated.set_configured(users);
     }
-    tracing::info!("CONFIG REWRITE executed with success.");
+    tracing::info!("CONFIG REWRITE updated the configuration file");
     Ok(())
 }

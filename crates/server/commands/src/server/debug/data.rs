@@ -195,7 +195,7 @@ pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
             return Err(CommandError::text(text));
         }
     }
-    tracing::warn!("Append Only File loaded by DEBUG LOADAOF");
+    tracing::warn!("DEBUG LOADAOF reloaded the dataset from the AOF");
     cx.reply.ok();
     Ok(())
 }
@@ -283,7 +283,7 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
         let text = "ERR Error trying to load the RDB dump, check server logs.";
         return Err(CommandError::text(text));
     }
-    tracing::warn!("DB reloaded by DEBUG RELOAD");
+    tracing::warn!("DEBUG RELOAD reloaded the dataset from the snapshot");
     cx.reply.ok();
     Ok(())
 }

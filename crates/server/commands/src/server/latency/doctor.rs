@@ -31,8 +31,8 @@ pub(super) fn report(node: &Node) -> String {
     let threshold = node.settings().latency_monitor_threshold.get();
     let all = node.telemetry().latency().all();
     if threshold <= 0 && all.is_empty() {
-        return "Latency monitoring is disabled in this instance. Enable it with \"CONFIG SET \
-                latency-monitor-threshold <milliseconds>\".\n"
+        return "Latency monitoring is disabled. Enable it with \"CONFIG SET \
+             latency-monitor-threshold <milliseconds>\".\n"
             .to_owned();
     }
     if all.is_empty() {
@@ -62,8 +62,8 @@ fn describe(number: usize, event: &str, series: &Series, text: &mut String) {
     let period = last.saturating_sub(first) / count.max(1);
     let _ = writeln!(
         text,
-        "{number}. {event}: {count} latency spikes (average {mean}ms, mean deviation {deviation}ms, \
-         period {period} sec). Worst all time event {}ms.",
+        "{number}. {event}: {count} latency spikes, {period} s apart on average; mean {mean} ms, \
+         mean deviation {deviation} ms, highest ever {} ms.",
         series.max_ms
     );
 }

@@ -77,7 +77,7 @@ impl Writer {
                 }
             }
         }
-        tracing::info!("Background append only file rewriting started");
+        tracing::info!("Started an AOF rewrite in the background");
         self.rewrite = Some(rewrite);
         let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
         let directory = self.directory.clone();
@@ -235,8 +235,8 @@ impl Writer {
         let restart_at = self.node.settings().appendonly.get().then_some(now + RESTART);
         if let Some(minutes) = self.shared().fail_rewrite(self.last_number, begins, restart_at) {
             tracing::warn!(
-                "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in \
-                 {minutes} minutes"
+                "Repeated AOF rewrite failures triggered the limit on retries; the next automatic \
+                 rewrite is in {minutes} minutes"
             );
         }
     }
