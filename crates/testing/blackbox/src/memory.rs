@@ -61,7 +61,7 @@ pub fn task(arguments: &Arguments) -> Outcome {
         arguments.only.is_empty() || arguments.only.iter().any(|name| name == workload.name)
     };
     for workload in WORKLOADS.iter().filter(is_selected) {
-        let mut cells = vec![workload.name.to_owned()];
+        let mut cells = vec![format!("`{}`", workload.name)];
         for (name, setup) in arguments.servers.iter().zip(&setups) {
             if !(workload.applies)(setup) {
                 cells.push("-".to_owned());
@@ -80,14 +80,23 @@ pub fn task(arguments: &Arguments) -> Outcome {
         "\nPeak anonymous memory as a percentage of the limit, and the percentage of keys evicted:\n"
     );
     println!(
-        "| Workload | {} |\n|---|{}",
-        arguments.servers.join(" | "),
-        "---|".repeat(setups.len())
+        "| Peak memory, % of the limit | {} |\n|---|{}",
+        arguments.servers.iter().map(|name| label(name)).collect::<Vec<_>>().join(" | "),
+        "--:|".repeat(setups.len())
     );
     for line in table {
         println!("| {line} |");
     }
     verdicts.finish()
+}
+
+/// Returns the column label for an element of `--servers`.
+fn label(name: &str) -> String {
+    match (Peer::named(name), name.strip_suffix('t')) {
+        (Ok(peer), _) => peer.label().to_owned(),
+        (_, Some(loops)) => format!("Redoubt, {loops} event loops, tiered"),
+        (_, None) => format!("Redoubt, {name} event loops"),
+    }
 }
 
 fn setup(arguments: &Arguments, redoubt: &Program, name: &str) -> Outcome<Setup> {

@@ -43,6 +43,15 @@ impl Peer {
         }
     }
 
+    /// Returns the label in tables.
+    pub fn label(self) -> &'static str {
+        match self {
+            Peer::Redis7 => "Redis 7.0",
+            Peer::Redis8 => "Redis 8.8",
+            Peer::Valkey9 => "Valkey 9.1",
+        }
+    }
+
     /// Returns the peer's server, which is fetched into the target directory on first use.
     ///
     /// # Errors

@@ -183,7 +183,7 @@ pub(super) fn table(program: &Program, scale_percent: u64) -> Outcome {
     comparison.pair.wait_until_confirmed()?;
     comparison.settle()?;
     println!(
-        "| Workload | Size | Commands | CPU ratio (target: 3) | Link bytes | AOF bytes: plain | Writer | Receiver |"
+        "| Workload | Size | Commands | CPU ratio | Link bytes | AOF bytes: plain server | Writing region | Other region |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|--:|");
     for (Workload { name, step, .. }, size, mut row) in rows {
