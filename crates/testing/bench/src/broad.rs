@@ -9,13 +9,12 @@ pub(crate) mod notation;
 
 use self::cases::{Case, Traffic};
 use self::driver::Driver;
-use super::report::{self, Sample, check_minimum, check_target, head, median, quartile};
+use super::report::{self, Sample, check_minimum, check_target, median, quartile, table_header};
 use super::server::{self, Server, ServerConfig};
 use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
 use harness::failure::{During, Outcome, ensure};
 use harness::node::START_MS;
 use harness::program::Program;
-use harness::setup::peers::Peer;
 use harness::verdicts::Verdicts;
 use harness::wire::Wire;
 use std::fmt::Write;
@@ -51,9 +50,8 @@ impl Row {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let selected: Vec<_> = cases::all().filter(|(name, _)| is_selected(name, &with.only)).collect();
     ensure(!selected.is_empty(), || format!("--only {} matches no workload", with.only))?;
-    super::idle::raise_limit()?;
-    let (redis, valkey) = (Peer::Redis8.program()?, Peer::Valkey9.program()?);
-    let programs = [&with.programs[REDOUBT].1, &redis, &valkey];
+    server::raise_file_limit()?;
+    let programs = [0, 1, 2].map(|server| &with.programs[server].1);
     let (mut rows, mut rates) = (Vec::new(), String::new());
     for (name, case) in selected {
         let samples = measure_case(with, programs, case).during(|| name.clone())?;
@@ -81,7 +79,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     if with.only.is_empty() {
         check_target(verdicts, "broad: geometric mean", geometric_mean(&rows), MEAN_RATIO_MAX);
     }
-    Ok(head(with.argv, with.plan, "One event loop on one CPU") + &table(&rows) + &rates)
+    Ok(with.plan.description() + &table(&rows) + &rates)
 }
 
 /// Runs every workload that needs no other software once, saves and loads its data, and shuts the server down gracefully.
@@ -120,7 +118,7 @@ fn measure_case(
         server::pin(GENERATOR_CPU)?;
         if index == REDOUBT || driver::is_supported(server.port(), case)? {
             let driver = Driver::new(server.port(), case, with).during(|| label.to_owned())?;
-            server.pause()?;
+            server.pause();
             running.push((index, server, driver));
         }
     }
@@ -130,7 +128,7 @@ fn measure_case(
             server.resume();
             samples[*index]
                 .push(driver.measure(server, with.plan).during(|| server.label.clone())?);
-            server.pause()?;
+            server.pause();
         }
         running.rotate_left(1);
     }
@@ -144,12 +142,11 @@ fn geometric_mean(rows: &[Row]) -> f64 {
 fn table(rows: &[Row]) -> String {
     let slower = rows.iter().filter(|row| row.ratio() > 1.0).count();
     let mut text = format!(
-        "\nCPU time per operation in µs, and its ratio to that of the faster peer. Geometric mean: **{:.2}**. \
-         Redoubt is slower on {slower} of {} workloads.\n\n| Workload | {} | Ratio |\n|---|--:|--:|--:|--:|\n",
+        "Ratios are relative to the faster peer. Geometric mean: **{:.2}**. Redoubt is slower on {slower} of {} workloads.\n\n",
         geometric_mean(rows),
         rows.len(),
-        LABELS.join(" | ")
     );
+    text += &table_header("CPU time per operation, µs", &[&LABELS[..], &["Ratio"]].concat());
     for row in rows {
         let times = row.cpu_us.map(|us| us.map_or("unsupported".into(), |us| format!("{us:.2}")));
         let _ = writeln!(text, "| {} | {} | {:.2} |", row.name, times.join(" | "), row.ratio());

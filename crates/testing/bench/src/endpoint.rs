@@ -1,8 +1,8 @@
 //! `cargo xtask bench --endpoint`: the CPU time of pipelined commands on three shards, summed over all server processes.
 
-use crate::report::{check_target, float, median};
+use crate::report::{check_target, float, median, table_header, version};
 use crate::server::process_cpu_us;
-use crate::{BenchContext, CONNECTIONS, REDIS, REDOUBT};
+use crate::{BenchContext, CONNECTIONS, REDOUBT};
 use harness::deployment::cluster_settings;
 use harness::failure::{Failure, Outcome};
 use harness::node::{Node, REPLY_MS};
@@ -15,6 +15,8 @@ use harness::{run, wait};
 use std::fmt::Write;
 use std::fs;
 
+/// The index of Redis among the programs.
+const REDIS: usize = 1;
 const SHARDS: u16 = 3;
 const PIPELINE: usize = 16;
 /// The number of requests in a measurement, per millisecond of the plan's window.
@@ -44,14 +46,15 @@ pub(crate) fn measure(context: &BenchContext<'_>, verdicts: &mut Verdicts) -> Ou
     let (proxy, proxy_port) = start_proxy(context, &peers)?;
     peer_ids.push(proxy.id());
     let routes = [
-        ("The endpoint", format!("-p {endpoints}"), node_ids.clone()),
-        ("A cluster-aware client", format!("--cluster -p {}", nodes[0].port), node_ids),
+        ("Redoubt's endpoint", format!("-p {endpoints}"), node_ids.clone()),
+        ("Cluster-aware client", format!("--cluster -p {}", nodes[0].port), node_ids),
         ("twemproxy and Redis 8.8", format!("-p {proxy_port}"), peer_ids),
     ]
     .map(|(label, options, processes)| Route { label, options, processes });
 
-    let labels = routes.each_ref().map(|route| route.label).join(" | ");
-    let mut text = format!("| Command | {labels} |\n|---|--:|--:|--:|\n");
+    let proxy_version = version(twemproxy::command()?)?.replace("This is ", "");
+    let mut text = format!("{} rounds, `{proxy_version}`.\n\n", context.plan.rounds);
+    text += &table_header("CPU time per command, µs", &routes.each_ref().map(|route| route.label));
     for command in ["SET", "GET"] {
         let mut rounds = [const { Vec::new() }; 3];
         for _ in 0..context.plan.rounds {

@@ -4,7 +4,7 @@
 //! every trace is paced to the same duration, and all servers run at the same time.
 
 use super::BenchContext;
-use super::report::machine;
+use super::report::{table_header, table_row};
 use base::clock;
 use base::random::Random;
 use harness::failure::{Failure, Outcome, ensure};
@@ -13,7 +13,6 @@ use harness::program::{Kind, Program};
 use harness::verdicts::Verdicts;
 use harness::wait;
 use harness::wire::ValueExt;
-use std::fmt::Write;
 use std::ops::Range;
 use std::path::Path;
 use std::thread;
@@ -32,6 +31,8 @@ const MAXMEMORY: &str = "maxmemory 24mb";
 /// The sizes of values vary, so that no server's size classes are favored.
 const VALUE_BYTES: Range<u64> = 500..1_500;
 const DEPTH: usize = 25;
+/// The policies. Only Redoubt has the first.
+const POLICIES: [&str; 3] = ["allkeys-tinylfu", "allkeys-lru", "allkeys-lfu"];
 
 /// A key, and whether its read counts.
 type Access = (u64, bool);
@@ -89,8 +90,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     let traces = [true, false].map(|has_scans| trace(has_scans, with.plan.seed));
     let mut caches = Vec::new();
     for (label, program) in with.programs {
-        let policies = &["allkeys-tinylfu", "allkeys-lru", "allkeys-lfu"]
-            [usize::from(program.kind != Kind::Redoubt)..];
+        let policies = &POLICIES[usize::from(program.kind != Kind::Redoubt)..];
         caches.extend(policies.iter().map(|policy| (label, program, *policy)));
     }
     let rates = thread::scope(|scope| {
@@ -111,13 +111,15 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         threads.into_iter().map(rate).collect::<Outcome<Vec<f64>>>()
     })?;
     let rates = rates.as_chunks::<2>().0;
-    let mut text =
-        format!("Host: {}. Command: `cargo xtask {}`.\n", machine(), with.argv.join(" "));
-    text.push_str(
-        "\n| Server | Policy | With scans | With a shifting working set |\n|---|---|---|---|\n",
-    );
-    for ((label, _, policy), [scans, shifts]) in caches.iter().zip(rates) {
-        let _ = writeln!(text, "| {label} | `{policy}` | {scans:.1}% | {shifts:.1}% |");
+    let mut text = table_header("Hit rate, %", &with.labels());
+    for (trace, name) in ["Scans", "Shifting working set"].into_iter().enumerate() {
+        for policy in POLICIES {
+            let cell = |label: &str| {
+                let found = caches.iter().position(|cache| cache.0 == label && cache.2 == policy);
+                found.map_or_else(String::new, |cache| format!("{:.1}", rates[cache][trace]))
+            };
+            text += &table_row(&format!("{name}, `{policy}`"), with.labels().into_iter().map(cell));
+        }
     }
     if let [[scans, shifts], [_, lru_shifts], _, peers @ ..] = rates {
         let misses =

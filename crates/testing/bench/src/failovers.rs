@@ -3,7 +3,7 @@
 //! Each round kills or suspends the primary of the next shard, and retries a write on its replica until it succeeds. The old
 //! primary is then restarted and rejoins as a replica. A suspended process closes no connection, like a lost host.
 
-use super::report::{check_target, float, machine, median};
+use super::report::{check_target, float, median, table_header, table_row};
 use super::{BenchContext, REDOUBT};
 use base::clock;
 use harness::deployment::NODE_TIMEOUT_MS;
@@ -13,7 +13,6 @@ use harness::shards::{self, LIMIT_MS, SHARDS, SLOTS};
 use harness::verdicts::Verdicts;
 use harness::wait;
 use rustix::process::Signal;
-use std::fmt::Write;
 
 /// Each fault, with the target for Redoubt's median in milliseconds.
 const FAULTS: [(&str, Signal, u64); 2] =
@@ -24,15 +23,11 @@ const FAULTS: [(&str, Signal, u64); 2] =
 /// # Errors
 /// Returns an error if a cluster does not form, or no replica is promoted.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let BenchContext { programs, directory, argv, plan, .. } = with;
-    let mut text = format!(
-        "Host: {}. Command: `cargo xtask {}`. `cluster-node-timeout {NODE_TIMEOUT_MS}`, {} rounds.\n\n\
-         | Time until writes resume, ms | Server | Minimum | Median | Maximum |\n|---|---|--:|--:|--:|\n",
-        machine(),
-        argv.join(" "),
-        plan.rounds
-    );
+    let BenchContext { programs, directory, plan, .. } = with;
+    let mut text = format!("`cluster-node-timeout {NODE_TIMEOUT_MS}`, {} rounds.\n\n", plan.rounds);
+    text += &table_header("Time until writes resume, ms", &with.labels());
     for (name, signal, target_ms) in FAULTS {
+        let mut cells = Vec::new();
         for (number, (label, program)) in programs.iter().enumerate() {
             let program = program.clone().with_fast_failover();
             let mut nodes = shards::start(directory, [&program; 2 * SHARDS], false)?;
@@ -44,7 +39,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
             }
             gaps.sort_by(f64::total_cmp);
             let (least, middle, most) = (gaps[0], median(&gaps), gaps[gaps.len() - 1]);
-            let _ = writeln!(text, "| {name} | {label} | {least:.0} | {middle:.0} | {most:.0} |");
+            cells.push(format!("{middle:.0} ({least:.0} to {most:.0})"));
             if number == REDOUBT {
                 check_target(
                     verdicts,
@@ -54,6 +49,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
                 );
             }
         }
+        text += &table_row(name, cells);
     }
     Ok(text)
 }

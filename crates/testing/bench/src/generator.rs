@@ -173,14 +173,13 @@ impl Generator {
 
     /// Sends `rate` evenly spaced batches per second for `span_ms`, and returns the elapsed microseconds.
     ///
-    /// Each batch uses an idle connection; the wait for one counts as latency. With `sleeps`, the generator yields its
-    /// CPU between batches instead of spinning.
+    /// Each batch uses an idle connection; the wait for one counts as latency. The generator yields its CPU between batches.
     ///
     /// # Errors
     /// See [`Generator::run`].
-    pub fn run_paced(&mut self, span_ms: u64, rate: u64, sleeps: bool) -> Outcome<u64> {
+    pub fn run_paced(&mut self, span_ms: u64, rate: u64) -> Outcome<u64> {
         let total = rate * span_ms / 1000;
-        self.run_paced_while(rate, Pause::new(sleeps), |sent| sent < total)
+        self.run_paced_while(rate, Pause::Poll, |sent| sent < total)
     }
 
     /// Measures the latency of `rate` batches per second for `span_ms`, on CPUs that the generator shares with servers.
@@ -197,7 +196,8 @@ impl Generator {
         Ok(self.sample(elapsed_us?, 0))
     }
 
-    /// Like [`Generator::run_paced`], on a separate thread until `work` returns.
+    /// Like [`Generator::run_paced`], on a separate thread until `work` returns. Without `sleeps`, the generator
+    /// spins between batches.
     ///
     /// # Errors
     /// Returns an error if the load or `work` fails.

@@ -6,7 +6,7 @@
 mod background;
 
 use super::broad::notation::expand;
-use super::report::{float, machine};
+use super::report::float;
 use super::server::{Server, ServerConfig};
 use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
 use harness::failure::{During, Outcome, ensure};
@@ -117,7 +117,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     ensure(!tables.is_empty(), || {
         format!("--only {} matches no request or idle state", with.only)
     })?;
-    Ok(format!("Host: {}.\n{tables}", machine()))
+    Ok(tables)
 }
 
 /// Measures the selected requests, checks their growth and returns the table.

@@ -8,9 +8,8 @@
 //! The reference counts are in `instructions.toml` next to this crate's manifest. A commit that changes them must
 //! explain why.
 
-use super::document;
 use super::generator::{self, Generator, Load};
-use super::report::{self, float, machine};
+use super::report::{self, float};
 use super::workload::{GET, SET, Workload};
 use harness::deployment::cluster_settings;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -26,8 +25,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The name of the block in `docs/benchmarks.md`.
-const BLOCK: &str = "instructions";
 /// The measured workloads and pipeline depths.
 const ROWS: [(Workload, usize); 4] = [(GET, 1), (SET, 1), (GET, 16), (SET, 16)];
 /// The number of operations in the short and the long run.
@@ -63,10 +60,7 @@ pub struct CountOptions {
 ///
 /// # Errors
 /// Returns an error if valgrind is unavailable, the server sends an unexpected reply, or a count has regressed.
-pub fn task(subject: &Subject, options: &CountOptions, docs: bool, argv: &[String]) -> Outcome {
-    if docs {
-        document::require_block(BLOCK)?;
-    }
+pub fn task(subject: &Subject, options: &CountOptions) -> Outcome {
     let program = subject.resolve()?;
     if options.check {
         return check(&program);
@@ -83,21 +77,13 @@ pub fn task(subject: &Subject, options: &CountOptions, docs: bool, argv: &[Strin
         fs::write(reference_path(), text)?;
     }
     let reference = reference()?;
-    let mut text = format!(
-        "Host: {}. Command: `cargo xtask {}`. One connection, {KEYS} keys, values of 64 bytes, \
-         seed {SEED}.\n\n| Command | Pipeline | Single server | Cluster node |\n|---|--:|--:|--:|\n",
-        machine(),
-        argv.join(" ")
-    );
+    let mut text = report::table_header("Command", &["Pipeline", "Single server", "Cluster node"]);
     for (name, count) in &counts {
         let there = clustered.get(name).copied().unwrap_or(f64::NAN);
         let (command, pipeline) = name.split_once(" P").unwrap_or((name, ""));
         let _ = writeln!(text, "| {command} | {pipeline} | {count:.0} | {there:.0} |");
     }
     println!("{text}");
-    if docs {
-        document::write_block(BLOCK, &text)?;
-    }
     let mut verdicts = Verdicts::default();
     check_target(&counts, &reference, &mut verdicts);
     for (name, count) in &clustered {

@@ -3,7 +3,7 @@
 //! It measures the idle cost of the cluster bus, the administrative tools, and the recovery from killing a third of the primaries
 //! at once. Traffic is that of the loopback interface, so nothing else may use it.
 
-use super::report::{check_target, float, machine};
+use super::report::{check_target, float, table_header, table_row};
 use super::server::process_cpu_us;
 use super::{BenchContext, REDOUBT};
 use base::clock;
@@ -15,12 +15,13 @@ use harness::verdicts::Verdicts;
 use harness::wire::Wire;
 use harness::{http, run, shards, wait};
 use rustix::process::Signal;
-use std::fmt::Write;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+/// The default number of shards.
+pub const SHARDS: usize = 60;
 /// The default `cluster-node-timeout`.
 const NODE_TIMEOUT_MS: u64 = 15_000;
 /// The timeout for all shards to recover.
@@ -40,7 +41,7 @@ type Results = Vec<(&'static str, f64)>;
 /// # Errors
 /// Returns an error if a cluster does not form or recover, or a tool fails.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let BenchContext { programs, argv, plan, shards, .. } = with;
+    let BenchContext { programs, plan, shards, .. } = with;
     ensure(*shards >= 3, || "--shards must be at least 3".to_owned())?;
     let mut columns = Vec::new();
     for (number, (label, program)) in programs.iter().enumerate() {
@@ -51,21 +52,12 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     let value = |column: usize, name: &str| {
         columns[column].iter().find(|(row, _)| *row == name).map(|(_, value)| *value)
     };
-    let labels: Vec<&str> = programs.iter().map(|(label, _)| label.as_str()).collect();
-    let mut text = format!(
-        "Host: {}. Command: `cargo xtask {}`. {shards} shards, {} keys, {} primaries killed.\n\n\
-         | Measurement | {} |\n|---|{}\n",
-        machine(),
-        argv.join(" "),
-        plan.keys,
-        shards / 3,
-        labels.join(" | "),
-        "--:|".repeat(labels.len())
-    );
+    let mut text =
+        format!("{shards} shards, {} keys, {} primaries killed.\n\n", plan.keys, shards / 3);
+    text += &table_header("Measurement", &with.labels());
     for (name, _) in &columns[REDOUBT] {
         let cell = |column| value(column, name).map_or_else(String::new, |it| format!("{it:.2}"));
-        let cells: Vec<String> = (0..labels.len()).map(cell).collect();
-        let _ = writeln!(text, "| {name} | {} |", cells.join(" | "));
+        text += &table_row(name, (0..programs.len()).map(cell));
     }
     let value = |column, name| value(column, name).unwrap_or(f64::NAN);
     for name in [CPU, TRAFFIC] {

@@ -1,47 +1,33 @@
-//! `cargo xtask bench`: benchmarks Redoubt and Redis alternately on the same core.
+//! `cargo xtask bench`: compares Redoubt with its peers, which take turns on the same host.
 //!
-//! In most benchmarks, servers are pinned to CPU 0 with one event loop, and the load generator to CPU 1. Servers that are not being
-//! measured are suspended with SIGSTOP. The metric is the server's CPU time per operation: the run time of all its
-//! threads, from the scheduler statistics, divided by the number of replies. It does not depend on the speed of the
-//! generator. Rounds are interleaved and aggregated, so that other activity on the host affects all servers equally.
+//! Rounds are interleaved and aggregated, so that other activity on the host affects all servers equally. CPU time is the run
+//! time of all threads of a server, from the scheduler statistics, so it does not depend on the speed of the load generator.
 //!
-//! An option selects the benchmark (`BENCHMARKS`). `--write-docs` stores the results in `docs/benchmarks.md`.
+//! An option selects the benchmark (`BENCHMARKS`). `--manual` runs those of `docs/benchmarks.md` and stores their results.
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
 
+mod at_rest;
 mod broad;
 mod bullmq;
 mod client_latency;
-mod comparisons;
-mod cores;
-mod document;
 mod endpoint;
 mod eviction;
 mod failovers;
 mod generator;
 mod growth;
-mod handshakes;
-mod idle;
 mod instructions;
-mod joining;
 mod large_cluster;
-mod latency;
-mod long_script;
 mod lossless;
+mod manual;
 mod memory;
-mod moves;
-mod overheads;
-mod persistence;
 mod production;
 mod report;
-mod rounds;
-mod saving;
 mod search;
 mod server;
 mod syncing;
 mod tier;
 pub mod training;
-mod turns;
 mod types;
 mod workload;
 
@@ -57,20 +43,18 @@ use std::path::{Path, PathBuf};
 
 /// The number of connections of the load generator.
 const CONNECTIONS: usize = 50;
-/// The pipeline depths.
-const PIPELINES: [usize; 2] = [1, 16];
 /// The CPU of the servers.
 const SERVER_CPU: usize = 0;
 /// The CPU of the load generator.
 const GENERATOR_CPU: usize = 1;
 /// The index of the program under test.
 const REDOUBT: usize = 0;
-/// The index of the baseline program.
-const REDIS: usize = 1;
 /// The label of the program of `--baseline`.
 const BASELINE_LABEL: &str = "Baseline";
 /// The number of keys of each kind with `--quick`.
 const QUICK_KEYS: u64 = 100_000;
+/// The number of idle connections in the workloads that have some.
+const IDLE_CONNECTIONS: usize = 10_000;
 
 /// The duration and size of a benchmark.
 #[derive(Clone, Copy, Debug)]
@@ -87,9 +71,17 @@ pub struct Plan {
     pub seed: u64,
 }
 
+impl Plan {
+    /// Formats the paragraph that precedes the tables of a report.
+    fn description(self) -> String {
+        let Plan { keys, rounds, window_ms, seed, .. } = self;
+        format!("{keys} keys, {rounds} rounds of {window_ms} ms, seed {seed}.\n\n")
+    }
+}
+
 /// The inputs of a benchmark.
 pub struct BenchContext<'a> {
-    /// Redoubt, Redis and any other programs, with their table labels.
+    /// Redoubt, the peers of the benchmark and any other programs, with their table labels.
     pub programs: &'a [(String, Program)],
     /// The duration and size of the benchmark.
     pub plan: Plan,
@@ -101,60 +93,93 @@ pub struct BenchContext<'a> {
     pub only: String,
     /// The directory for the servers' files.
     pub directory: PathBuf,
-    /// The command line, which is quoted in the report's header.
-    pub argv: &'a [String],
 }
 
-/// A benchmark. Its name is the option that selects it, and that of its block, if any, in `docs/benchmarks.md`.
+impl BenchContext<'_> {
+    /// Returns the labels of the programs.
+    fn labels(&self) -> Vec<&str> {
+        self.programs.iter().map(|(label, _)| label.as_str()).collect()
+    }
+}
+
+/// A benchmark. Its name is the option that selects it, and that of its block in the manual.
 struct Benchmark {
     name: &'static str,
-    keys: u64,
+    /// The servers that Redoubt is compared with.
+    peers: &'static [Peer],
+    /// The default plan, which is the one of the manual.
+    plan: Plan,
     run: Measure,
     help: &'static str,
 }
 
 type Measure = fn(&BenchContext<'_>, &mut Verdicts) -> Outcome<String>;
 
-const fn row(name: &'static str, keys: u64, run: Measure, help: &'static str) -> Benchmark {
-    Benchmark { name, keys, run, help }
+const fn row(
+    name: &'static str,
+    peers: &'static [Peer],
+    (rounds, window_ms, keys): (usize, u64, u64),
+    run: Measure,
+    help: &'static str,
+) -> Benchmark {
+    let plan = Plan { rounds, warm_ms: window_ms / 5, window_ms, keys, seed: 1 };
+    Benchmark { name, peers, plan, run, help }
 }
 
-/// All benchmarks. The first is the default.
+const REDIS_AND_VALKEY: &[Peer] = &[Peer::Redis8, Peer::Valkey9];
+
+/// All benchmarks, with their peers, rounds, milliseconds per measurement and keys. The first is the default.
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 32] = [
-    row("bench", 1_000_000, comparisons::hot, "the CPU time per GET and SET"),
-    row("production", 100_000, production::measure, "a primary and two replicas with an AOF, next to Redis 8.8 and Valkey 9.1"),
-    row("broad", 100_000, broad::measure, "every command group, scripts and BullMQ, next to Redis 8.8 and Valkey 9.1"),
-    row("growth", 5_000, growth::measure, "the time of every command, and the idle CPU time, at two data sizes"),
-    row("cores", 1_000_000, cores::measure, "the serial share of a write, and a replica's apply rate"),
-    row("commands", 1_000_000, comparisons::commands, "commands of the other data types"),
-    row("scripts", 1_000_000, comparisons::scripts, "scripts"),
-    row("long-script", 0, long_script::measure, "latency during a long script"),
-    row("drivers", 1_000_000, comparisons::drivers, "epoll and io_uring"),
-    row("loops", 1_000_000, comparisons::loops, "two event loops compared with one"),
-    row("attached", 1_000_000, comparisons::attached, "with an append-only file and a replica"),
-    row("encrypted", 1_000_000, comparisons::encrypted, "over TLS"),
-    row("at-rest", 1_000_000, overheads::at_rest, "SET and SAVE with encryption at rest"),
-    row("console", 10_000_000, overheads::console, "p99 latency while the console is open on 10 million keys"),
-    row("handshakes", 100_000, handshakes::measure, "p99 latency while other clients connect over TLS"),
-    row("latency", 1_000_000, latency::measure, "p99 latency at 50% of the maximum throughput"),
-    row("idle", 1_000_000, idle::measure, "with many idle connections"),
-    row("turns", 20_000_000, turns::measure, "the longest event loop iteration during inserts, expiry and deletion"),
-    row("memory", 0, memory::measure, "bytes per key for each data type"),
-    row("eviction", 0, eviction::measure, "the hit rates of the eviction policies, next to Redis 8.8 and Valkey 9.1"),
-    row("types", 200_000, types::measure, "JSON, time series, filters and vector sets (--only json|ts|bf|vadd), next to REDIS8_MODULES"),
-    row("search", 1_000_000, search::measure, "search in --keys documents and 10% as many vectors, next to tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
-    row("persistence", 2_000_000, persistence::measure, "the duration of SAVE and of loading"),
-    row("saving", 2_000_000, saving::measure, "latency and memory growth during a background save"),
-    row("syncing", 2_000_000, syncing::measure, "full sync time and replication lag"),
-    row("joining", 1_000_000, joining::measure, "a replica joins a primary at 80% of its maximum write throughput"),
-    row("failovers", 0, failovers::measure, "write downtime of a cluster shard after its primary is killed or its host is lost, next to Valkey 9.1"),
-    row("large-cluster", 100_000, large_cluster::measure, "a cluster of --shards shards: formation, idle cost, tools and many failovers at once, next to Valkey 9.1"),
-    row("lossless", 100_000, lossless::measure, "lossless mode next to appendfsync always, WAITAOF in Redis 8.8, and etcd"),
-    row("tier", 2_000_000, tier::measure, "a dataset of 5 times maxmemory in tiered storage, next to kvrocks"),
-    row("endpoint", 100_000, endpoint::measure, "pipelines through the endpoint of three shards, next to twemproxy with Redis 8.8"),
-    row("moves", 1_000_000, moves::measure, "the time to migrate 1 million keys to another cluster node"),
+const BENCHMARKS: [Benchmark; 14] = [
+    row("production", REDIS_AND_VALKEY, (5, 1000, 100_000), production::measure, "A primary and two replicas with an AOF (the default)"),
+    row("memory", REDIS_AND_VALKEY, (1, 1000, 0), memory::measure, "Bytes per key for each data type"),
+    row("syncing", REDIS_AND_VALKEY, (3, 1500, 2_000_000), syncing::measure, "Full sync time and replication lag"),
+    row("failovers", REDIS_AND_VALKEY, (5, 1000, 0), failovers::measure, "Write downtime of a cluster shard after its primary is killed or its host is lost"),
+    row("lossless", &[Peer::Redis8], (5, 1000, 100_000), lossless::measure, "Lossless mode, compared with appendfsync always, WAITAOF and etcd"),
+    row("broad", REDIS_AND_VALKEY, (3, 200, 100_000), broad::measure, "CPU time of every command group, scripts and BullMQ"),
+    row("types", &[Peer::Redis8], (3, 1000, 200_000), types::measure, "JSON, time series, filters and vector sets (--only json|ts|bf|vadd), compared with REDIS8_MODULES"),
+    row("search", &[], (3, 2000, 1_000_000), search::measure, "Search in --keys documents and 10% as many vectors, compared with tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
+    row("eviction", REDIS_AND_VALKEY, (1, 1000, 0), eviction::measure, "Hit rates of the eviction policies"),
+    row("at-rest", &[], (9, 1000, 1_000_000), at_rest::measure, "SET and SAVE with encryption at rest"),
+    row("endpoint", &[Peer::Redis8], (3, 1000, 100_000), endpoint::measure, "Pipelines through the endpoint of three shards, compared with twemproxy"),
+    row("large-cluster", &[Peer::Valkey9], (1, 30_000, 100_000), large_cluster::measure, "A cluster of --shards shards: formation, idle cost, tools and many failovers at once"),
+    row("tier", &[], (1, 5000, 2_000_000), tier::measure, "A dataset of 5 times maxmemory in tiered storage, compared with Kvrocks (--only reads|overwrites|recovery)"),
+    row("growth", &[], (3, 1000, 5_000), growth::measure, "Check that no command takes quadratic time, and that an idle server uses little CPU time"),
 ];
+
+impl Benchmark {
+    /// Returns `subject` and the peers with their labels. Peers are fetched if necessary.
+    fn programs(&self, subject: &Program) -> Outcome<Vec<(String, Program)>> {
+        let label = if subject.kind == Kind::Redoubt { "Redoubt" } else { subject.label() };
+        let mut programs = vec![(label.to_owned(), subject.clone())];
+        for peer in self.peers {
+            programs.push((peer.label().to_owned(), peer.program()?));
+        }
+        Ok(programs)
+    }
+
+    /// Runs the benchmark in an empty directory, and returns its report.
+    fn execute(
+        &self,
+        programs: &[(String, Program)],
+        size: &Size,
+        only: &str,
+        verdicts: &mut Verdicts,
+    ) -> Outcome<String> {
+        let context = BenchContext {
+            programs,
+            plan: size.plan(self.plan)?,
+            idle: IDLE_CONNECTIONS,
+            shards: size.shards.unwrap_or(large_cluster::SHARDS),
+            only: only.to_owned(),
+            directory: workspace::scratch("bench")?,
+        };
+        let text = (self.run)(&context, verdicts)?;
+        fs::remove_dir_all(&context.directory)?;
+        println!("{text}");
+        Ok(text)
+    }
+}
 
 /// The options of the task.
 #[derive(clap::Args)]
@@ -162,18 +187,35 @@ pub struct Arguments {
     #[command(flatten)]
     subject: Subject,
     /// Also measure the Redis-compatible server at this path
-    #[arg(long)]
+    #[arg(long, conflicts_with = "manual")]
     against: Option<String>,
     /// With --production, also measure this other build of Redoubt
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", conflicts_with = "manual")]
     baseline: Option<PathBuf>,
+    /// Run the benchmarks of docs/benchmarks.md, and store their results there; with another size, in a copy
+    #[arg(long, group = "benchmark", conflicts_with = "kind")]
+    manual: bool,
+    /// Update the summary, the chart and the README from the results in the manual, without measuring
+    #[arg(long, group = "benchmark")]
+    summarize: bool,
+    /// Only these comma-separated datasets or workloads; with --manual, only these benchmarks
+    #[arg(long, default_value = "", hide_default_value = true)]
+    only: String,
+    #[command(flatten)]
+    size: Size,
+    #[command(flatten)]
+    counts: instructions::CountOptions,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// The options that make a run differ from that of the manual.
+#[derive(clap::Args, Default, PartialEq, Eq)]
+struct Size {
     /// Do not build an optimized load generator; only for testing a benchmark
-    #[arg(long, conflicts_with = "write_docs")]
-    unoptimized: bool,
-    /// Store the results in docs/benchmarks.md
     #[arg(long)]
-    write_docs: bool,
-    /// Use fewer rounds and keys
+    unoptimized: bool,
+    /// Use fewer and shorter rounds, and fewer keys
     #[arg(long)]
     quick: bool,
     /// The number of rounds
@@ -188,30 +230,43 @@ pub struct Arguments {
     /// The number of keys of each kind
     #[arg(long)]
     keys: Option<u64>,
-    /// The random seed
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// The number of connections of --idle
-    #[arg(long, default_value_t = 10_000)]
-    connections: usize,
-    /// The number of shards of --large-cluster, each with one replica
-    #[arg(long, default_value_t = 60)]
-    shards: usize,
-    /// Only these datasets or workloads
-    #[arg(long, default_value = "", hide_default_value = true)]
-    only: String,
-    #[command(flatten)]
-    counts: instructions::CountOptions,
-    #[command(flatten)]
-    selection: Selection,
+    /// The random seed [default: 1]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// The number of shards of --large-cluster, each with one replica [default: 60]
+    #[arg(long)]
+    shards: Option<usize>,
 }
 
-/// The selected benchmark. Each row of [`BENCHMARKS`] but the first is a flag, and the flags exclude each other.
+impl Size {
+    /// Applies the options to the default plan of a benchmark.
+    fn plan(&self, mut plan: Plan) -> Outcome<Plan> {
+        if self.quick {
+            plan.rounds = plan.rounds.div_ceil(2);
+            plan.window_ms = plan.window_ms * 2 / 5;
+            plan.keys = plan.keys.min(QUICK_KEYS);
+        }
+        let window_ms = self.window.unwrap_or(plan.window_ms);
+        let plan = Plan {
+            rounds: self.rounds.unwrap_or(plan.rounds),
+            warm_ms: self.warm.unwrap_or(window_ms / 5),
+            window_ms,
+            keys: self.keys.unwrap_or(plan.keys),
+            seed: self.seed.unwrap_or(plan.seed),
+        };
+        ensure(plan.rounds > 0 && plan.window_ms > 0, || {
+            "--rounds and --window must be positive".to_owned()
+        })?;
+        Ok(plan)
+    }
+}
+
+/// The selected benchmark. Each row of [`BENCHMARKS`] is a flag, and the flags exclude each other.
 struct Selection(&'static Benchmark);
 
 impl clap::Args for Selection {
     fn augment_args(command: Command) -> Command {
-        command.next_help_heading("Benchmarks").args(BENCHMARKS[1..].iter().map(|row| {
+        command.next_help_heading("Benchmarks").args(BENCHMARKS.iter().map(|row| {
             let flag = Arg::new(row.name).long(row.name).action(ArgAction::SetTrue);
             flag.help(row.help).group("benchmark")
         }))
@@ -224,7 +279,7 @@ impl clap::Args for Selection {
 
 impl clap::FromArgMatches for Selection {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Selection, clap::Error> {
-        let selected = BENCHMARKS[1..].iter().find(|row| matches.get_flag(row.name));
+        let selected = BENCHMARKS.iter().find(|row| matches.get_flag(row.name));
         Ok(Selection(selected.unwrap_or(&BENCHMARKS[0])))
     }
 
@@ -238,44 +293,30 @@ impl clap::FromArgMatches for Selection {
 /// # Errors
 /// Returns an error if a server fails to start or sends an unexpected reply, or Redoubt misses a target.
 pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
-    if arguments.counts.instructions {
-        return instructions::task(
-            &arguments.subject,
-            &arguments.counts,
-            arguments.write_docs,
-            argv,
-        );
+    let Arguments { subject, against, baseline, only, size, counts, selection, .. } = arguments;
+    if counts.instructions {
+        return instructions::task(&subject, &counts);
     }
-    ensure(arguments.baseline.is_none() || arguments.selection.0.name == "production", || {
+    if arguments.summarize {
+        return manual::summarize(&workspace::root());
+    }
+    ensure(baseline.is_none() || selection.0.name == "production", || {
         "--baseline requires --production".to_owned()
     })?;
-    if cfg!(debug_assertions) && !arguments.unoptimized {
+    if arguments.manual {
+        // A misspelled name is reported before the build.
+        manual::select(&only)?;
+    }
+    if cfg!(debug_assertions) && !size.unoptimized {
         // An unoptimized load generator would be the bottleneck.
         let mut cargo = run::command("cargo", &["run", "--release", "--package", "xtask"]);
         return run::finish(cargo.arg("--").args(argv)).map_err(|_| Failure::new(""));
     }
-    let measure = arguments.selection.0;
-    let plan = plan(&arguments, measure)?;
-    let Arguments {
-        subject, against, baseline, write_docs, connections: idle, shards, only, ..
-    } = arguments;
-    if write_docs {
-        document::require_block(measure.name)?;
+    let subject = subject.resolve()?;
+    if arguments.manual {
+        return manual::task(&subject, &size, &only);
     }
-    let redoubt = subject.resolve()?;
-    let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
-    match measure.name {
-        "broad" | "cores" | "growth" | "lossless" | "search" | "tier" => {}
-        "endpoint" => programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?)),
-        "failovers" | "large-cluster" => {
-            programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
-        }
-        "eviction" | "memory" | "production" => {
-            programs.push(("Redis 8.8".to_owned(), Peer::Redis8.program()?));
-            programs.push(("Valkey 9.1".to_owned(), Peer::Valkey9.program()?));
-        }
-        _ => programs.push(("Redis 7.0.15".to_owned(), Program::redis()?)),
-    }
+    let mut programs = selection.0.programs(&subject)?;
     if let Some(path) = against {
         programs.push((path.clone(), Program::at(Kind::Redis, Path::new(&path))?));
     }
@@ -283,45 +324,6 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
         programs.push((BASELINE_LABEL.to_owned(), Program::at(Kind::Redoubt, &path)?));
     }
     let mut verdicts = Verdicts::default();
-    let directory = workspace::scratch("bench")?;
-    let measuring = BenchContext { programs: &programs, plan, idle, shards, only, directory, argv };
-    let text = (measure.run)(&measuring, &mut verdicts)?;
-    fs::remove_dir_all(&measuring.directory)?;
-    println!("{text}");
-    if write_docs {
-        document::write_block(measure.name, &text)?;
-    }
+    selection.0.execute(&programs, &size, &only, &mut verdicts)?;
     verdicts.finish()
-}
-
-fn plan(arguments: &Arguments, measure: &Benchmark) -> Outcome<Plan> {
-    let quick = arguments.quick;
-    let (rounds, window_ms) = match (measure.name, quick) {
-        ("broad", true) => (3, 100),
-        ("broad", false) => (5, 200),
-        ("production", true) => (3, 400),
-        ("production" | "endpoint", false) => (5, 1000),
-        ("cores", _) => (3, 500),
-        ("large-cluster", false) => (1, 30_000),
-        ("growth", _) => (3, 1000),
-        ("tier", _) => (1, if quick { 1000 } else { 5000 }),
-        ("at-rest" | "console" | "failovers", false) => (9, 500),
-        ("lossless", false) => (7, 1000),
-        ("search", true) => (1, 1000),
-        ("search", false) => (3, 2000),
-        (_, true) => (5, 400),
-        (_, false) => (25, 500),
-    };
-    let keys = if quick { measure.keys.min(QUICK_KEYS) } else { measure.keys };
-    let plan = Plan {
-        rounds: arguments.rounds.unwrap_or(rounds),
-        warm_ms: arguments.warm.unwrap_or(window_ms / 5),
-        window_ms: arguments.window.unwrap_or(window_ms),
-        keys: arguments.keys.unwrap_or(keys),
-        seed: arguments.seed,
-    };
-    ensure(plan.rounds > 0 && plan.window_ms > 0, || {
-        "--rounds and --window must be positive".to_owned()
-    })?;
-    Ok(plan)
 }

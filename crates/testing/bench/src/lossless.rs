@@ -4,31 +4,31 @@
 //! Nothing is pinned. The deployments take turns; those that wait are idle, because suspending them would cause elections.
 
 use super::generator::{self, Generator, Load};
-use super::report::{self, Sample, check_target, float, median};
+use super::report::{Sample, check_target, float, median, table_header, table_row, version};
 use super::workload::{GET, SET, Workload};
 use super::{BenchContext, CONNECTIONS, Plan, REDOUBT};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::process::Process;
 use harness::program::Program;
-use harness::setup::peers::Peer;
 use harness::setup::{kubernetes, lossless};
 use harness::verdicts::Verdicts;
 use harness::wire::Wire;
 use harness::{run, wait};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The index of Redis among the programs.
+const REDIS: usize = 1;
 /// The timeout for a group to form, or for its replicas to catch up.
 const READY_MS: u64 = 60_000;
 /// Waits for the fsyncs that lossless mode waits for: those of the primary and of one replica.
 const WAITAOF: &str = "WAITAOF 1 1 0";
 
-/// A row of the results.
+/// A deployment and the way in which clients write to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Row {
+enum Deployment {
     Lossless,
     Asynchronous,
     RedoubtWaiting,
@@ -36,16 +36,16 @@ enum Row {
     Etcd,
 }
 
-const ROWS: [(Row, &str); 5] = [
-    (Row::Lossless, "Redoubt, lossless mode"),
-    (Row::Asynchronous, "Redoubt, only `appendfsync always`"),
-    (Row::RedoubtWaiting, "Redoubt, `WAITAOF 1 1`"),
-    (Row::RedisWaiting, "Redis 8.8, `WAITAOF 1 1`"),
-    (Row::Etcd, "etcd"),
+const DEPLOYMENTS: [(Deployment, &str); 5] = [
+    (Deployment::Lossless, "Redoubt, lossless mode"),
+    (Deployment::Asynchronous, "Redoubt, only `appendfsync always`"),
+    (Deployment::RedoubtWaiting, "Redoubt, `WAITAOF 1 1`"),
+    (Deployment::RedisWaiting, "Redis 8.8, `WAITAOF 1 1`"),
+    (Deployment::Etcd, "etcd"),
 ];
 
-/// The workload, the number of connections and the pipeline depth of each column.
-const COLUMNS: [(Workload, usize, usize); 5] = [
+/// The workload, the number of connections and the pipeline depth of each load.
+const LOADS: [(Workload, usize, usize); 5] = [
     (SET, 1, 1),
     (SET, CONNECTIONS, 1),
     (SET, CONNECTIONS, 16),
@@ -53,27 +53,28 @@ const COLUMNS: [(Workload, usize, usize); 5] = [
     (GET, CONNECTIONS, 16),
 ];
 
-/// The minimum throughput of lossless mode in a column, relative to another row.
-const TARGETS: [(usize, Row, f64); 7] = [
-    (1, Row::Asynchronous, 0.6),
-    (2, Row::Asynchronous, 0.6),
-    (1, Row::RedisWaiting, 1.2),
-    (2, Row::RedisWaiting, 1.2),
-    (1, Row::Etcd, 3.0),
-    (3, Row::Asynchronous, 0.95),
-    (4, Row::Asynchronous, 0.95),
+/// The minimum throughput of lossless mode under a load, relative to another deployment.
+const TARGETS: [(usize, Deployment, f64); 7] = [
+    (1, Deployment::Asynchronous, 0.6),
+    (2, Deployment::Asynchronous, 0.6),
+    (1, Deployment::RedisWaiting, 1.2),
+    (2, Deployment::RedisWaiting, 1.2),
+    (1, Deployment::Etcd, 3.0),
+    (3, Deployment::Asynchronous, 0.95),
+    (4, Deployment::Asynchronous, 0.95),
 ];
 /// The maximum median latency of one connection, relative to Redoubt with `WAITAOF`.
 const LATENCY_TARGET: f64 = 1.3;
 
-/// The samples of each row and column, one per round.
-type Samples = BTreeMap<(Row, usize), Vec<Sample>>;
+/// The samples of each deployment and load, one per round.
+type Samples = BTreeMap<(Deployment, usize), Vec<Sample>>;
 
 /// A primary and two replicas.
 struct Group(Vec<Node>);
 
 /// An etcd cluster of three members.
 struct Etcd {
+    version: String,
     generator: PathBuf,
     endpoints: String,
     _members: Vec<Process>,
@@ -84,54 +85,54 @@ struct Etcd {
 /// # Errors
 /// Returns an error if a server is unavailable, fails to start or sends an unexpected reply.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let BenchContext { programs, directory, argv, plan, .. } = with;
+    let BenchContext { programs, directory, plan, .. } = with;
     let redoubt = &programs[REDOUBT].1;
     let etcd = Etcd::start(directory)?;
     let lossless = Group::start(redoubt, &directory.join("lossless"), true, *plan)?;
     let asynchronous = Group::start(redoubt, &directory.join("asynchronous"), false, *plan)?;
-    let redis = Group::start(&Peer::Redis8.program()?, &directory.join("redis"), false, *plan)?;
+    let redis = Group::start(&programs[REDIS].1, &directory.join("redis"), false, *plan)?;
     let mut samples = Samples::new();
     for round in 0..plan.rounds {
         eprintln!("round {} of {}", round + 1, plan.rounds);
-        for (column, (workload, connections, pipeline)) in COLUMNS.into_iter().enumerate() {
+        for (index, (workload, connections, pipeline)) in LOADS.into_iter().enumerate() {
             let seed = plan.seed + u64::try_from(round)?;
             let load = Load { workload, connections, pipeline, keys: plan.keys, seed };
-            for turn in 0..ROWS.len() {
-                let (row, label) = ROWS[(turn + round) % ROWS.len()];
-                let sample = match row {
-                    Row::Lossless => lossless.measure(&load, None, *plan),
-                    Row::Asynchronous => asynchronous.measure(&load, None, *plan),
+            for turn in 0..DEPLOYMENTS.len() {
+                let (deployment, label) = DEPLOYMENTS[(turn + round) % DEPLOYMENTS.len()];
+                let sample = match deployment {
+                    Deployment::Lossless => lossless.measure(&load, None, *plan),
+                    Deployment::Asynchronous => asynchronous.measure(&load, None, *plan),
                     _ if workload == GET => continue,
-                    Row::RedoubtWaiting => asynchronous.measure(&load, Some(WAITAOF), *plan),
-                    Row::RedisWaiting => redis.measure(&load, Some(WAITAOF), *plan),
-                    Row::Etcd if pipeline > 1 => continue,
-                    Row::Etcd => etcd.measure(connections, *plan),
+                    Deployment::RedoubtWaiting => asynchronous.measure(&load, Some(WAITAOF), *plan),
+                    Deployment::RedisWaiting => redis.measure(&load, Some(WAITAOF), *plan),
+                    Deployment::Etcd if pipeline > 1 => continue,
+                    Deployment::Etcd => etcd.measure(connections, *plan),
                 };
-                samples.entry((row, column)).or_default().push(sample.during(|| label.to_owned())?);
+                samples
+                    .entry((deployment, index))
+                    .or_default()
+                    .push(sample.during(|| label.to_owned())?);
             }
         }
     }
-    let mut text = report::head(argv, *plan, "3 servers each");
-    text += "\nOperations per second, and in parentheses the median latency in µs:\n\n| Servers |";
-    text.extend((0..COLUMNS.len()).map(|column| format!(" {} |", heading(column))));
-    let _ = write!(text, "\n|---|{}", "--:|".repeat(COLUMNS.len()));
-    for (row, label) in ROWS {
-        let cell = |column| {
-            samples.get(&(row, column)).map_or(String::new(), |found| {
+    let mut text = format!("`{}`. {}", etcd.version, plan.description());
+    text += &table_header("Operations per second", &DEPLOYMENTS.map(|(_, label)| label));
+    for index in 0..LOADS.len() {
+        let cell = |(deployment, _): (Deployment, &str)| {
+            samples.get(&(deployment, index)).map_or(String::new(), |found| {
                 let rates: Vec<f64> = found.iter().map(Sample::rate).collect();
                 let latencies: Vec<f64> = found.iter().map(|one| float(one.p50_us)).collect();
                 format!("{:.0} ({:.0})", median(&rates), median(&latencies))
             })
         };
-        let cells: Vec<String> = (0..COLUMNS.len()).map(cell).collect();
-        let _ = write!(text, "\n| {label} | {} |", cells.join(" | "));
+        text += &table_row(&load_name(index), DEPLOYMENTS.map(cell));
     }
     judge(&samples, verdicts);
-    Ok(text + "\n")
+    Ok(text)
 }
 
-fn heading(column: usize) -> String {
-    match COLUMNS[column] {
+fn load_name(index: usize) -> String {
+    match LOADS[index] {
         (workload, 1, _) => format!("{}, 1 connection", workload.name),
         (workload, _, 1) => workload.name.to_owned(),
         (workload, _, depth) => format!("{}, pipelines of {depth}", workload.name),
@@ -140,16 +141,16 @@ fn heading(column: usize) -> String {
 
 /// Checks the targets against the median of the per-round ratios.
 fn judge(samples: &Samples, verdicts: &mut Verdicts) {
-    let ratio = |column, base, metric: fn(&Sample) -> f64| {
-        let pairs = samples[&(Row::Lossless, column)].iter().zip(&samples[&(base, column)]);
+    let ratio = |index, base, metric: fn(&Sample) -> f64| {
+        let pairs = samples[&(Deployment::Lossless, index)].iter().zip(&samples[&(base, index)]);
         median(&pairs.map(|(own, other)| metric(own) / metric(other)).collect::<Vec<_>>())
     };
-    let latency = ratio(0, Row::RedoubtWaiting, |sample| float(sample.p50_us));
+    let latency = ratio(0, Deployment::RedoubtWaiting, |sample| float(sample.p50_us));
     let name = format!("lossless: latency of 1 connection vs WAITAOF is {latency:.2},");
     check_target(verdicts, &name, latency, LATENCY_TARGET);
-    for (column, base, target) in TARGETS {
-        let (found, label) = (ratio(column, base, Sample::rate), ROWS[base as usize].1);
-        let name = format!("lossless: {} vs {label} is {found:.2}", heading(column));
+    for (index, base, target) in TARGETS {
+        let (found, label) = (ratio(index, base, Sample::rate), DEPLOYMENTS[base as usize].1);
+        let name = format!("lossless: {} vs {label} is {found:.2}", load_name(index));
         let outcome = ensure(found >= target, || "too slow".to_owned());
         verdicts.outcome(&format!("{name}, at least {target}"), outcome);
     }
@@ -225,7 +226,8 @@ impl Etcd {
             Process::start(command, &directory.join(name).with_extension("log"))
         };
         let members = (0..3).map(start).collect::<Outcome<_>>()?;
-        Ok(Etcd { generator, endpoints: [0, 1, 2].map(url).join(","), _members: members })
+        let version = version(Command::new(&server))?;
+        Ok(Etcd { version, generator, endpoints: [0, 1, 2].map(url).join(","), _members: members })
     }
 
     fn measure(&self, connections: usize, plan: Plan) -> Outcome<Sample> {

@@ -4,13 +4,12 @@
 //! resident set. Both are divided by the number of keys, or by the number of members if the dataset is a single key.
 
 use super::BenchContext;
-use super::report::machine;
+use super::report::{table_header, table_row};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
 use harness::verdicts::Verdicts;
 use harness::wire::Wire;
-use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
@@ -35,14 +34,14 @@ struct Shape {
 /// All datasets.
 const SHAPES: [Shape; 10] = [
     Shape {
-        name: "string: key 16, value 64",
+        name: "String of 64 bytes",
         commands: 500_000,
         things: 1,
         argv: |n| vec!["SET".into(), format!("key:{n:012}"), "v".repeat(64)],
         target: Some(108.0),
     },
     Shape {
-        name: "the same with an expiry",
+        name: "String of 64 bytes with an expiry",
         commands: 500_000,
         things: 1,
         argv: |n| {
@@ -52,14 +51,14 @@ const SHAPES: [Shape; 10] = [
         target: None,
     },
     Shape {
-        name: "integer: key 16",
+        name: "Integer",
         commands: 500_000,
         things: 1,
         argv: |n| vec!["SET".into(), format!("key:{n:012}"), n.to_string()],
         target: None,
     },
     Shape {
-        name: "hash: 10 fields with values of 16",
+        name: "Hash of 10 values of 16 bytes",
         commands: 100_000,
         things: 1,
         argv: |n| {
@@ -70,7 +69,7 @@ const SHAPES: [Shape; 10] = [
         target: Some(330.0),
     },
     Shape {
-        name: "sorted set: 10 members of 8",
+        name: "Sorted set of 10 members of 8 bytes",
         commands: 100_000,
         things: 1,
         argv: |n| {
@@ -81,7 +80,7 @@ const SHAPES: [Shape; 10] = [
         target: Some(225.0),
     },
     Shape {
-        name: "list: 10 elements of 16",
+        name: "List of 10 elements of 16 bytes",
         commands: 100_000,
         things: 1,
         argv: |n| {
@@ -92,7 +91,7 @@ const SHAPES: [Shape; 10] = [
         target: None,
     },
     Shape {
-        name: "set: 10 integers",
+        name: "Set of 10 integers",
         commands: 100_000,
         things: 1,
         argv: |n| {
@@ -103,7 +102,7 @@ const SHAPES: [Shape; 10] = [
         target: None,
     },
     Shape {
-        name: "one set of 1M members of 19, a member",
+        name: "Member of 19 bytes in a set of 1,000,000",
         commands: 100_000,
         things: 10,
         argv: |n| {
@@ -114,7 +113,7 @@ const SHAPES: [Shape; 10] = [
         target: Some(34.0),
     },
     Shape {
-        name: "one sorted set of 1M members of 19, a member",
+        name: "Member of 19 bytes in a sorted set of 1,000,000",
         commands: 100_000,
         things: 10,
         argv: |n| {
@@ -126,7 +125,7 @@ const SHAPES: [Shape; 10] = [
         target: None,
     },
     Shape {
-        name: "one stream of 500k entries of 2 fields, an entry",
+        name: "Entry of 2 fields in a stream of 500,000",
         commands: 500_000,
         things: 1,
         argv: |n| {
@@ -149,25 +148,20 @@ struct Measurements {
 /// # Errors
 /// Returns an error if a server fails to start or rejects a command.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let BenchContext { programs, directory, argv, .. } = with;
-    let command = argv.join(" ");
-    let mut text = format!("Host: {}. Command: `cargo xtask {command}`.\n", machine());
-    let labels: Vec<String> =
-        programs.iter().map(|(label, _)| format!("{label}: used / RSS")).collect();
-    let _ = writeln!(text, "\n| bytes | {} |", labels.join(" | "));
-    let _ = writeln!(text, "|{}", "---|".repeat(1 + labels.len()));
+    let BenchContext { programs, directory, .. } = with;
+    let mut text = table_header("Resident memory, bytes", &with.labels());
     for shape in &SHAPES {
         eprintln!("{}", shape.name);
         let mut cells = Vec::new();
         for (place, (_, program)) in programs.iter().enumerate() {
             let results = fill(program, &directory.join("memory"), shape)?;
-            cells.push(format!("{:.1} / {:.1}", results.used, results.resident));
+            cells.push(format!("{:.1} ({:.1})", results.resident, results.used));
             if let Some(target) = shape.target.filter(|_| place == 0) {
                 let verdict = ensure(results.used <= target, || format!("{:.1}", results.used));
                 verdicts.outcome(&format!("memory: {} at most {target}", shape.name), verdict);
             }
         }
-        let _ = writeln!(text, "| {} | {} |", shape.name, cells.join(" | "));
+        text += &table_row(shape.name, cells);
     }
     Ok(text)
 }

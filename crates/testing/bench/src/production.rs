@@ -8,20 +8,21 @@ mod cases;
 mod group;
 mod results;
 
+pub(crate) use self::results::{MEAN, RATIOS};
+
 use self::cases::{CASES, Case, Setup, Traffic};
 use self::group::Group;
 use self::results::{Results, Round, Row};
 use super::broad::is_selected;
-use super::report::head;
 use super::{BenchContext, Plan, REDOUBT};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::verdicts::Verdicts;
 use std::{fs, thread};
 
-/// Runs the benchmark, checks the targets and returns the report. A workload that fails is reported and left out.
+/// Runs the benchmark, checks the targets and returns the report. If a workload fails, the others still run.
 ///
 /// # Errors
-/// Returns an error if `--only` matches no workload.
+/// Returns an error if `--only` matches no workload, or a workload fails.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let selected: Vec<_> = CASES.iter().filter(|case| is_selected(case.name, &with.only)).collect();
     ensure(!selected.is_empty(), || format!("--only {} matches no workload", with.only))?;
@@ -41,7 +42,15 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         }
     }
     results.check_targets(verdicts);
-    Ok(head(with.argv, with.plan, "Default threads") + &results.tables())
+    let text = with.plan.description() + &results.tables();
+    // A mean over the remaining workloads must not reach the manual.
+    ensure(results.rows.len() == selected.len(), || format!("a workload has failed\n\n{text}"))?;
+    Ok(text)
+}
+
+/// Returns whether the workload `name` has replicas, and so is part of the means.
+pub(crate) fn is_replicated(name: &str) -> bool {
+    CASES.iter().any(|case| case.name == name && case.setup != Setup::Saturated)
 }
 
 /// Runs every workload that needs no other software once, and shuts the servers down gracefully.

@@ -11,7 +11,7 @@ mod document;
 mod text;
 mod vectors;
 
-use super::report::{check_target, float, machine, quartile};
+use super::report::{check_target, float, quartile, table_header, table_row};
 use super::server::{self, Server, ServerConfig};
 use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
 use document::Document;
@@ -20,7 +20,6 @@ use harness::verdicts::Verdicts;
 use harness::wire::{ValueExt, Wire};
 use harness::{run, setup, wait};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -109,12 +108,8 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         let names = PARTS.map(|part| part.0).join(", ");
         return Err(Failure::new(format!("--only {unknown}: expected one of {names}")));
     }
-    let mut text = format!(
-        "Host: {}. Command: `cargo xtask {}`.\n\n\
-         | Measurement | Redoubt | Baseline | Its result | Ratio |\n|---|--:|---|--:|--:|\n",
-        machine(),
-        with.argv.join(" ")
-    );
+    // One table for each baseline, in the order of their first rows.
+    let mut tables: Vec<(Option<&str>, String)> = Vec::new();
     let mut fixtures = Fixtures::default();
     for (part, measure) in PARTS {
         if !with.only.is_empty() && selected().all(|name| name != part) {
@@ -123,10 +118,15 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         eprintln!("{part}");
         for Row { name, precision, result, baseline, target } in measure(with, &mut fixtures)? {
             let ratio = baseline.map_or(result, |(_, other)| result / other);
-            let comparison = baseline.map_or("| |".to_owned(), |(label, other)| {
-                format!("{label} | {other:.precision$} | {ratio:.2}")
-            });
-            let _ = writeln!(text, "| {name} | {result:.precision$} | {comparison} |");
+            let mut cells = vec![format!("{result:.precision$}")];
+            cells.extend(baseline.map(|(_, other)| format!("{other:.precision$} | {ratio:.2}")));
+            let (label, row) = (baseline.map(|(label, _)| label), table_row(&name, cells));
+            if let Some((_, table)) = tables.iter_mut().find(|table| table.0 == label) {
+                table.push_str(&row);
+            } else {
+                let labels = label.map_or(vec!["Redoubt"], |label| vec!["Redoubt", label, "Ratio"]);
+                tables.push((label, table_header("Measurement", &labels) + &row));
+            }
             if let Some(target) = target {
                 let relation = baseline.map(|(label, _)| format!(": ratio to \"{label}\""));
                 let name = format!("search: {name}{}", relation.unwrap_or_default());
@@ -134,7 +134,13 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
             }
         }
     }
-    Ok(text)
+    let tables: Vec<String> = tables.into_iter().map(|(_, table)| table).collect();
+    Ok(format!(
+        "{} documents, {} rounds.\n\n{}",
+        with.plan.keys,
+        with.plan.rounds,
+        tables.join("\n")
+    ))
 }
 
 /// Returns the directory of the datasets with `count` documents or vectors.

@@ -2,21 +2,16 @@
 
 use super::generator::{Generator, Load};
 use base::CpuList;
+use harness::certificates;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
-use harness::{certificates, wait};
-use rustix::process::Signal;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use transport::tls::Connector;
 
-/// Runs a process with its fair share of a CPU but without wake-up preemption. Otherwise a replica would preempt the
-/// generator at each write.
-const AS_BATCH: [&str; 3] = ["chrt", "--batch", "0"];
-/// The timeout for a replica to catch up after a measurement.
-const CATCH_UP_MS: u64 = 120_000;
 /// The unit of CPU times in `/proc/PID/stat`.
 const TICK_US: u64 = 10_000;
 
@@ -31,14 +26,12 @@ pub struct ServerConfig<'a> {
     pub cpu: Option<usize>,
     /// Settings in addition to the test defaults, including the number of event loops.
     pub settings: Vec<String>,
-    /// If set, a replica of the same program runs on this CPU.
-    pub replica_cpu: Option<usize>,
     /// Whether load generators connect over TLS.
     pub is_encrypted: bool,
 }
 
 impl<'a> ServerConfig<'a> {
-    /// Configures one event loop on `cpu`, without an append-only file or a replica.
+    /// Configures one event loop on `cpu`, without an append-only file.
     pub fn new(label: impl Into<String>, program: &'a Program, cpu: usize) -> ServerConfig<'a> {
         let settings = vec!["io-threads 1".to_owned(), "appendonly no".to_owned()];
         ServerConfig { cpu: Some(cpu), ..ServerConfig::unpinned(label, program, settings) }
@@ -50,14 +43,7 @@ impl<'a> ServerConfig<'a> {
         program: &'a Program,
         settings: Vec<String>,
     ) -> ServerConfig<'a> {
-        ServerConfig {
-            label: label.into(),
-            program,
-            cpu: None,
-            settings,
-            replica_cpu: None,
-            is_encrypted: false,
-        }
+        ServerConfig { label: label.into(), program, cpu: None, settings, is_encrypted: false }
     }
 }
 
@@ -66,12 +52,11 @@ pub struct Server {
     /// The label in tables.
     pub label: String,
     node: Node,
-    replica: Option<Node>,
     /// The TLS port and connector for load generators, if TLS is enabled.
     encrypted: Option<(u16, Connector)>,
-    /// The name and the last known CPU time of each thread, by its directory in `/proc`. A thread that exits stays in
+    /// The last known CPU time of each thread, by its directory in `/proc`. A thread that exits stays in
     /// the map, so that a total never decreases.
-    threads: BTreeMap<PathBuf, (String, u64)>,
+    threads: BTreeMap<PathBuf, u64>,
 }
 
 /// Pins the calling thread, and the threads and processes that it starts later, to one CPU.
@@ -96,15 +81,25 @@ fn bind(list: &str) -> Outcome {
     cpus.bind_thread().during(|| format!("cannot pin to CPU {list}; two CPUs are required"))
 }
 
+/// Raises the open file limit of this process and its children to the hard limit.
+///
+/// # Errors
+/// Returns an error if the kernel rejects the limit.
+pub fn raise_file_limit() -> Outcome {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+        .during(|| "raise the open file limit".to_owned())
+}
+
 fn place(cpu: Option<usize>) -> Outcome {
     cpu.map_or_else(unpin, pin)
 }
 
 impl Server {
-    /// Starts a server in `directory`, and its replica if it has one.
+    /// Starts a server in `directory`.
     ///
     /// # Errors
-    /// Returns an error if a server fails to start.
+    /// Returns an error if the server fails to start.
     pub fn start(start: ServerConfig<'_>, directory: &Path) -> Outcome<Server> {
         place(start.cpu)?;
         let mut settings = start.settings;
@@ -117,18 +112,7 @@ impl Server {
             encrypted = Some((port, certificates::unverified_connector(directory, "redis")?));
         }
         let node = Node::server(start.program, directory, ports::free(1)?, &settings)?;
-        let mut server =
-            Server { label: start.label, node, replica: None, encrypted, threads: BTreeMap::new() };
-        if let Some(cpu) = start.replica_cpu {
-            pin(cpu)?;
-            let settings = ["io-threads 1".to_owned(), "appendonly no".to_owned()];
-            let directory = directory.join("replica");
-            let program = start.program.under(AS_BATCH.map(str::to_owned).into());
-            let replica = Node::server(&program, &directory, ports::free(1)?, &settings)?;
-            replica.follow(server.node.port)?;
-            server.replica = Some(replica);
-        }
-        Ok(server)
+        Ok(Server { label: start.label, node, encrypted, threads: BTreeMap::new() })
     }
 
     /// Returns the server's port.
@@ -157,49 +141,31 @@ impl Server {
         &mut self.node
     }
 
-    /// Waits for the replica to catch up, then suspends both processes until [`Server::resume`].
-    ///
-    /// # Errors
-    /// Returns an error if the replica does not catch up.
-    pub fn pause(&mut self) -> Outcome {
-        self.caught_up()?;
+    /// Suspends the server until [`Server::resume`].
+    pub fn pause(&mut self) {
         self.signal(Signal::STOP);
-        Ok(())
     }
 
-    /// Resumes the server and its replica.
+    /// Resumes the server.
     pub fn resume(&mut self) {
         self.signal(Signal::CONT);
     }
 
-    /// Shuts down the server gracefully, and then its replica.
+    /// Shuts down the server gracefully.
     ///
     /// # Errors
-    /// Returns an error if a process does not exit in time.
+    /// Returns an error if the process does not exit in time.
     pub fn end(mut self) -> Outcome {
         self.resume();
-        for node in [Some(&mut self.node), self.replica.as_mut()].into_iter().flatten() {
-            if let Some(process) = node.process() {
-                process.terminate()?;
-            }
+        if let Some(process) = self.node.process() {
+            process.terminate()?;
         }
         Ok(())
     }
 
-    fn caught_up(&self) -> Outcome {
-        let Some(replica) = &self.replica else { return Ok(()) };
-        wait::until("the replica to catch up", CATCH_UP_MS, || {
-            let offset = |node: &Node| node.info("replication", "master_repl_offset");
-            let end = offset(&self.node);
-            (!end.is_empty() && end == offset(replica)).then_some(())
-        })
-    }
-
     fn signal(&mut self, signal: Signal) {
-        for node in [Some(&mut self.node), self.replica.as_mut()].into_iter().flatten() {
-            if let Some(process) = node.process() {
-                process.signal(signal);
-            }
+        if let Some(process) = self.node.process() {
+            process.signal(signal);
         }
     }
 
@@ -208,29 +174,19 @@ impl Server {
     /// # Errors
     /// Returns an error if the kernel has no scheduler statistics or the server has exited.
     pub fn cpu_ns(&mut self) -> Outcome<u64> {
-        self.thread_cpu_ns("")
-    }
-
-    /// Like [`Server::cpu_ns`], for the threads whose names start with `prefix`.
-    ///
-    /// # Errors
-    /// See [`Server::cpu_ns`].
-    pub fn thread_cpu_ns(&mut self, prefix: &str) -> Outcome<u64> {
         let id = self.node.process().map(|process| process.id());
         let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
         let tasks = format!("/proc/{id}/task");
         self.threads.retain(|task, _| task.starts_with(&tasks));
         for task in fs::read_dir(&tasks)? {
             let task = task?.path();
-            let read = |name| fs::read_to_string(task.join(name));
             // The thread may have exited since the directory was read.
-            let (Ok(name), Ok(text)) = (read("comm"), read("schedstat")) else { continue };
+            let Ok(text) = fs::read_to_string(task.join("schedstat")) else { continue };
             let ran = text.split_whitespace().next().unwrap_or_default();
-            self.threads.insert(task, (name, ran.parse().during(|| "schedstat".to_owned())?));
+            self.threads.insert(task, ran.parse().during(|| "schedstat".to_owned())?);
         }
         ensure(!self.threads.is_empty(), || format!("{tasks} has no scheduler statistics"))?;
-        let selected = self.threads.values().filter(|(name, _)| name.starts_with(prefix));
-        Ok(selected.map(|(_, ran_ns)| ran_ns).sum())
+        Ok(self.threads.values().sum())
     }
 
     /// Returns the server's CPU time in microseconds. Unlike [`Server::cpu_ns`], it includes short-lived threads, but its

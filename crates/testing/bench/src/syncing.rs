@@ -5,18 +5,17 @@
 //! replica is suspended while clients write as fast as they can, and its catch-up rate is measured.
 
 use super::generator::{Generator, Load, fill};
-use super::persistence::wire;
-use super::report::{check_target, float, machine, median};
+use super::report::{check_target, float, median, table_header, table_row};
 use super::workload::SET;
-use super::{BenchContext, Plan, REDIS, REDOUBT};
+use super::{BenchContext, Plan, REDOUBT};
 use base::clock;
 use harness::failure::Outcome;
 use harness::node::Node;
 use harness::program::Program;
 use harness::verdicts::Verdicts;
 use harness::wait;
+use harness::wire::Wire;
 use rustix::process::Signal;
-use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +30,7 @@ const LIMIT_MS: u64 = 300_000;
 const PROBE_PAUSE_MS: u64 = 5;
 /// The maximum time for which the replica is suspended. The primary buffers the writes in memory, which is limited.
 const STILL_MS_MAX: u64 = 1_500;
-/// The maximum ratio of the full sync time to that of Redis.
+/// The maximum ratio of the full sync time to that of the fastest peer.
 const SYNC_TARGET: f64 = 0.6;
 /// The maximum p99 replication lag.
 const LAG_TARGET_MS: f64 = 20.0;
@@ -62,7 +61,7 @@ impl Measurements {
 /// # Errors
 /// Returns an error if a server fails to start or a replica does not synchronize.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let BenchContext { programs, directory, argv, plan, .. } = with;
+    let BenchContext { programs, directory, plan, .. } = with;
     let mut primaries = Vec::new();
     for (number, (label, program)) in programs.iter().enumerate() {
         eprintln!("filling {label}");
@@ -84,27 +83,21 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
             signal(primary, Signal::STOP);
         }
     }
-    let mut text = format!(
-        "Host: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {} rounds, {PACE} writes per second.\n\n\
-         | Server | Full sync | Lag, p50 | Lag, p99 | Catch-up rate |\n|---|--:|--:|--:|--:|\n",
-        machine(),
-        argv.join(" "),
-        plan.keys,
-        plan.rounds
-    );
-    for ((label, _), (node, results)) in programs.iter().zip(&mut primaries) {
-        node.kill();
-        let (sync, half, most) = (median(&results.sync_s), results.lag(50), results.lag(99));
-        let pace = median(&results.caught_up);
-        let _ = writeln!(
-            text,
-            "| {label} | {sync:.2} s | {half:.2} ms | {most:.2} ms | {pace:.0} MB/s |"
-        );
+    let results: Vec<Measurements> = primaries.into_iter().map(|(_, results)| results).collect();
+    let mut text = format!("{} keys, {} rounds.\n\n", plan.keys, plan.rounds);
+    text += &table_header("Measurement", &with.labels());
+    text +=
+        &table_row("Full sync, s", results.iter().map(|of| format!("{:.2}", median(&of.sync_s))));
+    for percentile in [50, 99] {
+        let cells = results.iter().map(|of| format!("{:.2}", of.lag(percentile)));
+        text += &table_row(&format!("Replication lag, p{percentile}, ms"), cells);
     }
-    let (redoubt, redis) = (&primaries[REDOUBT].1, &primaries[REDIS].1);
-    let ratio = median(&redoubt.sync_s) / median(&redis.sync_s);
-    check_target(verdicts, "syncing: full sync time vs Redis,", ratio, SYNC_TARGET);
-    check_target(verdicts, "syncing: p99 replication lag in ms,", redoubt.lag(99), LAG_TARGET_MS);
+    let rates = results.iter().map(|of| format!("{:.0}", median(&of.caught_up)));
+    text += &table_row("Catch-up rate, MB per second", rates);
+    let fastest_s = results[1..].iter().map(|of| median(&of.sync_s)).fold(f64::NAN, f64::min);
+    let (ratio, lag_ms) = (median(&results[REDOUBT].sync_s) / fastest_s, results[REDOUBT].lag(99));
+    check_target(verdicts, "syncing: full sync time vs the fastest peer,", ratio, SYNC_TARGET);
+    check_target(verdicts, "syncing: p99 replication lag in ms,", lag_ms, LAG_TARGET_MS);
     Ok(text)
 }
 
@@ -156,6 +149,7 @@ fn catch_up(primary: &Node, replica: &mut Node, load: &Load, plan: Plan) -> Outc
 
 /// Writes numbers to the primary and measures the time until each is visible on the replica.
 fn probe(primary: &Node, replica: &Node, plan: Plan, results: &mut Measurements) -> Outcome {
+    let wire = |node: &Node| Wire::open(node.port, LIMIT_MS, None);
     let (mut there, mut here) = (wire(primary)?, wire(replica)?);
     let end = clock::monotonic_us() + plan.window_ms * 1000;
     let mut number = 0;

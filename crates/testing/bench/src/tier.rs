@@ -12,7 +12,7 @@ mod disk;
 
 use super::BenchContext;
 use super::generator::{Generator, Load};
-use super::report::{Sample, check_target, float, machine};
+use super::report::{Sample, check_minimum, check_target, float, table_header, table_row, version};
 use super::workload::Workload;
 use base::clock;
 use data::{LIMIT_MS, VALUE_BYTES, connect};
@@ -51,6 +51,8 @@ struct Run<'a> {
     keys: u64,
     maxmemory: u64,
     table: String,
+    /// The table that compares Redoubt with Kvrocks.
+    comparison: String,
     /// The memory limit of each tiered server.
     cgroups: Vec<Cgroup>,
 }
@@ -62,15 +64,21 @@ struct Run<'a> {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let (keys, maxmemory) = (with.plan.keys, with.plan.keys * MEMORY_PER_KEY);
     let table = format!(
-        "Host: {}. Command: `cargo xtask {}`. {keys} incompressible values of {VALUE_BYTES} bytes, `maxmemory` {} MB.\n\n\
+        "{keys} incompressible values of {VALUE_BYTES} bytes, `maxmemory` {} MB.\n\n\
          | Measurement | Result |\n|---|--:|\n",
-        machine(),
-        with.argv.join(" "),
         maxmemory >> 20
     );
-    let mut run = Run { with, verdicts, keys, maxmemory, table, cgroups: Vec::new() };
+    let mut run = Run {
+        with,
+        verdicts,
+        keys,
+        maxmemory,
+        table,
+        comparison: String::new(),
+        cgroups: Vec::new(),
+    };
     let outcome = run.all_parts();
-    run.check_limits().and(outcome).map(|()| run.table)
+    run.check_limits().and(outcome).map(|()| run.table + &run.comparison)
 }
 
 impl Run<'_> {
@@ -224,7 +232,13 @@ impl Run<'_> {
         let rate = self.sample(self.generator(node.port, SKEWED, self.keys, (50, 16))?, 6)?.rate();
         let name = "90% of reads to 10% of the keys, pipeline 16";
         match self.kvrocks_rate() {
-            Ok(baseline) => self.relative(name, rate, ("Kvrocks", baseline), 2.0),
+            Ok(baseline) => {
+                let version = version(Command::new(kvrocks::find()?))?;
+                let header = table_header("`GET` per second", &["Redoubt", "Kvrocks"]);
+                let row = table_row(name, [rate, baseline].map(|rate| format!("{rate:.0}")));
+                self.comparison = format!("\nCompared with `{version}`:\n\n{header}{row}");
+                check_minimum(self.verdicts, "tier: ratio to Kvrocks", rate / baseline, 2.0);
+            }
             Err(failure) => {
                 self.row(name, &format!("{rate:.0} GET/s"));
                 self.verdicts.outcome("tier: comparison with Kvrocks", Err(failure));
@@ -255,10 +269,7 @@ impl Run<'_> {
         wait::until("Kvrocks to compact its files", LIMIT_MS, is_idle)?;
         let rate = self.sample(self.generator(port, SKEWED, self.keys, (50, 16))?, 2)?.rate();
         let cached_mb = kilobytes("/proc/meminfo", "Cached:")? >> 10;
-        self.row(
-            "Kvrocks, which also reads from the page cache",
-            &format!("{rate:.0} GET/s, {cached_mb} MB cached"),
-        );
+        self.row("Page cache while Kvrocks runs", &format!("{cached_mb} MB"));
         drop(process);
         fs::remove_dir_all(directory)?;
         Ok(rate)

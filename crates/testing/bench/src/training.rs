@@ -29,7 +29,6 @@ pub fn execute(program: &Program, directory: &Path) -> Outcome {
         shards: 0,
         only: String::new(),
         directory: directory.to_path_buf(),
-        argv: &[],
     };
     eprintln!("training: a primary and its replicas");
     production::train(&context(PRODUCTION_MS))?;

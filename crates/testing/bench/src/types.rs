@@ -5,12 +5,12 @@
 
 mod vectors;
 
-use super::report::{check_target, float, machine, median};
+use super::report::{check_target, float, median, table_header};
 use super::server::{self, Server, ServerConfig};
 use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
 use harness::failure::{During, Outcome, ensure};
 use harness::program::{Kind, Program};
-use harness::setup::peers::{self, Peer};
+use harness::setup::peers;
 use harness::verdicts::Verdicts;
 use harness::wire::Wire;
 use std::fmt::Write;
@@ -94,8 +94,7 @@ struct Row {
 /// Returns an error if a server fails to start or rejects a command.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     ensure(with.plan.keys >= KEYS_MIN, || format!("--keys must be at least {KEYS_MIN}"))?;
-    let redis = Peer::Redis8.program()?;
-    let programs = [&with.programs[REDOUBT].1, &redis];
+    let programs = [0, 1].map(|server| &with.programs[server].1);
     let mut rows = Vec::new();
     for dataset in DATASETS.iter().filter(|dataset| dataset.command.contains(&with.only)) {
         eprintln!("{}", dataset.command);
@@ -104,12 +103,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     if "vadd".contains(&with.only) {
         rows.extend(vectors::measure(with, programs, verdicts)?);
     }
-    let mut text = format!(
-        "Host: {}. Command: `cargo xtask {}`.\n\n\
-         | Measurement | Redoubt | Redis 8.8 | Ratio |\n|---|--:|--:|--:|\n",
-        machine(),
-        with.argv.join(" ")
-    );
+    let mut text = table_header("Measurement", &["Redoubt", "Redis 8.8", "Ratio"]);
     for Row { name, results, precision, target } in rows {
         let _ = write!(text, "| {name} | {:.precision$} | ", results[0]);
         let Some(redis) = results.get(1) else {

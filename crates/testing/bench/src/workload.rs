@@ -20,10 +20,6 @@ pub const VALUE_BYTES: usize = 64;
 const TEXT_BYTES: usize = 16;
 /// The number of digits in a key's number.
 const DIGITS: usize = 12;
-/// The template of an MSET with 10 pairs.
-const MSET: &str = "MSET key:{key} {value} key:{key} {value} key:{key} {value} key:{key} {value} \
-                    key:{key} {value} key:{key} {value} key:{key} {value} key:{key} {value} \
-                    key:{key} {value} key:{key} {value}";
 
 /// Data that a workload needs, created by one request for each number below a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,17 +28,6 @@ pub struct Data {
     pub request: &'static str,
     /// The number of requests, or `None` for the number of keys.
     pub count: Option<u64>,
-}
-
-/// The required state of a list or stream before a measurement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Precondition {
-    /// No requirement.
-    Anything,
-    /// The key does not exist.
-    Absent(&'static str),
-    /// The list is long enough not to become empty.
-    LongList(&'static str),
 }
 
 /// A mix of commands.
@@ -54,14 +39,9 @@ pub struct Workload {
     requests: &'static [(u64, &'static str)],
     /// The data that must exist.
     pub data: &'static [Data],
-    /// The state to establish before each measurement.
-    pub before: Precondition,
-    /// Whether numbers count up from zero instead of being random.
-    counts: bool,
 }
 
 const STRINGS: Data = Data { request: "SET key:{key} {value}", count: None };
-const COUNTERS: Data = Data { request: "INCR cnt:{key}", count: None };
 
 impl Workload {
     /// Creates a workload of weighted `requests` that need `data`.
@@ -70,17 +50,7 @@ impl Workload {
         requests: &'static [(u64, &'static str)],
         data: &'static [Data],
     ) -> Workload {
-        Workload { name, requests, data, before: Precondition::Anything, counts: false }
-    }
-
-    /// Creates a workload with sequential instead of random numbers.
-    pub const fn inserting(requests: &'static [(u64, &'static str)]) -> Workload {
-        Workload { counts: true, ..Workload::new("insert", requests, &[]) }
-    }
-
-    const fn with(mut self, before: Precondition) -> Workload {
-        self.before = before;
-        self
+        Workload { name, requests, data }
     }
 }
 
@@ -88,102 +58,12 @@ impl Workload {
 pub const GET: Workload = Workload::new("GET", &[(10, "GET key:{key}")], &[STRINGS]);
 /// Overwrites existing keys.
 pub const SET: Workload = Workload::new("SET", &[(10, "SET key:{key} {value}")], &[STRINGS]);
-/// Increments existing counters.
-pub const INCR: Workload = Workload::new("INCR", &[(10, "INCR cnt:{key}")], &[COUNTERS]);
-/// 60% reads, 30% overwrites and 10% increments.
-pub const MIX: Workload = Workload::new(
-    "MIX",
-    &[(6, "GET key:{key}"), (3, "SET key:{key} {value}"), (1, "INCR cnt:{key}")],
-    &[STRINGS, COUNTERS],
-);
-
-/// A command that accesses no key.
-pub const PING: Workload = Workload::new("PING", &[(10, "PING")], &[]);
 /// Reads from a set of 10 keys.
 pub const GET_TEN: Workload = Workload::new(
     "GET",
     &[(10, "GET ten:{digit}")],
     &[Data { request: "SET ten:{digit} {value}", count: Some(10) }],
 );
-
-/// Commands of the other data types, which are included in the mean. The hash and the set are single large keys in
-/// which all members exist. There are many sorted sets of 10 members. The list and the stream start empty, except that
-/// RPOP gets a long list.
-pub const COMMANDS: [Workload; 9] = [
-    INCR,
-    Workload::new("LPUSH", &[(10, "LPUSH list {text}")], &[]).with(Precondition::Absent("list")),
-    Workload::new("RPOP", &[(10, "RPOP list")], &[]).with(Precondition::LongList("list")),
-    Workload::new(
-        "HSET",
-        &[(10, "HSET hash element:{key} {value}")],
-        &[Data { request: "HSET hash element:{key} {value}", count: None }],
-    ),
-    Workload::new(
-        "SADD",
-        &[(10, "SADD set element:{key}")],
-        &[Data { request: "SADD set element:{key}", count: None }],
-    ),
-    Workload::new(
-        "ZADD",
-        &[(10, "ZADD zset:{tenth} {key} member:{digit}")],
-        &[Data { request: "ZADD zset:{tenth} {key} member:{digit}", count: None }],
-    ),
-    Workload::new("XADD", &[(10, "XADD stream * field {text}")], &[])
-        .with(Precondition::Absent("stream")),
-    Workload::new("MSET (10)", &[(10, MSET)], &[STRINGS]),
-    Workload::new(
-        "LRANGE 100",
-        &[(10, "LRANGE range 0 99")],
-        &[Data { request: "RPUSH range {text}", count: Some(1000) }],
-    ),
-];
-
-/// Updates scores in one large sorted set.
-pub const ZADD_BIG: Workload = Workload::new(
-    "ZADD, one big",
-    &[(10, "ZADD zset {key} element:{key}")],
-    &[Data { request: "ZADD zset {key} element:{key}", count: None }],
-);
-
-/// Scripts called by digest: two with one command each, and a rate limiter with one or two. Their sources use tabs and
-/// newlines instead of spaces so that each is a single argument.
-pub const SCRIPTS: [Workload; 3] = [
-    Workload::new(
-        "EVALSHA GET",
-        &[(10, "EVALSHA 911d0927be37b7d43d0d744d32c5e5759d02e001 1 key:{key}")],
-        &[
-            STRINGS,
-            Data { request: "SCRIPT LOAD return\tredis.call('GET',KEYS[1])", count: Some(1) },
-        ],
-    ),
-    Workload::new(
-        "EVALSHA SET",
-        &[(10, "EVALSHA 242b9a12bee6b09897f5f9bb70126729f9bab4cf 1 key:{key} {value}")],
-        &[
-            STRINGS,
-            Data {
-                request: "SCRIPT LOAD return\tredis.call('SET',KEYS[1],ARGV[1])",
-                count: Some(1),
-            },
-        ],
-    ),
-    Workload::new(
-        "a limiter",
-        &[(10, "EVALSHA 06d4c60af0fef9859b7b63e00bcb09eced2f5222 1 limit:{key} 100 600")],
-        &[Data { request: LIMITER, count: Some(1) }],
-    ),
-];
-
-/// A rate limiter that allows `ARGV[1]` calls per key in `ARGV[2]` seconds.
-const LIMITER: &str = "SCRIPT LOAD \
-    local\tcurrent=redis.call('INCR',KEYS[1])\n\
-    if\tcurrent==1\tthen\n\
-    redis.call('EXPIRE',KEYS[1],ARGV[2])\n\
-    end\n\
-    if\tcurrent>tonumber(ARGV[1])\tthen\n\
-    return\t0\n\
-    end\n\
-    return\t1";
 
 /// A numeric placeholder.
 #[derive(Clone, Copy, Debug)]
@@ -266,23 +146,18 @@ pub struct Requests {
     templates: Vec<(u64, Template)>,
     keys: u64,
     random: Random,
-    /// The next number, if numbers are sequential.
-    next: Option<u64>,
 }
 
 impl Requests {
     /// Creates a generator for `keys` keys with the random seed `seed`.
     pub fn new(workload: &Workload, keys: u64, seed: u64) -> Requests {
         let templates = workload.requests.iter().map(|(share, line)| (*share, Template::new(line)));
-        Requests {
-            next: workload.counts.then_some(0),
-            ..Requests::random(templates.collect(), keys, seed)
-        }
+        Requests::random(templates.collect(), keys, seed)
     }
 
     /// Creates a generator of `templates` with random keys. Their weights add up to 10.
     pub fn random(templates: Vec<(u64, Template)>, keys: u64, seed: u64) -> Requests {
-        Requests { templates, keys, random: Random::from_seed(seed), next: None }
+        Requests { templates, keys, random: Random::from_seed(seed) }
     }
 
     /// Appends `count` requests to `to`.
@@ -295,13 +170,7 @@ impl Requests {
                 here
             });
             if let Some((_, template)) = chosen {
-                template.append(to, || match &mut self.next {
-                    Some(next) => {
-                        *next += 1;
-                        *next - 1
-                    }
-                    None => self.random.below(self.keys),
-                });
+                template.append(to, || self.random.below(self.keys));
             }
         }
     }
@@ -332,7 +201,8 @@ mod tests {
     #[test]
     fn requests_follow_their_weights() {
         let mut bytes = Vec::new();
-        Requests::new(&MIX, 1, 1).append(&mut bytes, 1000);
+        let mix = Workload::new("mix", &[(6, "GET a"), (3, "SET a b"), (1, "INCR c")], &[]);
+        Requests::new(&mix, 1, 1).append(&mut bytes, 1000);
         let text = String::from_utf8(bytes).unwrap();
         for (name, range) in [("GET", 550..650), ("SET", 250..350), ("INCR", 70..130)] {
             assert!(range.contains(&text.matches(name).count()), "{name}");

@@ -3,7 +3,7 @@
 
 use crate::broad::is_selected;
 use crate::report::{check_target, float};
-use crate::server::{Server, ServerConfig};
+use crate::server::{self, Server, ServerConfig};
 use crate::{BenchContext, REDOUBT};
 use base::clock::monotonic_us;
 use harness::failure::{During, Outcome};
@@ -114,7 +114,7 @@ pub(super) fn measure(
     factor: u64,
     verdicts: &mut Verdicts,
 ) -> Outcome<String> {
-    crate::idle::raise_limit()?;
+    server::raise_file_limit()?;
     let mut rows = String::new();
     for state in &STATES {
         let name = format!("idle: {}", state.name);

@@ -1,11 +1,17 @@
 //! The results of the production benchmark: medians of the rounds, their ratios to the best peer, and the targets.
 
 use super::cases::{CASES, Case, Setup, Traffic};
-use crate::report::{Sample, check_minimum, check_target, float, geometric_mean, median};
+use crate::report::{
+    Sample, check_minimum, check_target, float, geometric_mean, median, table_header,
+};
 use crate::{BASELINE_LABEL, REDOUBT};
 use harness::verdicts::Verdicts;
 use std::fmt::Write;
 
+/// The title of the table of ratios.
+pub(crate) const RATIOS: &str = "Ratio to the better peer";
+/// The name of the first row of that table.
+pub(crate) const MEAN: &str = "**Geometric mean**";
 /// The targets for the primary's CPU time, relative to the best peer.
 const MEAN_RATIO_MAX: f64 = 0.75;
 const WORST_RATIO_MAX: f64 = 1.0;
@@ -55,7 +61,7 @@ const THROUGHPUT: Metric = Metric {
 };
 const P50: Metric = Metric {
     name: "p50 latency",
-    unit: "µs, at the fixed rate",
+    unit: "µs",
     decimals: 0,
     value: |round| Some(float(round.paced?.p50_us)),
     best: f64::min,
@@ -117,11 +123,9 @@ impl Results<'_> {
 
     /// Formats a table of ratios, and a table of values for each metric.
     pub(super) fn tables(&self) -> String {
-        let mut text = String::new();
-        let title = "Ratios to the best peer. Lower is better, except for throughput";
-        heading(&mut text, title, &METRICS.map(|metric| metric.name));
+        let mut text = table_header(RATIOS, &METRICS.map(|metric| metric.name));
         let means = |program| METRICS.map(|metric| self.mean(program, &metric));
-        line(&mut text, "**Geometric mean**", &means(REDOUBT), 2);
+        line(&mut text, MEAN, &means(REDOUBT), 2);
         if let Some(baseline) = self.baseline() {
             line(&mut text, "Geometric mean of the baseline", &means(baseline), 2);
         }
@@ -130,7 +134,8 @@ impl Results<'_> {
             line(&mut text, row.case.name, &ratios, 2);
         }
         for metric in &METRICS {
-            heading(&mut text, &format!("{} in {}", metric.name, metric.unit), &self.labels);
+            text.push('\n');
+            text += &table_header(&format!("{}, {}", metric.name, metric.unit), &self.labels);
             for row in &self.rows {
                 let values: Vec<_> =
                     (0..self.labels.len()).map(|at| row.median(at, metric)).collect();
@@ -162,11 +167,6 @@ impl Results<'_> {
         let ratios = self.ratios(program, metric);
         (!ratios.is_empty()).then(|| geometric_mean(ratios.into_iter()))
     }
-}
-
-fn heading(text: &mut String, title: &str, columns: &[&str]) {
-    let (names, rule) = (columns.join(" | "), "--:|".repeat(columns.len()));
-    let _ = writeln!(text, "\n{title}:\n\n| Workload | {names} |\n|---|{rule}");
 }
 
 /// Appends a table row, unless it has no values.

@@ -2,9 +2,8 @@
 
 use super::{Command, Document, LIMIT_MS, Measurements, Row, Subject};
 use super::{alternate, command, dataset, is_complete, script, script_during};
-use crate::generator::Load;
+use crate::generator::{Load, fill};
 use crate::report::{float, median};
-use crate::rounds::fill;
 use crate::workload::GET_TEN;
 use crate::{BenchContext, CONNECTIONS, Plan, client_latency};
 use harness::failure::{Failure, Outcome, ensure};
@@ -170,7 +169,7 @@ pub(super) fn measure_latency(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
     let mut subject = Subject::start(with, "latency", None)?;
     subject.create_index(UNSORTABLE_SCHEMA)?;
     subject.store(&documents, 0)?;
-    fill(&subject.server, &[GET_TEN], plan)?;
+    fill(subject.server.port(), GET_TEN.data[0], plan.keys)?;
     let (keys, seed) = (plan.keys, plan.seed);
     let load = Load { workload: GET_TEN, connections: CONNECTIONS, pipeline: 1, keys, seed };
     let mut generator = subject.server.generator(&load)?;
