@@ -1,20 +1,24 @@
 """Tests the output of `cargo xtask package`. Run `cargo xtask package --test` as root on a Debian-based system.
 
-The binary runs in an otherwise empty root directory. The packages are installed, run as their units specify,
-upgraded, removed and purged in a temporary overlay of the host's root. All tests run in a private network
-namespace.
+The binary runs in an otherwise empty root directory. The archive and the packages are installed in a temporary overlay
+of the host's root, where a group must survive `kill -9` of its primary. The packages are also run as their units
+specify, upgraded, removed and purged. All tests run in a private network namespace.
 """
 
+import argparse
 import contextlib
 import os
 import pwd
 import shlex
+import shutil
 import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from glob import glob
+from http.client import HTTPConnection
 
 WAIT_S = 30
 # The mount point of the overlay, in a private mount namespace.
@@ -64,14 +68,65 @@ def running(args, **options):
     assert code == 0, f"{args} exited with {code}"
 
 
-def empty_root(directory):
+def info(program, port):
+    """Returns the fields of INFO."""
+    lines = run(program, "cli", "-p", str(port), "info").splitlines()
+    return dict(line.split(":", 1) for line in lines if ":" in line)
+
+
+def empty_root(program):
     """Checks that `up` starts a group in a root directory that contains only the binary."""
-    root = run("mktemp", "-d")
-    run("cp", f"{directory}/redoubt", root)
-    with running(["chroot", root, "/redoubt", "up"], stdout=subprocess.DEVNULL):
-        until("two replicas", lambda: run(f"{directory}/redoubt", "cli", "wait", "2", "100") == "2")
-        run(f"{directory}/redoubt", "cli", "-e", "set", "key", "value")
-    run("rm", "-r", root)
+    with tempfile.TemporaryDirectory() as root:
+        shutil.copy(program, root)
+        with running(["chroot", root, "/redoubt", "up"], stdout=subprocess.DEVNULL):
+            until("two replicas", lambda: run(program, "cli", "wait", "2", "100") == "2")
+            run(program, "cli", "-e", "set", "key", "value")
+
+
+def failover(program):
+    """Checks that the group of `up` retains its data and accepts writes after `kill -9` of its primary."""
+
+    def sentinel(*args):
+        return run(program, "cli", "-e", "-p", "26380", "sentinel", *args, "mymaster")
+
+    def replaced():
+        port = sentinel("get-master-addr-by-name").split()[-1]
+        return port != "6379" and run(program, "cli", "-e", "-p", port, "set", "after", "2") and port
+
+    with tempfile.TemporaryDirectory() as cwd, running([program, "up"], cwd=cwd, stdout=subprocess.DEVNULL) as up:
+        until("two replicas", lambda: run(program, "cli", "wait", "2", "100") == "2")
+        until("three sentinels", lambda: sentinel("ckquorum").startswith("OK 3"))
+        run(program, "cli", "-e", "set", "before", "1")
+        os.kill(int(info(program, 6379)["process_id"]), signal.SIGKILL)
+        port = until("a new primary", replaced)
+        assert run(program, "cli", "-p", port, "get", "before") == "1"
+        until("the former primary", lambda: run(program, "cli", "get", "after") == "2")
+        assert up.poll() is None
+
+
+def versions(program, version, commit):
+    """Checks that every command, INFO and the metrics report the version and the commit."""
+    full, commit = (f"{version}+{commit[:8]}", commit[:8]) if commit else (version, "00000000")
+    assert run(program, "--version") == f"redoubt {full}"
+    for name in "up cli benchmark check-rdb check-aof drill doctor plan region migrate backup exporter".split():
+        assert run(program, name, "--version").split()[-1] == full, name
+    for name in "server", "sentinel":
+        assert {f"sha={commit}:0", f"build=redoubt-{version}"} <= set(run(program, name, "--version").split())
+    settings = ["--sentinel-port", "26379", "--metrics-port", "9121", "--save", ""]
+    with tempfile.TemporaryDirectory() as cwd, running([program, "server", *settings], cwd=cwd, stdout=subprocess.DEVNULL):
+        for port in 6379, 26379:
+            fields = until("INFO", lambda: info(program, port))
+            assert (fields["redoubt_version"], fields["redis_git_sha1"]) == (version, commit), port
+        with contextlib.closing(HTTPConnection("127.0.0.1", 9121)) as http:
+            http.request("GET", "/metrics")
+            page = http.getresponse().read().decode()
+        assert f'redis_build_info{{commit="{commit}",redoubt_version="{version}"}} 1' in page
+
+
+def archive(directory):
+    """Installs the archive as the manual describes, and tests a failover. Runs in the overlay."""
+    run("tar", "-xzf", *glob(f"{directory}/*.tar.gz"), "-C", "/", "--strip-components=1", "--no-overwrite-dir")
+    failover("/usr/bin/redoubt")
 
 
 @contextlib.contextmanager
@@ -116,6 +171,7 @@ def packages(directory):
     run("dpkg", "--install", package)
     assert services() == ["redoubt-server.service"]
     assert run("dpkg", "--verify", "redoubt") == ""
+    failover("/usr/bin/redoubt")
     with unit("redoubt-server"):
         run("redoubt", "cli", "-e", "set", "key", "value")
         run("redoubt", "cli", "-e", "config", "set", "maxmemory", "64mb")
@@ -166,26 +222,56 @@ def in_overlay(directory, test):
     run("cp", "-r", directory, f"{root}/tmp/packages")
     run("cp", __file__, f"{root}/tmp/packages")
     inside = f"/tmp/packages/{os.path.basename(__file__)}"
-    subprocess.run(["chroot", root, sys.executable, inside, "/tmp/packages", test], check=True)
+    subprocess.run(["chroot", root, sys.executable, inside, "overlay", test, "/tmp/packages"], check=True)
     run("umount", "--recursive", OVERLAY)
 
 
-def main():
-    directory, *test = sys.argv[1:]
-    if test == []:
-        unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"]
-        os.execvp(unshare[0], [*unshare, sys.executable, __file__, os.path.abspath(directory), "all"])
-    if test != ["all"]:
-        return globals()[test[0]](directory)
-    symbols = run("nm", "--demangle", f"{directory}/redoubt")
-    assert "engine::" in symbols, "the binary has no function names for profilers"
-    assert "__memcpy_fwd" not in symbols, "the binary has the string functions of musl"
-    run("ip", "link", "set", "lo", "up")
-    empty_root(directory)
-    print("ok      a group in an empty root directory")
-    for test in "packages", "names":
+def release(options, directory):
+    """Tests the archive and the packages in `directory`."""
+    with tempfile.TemporaryDirectory() as unpacked:
+        run("tar", "-xzf", *glob(f"{directory}/*.tar.gz"), "-C", unpacked, "--strip-components=1")
+        program = f"{unpacked}/usr/bin/redoubt"
+        symbols = run("nm", "--demangle", program)
+        assert "engine::" in symbols, "the binary has no function names for profilers"
+        assert "__memcpy_fwd" not in symbols, "the binary has the string functions of musl"
+        versions(program, run("dpkg-deb", "--field", *glob(f"{directory}/redoubt_*.deb"), "Version"), options.commit)
+        print("ok      version and commit", flush=True)
+        if options.allow_dynamic and "INTERP" in run("readelf", "--program-headers", program):
+            print("skipped a group in an empty root directory: the binary is not static", flush=True)
+        else:
+            empty_root(program)
+            print("ok      a group in an empty root directory", flush=True)
+    for test in "archive", "packages", "names":
         in_overlay(directory, test)
-        print(f"ok      {test}")
+        print(f"ok      {test}", flush=True)
 
 
-main()
+def isolate():
+    """Restarts the script in private namespaces, whose processes and mounts end with it."""
+    if os.getpid() != 1:
+        unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        os.execvp(unshare[0], [*unshare, sys.executable, "-B", *sys.argv])
+    run("ip", "link", "set", "lo", "up")
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("mode", choices=["release", "binary", "overlay"])
+    parser.add_argument("--allow-dynamic", action="store_true", help="skip the tests that need a static binary")
+    parser.add_argument("--commit", help="the commit ID that the binary must report")
+    parser.add_argument("operands", nargs="+", help="the packages, the binary, or a test and the directory of the packages")
+    options = parser.parse_intermixed_args()
+    if options.mode == "overlay":
+        test, directory = options.operands
+        return globals()[test](directory)
+    isolate()
+    with tempfile.TemporaryDirectory() as directory:
+        copies = [shutil.copy(file, directory) for file in options.operands]
+        if options.mode == "release":
+            return release(options, directory)
+        failover(*copies)
+        print("ok      failover")
+
+
+if __name__ == "__main__":
+    main()

@@ -40,6 +40,7 @@ pub fn test() -> Outcome {
         })
         .map(drop)
     });
+    verdicts.step("audit", |verdicts| crate::audit::check(verdicts, false));
     let mut is_released = false;
     verdicts.step("unit and integration tests, release build", |verdicts| {
         let release = Job::background("release build", "cargo", &build::RELEASE);

@@ -6,6 +6,7 @@
 mod command_line;
 mod crd;
 mod metrics;
+mod versions;
 
 use blackbox::alerts;
 use harness::failure::{During, Outcome, ensure};
@@ -64,6 +65,7 @@ fn documents() -> Outcome<Vec<(String, String)>> {
         ("deploy/helm/redoubt-operator/definitions.yaml".to_owned(), definitions),
         ("deploy/kubernetes/alerts.yaml".to_owned(), alerts::object()?),
     ];
+    documents.extend(versions::files()?);
     for name in PRINTED_PAGES {
         documents.push(page(name, internal_docs(name)?));
     }

@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout, reason = "printing is what the tasks are for")]
 
+mod audit;
 mod check;
 mod everything;
 mod r#gen;
@@ -15,8 +16,8 @@ mod suites;
 mod tidy;
 
 use blackbox::{
-    alerts, backups, cluster_drill, console, crash, differential, drill, endpoint, interop,
-    kubernetes, linearizability, lossless, lua_replies, manual, memory, regions, workers,
+    alerts, backups, cluster_drill, combined, console, crash, differential, drill, endpoint,
+    interop, kubernetes, linearizability, lossless, lua_replies, manual, memory, regions, workers,
 };
 use clap::Parser;
 use harness::failure::{EXIT_SKIPPED, Outcome};
@@ -65,10 +66,18 @@ enum Task {
         #[arg(long)]
         lint: bool,
     },
+    /// Check the licenses, duplicates and sources of dependencies, and lint the workflows
+    Audit {
+        /// Also check for known vulnerabilities; downloads a database from GitHub
+        #[arg(long)]
+        advisories: bool,
+    },
     /// Kill the primary while clients write, and print gaps and losses
     Drill(drill::Arguments),
     /// Fast failover of a cluster: kills under client libraries, rejecting firewalls, CPU saturation and packet loss
     ClusterDrill(cluster_drill::Arguments),
+    /// Combinations of all features at the memory limit, through an upgrade, failovers, resharding and a restore
+    Combined(combined::Arguments),
     /// Check the histories of lossless mode, or measure its failovers
     Lossless(lossless::Arguments),
     /// Run job queue workers through switchovers and a rolling restart; none may exit or lose a job
@@ -99,12 +108,16 @@ enum Task {
     Differential(differential::Arguments),
     /// Check that the histories of 8 concurrent connections are linearizable
     Linearizability(linearizability::Arguments),
-    /// Run Redoubt and Redis alternately on one core; by default, measure the CPU time per GET and SET
+    /// Compare Redoubt with Redis and Valkey; by default, as a primary and two replicas
     Bench(bench::Arguments),
     /// Build a static binary as .tar.gz and .deb, with units and man pages
     Package(package::Arguments),
     /// Build a container image without a container engine
-    Image(package::image::Arguments),
+    Image(package::Arguments),
+    /// Build the packages, the image, the Helm charts, an SBOM and checksums
+    Release(package::Arguments),
+    /// Install the last commit with cargo install --git, and test a failover; requires root
+    TestInstall,
     /// Compare the expected replies of the Lua test tables with Redis
     Programs {
         /// Update the tables
@@ -153,7 +166,12 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
             }
             verdicts.finish()
         }
+        Task::Audit { advisories } => {
+            audit::check(&mut verdicts, advisories)?;
+            verdicts.finish()
+        }
         Task::ClusterDrill(arguments) => cluster_drill::task(&arguments),
+        Task::Combined(arguments) => combined::task(&arguments),
         Task::Drill(arguments) => drill::task(arguments),
         Task::Lossless(arguments) => lossless::task(arguments),
         Task::Workers(arguments) => workers::task(arguments),
@@ -170,8 +188,10 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
         Task::Differential(arguments) => differential::task(arguments),
         Task::Linearizability(arguments) => linearizability::task(arguments),
         Task::Bench(arguments) => bench::task(arguments, argv),
-        Task::Package(arguments) => package::task(arguments),
-        Task::Image(arguments) => package::image::task(arguments),
+        Task::Package(arguments) => package::task(&arguments),
+        Task::Image(arguments) => package::image::task(&arguments),
+        Task::Release(arguments) => package::release::task(&arguments),
+        Task::TestInstall => package::install::task(),
         Task::Programs { write } => lua_replies::task(write),
         Task::Gen { check: false } => r#gen::write(),
         Task::Gen { check: true } => {
@@ -205,7 +225,7 @@ mod tests {
     #[test]
     fn old_spellings_are_accepted_and_mistakes_are_not() {
         assert!(parses("drill --kind stock --against-stock --handovers 5"));
-        for line in ["drill --rusn 7", "drill --runs x", "bench --idle --tier", "bench --check"] {
+        for line in ["drill --rusn 7", "drill --runs x", "bench --broad --tier", "bench --check"] {
             assert!(!parses(line), "{line}");
         }
     }

@@ -4,11 +4,17 @@
 //! The binary prints its man pages and completions, which it derives from its command definitions. The other files are
 //! in `packaging/`. The output goes to `package` in cargo's target directory.
 
+mod binaries;
 mod build;
 pub mod image;
+pub mod install;
 mod man;
 mod profile;
+pub mod release;
 
+pub use binaries::Arguments;
+
+use binaries::Binaries;
 use harness::failure::{During, Outcome};
 use harness::image::tree::Tree;
 use harness::image::{LINKS, metadata};
@@ -17,51 +23,48 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The default of `--target`.
-const TARGET: &str = "x86_64-unknown-linux-musl";
 /// The systemd units. The common settings are appended to each.
 const UNITS: [&str; 3] = ["redoubt-server", "redoubt-sentinel", "redoubt-group"];
-
-/// The options of the task.
-#[derive(clap::Args)]
-pub struct Arguments {
-    /// The target triple
-    #[arg(long, default_value = TARGET)]
-    target: String,
-    #[command(flatten)]
-    profile: profile::ProfileOptions,
-    /// Test the packages; requires root on Debian
-    #[arg(long = "test")]
-    tests: bool,
-}
 
 /// Runs the task.
 ///
 /// # Errors
-/// Returns an error if a prerequisite is missing or the build fails.
-pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { target, profile, tests } = arguments;
-    let program = profile.build_server(&target)?;
-    let packager = Packager::new(build::runnable(&target, &program)?)?;
+/// Returns an error if a prerequisite is missing, or the build or a test fails.
+pub fn task(arguments: &Arguments) -> Outcome {
+    let binaries = Binaries::new(arguments)?;
+    let packages = write(&binaries)?;
+    print_sizes(&packages)?;
+    if arguments.tests { test(&binaries, &packages) } else { Ok(()) }
+}
+
+/// Copies the server to the output directory. Writes the archive and the Debian packages, and returns their paths.
+fn write(binaries: &Binaries) -> Outcome<Vec<PathBuf>> {
+    let Binaries { target, directory, server, .. } = binaries;
+    let packager = Packager::new(build::runnable(target, server)?)?;
     let time = metadata::commit_time()?;
-    let directory = workspace::target().join("package");
-    fs::create_dir_all(&directory)?;
-    let architecture = target.split('-').next().unwrap_or_default();
-    let tree = packager.tree(&directory.join("tree"), time, &fs::read(&program)?)?;
-    let top = format!("redoubt-{}-{architecture}", packager.version);
+    let tree = packager.tree(&directory.join("tree"), time, &fs::read(server)?)?;
+    let top = format!("redoubt-{}-{}", packager.version, binaries.architecture());
     let archive = directory.join(format!("{top}.tar.gz"));
     tree.archive(&archive, &top)?;
-    let alone = directory.join("redoubt");
-    fs::copy(&program, &alone)?;
-    let mut made = vec![alone, archive];
-    made.extend(packager.debian(&tree, &directory, time, architecture)?);
+    let mut packages = vec![archive];
+    packages.extend(packager.debian(&tree, directory, time, binaries.architecture())?);
+    // Unlike a copy, this also works if the file is running or is the prebuilt binary itself.
+    fs::rename(directory.join("tree/usr/bin/redoubt"), directory.join("redoubt"))?;
     fs::remove_dir_all(directory.join("tree"))?;
-    for path in made {
-        println!("{:>9} KB  {}", fs::metadata(&path)?.len() / 1024, path.display());
-    }
-    if tests {
-        let script = workspace::root().join("packaging/test.py");
-        run::finish(Command::new("python3").arg(script).arg(&directory))?;
+    Ok(packages)
+}
+
+/// Tests the results of [`write()`].
+fn test(binaries: &Binaries, packages: &[PathBuf]) -> Outcome {
+    let mut script = run::command("python3", &["packaging/test.py", "release"]);
+    script.args(binaries.prebuilt.is_some().then_some("--allow-dynamic"));
+    script.args(binaries.commit.iter().flat_map(|commit| ["--commit", commit]));
+    run::finish(script.args(packages))
+}
+
+fn print_sizes(files: &[PathBuf]) -> Outcome {
+    for path in files {
+        println!("{:>9} KB  {}", fs::metadata(path)?.len() / 1024, path.display());
     }
     Ok(())
 }
@@ -81,8 +84,7 @@ struct Packager {
 
 impl Packager {
     fn new(program: PathBuf) -> Outcome<Packager> {
-        let version = run::output(Command::new(&program).arg("--version"))?;
-        let version = version.trim().rsplit(' ').next().unwrap_or_default().to_owned();
+        let (version, _) = binaries::version_of(&program)?;
         Ok(Packager { program, version })
     }
 

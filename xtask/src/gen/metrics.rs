@@ -18,7 +18,7 @@ server. Names, types and labels follow `redis_exporter`. A metric is present onl
 such as an [INFO field](info.md); some also require an [exporter option](command-line.md#redoubt-exporter). Other
 numeric fields of `CLUSTER INFO` are exported as gauges named `redis_<field>`.
 
-`redis_replication_lag`, `redis_sentinel_failovers_total` and `redis_sentinel_last_failover_*` are specific to Redoubt.
+`redis_build_info`, `redis_replication_lag`, `redis_sentinel_failovers_total` and `redis_sentinel_last_failover_*` are specific to Redoubt.
 If a server's embedded sentinel monitors one group, all `redis_*` series have the group's name in the label `group`.
 ";
 

@@ -1,4 +1,7 @@
 //! Builds the static binaries reproducibly, and installs the prerequisites.
+//!
+//! Each [`Stage`] has its own compiler flags. In a shared directory, each would replace the libraries of the previous one.
+//! With a directory per stage, cargo compiles nothing again until the source changes.
 
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::program::Program;
@@ -9,12 +12,32 @@ use std::path::{Path, PathBuf};
 
 /// The cargo profile of shipped binaries.
 const PROFILE: &str = "dist";
-/// The package of the server.
-pub const SERVER: &str = "redoubt";
 /// A crate that every request passes through. It depends on most other crates, so its mangled name changes with theirs.
 pub const WITNESS: &str = "net";
 /// The variable that sets the allocator's maximum page size, as a power of two. `.cargo/config.toml` has the default for ARM.
 const PAGE: &str = "JEMALLOC_SYS_WITH_LG_PAGE";
+
+/// One of the builds of a release.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// The server that records a profile.
+    Instrumented,
+    /// The shipped server.
+    Server,
+    /// The shipped operator.
+    Operator,
+}
+
+impl Stage {
+    /// Returns cargo's target directory for this stage.
+    pub fn directory(self) -> PathBuf {
+        workspace::target().join("stages").join(match self {
+            Stage::Instrumented => "instrumented",
+            Stage::Server => "server",
+            Stage::Operator => "operator",
+        })
+    }
+}
 
 /// The artifacts of a cargo build.
 #[derive(Default)]
@@ -24,20 +47,29 @@ pub struct Artifacts {
     pub witness: PathBuf,
 }
 
-/// Builds the binary of `package` for `target`, with `more` flags for the compiler.
+/// Builds the binary of `stage` for `target`, with the ID `commit` and `more` flags for the compiler.
 ///
 /// # Errors
 /// Returns an error if a prerequisite is missing or the build fails.
-pub fn build(target: &str, package: &str, more: &[&str]) -> Outcome<Artifacts> {
+pub fn build(
+    target: &str,
+    stage: Stage,
+    commit: Option<&str>,
+    more: &[&str],
+) -> Outcome<Artifacts> {
     standard_library(target)?;
     compiler(target)?;
-    let arguments = ["build", "--package", package, "--profile", PROFILE, "--target", target];
+    let package = if stage == Stage::Operator { "operator" } else { "redoubt" };
+    let arguments =
+        ["build", "--locked", "--package", package, "--profile", PROFILE, "--target", target];
     let mut cargo = run::command("cargo", &arguments);
     cargo.arg("--message-format=json-render-diagnostics");
+    cargo.arg("--target-dir").arg(stage.directory());
+    cargo.envs(commit.map(|commit| ("REDOUBT_COMMIT", commit)));
     let variable = target.to_uppercase().replace('-', "_");
     // The server retains its function names for profilers and backtraces. Cargo ignores the profile's `strip` for a
     // package that has its own options.
-    let strip = if package == SERVER { "-Cstrip=debuginfo" } else { "-Cstrip=symbols" };
+    let strip = if stage == Stage::Operator { "-Cstrip=symbols" } else { "-Cstrip=debuginfo" };
     let flags = [&[flags()?.as_str(), strip], more].concat().join(" ");
     cargo.env(format!("CARGO_TARGET_{variable}_RUSTFLAGS"), flags);
     // These variables would replace the flags of the target.

@@ -1,51 +1,41 @@
 //! `cargo xtask image`: builds the static binaries, writes the container image and tests it.
 
-use super::{TARGET, build, profile};
+use super::binaries::{Arguments, Binaries};
 use harness::failure::{Outcome, ensure};
-use harness::image::{PROGRAMS, layout, write};
+use harness::image::{self, layout};
 use harness::process::Process;
 use harness::{run, wait, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The options of the task.
-#[derive(clap::Args)]
-pub struct Arguments {
-    /// The target triple
-    #[arg(long, default_value = TARGET)]
-    target: String,
-    /// Use the prebuilt binaries in this directory
-    #[arg(long = "programs", conflicts_with = "ProfileOptions")]
-    built: Option<PathBuf>,
-    #[command(flatten)]
-    profile: profile::ProfileOptions,
-    /// Test the image
-    #[arg(long = "test")]
-    tests: bool,
-}
-
 /// Runs the task.
 ///
 /// # Errors
-/// Returns an error if a prerequisite is missing or the build fails.
-pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { target, built, profile, tests } = arguments;
-    let mut programs = Vec::new();
-    for (package, name) in PROGRAMS {
-        programs.push(match &built {
-            Some(directory) => directory.join(name),
-            None if package == build::SERVER => profile.build_server(&target)?,
-            None => build::build(&target, package, &[])?.program,
-        });
-    }
-    let archive = write(&workspace::target().join("package"), &target, &programs)?;
-    println!("{:>9} KB  {}", fs::metadata(&archive)?.len() / 1024, archive.display());
-    if tests { test(&archive) } else { Ok(()) }
+/// Returns an error if a prerequisite is missing, or the build or a test fails.
+pub fn task(arguments: &Arguments) -> Outcome {
+    let binaries = Binaries::new(arguments)?;
+    let archive = write(&binaries)?;
+    super::print_sizes(std::slice::from_ref(&archive))?;
+    if arguments.tests { test(&binaries, &archive) } else { Ok(()) }
+}
+
+/// Writes the image, and returns the path of its archive.
+pub(super) fn write(binaries: &Binaries) -> Outcome<PathBuf> {
+    let programs = [binaries.server.clone(), binaries.operator()?];
+    image::write(&binaries.directory, &binaries.target, &programs, binaries.commit.as_deref())
+}
+
+/// Runs the services of `deploy/docker/compose.yaml` from the image. `compose` is the path of `docker-compose`.
+pub(super) fn test_compose(archive: &Path, compose: &Path) -> Outcome {
+    let root = workspace::scratch("compose")?;
+    layout::unpack(archive, &root)?;
+    run::finish(run::command("python3", &["packaging/test_compose.py"]).arg(compose).arg(&root))?;
+    Ok(fs::remove_dir_all(root)?)
 }
 
 /// Unpacks the image as an engine would, and runs its binaries in a chroot as the image's user.
-fn test(archive: &Path) -> Outcome {
+pub(super) fn test(binaries: &Binaries, archive: &Path) -> Outcome {
     let directory = workspace::scratch("image")?;
     let root = directory.join("root");
     let config = layout::unpack(archive, &root)?;
@@ -55,8 +45,19 @@ fn test(archive: &Path) -> Outcome {
         command.arg(&user).arg(&root).args(arguments);
         command
     };
-    let output = run::output(&mut inside(&["/usr/bin/redoubt-operator", "--help"]))?;
-    ensure(output.contains("redoubt-operator"), || output.clone())?;
+    let label = |name: &str| {
+        config["Labels"][format!("org.opencontainers.image.{name}")].as_str().unwrap_or_default()
+    };
+    ensure(label("revision") == binaries.commit.as_deref().unwrap_or_default(), || {
+        format!("wrong commit in {}", config["Labels"])
+    })?;
+    let suffix = label("revision").get(..8).map(|commit| format!("+{commit}")).unwrap_or_default();
+    for (_, name) in image::PROGRAMS {
+        let output = run::output(&mut inside(&[&format!("/usr/bin/{name}"), "--version"]))?;
+        ensure(output == format!("{name} {}{suffix}\n", label("version")), || {
+            format!("{} does not match {}", output.trim(), config["Labels"])
+        })?;
+    }
     let settings = ["--port", "0", "--unixsocket", "/data/socket", "--dir", "/data"];
     let server = inside(&[&["/usr/bin/redis-server"][..], &settings].concat());
     let mut server = Process::start(server, &directory.join("server.log"))?;
@@ -69,5 +70,6 @@ fn test(archive: &Path) -> Outcome {
     client(&["save"])?;
     server.terminate()?;
     ensure(root.join("data/dump.rdb").is_file(), || "the user cannot write to /data".to_owned())?;
+    println!("ok      image");
     Ok(fs::remove_dir_all(&directory)?)
 }

@@ -1,12 +1,13 @@
 //! Builds the server with profile-guided optimization (PGO), which lets the compiler group and inline hot code.
 //!
 //! An instrumented binary runs the [`training`] load, and the server is built again with its counts. The counts differ
-//! from run to run, so they are stored next to the packages, and `--pgo-profile` repeats a build with them.
+//! from run to run, so they are stored next to the packages, and `--pgo-profile` repeats a build with them. They are
+//! recorded again only if the instrumented binary has changed.
 //!
 //! A profile identifies functions by their mangled names. These change with the compiler, a dependency or the version,
 //! after which the compiler silently ignores the profile; [`fits`] detects that.
 
-use super::build::{self, SERVER, WITNESS};
+use super::build::{self, Stage, WITNESS};
 use bench::training;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::program::{Kind, Program};
@@ -29,45 +30,58 @@ pub struct ProfileOptions {
 }
 
 impl ProfileOptions {
-    /// Builds the server for `target`, and returns the path of the binary.
+    /// Builds the server for `target` with the ID `commit`, and returns the paths of the binary and of its profile.
     ///
     /// # Errors
     /// Returns an error if a prerequisite is missing, a build or the training fails, or the profile does not match.
-    pub fn build_server(&self, target: &str) -> Outcome<PathBuf> {
+    pub fn build_server(
+        &self,
+        target: &str,
+        commit: Option<&str>,
+    ) -> Outcome<(PathBuf, Option<PathBuf>)> {
         let path = if let Some(path) = &self.pgo_profile {
-            std::path::absolute(path)?
+            path.clone()
         } else if !self.no_pgo && build::is_native(target) {
-            record(target)?
+            record(target, commit)?
         } else {
             println!("Building for {target} without profile-guided optimization");
-            return Ok(build::build(target, SERVER, &[])?.program);
+            return Ok((build::build(target, Stage::Server, commit, &[])?.program, None));
         };
         let name = path.display();
         let profile = fs::read(&path).during(|| format!("read the profile {name}"))?;
-        let built = build::build(target, SERVER, &[&format!("-Cprofile-use={name}"), ANY_LENGTH])?;
+        // Cargo recompiles everything if the path or the modification time of the profile changes.
+        let copy = Stage::Server.directory().join(format!("{target}.profdata"));
+        if !fs::read(&copy).is_ok_and(|known| known == profile) {
+            fs::create_dir_all(Stage::Server.directory())?;
+            fs::write(&copy, &profile)?;
+        }
+        let flag = format!("-Cprofile-use={}", copy.display());
+        let built = build::build(target, Stage::Server, commit, &[&flag, ANY_LENGTH])?;
         ensure(fits(&profile, &built.witness)?, || {
             format!(
                 "the profile {name} does not match this build; omit --pgo-profile to record one"
             )
         })?;
-        Ok(built.program)
+        Ok((built.program, Some(copy)))
     }
 }
 
-/// Builds an instrumented server, runs the training load, and returns the path of the profile.
-fn record(target: &str) -> Outcome<PathBuf> {
+/// Builds an instrumented server, runs the training load unless it has a profile, and returns the path of the profile.
+fn record(target: &str, commit: Option<&str>) -> Outcome<PathBuf> {
     let merger = merger()?;
     let directory = workspace::scratch("training")?;
     let counts = directory.join("counts");
     let flag = format!("-Cprofile-generate={}", counts.display());
-    let program = build::build(target, SERVER, &[&flag])?.program;
-    training::execute(&Program::at(Kind::Redoubt, &program)?, &directory)?;
-    let output = workspace::target().join("package");
-    fs::create_dir_all(&output)?;
-    let path = output.join("redoubt.profdata");
-    // A sparse profile omits the functions that never ran, so they are optimized as usual instead of for size.
-    run::finish(run::command(merger, &["merge", "-sparse", "-o"]).arg(&path).arg(&counts))?;
-    println!("{:>9} KB  {}", fs::metadata(&path)?.len() / 1024, path.display());
+    let program = build::build(target, Stage::Instrumented, commit, &[&flag])?.program;
+    let path = program.with_extension("profdata");
+    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+    if modified(&path) <= modified(&program) {
+        training::execute(&Program::at(Kind::Redoubt, &program)?, &directory)?;
+        let merged = directory.join("merged");
+        // A sparse profile omits the functions that never ran, so they are optimized as usual instead of for size.
+        run::finish(run::command(merger, &["merge", "-sparse", "-o"]).arg(&merged).arg(&counts))?;
+        fs::rename(merged, &path)?;
+    }
     fs::remove_dir_all(directory)?;
     Ok(path)
 }

@@ -38,11 +38,16 @@ const USERS: &str = "root:x:0:0:root:/:/\nredis:x:999:999:redis:/data:/\n";
 const GROUPS: &str = "root:x:0:\nredis:x:999:\n";
 
 /// Writes the image into `directory`, and returns its archive. `paths` are the server and the operator. If they are linked
-/// dynamically, as development builds are, the image gets their libraries.
+/// dynamically, as development builds are, the image gets their libraries. `commit` is their commit ID, if known.
 ///
 /// # Errors
 /// Returns an error if a program cannot be read or a tool fails.
-pub fn write(directory: &Path, target: &str, paths: &[PathBuf]) -> Outcome<PathBuf> {
+pub fn write(
+    directory: &Path,
+    target: &str,
+    paths: &[PathBuf],
+    commit: Option<&str>,
+) -> Outcome<PathBuf> {
     let architecture = metadata::architecture(target)?;
     let time = metadata::commit_time()?;
     fs::create_dir_all(directory)?;
@@ -55,6 +60,7 @@ pub fn write(directory: &Path, target: &str, paths: &[PathBuf]) -> Outcome<PathB
     let version = env!("CARGO_PKG_VERSION");
     let mut config = recipe(&fs::read_to_string(workspace::root().join(RECIPE))?)?;
     config["Labels"]["org.opencontainers.image.version"] = json!(version);
+    config["Labels"]["org.opencontainers.image.revision"] = json!(commit.unwrap_or_default());
     let image = Image {
         name: &format!("redoubt:{version}"),
         architecture,

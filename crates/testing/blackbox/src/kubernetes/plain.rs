@@ -13,7 +13,7 @@ const MANIFEST: &str = include_str!("manifests/plain.yaml");
 /// # Errors
 /// Returns an error if a write is lost or the server does not restart.
 pub fn serve(namespace: &Namespace) -> Outcome {
-    namespace.apply(MANIFEST)?;
+    namespace.apply(&MANIFEST.replace("VERSION", env!("CARGO_PKG_VERSION")))?;
     namespace.ready("app=redis", 1, READY_MS)?;
     let writer = Writer::start(&namespace.name, Route::Service("redis", 6379), Login::default())?;
     let address = namespace.field("pod/redis-0", "{.status.podIP}");

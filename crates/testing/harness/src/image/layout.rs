@@ -22,7 +22,7 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
 /// The metadata of an image.
 pub struct Image<'a> {
-    /// The name and tag, such as `redoubt:0.1.0`.
+    /// The name and tag, such as `redoubt:1.2.3`.
     pub name: &'a str,
     /// The CPU architecture, such as `amd64`.
     pub architecture: &'a str,

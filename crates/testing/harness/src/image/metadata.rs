@@ -1,4 +1,4 @@
-//! The architecture names and timestamps in images and packages. Times come from the commit, so builds are reproducible.
+//! The architecture names, commit IDs and times in images and packages. Times come from the commit, so builds are reproducible.
 
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::run;
@@ -15,6 +15,15 @@ pub fn architecture(target: &str) -> Outcome<&'static str> {
         Some("aarch64") => Ok("arm64"),
         _ => Err(Failure::new(format!("no Debian architecture is known for {target}"))),
     }
+}
+
+/// Returns the commit ID for binaries and images: `REDOUBT_COMMIT`, or that of the last commit if this is a clone.
+pub fn commit() -> Option<String> {
+    let given = env::var("REDOUBT_COMMIT").ok().filter(|id| !id.is_empty());
+    given.or_else(|| {
+        let head = run::output(&mut run::command("git", &["--git-dir=.git", "rev-parse", "HEAD"]));
+        head.ok().map(|id| id.trim().to_owned())
+    })
 }
 
 /// Returns the timestamp for packaged files: `SOURCE_DATE_EPOCH`, or the time of the last commit.

@@ -37,7 +37,7 @@ spec:
       securityContext: {runAsNonRoot: true, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: redis
-        image: redoubt:0.1.0
+        image: redoubt:VERSION
         securityContext:
           allowPrivilegeEscalation: false
           capabilities: {drop: [ALL]}
