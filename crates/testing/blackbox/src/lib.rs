@@ -8,6 +8,7 @@
 pub mod alerts;
 pub mod backups;
 pub mod cluster_drill;
+pub mod combined;
 pub mod console;
 pub mod crash;
 pub mod differential;

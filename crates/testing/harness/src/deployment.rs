@@ -9,6 +9,7 @@ mod supervisor;
 pub use options::{Mode, NODE_TIMEOUT_MS, Options, cluster_settings};
 pub use supervisor::pid_of;
 
+use crate::certificates;
 use crate::failure::{During, Outcome, ensure};
 use crate::node::{Node, REPLY_MS};
 use crate::process::{self, Process};
@@ -135,12 +136,14 @@ impl Deployment {
         let (port, sentinel_port) =
             (options.port.map_or_else(|| ports::free(len), Ok)?, ports::free(len)?);
         let ports = |shard: &Vec<u16>| shard.iter().map(|index| port + index).collect();
+        let tls = options.certificates.as_deref();
         let topology = Topology {
             shards: options.shards.iter().map(ports).collect(),
             sentinels: (sentinel_port..).take(sentinels).collect(),
             is_cluster: matches!(options.mode, Mode::Cluster),
             is_lossless: options.is_lossless,
             passwords: options.passwords.clone(),
+            tls: tls.map(|path| certificates::connector(path, "redis")).transpose()?,
         };
         Ok(Deployment {
             port,
@@ -189,7 +192,7 @@ impl Deployment {
     /// # Errors
     /// Returns an error if the connection fails.
     pub fn server(&self, node: u16) -> Outcome<Wire> {
-        Wire::open(self.port + node, REPLY_MS, self.passwords().0)
+        self.topology.connect(self.port + node, REPLY_MS)
     }
 
     /// Connects to the sentinel of `node`.
@@ -197,7 +200,7 @@ impl Deployment {
     /// # Errors
     /// Returns an error if the connection fails.
     pub fn sentinel(&self, node: u16) -> Outcome<Wire> {
-        Wire::open(self.sentinel_port + node, REPLY_MS, self.passwords().1)
+        self.topology.connect(self.sentinel_port + node, REPLY_MS)
     }
 
     /// Makes the sentinels poll INFO more often than the default 10 s, during which the group would appear unhealthy.

@@ -1,10 +1,12 @@
 //! A server or sentinel under test, with its directory, configuration and process.
 
+use crate::certificates;
 use crate::failure::{During, Outcome};
 use crate::process::Process;
 use crate::program::Program;
 use crate::wait;
 use crate::wire::{ValueExt, Wire};
+use client::tls::Connector;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,6 +26,8 @@ pub struct Node {
     pub directory: PathBuf,
     /// The password that the node requires.
     pub password: Option<String>,
+    /// The connector, if the port uses TLS.
+    tls: Option<Connector>,
     program: Program,
     is_sentinel: bool,
     process: Option<Process>,
@@ -86,11 +90,15 @@ impl Node {
         is_sentinel: bool,
     ) -> Outcome<Node> {
         fs::create_dir_all(directory)?;
-        let password = lines.iter().find_map(|line| line.strip_prefix("requirepass "));
+        let setting = |name: &str| lines.iter().find_map(|line| line.strip_prefix(name));
+        let has_tls = setting("tls-port ") == Some(&port.to_string());
+        let certificates = setting("tls-ca-cert-file ").and_then(|file| Path::new(file).parent());
+        let certificates = certificates.filter(|_| has_tls);
         let mut node = Node {
             port,
             directory: directory.to_path_buf(),
-            password: password.map(str::to_owned),
+            password: setting("requirepass ").map(str::to_owned),
+            tls: certificates.map(|path| certificates::connector(path, "redis")).transpose()?,
             program: program.clone(),
             is_sentinel,
             process: None,
@@ -147,7 +155,7 @@ impl Node {
     /// # Errors
     /// Returns an error if the connection fails.
     pub fn wire(&self) -> Outcome<Wire> {
-        Wire::open(self.port, REPLY_MS, self.password.as_deref())
+        Wire::open_over(self.port, REPLY_MS, self.password.as_deref(), self.tls.as_ref())
     }
 
     /// Sends one command over a new connection and returns the reply as text.

@@ -11,6 +11,7 @@ use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::{REPLY_MS, START_MS};
 use crate::wait::retry;
 use crate::wire::{ValueExt, Wire};
+use client::tls::Connector;
 
 /// The members of a replicated group or a cluster.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +26,8 @@ pub struct Topology {
     pub is_lossless: bool,
     /// The passwords of the servers and of the sentinels.
     pub passwords: Option<(String, String)>,
+    /// The connector, if all ports use TLS.
+    pub tls: Option<Connector>,
 }
 
 /// The reply of a server to INFO.
@@ -124,21 +127,30 @@ impl Topology {
         })
     }
 
-    fn ports(&self) -> impl Iterator<Item = u16> {
+    /// Returns the ports of all servers.
+    pub fn ports(&self) -> impl Iterator<Item = u16> {
         self.shards.iter().flatten().copied()
     }
 
     /// Connects to a server or a sentinel, with the reply timeout `limit_ms`.
-    fn connect(&self, port: u16, limit_ms: u64) -> Outcome<Wire> {
+    ///
+    /// # Errors
+    /// Returns an error if the connection or the login fails.
+    pub fn connect(&self, port: u16, limit_ms: u64) -> Outcome<Wire> {
         let is_sentinel = self.sentinels.contains(&port);
         let password = self
             .passwords
             .as_ref()
             .map(|(server, sentinel)| if is_sentinel { sentinel } else { server });
-        Wire::open(port, limit_ms, password.map(String::as_str)).during(|| format!("port {port}"))
+        Wire::open_over(port, limit_ms, password.map(String::as_str), self.tls.as_ref())
+            .during(|| format!("port {port}"))
     }
 
-    fn query(&self, port: u16, arguments: &[&str]) -> Outcome<resp::Value> {
+    /// Sends one command to a server or a sentinel, over a new connection.
+    ///
+    /// # Errors
+    /// Returns an error if the connection fails or the reply is an error.
+    pub fn query(&self, port: u16, arguments: &[&str]) -> Outcome<resp::Value> {
         self.connect(port, START_MS)?.ok(arguments).during(|| format!("port {port}"))
     }
 

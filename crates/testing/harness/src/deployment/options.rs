@@ -1,8 +1,10 @@
 //! The configuration of a deployment, and the settings of its servers and sentinels that follow from it.
 
+use crate::certificates;
 use crate::failure::Outcome;
 use crate::program::Program;
 use crate::wire::Wire;
+use std::path::PathBuf;
 
 /// The `cluster-node-timeout` of all nodes.
 pub const NODE_TIMEOUT_MS: u64 = 2_000;
@@ -43,6 +45,8 @@ pub struct Options {
     pub failover_timeout_ms: u64,
     /// The passwords of the servers and of the sentinels.
     pub passwords: Option<(String, String)>,
+    /// The directory of [`certificates::certify`], if servers and embedded sentinels use only TLS.
+    pub certificates: Option<PathBuf>,
     /// Whether `redoubt up` restarts nodes that exit.
     pub restart: bool,
     /// Whether the servers run in lossless mode.
@@ -63,6 +67,7 @@ impl Default for Options {
             down_after_ms: 1000,
             failover_timeout_ms: 10_000,
             passwords: None,
+            certificates: None,
             restart: true,
             is_lossless: false,
         }
@@ -94,6 +99,10 @@ impl Options {
         settings.extend(self.is_lossless.then(|| "lossless yes".to_owned()));
         if let Some((password, _)) = &self.passwords {
             settings.extend([format!("requirepass {password}"), format!("masterauth {password}")]);
+        }
+        if let Some(path) = &self.certificates {
+            settings.extend(certificates::settings(path, first_port + index));
+            settings.extend(["port 0", "tls-replication yes", "tls-cluster yes"].map(String::from));
         }
         if matches!(self.mode, Mode::Cluster) {
             settings.extend(cluster_settings(second_port));

@@ -1,0 +1,90 @@
+//! Measures what the servers consume, and checks that it levels off while the data does.
+
+use super::combination::Feature;
+use super::system::{System, statistic};
+use harness::failure::{Failure, Outcome, ensure};
+use harness::run;
+use std::fs;
+
+/// Each resource, with the growth that is tolerated: in percent, and as an absolute amount.
+const RESOURCES: [(&str, u64, u64); 4] =
+    [("KB of memory", 15, 0), ("descriptors", 0, 2), ("threads", 0, 1), ("KB on disk", 25, 0)];
+
+/// The total use of each of the [`RESOURCES`] by all servers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage([u64; RESOURCES.len()]);
+
+impl Usage {
+    /// Measures idle servers. The AOF is rewritten first, because its size otherwise depends on the last rewrite.
+    pub(super) fn measure(system: &mut System) -> Outcome<Usage> {
+        let mut total = Usage::default();
+        for region in &mut system.regions {
+            for index in 0..region.nodes.len() {
+                let port = region.nodes[index].port;
+                super::operations::rewrite_aof(region, port)?;
+                let has_tier = system.combination.has(Feature::Tiering);
+                let tier_bytes =
+                    if has_tier { statistic(region, port, "tier", "tier_disk_bytes")? } else { 0 };
+                let node = &mut region.nodes[index];
+                let id =
+                    node.process().ok_or_else(|| Failure::new("a server is not running"))?.id();
+                let status = fs::read_to_string(format!("/proc/{id}/status"))?;
+                let field = |name| first_number(status.split_once(name).unwrap_or_default().1);
+                // The files of tiered storage come and go with compaction, and count as disk use.
+                let descriptors = fs::read_dir(format!("/proc/{id}/fd"))?.flatten();
+                let is_tier =
+                    |path: &std::path::Path| path.starts_with(node.directory.join("tier"));
+                let descriptors = descriptors
+                    .filter(|entry| !fs::read_link(entry.path()).is_ok_and(|path| is_tier(&path)));
+                let descriptors = descriptors.count() as u64;
+                let files = run::output(
+                    run::command("du", &["-sk", "--exclude=*.log"]).arg(&node.directory),
+                )?;
+                let usage = [
+                    field("RssAnon:")?,
+                    descriptors,
+                    field("Threads:")?,
+                    first_number(&files)? + tier_bytes / 1024,
+                ];
+                total.0.iter_mut().zip(usage).for_each(|(total, amount)| *total += amount);
+            }
+        }
+        let amounts =
+            total.0.iter().zip(RESOURCES).map(|(amount, (name, ..))| format!("{amount} {name}"));
+        println!("    {}", amounts.collect::<Vec<_>>().join(", "));
+        Ok(total)
+    }
+}
+
+fn first_number(text: &str) -> Outcome<u64> {
+    Ok(text.split_whitespace().next().unwrap_or_default().parse()?)
+}
+
+/// Fails if a resource stays above its maximum of the first half of the rounds during the last two.
+pub(super) fn check_level(rounds: &[Usage]) -> Outcome {
+    if rounds.len() < 4 {
+        return Ok(());
+    }
+    for (index, (name, percent, slack)) in RESOURCES.into_iter().enumerate() {
+        let amounts: Vec<u64> = rounds.iter().map(|usage| usage.0[index]).collect();
+        let early = amounts[..amounts.len() / 2].iter().max().copied().unwrap_or_default();
+        let limit = early + early * percent / 100 + slack;
+        ensure(amounts.iter().rev().take(2).any(|amount| *amount <= limit), || {
+            format!("the {name} keep growing: {amounts:?}")
+        })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leak_of_one_thread_per_round_is_found_and_a_peak_is_not() {
+        let check = |threads: [u64; 6]| check_level(&threads.map(|count| Usage([9, 9, count, 9])));
+        assert!(check([30, 31, 32, 33, 34, 35]).is_err());
+        assert!(check([30, 34, 36, 36, 36, 36]).is_ok());
+        assert!(check([30, 30, 30, 30, 30, 40]).is_ok());
+    }
+}

@@ -1,0 +1,34 @@
+//! The previous release, from which suites upgrade. Only long runs need it, so `cargo xtask setup` omits it.
+
+use crate::failure::{During, Outcome};
+use crate::program::{Kind, Program};
+use crate::{run, workspace};
+use std::fs;
+
+/// The commit of the previous release.
+const COMMIT: &str = "2bae06af";
+
+/// Returns the server of the previous release, and builds it from the repository's history if necessary.
+///
+/// The build is not optimized, which halves its duration, but has no debug assertions, like the release.
+///
+/// # Errors
+/// Returns an error if the history lacks the commit or the build fails.
+pub fn program() -> Outcome<Program> {
+    let _lock = super::lock("previous")?;
+    let path = workspace::target().join(format!("redoubt-{COMMIT}"));
+    if !path.is_file() {
+        let source = workspace::scratch("previous")?;
+        let archive = source.join("source.tar");
+        run::output(run::command("git", &["archive", COMMIT, "--output"]).arg(&archive))
+            .during(|| format!("export the commit {COMMIT}, which a shallow clone lacks"))?;
+        run::output(run::command("tar", &["-xf"]).arg(&archive).current_dir(&source))?;
+        let mut cargo = run::command("cargo", &["build", "--locked", "--target-dir", "target"]);
+        cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
+        cargo.env("CARGO_PROFILE_DEV_OVERFLOW_CHECKS", "false");
+        run::finish(cargo.current_dir(&source))?;
+        fs::rename(source.join("target/debug/redoubt"), &path)?;
+        fs::remove_dir_all(source)?;
+    }
+    Program::at(Kind::Redoubt, &path)
+}
