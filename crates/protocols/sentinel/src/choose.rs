@@ -126,9 +126,20 @@ impl Sentinel {
         group.replicas.values().filter(is_linked).chain([&group.primary]).map(|id| self.at(*id))
     }
 
+    /// Returns the offset up to which a replica has the group's history.
+    pub(crate) fn group_offset(&self, id: InstanceId) -> u64 {
+        let replica = self.at(id);
+        let offset = replica.replica().map_or(0, |state| state.offset);
+        match replica.role {
+            Role::Replica => self.shared_offset(id, offset),
+            // Another leader may have promoted it.
+            Role::Primary => offset.max(replica.position.offset.0),
+        }
+    }
+
     /// Returns how much of a replica's `offset` belongs to the group's history. A restarted replica may have the tail
     /// of an abandoned history: the writes of a primary that was replaced.
-    pub(crate) fn shared_offset(&self, id: InstanceId, offset: u64) -> u64 {
+    fn shared_offset(&self, id: InstanceId, offset: u64) -> u64 {
         let replica = self.at(id);
         let Some(group) = self.groups.get(&replica.group) else { return offset };
         // Redoubt starts a new history at startup, and reports that of its data as the secondary ID.

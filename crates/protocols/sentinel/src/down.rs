@@ -5,7 +5,7 @@
 //!
 //! - it has reported the replica role for `down-after` plus two hello periods, or sooner after a switchover to one of
 //!   its replicas (`external_switchover.rs`);
-//! - its process has exited and the group has `fast-failover` enabled;
+//! - its process has exited and the group has `fast-failover` enabled (`exits.rs`);
 //! - it has restarted and has been loading for longer than `master-reboot-down-after-period`; or
 //! - it has restarted with less data than a replica has (`guard.rs`).
 //!
@@ -42,7 +42,7 @@ impl Sentinel {
             || demoted
             || lost_data
             || self.has_switched_over(id, now)
-            || self.is_fast(id) && self.at(id).has_exited()
+            || self.is_down_by_exit(id)
             || self.loads_for_too_long(id, now);
         if down == instance.down_since.is_some() {
             return;
@@ -57,15 +57,6 @@ impl Sentinel {
             instance.script_kill_sent = false;
             self.event(Level::Warning, "-sdown", id);
         }
-    }
-
-    /// Returns whether the instance is the primary of a group with `fast-failover` and has replied at least once.
-    pub(crate) fn is_fast(&self, id: InstanceId) -> bool {
-        let instance = self.at(id);
-        let group = self.groups.get(&instance.group);
-        instance.is_primary()
-            && instance.info_at.is_some()
-            && group.is_some_and(|group| group.settings.fast_failover)
     }
 
     /// Returns whether a restarted primary has been loading for longer than its group allows.

@@ -286,11 +286,7 @@ impl Sentinel {
                 unresponsive_for: now.since(replica.last_available),
                 info_age: responded.map(|at| now.since(at)),
                 link_down_for: state.link_down_for,
-                offset: match replica.role {
-                    Role::Replica => self.shared_offset(id, state.offset),
-                    // Another leader may have promoted it.
-                    Role::Primary => state.offset.max(replica.position.offset.0),
-                },
+                offset: self.group_offset(id),
                 run_id: replica.run_id,
                 never_synced: self.never_synced(id),
             })

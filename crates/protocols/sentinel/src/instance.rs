@@ -6,7 +6,7 @@
 
 use crate::action::LinkId;
 use crate::tilt::PrimaryView;
-use base::{HostPort, Millis, RunId};
+use base::{HostPort, Millis, Offset, RunId};
 use lineage::Position;
 use lineage::exit::Refusals;
 use std::collections::VecDeque;
@@ -189,6 +189,8 @@ pub(crate) struct Instance {
     pub(crate) uptime_seconds: Option<u64>,
     /// The position in the last INFO, with `master_repl_offset`. Only Redoubt reports a group and an epoch.
     pub(crate) position: Position,
+    /// The `master_repl_offset` in the INFO before the last one.
+    pub(crate) previous_offset: Offset,
     /// The total number of keys in all databases, from the last INFO.
     pub(crate) keys: u64,
     pub(crate) loading: bool,
@@ -241,6 +243,7 @@ impl Instance {
             info: Vec::new(),
             uptime_seconds: None,
             position: Position::default(),
+            previous_offset: Offset(0),
             keys: 0,
             loading: false,
             lossless: None,

@@ -11,6 +11,7 @@ mod config;
 mod dispute;
 mod docs;
 mod down;
+mod exits;
 mod external_switchover;
 mod failover;
 mod group;

@@ -23,7 +23,7 @@ const DOWN_LINK_AGE_MIN: Millis = Millis(3_000);
 pub const INFO_PERIOD_ALERT_MS: u64 = 1_000;
 /// INFO period of a replica that is being reconfigured to replicate from the promoted one.
 pub const INFO_PERIOD_MOVING_MS: u64 = 250;
-/// INFO period of the replica that is being promoted.
+/// INFO period of the replica that is being promoted, and of the replicas that delay a fast failover.
 pub const INFO_PERIOD_PROMOTION_MS: u64 = 100;
 /// The number of publish periods without a message after which a subscription is reconnected.
 pub const SILENT_PUBLISH_PERIODS_MAX: u64 = 3;
@@ -278,7 +278,7 @@ impl Sentinel {
     fn info_period(&self, id: InstanceId) -> Millis {
         let instance = self.at(id);
         let Some(group) = self.groups.get(&instance.group) else { return self.periods.info };
-        if group.is_promoted(id) {
+        if group.is_promoted(id) || self.awaits_replicas(group) {
             return Millis(INFO_PERIOD_PROMOTION_MS);
         }
         let moving =

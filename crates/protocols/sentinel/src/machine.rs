@@ -20,7 +20,6 @@ use crate::scripts::Job;
 use crate::settings::{Periods, Settings};
 use base::random::Random;
 use base::{HostPort, Millis, RunId};
-use lineage::exit::REFUSAL_INTERVAL;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
@@ -231,12 +230,7 @@ impl Sentinel {
     /// Like [`Sentinel::handle_closed`], for a connection that was refused because no process is listening.
     pub fn handle_refused(&mut self, now: Millis, link: LinkId) {
         if let Some(&id) = self.links.get(&link) {
-            self.at_mut(id).refusals.record(now);
-            if self.is_fast(id) {
-                // Schedule a tick to retry, or to mark the instance as down.
-                let pause = if self.at(id).has_exited() { Millis(0) } else { REFUSAL_INTERVAL };
-                self.next_tick = self.next_tick.min(now + pause);
-            }
+            self.note_refusal(id, now);
         }
         self.handle_closed(now, link);
     }

@@ -29,6 +29,7 @@ impl Sentinel {
         instance.keys = report.keys;
         instance.lossless = Some(report.lossless);
         (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
+        instance.previous_offset = instance.position.offset;
         instance.position = report.position(report.primary_offset.unwrap_or(0));
         let group = instance.group.clone();
         if !report.loading {
@@ -49,6 +50,9 @@ impl Sentinel {
         self.act_on_role(id, now);
         self.check_reboot(&group, now);
         self.advance_failover(&group, now);
+        if self.groups.get(&group).is_some_and(|group| self.awaits_replicas(group)) {
+            self.next_tick = now;
+        }
     }
 
     fn note_run_id(&mut self, id: InstanceId, report: &Report, now: Millis) {

@@ -2,6 +2,7 @@
 
 mod commands;
 mod disputes;
+mod fast_failover;
 mod interrupted;
 mod names;
 pub(crate) mod net;

@@ -1,0 +1,78 @@
+//! Fast failover: marks a primary as down as soon as its process has exited (`lineage::exit`).
+//!
+//! A supervisor may restart the primary with all of its writes before `down-after` has passed. A sentinel therefore acts on the
+//! exit only if a promotable replica has the writes that the primary reported at least [`LAG_MAX`] earlier. Every promotable
+//! replica that is connected must also have reported its final offset, because a stalled replica may be the most up-to-date one.
+//! Otherwise the primary is marked as down after `down-after`, as in Redis.
+
+use crate::group::Group;
+use crate::instance::InstanceId;
+use crate::machine::Sentinel;
+use base::{Millis, Offset};
+use lineage::exit::REFUSAL_INTERVAL;
+
+/// The replication lag that does not delay a fast failover. Even a healthy replica can miss the last writes of its primary.
+const LAG_MAX: Millis = Millis(250);
+
+impl Sentinel {
+    /// Returns whether the instance is the primary of a group with `fast-failover` and has replied at least once.
+    pub(crate) fn is_fast(&self, id: InstanceId) -> bool {
+        let instance = self.at(id);
+        let group = self.groups.get(&instance.group);
+        instance.is_primary()
+            && instance.info_at.is_some()
+            && group.is_some_and(|group| group.settings.fast_failover)
+    }
+
+    /// Handles a connection that the instance has refused.
+    pub(crate) fn note_refusal(&mut self, id: InstanceId, now: Millis) {
+        self.at_mut(id).refusals.record(now);
+        if !self.is_fast(id) {
+            return;
+        }
+        // Schedule a tick to retry, or to mark the instance as down.
+        let pause = if self.at(id).has_exited() { Millis(0) } else { REFUSAL_INTERVAL };
+        self.next_tick = self.next_tick.min(now + pause);
+        if self.at(id).down_since.is_none() {
+            // The replies normally arrive before the next refusal.
+            for replica in self.replicas_of(&self.at(id).group) {
+                self.request_info(replica, now);
+            }
+        }
+    }
+
+    /// Returns whether a group's primary has exited, and its fast failover depends on further INFO replies from the replicas.
+    pub(crate) fn awaits_replicas(&self, group: &Group) -> bool {
+        let primary = self.at(group.primary);
+        primary.has_exited() && primary.down_since.is_none() && self.is_fast(group.primary)
+    }
+
+    /// Returns whether the instance is a primary that is down because its process has exited.
+    pub(crate) fn is_down_by_exit(&self, id: InstanceId) -> bool {
+        let instance = self.at(id);
+        let is_replaceable = |group| self.has_current_replica(group);
+        instance.has_exited()
+            && self.is_fast(id)
+            && (instance.down_since.is_some()
+                || self.groups.get(&instance.group).is_some_and(is_replaceable))
+    }
+
+    /// Returns whether the replicas have reported since the exit of their primary, and one of them has its writes. A group
+    /// without replicas cannot lose writes in a failover.
+    fn has_current_replica(&self, group: &Group) -> bool {
+        let primary = self.at(group.primary);
+        let is_recent = primary.info_at.is_some_and(|at| primary.closed_at.since(at) < LAG_MAX);
+        let latest = primary.position.offset;
+        let required = if is_recent { primary.previous_offset.min(latest) } else { latest };
+        let is_promotable = |id: &InstanceId| {
+            let replica = self.at(*id);
+            replica.command.up
+                && replica.down_since.is_none()
+                && replica.replica().is_some_and(|state| state.priority != 0)
+        };
+        let promotable = || group.replicas.values().copied().filter(is_promotable);
+        let has_reported = |id| self.at(id).info_at >= Some(primary.closed_at);
+        let has_writes = |id| !self.never_synced(id) && Offset(self.group_offset(id)) >= required;
+        group.replicas.is_empty() || promotable().all(has_reported) && promotable().any(has_writes)
+    }
+}
