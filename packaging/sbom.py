@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 import uuid
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from cyclonedx.model import HashAlgorithm, HashType, Property
@@ -27,11 +27,11 @@ from packageurl import PackageURL
 TREE_LINE = re.compile(r"(\d+)(\S+) v(\S+)( \(.*\))?\|(.*?)(?: \(\*\))?")
 
 
-def run(*args):
+def run(*args: str) -> str:
     return subprocess.run(args, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def component(kind, name, version, license):
+def component(kind: str, name: str, version: str | None, license: str) -> Component:
     """Returns a component whose package URL has the type `kind`."""
     purl = PackageURL(type=kind, name=name, version=version)
     # Older crates separate alternatives with a slash, which SPDX does not allow.
@@ -39,20 +39,21 @@ def component(kind, name, version, license):
     return Component(name=name, version=version, purl=purl, bom_ref=str(purl), licenses=licenses)
 
 
-def add_binary(bom, known, package, target, path):
+def add_binary(bom: Bom, known: dict[str, Component], package: str, target: str, path: str) -> Component:
     """Adds the binary of `package` with the crates that it links, and returns its component."""
     tree = run(
         "cargo", "tree", "--locked", "--package", package, "--target", target,
         "--edges", "normal,no-proc-macro", "--prefix", "depth", "--format", "{p}|{l}", "--color", "never",
     )
-    ancestors = []
+    ancestors: list[Component] = []
     for line in tree.splitlines():
-        depth, name, version, directory, license = TREE_LINE.fullmatch(line).groups()
+        match = TREE_LINE.fullmatch(line) or sys.exit(f"cannot parse this line of `cargo tree`: {line}")
+        depth, name, version, directory, license = match.groups()
         # A workspace member must not be mistaken for the crate of that name on crates.io.
         if directory:
             name = Path(path).name if depth == "0" else f"redoubt-{name}"
         crate = component("generic" if directory else "cargo", name, version, license)
-        crate = known.setdefault(crate.bom_ref.value, crate)
+        crate = known.setdefault(str(crate.purl), crate)
         del ancestors[int(depth):]
         if ancestors:
             bom.register_dependency(ancestors[-1], [crate])
@@ -64,8 +65,9 @@ def add_binary(bom, known, package, target, path):
     return ancestors[0]
 
 
-def main(target, version, commit, time, output, server, operator):
-    bom, known = Bom(), {}
+def main(target: str, version: str, commit: str, time: str, output: str, server: str, operator: str) -> None:
+    bom = Bom()
+    known: dict[str, Component] = {}
     binaries = [add_binary(bom, known, *each) for each in [("redoubt", target, server), ("operator", target, operator)]]
 
     # Code that is linked without being a crate of the graph. jemalloc and AWS-LC are parts of their `-sys` crates.
@@ -86,7 +88,7 @@ def main(target, version, commit, time, output, server, operator):
     bom.metadata.component = release
     bom.register_dependency(release, binaries)
     # The same binaries yield the same file.
-    bom.metadata.timestamp = datetime.fromtimestamp(int(time), timezone.utc)
+    bom.metadata.timestamp = datetime.fromtimestamp(int(time), UTC)
     bom.serial_number = uuid.uuid5(uuid.NAMESPACE_OID, "".join(binary.hashes[0].content for binary in binaries))
 
     text = JsonV1Dot6(bom).output_as_string(indent=2)

@@ -19,6 +19,7 @@ import tempfile
 import time
 from glob import glob
 from http.client import HTTPConnection
+from pathlib import Path
 
 WAIT_S = 30
 # The mount point of the overlay, in a private mount namespace.
@@ -108,14 +109,15 @@ def versions(program, version, commit):
     """Checks that every command, INFO and the metrics report the version and the commit."""
     full, commit = (f"{version}+{commit[:8]}", commit[:8]) if commit else (version, "00000000")
     assert run(program, "--version") == f"redoubt {full}"
-    for name in "up cli benchmark check-rdb check-aof drill doctor plan region migrate backup exporter".split():
+    tools = "up cli benchmark check-rdb check-aof drill doctor plan region migrate backup exporter"
+    for name in tools.split():
         assert run(program, name, "--version").split()[-1] == full, name
     for name in "server", "sentinel":
         assert {f"sha={commit}:0", f"build=redoubt-{version}"} <= set(run(program, name, "--version").split())
     settings = ["--sentinel-port", "26379", "--metrics-port", "9121", "--save", ""]
     with tempfile.TemporaryDirectory() as cwd, running([program, "server", *settings], cwd=cwd, stdout=subprocess.DEVNULL):
         for port in 6379, 26379:
-            fields = until("INFO", lambda: info(program, port))
+            fields = until("INFO", lambda port=port: info(program, port))
             assert (fields["redoubt_version"], fields["redis_git_sha1"]) == (version, commit), port
         with contextlib.closing(HTTPConnection("127.0.0.1", 9121)) as http:
             http.request("GET", "/metrics")
@@ -132,7 +134,7 @@ def archive(directory):
 @contextlib.contextmanager
 def unit(name):
     """Starts a unit as systemd would, and waits for its readiness notification."""
-    lines = open(f"/usr/lib/systemd/system/{name}.service").read().splitlines()
+    lines = Path(f"/usr/lib/systemd/system/{name}.service").read_text().splitlines()
     settings = dict(line.split("=", 1) for line in lines if "=" in line and line[0] != "#")
     user = pwd.getpwnam(settings["User"])
     state = f"/var/lib/{settings['StateDirectory']}"

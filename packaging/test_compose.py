@@ -96,7 +96,7 @@ class Project:
 
     def expect(self, value):
         for name in self.processes:
-            until(f"the value on {name}", lambda: self.cli(name, "get", "key") == value)
+            until(f"the value on {name}", lambda name=name: self.cli(name, "get", "key") == value)
 
 
 def test(project):
@@ -136,7 +136,7 @@ def main(compose, root):
         try:
             test(Project(config["services"], root, volumes))
         except Exception:
-            subprocess.run(["tail", "--lines=40", *sorted(Path(volumes).glob("*.log"))])
+            subprocess.run(["tail", "--lines=40", *sorted(Path(volumes).glob("*.log"))], check=False)
             raise
     print("ok      compose")
 
