@@ -86,7 +86,7 @@ pub fn describe<'a>(results: impl Iterator<Item = (&'a str, &'a Environment)>) -
         let links = if is_uniform { "All".to_owned() } else { links.join("; ") };
         let _ = writeln!(text, "| {host} | {redoubt} | {} | {links} |", dates.join(" to "));
     }
-    let _ = write!(text, "\nPeers: {}.", Vec::from_iter(peers).join(", "));
+    let _ = write!(text, "\nPeers: {}.", peers.into_iter().collect::<Vec<_>>().join(", "));
     text
 }
 
