@@ -51,7 +51,7 @@ struct Times {
 
 /// The handle of the thread that talks to other shards.
 pub(crate) struct Coordinator {
-    jobs: OnceLock<Option<SyncSender<Job>>>,
+    jobs: OnceLock<Option<SyncSender<Box<Job>>>>,
     times: Mutex<Times>,
     is_refreshing: AtomicBool,
 }
@@ -89,7 +89,10 @@ impl Coordinator {
 
     fn send(&self, node: &Node, job: Job) -> bool {
         node.shared().inspect(|node| self.start(node));
-        self.jobs.get().and_then(Option::as_ref).is_some_and(|jobs| jobs.try_send(job).is_ok())
+        self.jobs
+            .get()
+            .and_then(Option::as_ref)
+            .is_some_and(|jobs| jobs.try_send(Box::new(job)).is_ok())
     }
 
     /// Applies the command of `waiter` to all shards, and replies.

@@ -176,3 +176,12 @@ fn a_newer_index_format_is_loaded_or_reported() {
         );
     }
 }
+
+#[test]
+fn an_empty_index_takes_little_memory_in_a_cluster() {
+    let nodes = primaries(2, &[]);
+    let before = nodes[0].server.info("used_memory");
+    nodes[0].ok("ft.create i schema t text");
+    let growth = nodes[0].server.info("used_memory").saturating_sub(before);
+    assert!(growth < 2 << 20, "{growth}");
+}

@@ -16,8 +16,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of jobs that wait for a thread.
-const QUEUED_MAX: usize = 1 << 16;
+/// The maximum number of jobs that wait for a thread. The queue allocates all its slots at once, so jobs are boxed.
+const QUEUED_MAX: usize = 1 << 14;
 
 /// Definitions of which every shard has a copy.
 pub trait SharedCatalog: Clone {
@@ -96,13 +96,13 @@ pub fn start<J: Send + 'static>(
     node: &Arc<Node>,
     name: &str,
     run: fn(&Exchange<'_>, Task<J>),
-) -> io::Result<SyncSender<J>> {
-    let ((sender, jobs), node) = (mpsc::sync_channel(QUEUED_MAX), Arc::downgrade(node));
+) -> io::Result<SyncSender<Box<J>>> {
+    let ((sender, jobs), node) = (mpsc::sync_channel::<Box<J>>(QUEUED_MAX), Arc::downgrade(node));
     let body = move || {
         let (client, mut repairs) = (InternalClient::default(), 0);
         while let (job, Some(node)) = (jobs.recv_timeout(REPAIR_INTERVAL), node.upgrade()) {
             let task = match job {
-                Ok(job) => Task::Job(job),
+                Ok(job) => Task::Job(*job),
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) if node.role().is_replica() => continue,
                 Err(RecvTimeoutError::Timeout) => {

@@ -142,7 +142,7 @@ pub type PendingReply = (Arc<Waiter>, Vec<u8>);
 pub struct ReplicatedUsers {
     state: Mutex<State>,
     /// The queue of the thread that sends changes to the other shards of a cluster.
-    pub(super) exchange: OnceLock<SyncSender<Option<PendingReply>>>,
+    pub(super) exchange: OnceLock<SyncSender<Box<Option<PendingReply>>>>,
 }
 
 impl Default for ReplicatedUsers {

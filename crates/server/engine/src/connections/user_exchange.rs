@@ -54,7 +54,7 @@ pub fn has_peers(node: &Node) -> bool {
 /// Sends a change to the other shards, and then replies to its client, if that is waiting. Never blocks.
 pub fn distribute(node: &Node, pending: Option<PendingReply>) {
     let queue = node.connections().accounts().replicated.exchange.get();
-    if queue.is_none_or(|queue| queue.try_send(pending.clone()).is_err()) {
+    if queue.is_none_or(|queue| queue.try_send(Box::new(pending.clone())).is_err()) {
         reply(node, pending, Some(&"too many changes are waiting".to_owned()));
     }
 }

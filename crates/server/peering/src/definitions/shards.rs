@@ -12,7 +12,7 @@ struct Catalog(Arc<Records>);
 
 /// The queue of the `region-shards` thread, which starts on first use.
 #[derive(Default)]
-pub(super) struct Shards(std::cell::OnceCell<Option<SyncSender<()>>>);
+pub(super) struct Shards(std::cell::OnceCell<Option<SyncSender<Box<()>>>>);
 
 impl Shards {
     /// Ensures the periodic exchange. If this node `has_news`, it reconciles all shards at once.
@@ -28,7 +28,7 @@ impl Shards {
         });
         if let Some(jobs) = jobs.as_ref().filter(|_| has_news) {
             // If the queue is full, an earlier job sends the records.
-            let _ = jobs.try_send(());
+            let _ = jobs.try_send(Box::new(()));
         }
     }
 }
