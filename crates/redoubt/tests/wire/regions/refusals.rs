@@ -1,7 +1,9 @@
 //! Misconfigurations of active-active replication: each is reported with its cause, and loses no data.
 
 use super::{connect, expect, regions, run, start, synchronize_fully, wait_for};
+use crate::cluster;
 use crate::server::{Server, wait_until};
+use std::process::Command;
 
 #[test]
 fn a_misconfigured_peer_is_refused_with_the_cause() {
@@ -118,4 +120,26 @@ fn what_cannot_be_replicated_is_refused() {
     let mut replica = server.connect();
     replica.call(&["replconf", "listening-port", "6380"]);
     assert!(super::shown(&replica.call(&["psync", "?", "-1"])).contains("Only Redoubt servers"));
+}
+
+#[test]
+fn a_cluster_starts_no_key_by_key_migration_that_it_cannot_finish() {
+    let nodes = cluster::primaries(2, &["--region-name", "a"]);
+    let [source, target] = [0, 1].map(|index| run(&nodes[index].server, "cluster myid"));
+    // The key is in slot 3300.
+    nodes[0].ok("set b 1");
+    let refusal = nodes[0].ask(&format!("cluster setslot 3300 migrating {target}"));
+    assert!(refusal.contains("Use CLUSTER MIGRATESLOTS"), "{refusal}");
+
+    // Without this permission, an atomic migration fails, after which other clusters fall back to MIGRATE.
+    nodes[0].ok("acl setuser default -cluster|migrateslots");
+    let address = format!("127.0.0.1:{}", nodes[0].server.port);
+    let reshard = Command::new(Server::program())
+        .args(["cli", "--cluster", "reshard", &address, "--cluster-yes", "--cluster-slots", "3"])
+        .args(["--cluster-from", &source, "--cluster-to", &target])
+        .output()
+        .unwrap();
+    let output = String::from_utf8_lossy(&reshard.stdout);
+    assert!(!reshard.status.success() && output.contains("only atomic migration"), "{output}");
+    nodes[0].ok(&format!("cluster setslot 0 migrating {target}"));
 }

@@ -12,6 +12,7 @@
 //! - The file and the server's role are always updated to the *current* state of the state machine, by any thread and
 //!   however late, so an outdated action is harmless.
 
+mod active;
 mod config_file;
 mod driver;
 mod error;
@@ -181,7 +182,8 @@ impl Shared {
         client: &Client,
         exclusive: Option<&Exclusive<'_>>,
     ) -> CommandOutput {
-        if let Some(error) = standby::refusal(&self.node, arguments) {
+        let refusal = standby::refusal(&self.node, arguments).map(str::to_owned);
+        if let Some(error) = refusal.or_else(|| active::refusal(&self.node, arguments)) {
             return resp::Value::Error(error.into()).into();
         }
         if let Some(reply) = lossless::intercept(self, arguments) {

@@ -64,6 +64,16 @@ fn supports_atomic(cluster: &mut Cluster, node_index: NodeIndex) -> bool {
     cluster[node_index].query(&["CLUSTER", "GETSLOTMIGRATIONS"]).is_ok()
 }
 
+/// Names the mode of a node that cannot migrate keys one by one.
+fn atomic_only_mode(cluster: &mut Cluster, node_index: NodeIndex) -> Option<&'static str> {
+    let node = &mut cluster[node_index];
+    if node.lossless().is_some() {
+        return Some("Lossless shards");
+    }
+    let info = node.query(&["INFO", "region"]).ok()?;
+    info.as_text()?.contains("region_name:").then_some("Active-active regions")
+}
+
 fn batches(
     manager: &mut Manager,
     cluster: &mut Cluster,
@@ -110,8 +120,11 @@ fn migrate_batch(
     match moved {
         Ok(None) => {}
         Ok(Some(why)) | Err(NodeError::Reply(why)) => {
-            if cluster[*from].lossless().is_some() {
-                return Err(manager.fail(format!("[ERR] Cannot migrate slots from {} to {}: {why}. Lossless shards support only atomic migration.", cluster[*from], cluster[*to])));
+            if let Some(mode) = atomic_only_mode(cluster, *from) {
+                let (from, to) = (&cluster[*from], &cluster[*to]);
+                return Err(manager.fail(format!(
+                    "[ERR] Cannot migrate slots from {from} to {to}: {why}. {mode} support only atomic migration."
+                )));
             }
             manager.console.print_error(format!("Falling back to key-by-key migration: {why}"));
             return Ok(false);
