@@ -242,7 +242,7 @@ impl Cluster {
         {
             self.log(
                 Level::Notice,
-                format!("This shard has lost its last slot; replicating from {next}"),
+                format!("Another primary has taken over all slots; replicating from {next}"),
             );
             self.follow(now, next);
         } else if self.myself.is_primary() {
