@@ -40,7 +40,7 @@ enum Task {
     ///
     /// Fetches what they need, and skips what this host cannot run, which is a failure with CI=true.
     Test,
-    /// Long runs of the suites; each takes under 10 minutes
+    /// Long runs of the suites; most take under 10 minutes
     Soak {
         /// The suites to run, instead of all
         suites: Vec<String>,

@@ -1,7 +1,7 @@
 //! The suites: tasks that test the release build as a black box, with the arguments of a short and of a long run.
 //!
-//! `cargo xtask test` runs the short runs concurrently. `cargo xtask soak` runs long runs one at a time; each is sized to
-//! take less than 10 minutes on two cores.
+//! `cargo xtask test` runs the short runs concurrently. `cargo xtask soak` runs long runs one at a time; most take
+//! less than 10 minutes on two cores.
 
 use harness::failure::Outcome;
 use harness::jobs::Job;
@@ -38,6 +38,10 @@ pub const SHORT: &[Suite] = &[
     suite(
         "memory",
         "memory --megabytes 256 --servers 8,2t --program SERVER --only growing-values-lfu,full-sync,second-full-sync,hash-restart,hash-reply,stalled-subscribers,unread-replies,collecting-script",
+    ),
+    suite(
+        "combined",
+        "combined --features lossless,passive,tiering,encryption,tls,users,search,backup --rounds 1 --program SERVER",
     ),
     suite("backups", "backups --cycles 1 --program SERVER"),
     suite("backups-mocks", "backups --mocks --program SERVER"),
@@ -84,11 +88,13 @@ pub const LONG: &[Suite] = &[
     suite("documentation", "doc"),
     suite("miri", "miri"),
     suite("model-deep", "model --deep"),
+    suite("combined", "combined --upgrade --program SERVER"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),
     suite("differential-endpoint", "differential --endpoint --commands 100000 --program SERVER"),
     suite("differential-tiered", "differential --tiered --commands 300000 --program SERVER"),
     suite("linearizability-tiered", "linearizability --tiered --rounds 4000 --program SERVER"),
+    suite("growth", "bench --growth --program SERVER"),
     suite("tier-memory-limit", "bench --tier --only recovery --program SERVER"),
     suite("memory-2", "memory --servers 2 --program SERVER"),
     suite("memory-8", "memory --servers 8 --program SERVER"),

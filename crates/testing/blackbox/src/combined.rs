@@ -12,7 +12,6 @@ mod system;
 mod workload;
 
 use backup::Backup;
-use base::clock;
 use combination::{Combination, Feature};
 use harness::failure::{During, Outcome};
 use harness::program::Program;
@@ -128,15 +127,9 @@ impl Scenario {
     /// Runs `operation` while the clients write, and then checks the servers.
     fn step(&mut self, name: &str, operation: impl FnOnce(&mut System) -> Outcome) -> Outcome {
         let Scenario { system, workload, .. } = self;
-        let start = clock::monotonic();
         workload.during(|| operation(system)).during(|| name.to_owned())?;
-        let end = clock::monotonic();
         checks::all(system, workload).during(|| format!("after {name}"))?;
-        println!(
-            "  {name} ({} ms, checks {} ms): {workload}",
-            end.since(start).0,
-            clock::monotonic().since(end).0
-        );
+        println!("  {name}: {workload}");
         Ok(())
     }
 }

@@ -6,6 +6,7 @@ use super::workload::{COLORS, ITEMS, MARKER, Workload, color, counter, key, log_
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::{REPLY_MS, START_MS};
+use harness::process::Process;
 use harness::run;
 use harness::topology::Topology;
 use harness::wait::retry;
@@ -19,7 +20,7 @@ pub(super) type Digests = BTreeMap<String, String>;
 /// Runs all checks on all regions.
 pub(super) fn all(system: &mut System, workload: &Workload) -> Outcome {
     for node in system.regions.iter_mut().flat_map(|region| &mut region.nodes) {
-        let status = node.process().and_then(|process| process.ended());
+        let status = node.process().and_then(Process::ended);
         ensure(status.is_none(), || format!("port {} has exited with {status:?}", node.port))?;
     }
     system.regions.iter().try_for_each(|region| region.ready().map(drop))?;

@@ -5,6 +5,7 @@ use super::system::{FORMER, System, primaries, primary, statistic};
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
+use harness::process::Process;
 use harness::program::Program;
 use harness::wait::{self, retry};
 use harness::wire::ValueExt;
@@ -68,19 +69,23 @@ pub(super) fn kill_primaries(system: &mut System) -> Outcome {
 /// Makes the passive region active, and the active one passive.
 pub(super) fn swap_regions(system: &mut System) -> Outcome {
     // The tool gives up if the load keeps the passive region behind for longer than its timeout.
-    system.run_tool(&["region", "switchover", &system.address(1), "--timeout", "60"])?;
+    system.run_tool(&["region", "switchover", &system.address(1), "--timeout", "60000"])?;
     system.regions.swap(0, 1);
     Ok(())
 }
 
 /// Runs a switchover, a resharding and a snapshot in each region. No process exits.
+///
+/// All rounds involve the same servers. Once these have started the threads of each role, any growth is a leak.
 pub(super) fn maintain(system: &mut System, round: usize) -> Outcome {
     for region in &system.regions {
-        let shard = round % region.topology.shards.len();
-        switch_over(region, shard, primary(region, shard)?)?;
+        switch_over(region, 0, primary(region, 0)?)?;
         region.ready()?;
     }
     for region in system.writable().iter().filter(|region| region.topology.is_cluster) {
+        if system.combination.has(Feature::Active) {
+            await_zero(region, primary(region, 0)?, "region", "region_catching_up")?;
+        }
         // Slots move back and forth, so that the shards retain their sizes.
         let id = |shard| {
             Ok::<_, Failure>(
@@ -127,20 +132,20 @@ pub(super) fn restart_all(system: &mut System) -> Outcome {
 /// Rewrites the AOF of a server, and waits until that is complete.
 pub(super) fn rewrite_aof(region: &Deployment, port: u16) -> Outcome {
     retry("an AOF rewrite to start", || region.topology.query(port, &["BGREWRITEAOF"]))?;
-    await_end(region, port, "aof_rewrite_scheduled")?;
-    await_end(region, port, "aof_rewrite_in_progress")
+    await_zero(region, port, "persistence", "aof_rewrite_scheduled")?;
+    await_zero(region, port, "persistence", "aof_rewrite_in_progress")
 }
 
 /// Takes a snapshot, and waits until it is complete.
 fn save(region: &Deployment, port: u16) -> Outcome {
     retry("a snapshot to start", || region.topology.query(port, &["BGSAVE"]))?;
-    await_end(region, port, "rdb_bgsave_in_progress")
+    await_zero(region, port, "persistence", "rdb_bgsave_in_progress")
 }
 
-/// Waits until a field of `INFO persistence` is 0.
-fn await_end(region: &Deployment, port: u16, field: &str) -> Outcome {
+/// Waits until a field of INFO is 0.
+fn await_zero(region: &Deployment, port: u16, section: &str, field: &str) -> Outcome {
     retry(field, || {
-        ensure(statistic(region, port, "persistence", field)? == 0, || {
+        ensure(statistic(region, port, section, field)? == 0, || {
             format!("it is set on port {port}")
         })
     })
@@ -165,11 +170,8 @@ fn switch_over(region: &Deployment, shard: usize, old: u16) -> Outcome {
 
 fn restart_with(region: &mut Deployment, port: u16, program: &Program) -> Outcome {
     let node = node(region, port);
-    let status = node
-        .process()
-        .map(|process| process.terminate())
-        .transpose()
-        .during(|| format!("port {port}"))?;
+    let status =
+        node.process().map(Process::terminate).transpose().during(|| format!("port {port}"))?;
     ensure(status.is_some_and(|status| status.success()), || {
         format!("port {port} has exited with {status:?}")
     })?;

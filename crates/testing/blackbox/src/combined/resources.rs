@@ -1,11 +1,17 @@
 //! Measures what the servers consume, and checks that it levels off while the data does.
 
 use super::combination::Feature;
+use super::operations;
 use super::system::{System, statistic};
 use harness::failure::{Failure, Outcome, ensure};
-use harness::run;
+use harness::{run, wait};
 use std::fs;
+use std::path::Path;
+use std::time::Duration;
 
+/// How often a process is sampled. The minimum counts, because periodic tasks hold descriptors and threads briefly.
+const SAMPLES: usize = 3;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(30);
 /// Each resource, with the growth that is tolerated: in percent, and as an absolute amount.
 const RESOURCES: [(&str, u64, u64); 4] =
     [("KB of memory", 15, 0), ("descriptors", 0, 2), ("threads", 0, 1), ("KB on disk", 25, 0)];
@@ -17,42 +23,47 @@ pub(super) struct Usage([u64; RESOURCES.len()]);
 impl Usage {
     /// Measures idle servers. The AOF is rewritten first, because its size otherwise depends on the last rewrite.
     pub(super) fn measure(system: &mut System) -> Outcome<Usage> {
+        let has_tier = system.combination.has(Feature::Tiering);
         let mut total = Usage::default();
         for region in &mut system.regions {
             for index in 0..region.nodes.len() {
                 let port = region.nodes[index].port;
-                super::operations::rewrite_aof(region, port)?;
-                let has_tier = system.combination.has(Feature::Tiering);
+                operations::rewrite_aof(region, port)?;
                 let tier_bytes =
                     if has_tier { statistic(region, port, "tier", "tier_disk_bytes")? } else { 0 };
                 let node = &mut region.nodes[index];
                 let id =
                     node.process().ok_or_else(|| Failure::new("a server is not running"))?.id();
-                let status = fs::read_to_string(format!("/proc/{id}/status"))?;
-                let field = |name| first_number(status.split_once(name).unwrap_or_default().1);
-                // The files of tiered storage come and go with compaction, and count as disk use.
-                let descriptors = fs::read_dir(format!("/proc/{id}/fd"))?.flatten();
-                let is_tier =
-                    |path: &std::path::Path| path.starts_with(node.directory.join("tier"));
-                let descriptors = descriptors
-                    .filter(|entry| !fs::read_link(entry.path()).is_ok_and(|path| is_tier(&path)));
-                let descriptors = descriptors.count() as u64;
-                let files = run::output(
-                    run::command("du", &["-sk", "--exclude=*.log"]).arg(&node.directory),
-                )?;
-                let usage = [
-                    field("RssAnon:")?,
-                    descriptors,
-                    field("Threads:")?,
-                    first_number(&files)? + tier_bytes / 1024,
-                ];
-                total.0.iter_mut().zip(usage).for_each(|(total, amount)| *total += amount);
+                let mut least = Usage([u64::MAX; RESOURCES.len()]);
+                for _ in 0..SAMPLES {
+                    wait::pause(SAMPLE_INTERVAL);
+                    least =
+                        least.combined(Usage::sample(id, &node.directory, tier_bytes)?, u64::min);
+                }
+                total = total.combined(least, u64::saturating_add);
             }
         }
         let amounts =
             total.0.iter().zip(RESOURCES).map(|(amount, (name, ..))| format!("{amount} {name}"));
         println!("    {}", amounts.collect::<Vec<_>>().join(", "));
         Ok(total)
+    }
+
+    /// Measures the process `id`. The files of tiered storage come and go with compaction, and count only as disk use.
+    fn sample(id: u32, directory: &Path, tier_bytes: u64) -> Outcome<Usage> {
+        let status = fs::read_to_string(format!("/proc/{id}/status"))?;
+        let field = |name| first_number(status.split_once(name).unwrap_or_default().1);
+        let descriptors = fs::read_dir(format!("/proc/{id}/fd"))?.flatten();
+        let targets = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
+        let count = targets.filter(|path| !path.starts_with(directory.join("tier"))).count();
+        // `du` fails if a file is deleted meanwhile, but still prints the total.
+        let files = run::command("du", &["-sk", "--exclude=*.log"]).arg(directory).output()?;
+        let disk = first_number(&String::from_utf8(files.stdout)?)? + tier_bytes / 1024;
+        Ok(Usage([field("RssAnon:")?, count as u64, field("Threads:")?, disk]))
+    }
+
+    fn combined(self, other: Usage, combine: fn(u64, u64) -> u64) -> Usage {
+        Usage(std::array::from_fn(|index| combine(self.0[index], other.0[index])))
     }
 }
 
