@@ -90,8 +90,7 @@ impl Store for KeyspaceStore<'_> {
         let commands: Vec<(DbId, OwnedRequest)> = commands.collect();
         let mut shards = slots.iter().map(|slot| Slot(*slot).shard()).collect();
         let checked = |keys: &mut ListenerKeys<'_, '_>| {
-            let owned = node.data().slots();
-            let is_served = !owned.is_on() || slots.iter().all(|slot| owned.is_stable(*slot));
+            let is_served = slots.iter().all(|slot| node.data().slots().is_served(*slot));
             let is_current = node.records_changes() && service.term.load(Ordering::Acquire) == term;
             (is_served && is_current)
                 .then(|| action(&mut LockedStore { node, keys, conflicts: &mut self.conflicts }))

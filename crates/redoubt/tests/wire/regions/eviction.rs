@@ -1,6 +1,7 @@
 //! Regions at their memory limit.
 
 use super::{expect, partition, run, shown, start, synchronize, wait_for};
+use crate::cluster;
 use crate::server::{Server, wait_until};
 
 fn frequency(server: &Server, key: &str) -> u32 {
@@ -81,4 +82,22 @@ fn a_region_without_clients_evicts_for_the_writes_that_it_receives() {
     servers[0].connect().call(&["eval", fill, "0"]);
     let keys = || run(&servers[0], "dbsize").parse::<u64>().unwrap();
     wait_until(|| keys() < 50, || keys().to_string());
+}
+
+#[test]
+fn a_cluster_node_evicts_only_from_the_slots_that_it_serves() {
+    let nodes =
+        cluster::primaries(1, &["--region-name", "a", "--cluster-require-full-coverage", "no"]);
+    let node = &nodes[0];
+    // The tags are in the slots 3300 and 7365.
+    node.ok("mset {b}1 x {b}2 x");
+    node.ok("mset {c}1 x {c}2 x");
+    node.ok("cluster delslots 3300");
+    node.ok("config set maxmemory-policy allkeys-random maxmemory 1");
+    let is_evicted = || {
+        node.ask("set {c}3 x").contains("OOM")
+            && run(&node.server, "cluster countkeysinslot 7365") == "0"
+    };
+    wait_until(is_evicted, || node.ask("info memory"));
+    expect(&node.server, "cluster countkeysinslot 3300", "2");
 }

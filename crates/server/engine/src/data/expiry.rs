@@ -98,6 +98,10 @@ impl Expirer {
             }
             return false;
         }
+        // Other regions would receive the deletions, but the target of a slot migration would not.
+        if node.records_changes() && node.data().slots().hold_some() {
+            return false;
+        }
         let began = base::clock::monotonic_us();
         let horizon = node.services().change_listener().map(ChangeListener::expiry_horizon);
         let now = base::clock::unix().min(horizon.unwrap_or(Millis(u64::MAX)));

@@ -112,6 +112,11 @@ impl Slots {
         keys.any(|key| routes.held.contains(Slot::of(key).0))
     }
 
+    /// Returns whether this node may change the keys of a slot on its own: outside a cluster, or if the slot is stable.
+    pub fn is_served(&self, slot: u16) -> bool {
+        !self.is_on() || self.is_stable(slot)
+    }
+
     /// Returns whether a slot is stable and served by this node or its primary.
     #[inline]
     pub fn is_stable(&self, slot: u16) -> bool {

@@ -186,6 +186,10 @@ impl Evictor {
         candidate: &Candidate,
     ) -> Option<u64> {
         let Candidate { db, location, key, .. } = candidate;
+        // Other regions would receive the deletion, but the target of a slot migration would retain the key.
+        if node.records_changes() && !node.data().slots().is_served(location.slot.0) {
+            return None;
+        }
         let mut shard = lock_briefly(node, location.shard())?;
         let entry = shard.find(*db, location.hash, key)?;
         let spared = is_volatile(self.policy) && entry.expire_at().is_none();
