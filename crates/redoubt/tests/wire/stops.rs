@@ -63,3 +63,28 @@ fn a_signal_waits_for_the_first_append_only_file() {
         .unwrap_or_else(|(_, output_text)| panic!("the server does not restart: {output_text}"));
     assert_eq!(again.connect().call(&["dbsize"]), Value::Integer(100));
 }
+
+#[test]
+fn a_signal_also_waits_for_an_initial_aof_that_starts_during_the_shutdown() {
+    let mut primary =
+        Server::start(&["--shutdown-timeout", "600", "--repl-diskless-sync-delay", "0"]);
+    let replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    let mut client = primary.connect();
+    client.fill(10);
+    wait_until(
+        || client.call(&["wait", "1", "100"]) == Value::Integer(1),
+        || "the replica's sync".to_owned(),
+    );
+    replica.freeze();
+    client.fill(20);
+    primary.signal("TERM");
+    primary.wait_for_log("Delaying the shutdown");
+
+    client.set("rdb-key-save-delay", "1000000");
+    client.set("appendonly", "yes");
+    replica.kill();
+    primary.wait_for_log("Writing initial AOF");
+    // The server can exit before it replies.
+    client.send(&request(&["config", "set", "rdb-key-save-delay", "0"]));
+    assert_eq!(primary.code(), Some(0));
+}

@@ -150,9 +150,14 @@ pub(crate) fn prepare(
     while is_signal && node.debug().is_on(DebugSwitch::PauseCron) && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
-    if is_signal && !request.force {
-        wait_for_first_file(node, is_aborted);
-    }
+    let file_state = || {
+        if is_signal && !request.force {
+            wait_for_first_file(node, is_aborted)
+        } else {
+            append_only_file(node)
+        }
+    };
+    file_state();
     if is_aborted() {
         return false;
     }
@@ -168,7 +173,8 @@ pub(crate) fn prepare(
         return false;
     }
     log_replica_status(node);
-    let (is_open, begins, lost_to) = append_only_file(node);
+    // A full sync may have replaced the file in the meantime.
+    let (is_open, begins, lost_to) = file_state();
     if begins && !request.force {
         tracing::warn!(
             "Writing initial AOF, can't exit. Retry when it is complete, or use SHUTDOWN FORCE"
@@ -215,18 +221,18 @@ fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
 }
 
 /// Waits while the initial append-only file is written, because the sender of a signal, such as systemd, does not
-/// retry. Clients are served in the meantime.
-fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) {
-    let failures = node.persistence().append_only().status().failures;
-    let continues = || {
-        append_only_file(node).1 && node.persistence().append_only().status().failures == failures
-    };
-    if continues() {
+/// retry. Clients are served in the meantime. Returns the last result of [`append_only_file`].
+fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) -> (bool, bool, Option<String>) {
+    let failures = || node.persistence().append_only().status().failures;
+    let (failures_before, mut state) = (failures(), append_only_file(node));
+    if state.1 {
         tracing::info!("Writing initial AOF, can't exit until it is complete.");
     }
-    while continues() && !is_aborted() {
+    while state.1 && failures() == failures_before && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
+        state = append_only_file(node);
     }
+    state
 }
 
 /// Returns whether the append-only file is open, whether its initial version is still incomplete, and the error that
