@@ -150,9 +150,10 @@ pub(crate) fn prepare(
     while is_signal && node.debug().is_on(DebugSwitch::PauseCron) && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
+    let failures = node.persistence().append_only().status().failures;
     let file_state = || {
         if is_signal && !request.force {
-            wait_for_first_file(node, is_aborted)
+            wait_for_first_file(node, failures, is_aborted)
         } else {
             append_only_file(node)
         }
@@ -221,14 +222,19 @@ fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
 }
 
 /// Waits while the initial append-only file is written, because the sender of a signal, such as systemd, does not
-/// retry. Clients are served in the meantime. Returns the last result of [`append_only_file`].
-fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) -> (bool, bool, Option<String>) {
-    let failures = || node.persistence().append_only().status().failures;
-    let (failures_before, mut state) = (failures(), append_only_file(node));
-    if state.1 {
+/// retry. Clients are served in the meantime. Gives up once the file has failed more than `failures` times. Returns the
+/// last result of [`append_only_file`].
+fn wait_for_first_file(
+    node: &Node,
+    failures: u64,
+    is_aborted: &dyn Fn() -> bool,
+) -> (bool, bool, Option<String>) {
+    let has_failed = || node.persistence().append_only().status().failures != failures;
+    let mut state = append_only_file(node);
+    if state.1 && !has_failed() {
         tracing::info!("Writing initial AOF, can't exit until it is complete.");
     }
-    while state.1 && failures() == failures_before && !is_aborted() {
+    while state.1 && !has_failed() && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
         state = append_only_file(node);
     }
