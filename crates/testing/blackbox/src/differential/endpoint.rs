@@ -25,6 +25,16 @@ const VOTE_INTERVAL: Millis = Millis(31_000);
 const DOCUMENTED: [&str; 3] =
     ["CROSSSLOT Keys in", "denied in Cluster mode", "involves other nodes, and cannot run"];
 
+/// The shapes for which any Redoubt server behaves like Redis 7.0 instead of 8.8, each with a replacement. A numeric sort
+/// accepts an empty element, and `DBSIZE` counts a key that was set with a past expiry time until it is deleted.
+const AS_IN_REDIS_7: [(&str, &str); 2] = [
+    ("SORT $list [LIMIT", "SORT $list [LIMIT $index $count] [ASC|DESC] ALPHA [STORE $list]"),
+    (
+        "SET $string $text [NX",
+        "SET $string $text [NX|XX|GET|NX GET] [EX $span|PX $span|EXAT 4102444800|KEEPTTL]",
+    ),
+];
+
 /// Sends at least `commands` commands, and continues until the topology has changed `changes_min` times.
 pub(super) fn compare(
     context: &CaseContext,
@@ -53,15 +63,19 @@ pub(super) fn compare(
     .form()?;
     let redis = super::start(context, &context.redis, "endpoint-redis")?;
     let is_done = AtomicBool::new(false);
-    let (mut sent, mut refused, mut round) = (0, 0, 0);
+    let (mut sent, mut refused, mut round, mut rounds) = (0, 0, 0, u64::MAX);
     let changes = std::thread::scope(|scope| {
         let changer = scope.spawn(|| change_topology(&nodes, (seed, changes_min), &is_done));
         let mut result = Ok(());
         while result.is_ok() && !changer.is_finished() {
             let port = endpoints + u16::try_from(round % u64::from(NODES)).unwrap_or(0);
-            result = run_round((port, &redis), seed, round)
+            result = run_round((port, &redis), seed, round % rounds)
                 .map(|counts| (sent, refused) = (sent + counts.0, refused + counts.1));
             round += 1;
+            // Further rounds repeat the first ones, so that the commands do not depend on the speed of the host.
+            if sent >= commands {
+                rounds = rounds.min(round);
+            }
             is_done.store(sent >= commands || result.is_err(), Ordering::Relaxed);
         }
         let changes =
@@ -118,17 +132,17 @@ fn migrate(source: &Node, target: &Node) -> Outcome {
     let largest = own(source)?.slots.ranges().into_iter().max_by_key(|(first, last)| last - first);
     let Some((first, last)) = largest.filter(|(first, last)| first < last) else { return Ok(()) };
     let range = [first, first.midpoint(last)].map(|slot| slot.to_string());
-    source.query(&[
-        "CLUSTER",
-        "MIGRATESLOTS",
-        "SLOTSRANGE",
-        &range[0],
-        &range[1],
-        "NODE",
-        &own(target)?.id,
-    ])?;
-    let has_slot = || own(target).ok()?.slots.contains(first).then_some(());
-    wait::until("the slot migration", LIMIT_MS, has_slot)
+    let id = own(target)?.id;
+    let command = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &range[0], &range[1], "NODE", &id];
+    source.query(&command)?;
+    wait::until("the slot migration", LIMIT_MS, || {
+        // The FLUSHALL of each round aborts a migration. The target may reject its repetition for a moment.
+        let migrations = source.wire().ok()?.ok(&["CLUSTER", "GETSLOTMIGRATIONS"]).ok()?;
+        if migrations.items().first()?.field("message").contains("flushed") {
+            source.query(&command).ok()?;
+        }
+        own(target).ok()?.slots.contains(first).then_some(())
+    })
 }
 
 /// Runs one round on empty servers. Returns the numbers of commands that were sent and refused.
@@ -139,6 +153,10 @@ fn run_round((port, redis): (u16, &Node), seed: u64, round: u64) -> Outcome<(usi
         redis.ok(arguments)?;
     }
     let mut shapes = chosen("")?;
+    for (start, replacement) in AS_IN_REDIS_7 {
+        let shape = shapes.iter_mut().find(|shape| shape.starts_with(start));
+        *shape.ok_or_else(|| Failure::new(format!("no shape starts with {start}")))? = replacement;
+    }
     shapes.extend(["DBSIZE", "= KEYS (*|*1|s*)"]);
     let (mut sent, mut refused) = (0, 0);
     for batch in groups(seed, round, shapes).chunks(BATCH) {
