@@ -5,6 +5,7 @@ use super::operations;
 use super::system::{System, statistic};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::{run, wait};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -13,8 +14,12 @@ use std::time::Duration;
 const SAMPLES: usize = 3;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(30);
 /// Each resource, with the growth that is tolerated: in percent, and as an absolute amount.
-const RESOURCES: [(&str, u64, u64); 4] =
-    [("KB of memory", 15, 0), ("descriptors", 0, 2), ("threads", 0, 1), ("KB on disk", 25, 0)];
+const RESOURCES: [(&str, u64, u64); 4] = [
+    ("KB of memory", 15, 0),
+    ("descriptors", 0, 2),
+    ("repeated threads", 0, 1),
+    ("KB on disk", 25, 0),
+];
 
 /// The total use of each of the [`RESOURCES`] by all servers.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,19 +57,27 @@ impl Usage {
     /// Measures the process `id`. The files of tiered storage come and go with compaction, and count only as disk use.
     fn sample(id: u32, directory: &Path, tier_bytes: u64) -> Outcome<Usage> {
         let status = fs::read_to_string(format!("/proc/{id}/status"))?;
-        let field = |name| first_number(status.split_once(name).unwrap_or_default().1);
+        let memory = first_number(status.split_once("RssAnon:").unwrap_or_default().1)?;
         let descriptors = fs::read_dir(format!("/proc/{id}/fd"))?.flatten();
         let targets = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
         let count = targets.filter(|path| !path.starts_with(directory.join("tier"))).count();
         // `du` fails if a file is deleted meanwhile, but still prints the total.
         let files = run::command("du", &["-sk", "--exclude=*.log"]).arg(directory).output()?;
         let disk = first_number(&String::from_utf8(files.stdout)?)? + tier_bytes / 1024;
-        Ok(Usage([field("RssAnon:")?, count as u64, field("Threads:")?, disk]))
+        Ok(Usage([memory, count as u64, repeated_threads(id)?, disk]))
     }
 
     fn combined(self, other: Usage, combine: fn(u64, u64) -> u64) -> Usage {
         Usage(std::array::from_fn(|index| combine(self.0[index], other.0[index])))
     }
+}
+
+/// Counts the threads beyond the first of each kind. Some kinds start only when first needed, which can be in any round.
+fn repeated_threads(id: u32) -> Outcome<u64> {
+    let threads = fs::read_dir(format!("/proc/{id}/task"))?.flatten();
+    let names = threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok());
+    let kinds: Vec<_> = names.map(|name| name.replace(char::is_numeric, "")).collect();
+    Ok((kinds.len() - BTreeSet::from_iter(&kinds).len()) as u64)
 }
 
 fn first_number(text: &str) -> Outcome<u64> {
