@@ -175,22 +175,22 @@ pub(crate) fn prepare(
     }
     log_replica_status(node);
     // A full sync may have replaced the file in the meantime.
-    let (is_open, begins, lost_to) = file_state();
-    if begins && !request.force {
+    let FileState { is_open, is_incomplete, lost_to } = file_state();
+    if is_incomplete && !request.force {
         tracing::warn!(
             "Writing initial AOF, can't exit. Retry when it is complete, or use SHUTDOWN FORCE"
         );
         end_pause(node);
         return false;
     }
-    if is_open && !begins {
+    if is_open && !is_incomplete {
         // No write may be acknowledged that is missing from the file.
         begin_pause(node);
         tracing::info!("Syncing the AOF to disk before shutdown");
     }
     let flushed = match lost_to {
         Some(text) => Err(WriterError::Refusing(text)),
-        None if is_open && !begins => append_only::flush(node),
+        None if is_open && !is_incomplete => append_only::flush(node),
         None => Ok(()),
     };
     if let Err(text) = flushed {
@@ -223,34 +223,38 @@ fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
 
 /// Waits while the initial append-only file is written, because the sender of a signal, such as systemd, does not
 /// retry. Clients are served in the meantime. Gives up once the file has failed more than `failures` times. Returns the
-/// last result of [`append_only_file`].
-fn wait_for_first_file(
-    node: &Node,
-    failures: u64,
-    is_aborted: &dyn Fn() -> bool,
-) -> (bool, bool, Option<String>) {
+/// last state that it has seen.
+fn wait_for_first_file(node: &Node, failures: u64, is_aborted: &dyn Fn() -> bool) -> FileState {
     let has_failed = || node.persistence().append_only().status().failures != failures;
     let mut state = append_only_file(node);
-    if state.1 && !has_failed() {
+    if state.is_incomplete && !has_failed() {
         tracing::info!("Writing initial AOF, can't exit until it is complete.");
     }
-    while state.1 && !has_failed() && !is_aborted() {
+    while state.is_incomplete && !has_failed() && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
         state = append_only_file(node);
     }
     state
 }
 
-/// Returns whether the append-only file is open, whether its initial version is still incomplete, and the error that
-/// closed it, if any.
-fn append_only_file(node: &Node) -> (bool, bool, Option<String>) {
+/// What a shutdown must know about the append-only file.
+struct FileState {
+    is_open: bool,
+    /// Its initial version is still being written.
+    is_incomplete: bool,
+    /// The error that has closed it.
+    lost_to: Option<String>,
+}
+
+fn append_only_file(node: &Node) -> FileState {
     let facts = node.persistence().append_only().status();
     // A file that is waiting for a save to finish is also incomplete.
     let waits = facts.scheduled.is_some() && facts.error.is_none();
     let waits = waits && !facts.is_open && node.settings().appendonly.get();
     // After such an error, the existing file does not contain all data in memory.
     let lost_to = facts.error.clone().filter(|_| !facts.is_open);
-    (facts.is_open, waits || facts.is_open && !facts.is_listed, lost_to)
+    let is_incomplete = waits || facts.is_open && !facts.is_listed;
+    FileState { is_open: facts.is_open, is_incomplete, lost_to }
 }
 
 /// Logs the lagging replicas, and the number of replicas that are in sync.

@@ -30,8 +30,9 @@ pub(super) fn all(system: &mut System, workload: &Workload) -> Outcome {
         for region in &system.regions[1..] {
             compare(&expected, &digests(region)?).during(|| "the regions differ".to_owned())?;
         }
-        let searched = system.regions.iter().filter(|_| system.combination.has(Feature::Search));
-        searched.into_iter().try_for_each(|region| {
+        let mut searched =
+            system.regions.iter().filter(|_| system.combination.has(Feature::Search));
+        searched.try_for_each(|region| {
             let ports = primaries(region)?;
             region
                 .topology
@@ -78,6 +79,9 @@ pub(super) fn digests_of(topology: &Topology, port: u16) -> Outcome<Digests> {
             keys.iter().cloned().zip(wire.ok(&command)?.items().iter().map(ValueExt::text)),
         );
     }
+    ensure(!keys.is_empty() && digests.len() == keys.len(), || {
+        format!("port {port} has {} digests for {} keys", digests.len(), keys.len())
+    })?;
     Ok(digests)
 }
 
@@ -108,6 +112,7 @@ pub(super) fn index(topology: &Topology, primaries: &[u16], port: u16, keys: &Di
         };
         colors.insert(key, color);
     }
+    ensure(!colors.is_empty(), || "there are no documents".to_owned())?;
     let mut wire = reader(topology, port)?;
     for color in COLORS {
         let query = format!("@color:{{{color}}} {MARKER}");
@@ -173,7 +178,7 @@ pub(super) fn acknowledged_writes(
 }
 
 /// Checks that a server admits exactly the current users, with their permissions.
-pub(super) fn access(topology: &Topology, port: u16, has_revoked: bool) -> Outcome {
+fn access(topology: &Topology, port: u16, has_revoked: bool) -> Outcome {
     let refuses = |wire: &mut Wire, command: &[&str], code: &str| {
         let reply = wire.call(command)?;
         ensure(reply.as_error().is_some_and(|text| text.starts_with(code)), || {

@@ -70,7 +70,7 @@ impl Combination {
         self.0 & feature.bit() != 0
     }
 
-    /// Returns a number that is short enough for the path of a Unix socket.
+    /// Returns a number that names the directory of its run.
     pub(super) fn id(self) -> u16 {
         self.0
     }

@@ -5,7 +5,7 @@
 //! acknowledged once `WAIT` has confirmed it for all replicas of its shard.
 
 use super::combination::Feature;
-use super::system::{APPLICATION, System, primaries, statistic};
+use super::system::{APPLICATION, System, primary, statistic};
 use base::random::Random;
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -132,24 +132,18 @@ impl Workload {
 
     /// Writes until every shard evicts keys.
     pub(super) fn fill(&mut self, system: &System) -> Outcome {
-        let evicts = |region: &Deployment, port| {
-            statistic(region, port, "stats", "evicted_keys").is_ok_and(|keys| keys > 0)
+        let evicts = |region: &Deployment, shard| {
+            let keys = primary(region, shard)
+                .and_then(|port| statistic(region, port, "stats", "evicted_keys"));
+            keys.is_ok_and(|keys| keys > 0)
         };
+        // With active-active regions, the evictions of one region also free the memory of the other.
+        let is_full = |shard| system.writable().iter().any(|region| evicts(region, shard));
         self.during(|| {
             wait::until("every shard to evict keys", 5 * PROGRESS_MS, || {
+                // Each probe opens connections, which would otherwise compete with the writers.
                 wait::pause(Duration::from_millis(250));
-                let shards = system.writable().iter().map(|region| {
-                    primaries(region)
-                        .unwrap_or_default()
-                        .into_iter()
-                        .map(move |port| evicts(region, port))
-                        .collect::<Vec<_>>()
-                });
-                // With active-active regions, the evictions of one region also free the memory of the other.
-                let shards: Vec<_> = shards.collect();
-                (0..system.regions[0].topology.shards.len())
-                    .all(|shard| shards.iter().any(|region| region.get(shard) == Some(&true)))
-                    .then_some(())
+                (0..system.regions[0].topology.shards.len()).all(is_full).then_some(())
             })
         })
     }
