@@ -183,7 +183,7 @@ fn clients_are_notified_when_a_slot_moves_to_another_node() {
     let other = Endpoint { host: "127.0.0.1".into(), port: 7002, tls_port: 0 };
     let mut routes = Routes { is_down: false, nodes: vec![other], ..Routes::default() };
     routes.owners.fill(Owner::Me);
-    server.node.set_routes(routes.clone());
+    server.node.set_routes(routes.clone(), ());
     let [mut waits, mut listens] = [(); 2].map(|()| server.connect());
     let confirmed = "*3\r\n$10\r\nssubscribe\r\n$3\r\nfoo\r\n:1\r\n";
     expect(&mut listens, "ssubscribe foo\r\n", confirmed);
@@ -191,7 +191,7 @@ fn clients_are_notified_when_a_slot_moves_to_another_node() {
     base::poll::until(|| server.node.connections().waiters().any());
     // The slot of `foo`, according to the documentation of CLUSTER KEYSLOT.
     routes.owners[12182] = Owner::Other(0);
-    server.node.set_routes(routes);
+    server.node.set_routes(routes, ());
     expect_replies(&mut waits, "-MOVED 12182 127.0.0.1:7002\r\n");
     expect_replies(&mut listens, "*3\r\n$12\r\nsunsubscribe\r\n$3\r\nfoo\r\n:0\r\n");
     expect(&mut listens, "get foo\r\n", "-MOVED 12182 127.0.0.1:7002\r\n");

@@ -46,7 +46,7 @@ fn node(routes: Routes) -> Server {
 }
 
 fn change(server: &Server, routes: Routes) {
-    server.node().set_routes(routes);
+    server.node().set_routes(routes, ());
 }
 
 fn moved(tag: &str) -> String {
@@ -512,4 +512,18 @@ fn the_keys_of_slots_are_deleted() {
     server.check_log(&trim, &["UNLINK {here}1"]);
     server.check_log(&format!("cluster flushslot {near} sync"), &["UNLINK {near}1"]);
     server.check("dbsize", ":1\r\n");
+}
+
+#[test]
+fn routes_do_not_overwrite_those_of_a_later_state() {
+    /// A lock whose next holder starts a migration.
+    struct Guard<'a>(&'a Server);
+    impl Drop for Guard<'_> {
+        fn drop(&mut self) {
+            change(self.0, open_routes());
+        }
+    }
+    let mut server = node(Routes::default());
+    server.node().set_routes(routes(), Guard(&server));
+    server.check("get {leaves}missing", &ask("leaves"));
 }

@@ -73,6 +73,8 @@ impl Slots {
     }
 
     fn set(&self, routes: &Arc<Routes>) {
+        // Held throughout, so that concurrent callers do not leave the flags of one table with another.
+        let mut current = self.routes.lock();
         for (at, word) in self.stable.iter().enumerate() {
             let is_stable = |bit: &usize| {
                 u16::try_from(at * WORD_BITS + bit).is_ok_and(|slot| {
@@ -85,7 +87,7 @@ impl Slots {
         }
         self.of_primary.store(routes.primary.is_some(), Ordering::Relaxed);
         self.holds.store(!routes.held.is_empty(), Ordering::Relaxed);
-        *self.routes.lock() = Arc::clone(routes);
+        *current = Arc::clone(routes);
         self.version.fetch_add(1, Ordering::Release);
     }
 

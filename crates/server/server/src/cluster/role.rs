@@ -132,8 +132,9 @@ impl Shared {
             // The holder of the lock may be logging a change of slots, and older routes must not overwrite its own.
             return;
         }
-        let routes = self.machine.lock().desired_role().routes;
+        let machine = self.machine.lock();
+        let routes = machine.desired_role().routes;
         self.node.log_slot_change(&routes);
-        self.node.set_routes(routes);
+        self.node.set_routes(routes, machine);
     }
 }

@@ -156,7 +156,7 @@ fn sort_reads_other_keys_of_its_slot() {
     let mut server = Server::new();
     server.node().enter_cluster();
     let owners = vec![Owner::Me; usize::from(keyspace::SLOT_COUNT)].into();
-    server.node().set_routes(Routes { owners, is_down: false, ..Routes::default() });
+    server.node().set_routes(Routes { owners, is_down: false, ..Routes::default() }, ());
     for line in ["rpush {here}1 a b", "mset {here}wa 2 {here}wb 1"] {
         server.line(line);
     }

@@ -19,15 +19,20 @@ impl Node {
     ///
     /// This does not wait for a long-running script: until all threads have seen the new table, commands recheck it
     /// under their locks.
-    pub fn set_routes(&self, routes: Routes) {
+    ///
+    /// `source` is the lock guard of the state that `routes` was derived from. It is released once the table is in place,
+    /// so that a table of a later state, such as one that pauses a migrating slot, is not overwritten.
+    pub fn set_routes<Guard>(&self, routes: Routes, source: Guard) {
         let (before, routes) = (self.data().slots().routes(), Arc::new(routes));
         if before == routes {
             return;
         }
         self.data().reservations().note_open_slots(true);
         self.data().slots().set(&routes);
+        drop(source);
         if let Some(_exclusive) = self.data().keyspace().global_lock.try_exclusive() {
-            self.data().reservations().note_open_slots(!routes.open.is_empty());
+            let current = self.data().slots().routes();
+            self.data().reservations().note_open_slots(!current.open.is_empty());
         }
         self.notify_route_change(&before, &routes);
     }
