@@ -69,17 +69,7 @@ impl ObjectLease {
         period: Duration,
     ) -> io::Result<ObjectLease> {
         let holder = Holder { cloud, path, id: format!("{:016x}", system_u64()) };
-        let expired = holder.wait_for_expiry(period)?;
-        if let Err(error) = holder.write(expired) {
-            // Another process was faster, or a retry of this write has met its own first attempt.
-            match holder.read()? {
-                Some(record) if holder.owns(&record) => {}
-                Some(record) if error.kind() == ErrorKind::AlreadyExists => {
-                    return Err(busy(&record.holder()));
-                }
-                _ => return Err(error),
-            }
-        }
+        holder.take_over(holder.wait_for_expiry(period)?)?;
         let (successor, (release, released)) = (Arc::new(OnceLock::new()), mpsc::channel());
         let found = Arc::clone(&successor);
         let thread = base::thread::spawn("lease", OnPanic::ExitProcess, move || {
@@ -140,6 +130,21 @@ impl Holder {
             }
         }
         Ok(Some(first))
+    }
+
+    /// Replaces the `expired` record, or creates the first one.
+    fn take_over(&self, expired: Option<Record>) -> io::Result<()> {
+        let replaced = expired.as_ref().map(|record| record.text.clone());
+        let Err(error) = self.write(expired) else { return Ok(()) };
+        match self.read()? {
+            // A retry of the write has met its own first attempt.
+            Some(record) if self.owns(&record) => Ok(()),
+            Some(record) if Some(&record.text) == replaced.as_ref() => Err(error),
+            // The last renewal of a process can reach the store after that process was killed.
+            Some(record) if record.is_running() == Some(false) => self.take_over(Some(record)),
+            Some(record) if error.kind() == ErrorKind::AlreadyExists => Err(busy(&record.holder())),
+            _ => Err(error),
+        }
     }
 
     fn owns(&self, record: &Record) -> bool {
@@ -220,4 +225,35 @@ fn start_time(pid: &str) -> Option<String> {
     let mut fields = stat.rsplit(')').next()?.split_whitespace();
     fields.next().filter(|state| *state != "Z")?;
     fields.nth(18).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use object_store::memory::InMemory;
+
+    /// Takes over from a record that the process with the start time `started` has replaced meanwhile.
+    fn take_over_after_write_of(started: &str) -> io::Result<Holder> {
+        let cloud = Cloud::new(Arc::new(InMemory::new()), "");
+        let holder = Holder { path: cloud.path("lease"), cloud, id: "own".to_owned() };
+        let put = |text: String| holder.cloud.put(&holder.path, &text.into(), &PutMode::Overwrite);
+        put("id other\n".to_owned())?;
+        let expired = holder.read()?;
+        let (pid, namespace) = (process::id(), pid_namespace().unwrap());
+        put(format!("id other\npid {pid}\nnamespace {namespace}\nstarted {started}\n"))?;
+        holder.take_over(expired).map(|()| holder)
+    }
+
+    #[test]
+    fn a_late_renewal_of_a_killed_process_does_not_prevent_a_takeover() {
+        let holder = take_over_after_write_of("never").unwrap();
+        assert!(holder.owns(&holder.read().unwrap().unwrap()));
+    }
+
+    #[test]
+    fn a_running_process_that_writes_first_prevents_a_takeover() {
+        let error =
+            take_over_after_write_of(&start_time(&process::id().to_string()).unwrap()).err();
+        assert_eq!(error.unwrap().kind(), ErrorKind::ResourceBusy);
+    }
 }
