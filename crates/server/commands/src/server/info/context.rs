@@ -32,6 +32,8 @@ pub(in crate::server) struct Memory {
     pub(in crate::server) not_counted: u64,
     pub(in crate::server) peak: u64,
     pub(in crate::server) rss: u64,
+    /// The part of `rss` that is not the pages of files.
+    pub(in crate::server) anonymous: u64,
     pub(in crate::server) active: u64,
     pub(in crate::server) resident: u64,
     pub(in crate::server) total_system: u64,
@@ -82,7 +84,7 @@ impl<'a> InfoContext<'a> {
     pub(in crate::server) fn memory(&self) -> &Memory {
         self.memory.get_or_init(|| {
             let clients = self.clients().memory() as u64;
-            let ProcessMemory { used, not_counted, rss, active, resident, total_system } =
+            let ProcessMemory { used, not_counted, rss, anonymous, active, resident, total_system } =
                 ProcessMemory::current(self.node, clients);
             let peak = self.node.telemetry().stats().record_memory(used);
             let log = self.node.role().log().memory() as u64;
@@ -94,6 +96,7 @@ impl<'a> InfoContext<'a> {
                 not_counted,
                 peak,
                 rss,
+                anonymous,
                 active,
                 resident,
                 total_system,

@@ -45,7 +45,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("maxmemory_effective", |info| {
         info.node.memory().process().data_limit_bytes().to_string()
     }),
-    Always("used_memory_process", |_| engine::memory::usage::anonymous_bytes().to_string()),
+    Always("used_memory_process", |info| info.memory().anonymous.to_string()),
     Always("allocator_frag_ratio", |info| over(info.memory().active, info.memory().used)),
     Always("allocator_frag_bytes", |info| beyond(info.memory().active, info.memory().used)),
     Always("allocator_rss_ratio", |info| over(info.memory().resident, info.memory().active)),

@@ -5,7 +5,7 @@
 
 use engine::Node;
 use engine::memory::evict::not_counted;
-use engine::memory::usage::{balance, used_memory};
+use engine::memory::usage::{anonymous_bytes, balance, used_memory};
 use std::cell::Cell;
 use std::fs::File;
 use std::io::Read;
@@ -27,6 +27,7 @@ pub(super) struct ProcessMemory {
     pub(super) used: u64,
     pub(super) not_counted: u64,
     pub(super) rss: u64,
+    pub(super) anonymous: u64,
     pub(super) active: u64,
     pub(super) resident: u64,
     pub(super) total_system: u64,
@@ -61,6 +62,7 @@ impl ProcessMemory {
             used,
             not_counted,
             rss: resident_bytes(),
+            anonymous: anonymous_bytes(),
             active: tikv_jemalloc_ctl::stats::active::read().unwrap_or(0) as u64,
             resident: tikv_jemalloc_ctl::stats::resident::read().unwrap_or(0) as u64,
             total_system: total_system_bytes(),
