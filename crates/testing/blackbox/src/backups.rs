@@ -180,12 +180,15 @@ impl Drill {
         Ok(())
     }
 
-    /// Waits until all writes are in the store.
+    /// Waits until the store has a snapshot, and the log of the writes during that snapshot.
     fn await_backup(&self) -> Outcome {
         let mut wire = self.server.wire()?;
-        wait::until("the backup to catch up", CATCH_UP_MS, || {
-            wire.ok(&["SET", "probe", "1"]).ok()?;
-            (wire.ok(&["WAIT", "1", "1000"]).ok()?.text() == "1").then_some(())
+        // The snapshot itself may contain the first probe.
+        ["a snapshot in the store", "the backup to catch up"].into_iter().try_for_each(|what| {
+            wait::until(what, CATCH_UP_MS, || {
+                wire.ok(&["SET", "probe", "1"]).ok()?;
+                (wire.ok(&["WAIT", "1", "1000"]).ok()?.text() == "1").then_some(())
+            })
         })
     }
 
