@@ -280,13 +280,16 @@ fn send_and_compare(nodes: &[Node], steps: &[Step], round: u64) -> Outcome<usize
     drop(primary);
     let mut primary = nodes[0].wire()?;
     let digest = |wire: &mut Wire| wire.ok(&["DEBUG", "DIGEST"]);
+    let offset = |node: &Node| node.info("replication", "master_repl_offset");
     for replica in &nodes[1..] {
-        wait::until("a replica's offset", REPLICA_MS, || {
-            let there = nodes[0].info("replication", "master_repl_offset");
-            (replica.info("replication", "master_repl_offset") == there).then_some(())
-        })?;
         let mut wire = replica.wire()?;
-        let (left, right) = (digest(&mut primary)?, digest(&mut wire)?);
+        let (left, right) = wait::until("a replica's offset", REPLICA_MS, || {
+            let before = offset(&nodes[0]);
+            (offset(replica) == before).then_some(())?;
+            let digests = (digest(&mut primary).ok()?, digest(&mut wire).ok()?);
+            // The primary may have deleted an expired key between the two.
+            (offset(&nodes[0]) == before).then_some(digests)
+        })?;
         if left != right {
             let found = state::replica_difference(&mut primary, &mut wire)?.unwrap_or_default();
             let directory = replica.directory.display();

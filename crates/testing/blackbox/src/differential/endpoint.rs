@@ -26,8 +26,11 @@ const DOCUMENTED: [&str; 3] =
     ["CROSSSLOT Keys in", "denied in Cluster mode", "involves other nodes, and cannot run"];
 
 /// The shapes for which any Redoubt server behaves like Redis 7.0 instead of 8.8, each with a replacement. A numeric sort
-/// accepts an empty element, and `DBSIZE` counts a key that was set with a past expiry time until it is deleted.
-const AS_IN_REDIS_7: [(&str, &str); 2] = [
+/// accepts an empty element, and `DBSIZE` counts a key that was set with a past expiry time until it is deleted. `LREM`
+/// accepts the minimum integer, and `LSET` rejects the maximum one, which 8.8 truncates to -1.
+const AS_IN_REDIS_7: [(&str, &str); 4] = [
+    ("LREM ", "LREM $list $offset $element"),
+    ("LSET ", "LSET $list $offset $element"),
     ("SORT $list [LIMIT", "SORT $list [LIMIT $index $count] [ASC|DESC] ALPHA [STORE $list]"),
     (
         "SET $string $text [NX",

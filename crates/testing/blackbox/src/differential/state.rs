@@ -75,12 +75,7 @@ fn in_database(redoubt: &mut Wire, redis: &mut Wire, exchange: bool) -> Outcome<
     for name in names {
         let mut found = of_key(redoubt, redis, &name)?;
         if exchange && found.is_none() {
-            found =
-                moved(redoubt, redis, &name)?.map(|text| format!("from Redoubt to Redis: {text}"));
-        }
-        if exchange && found.is_none() {
-            found =
-                moved(redis, redoubt, &name)?.map(|text| format!("from Redis to Redoubt: {text}"));
+            found = exchange_payloads(redoubt, redis, &name)?;
         }
         if found.is_some() {
             return Ok(found);
@@ -106,27 +101,36 @@ fn of_key(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<S
     Ok(None)
 }
 
-/// Dumps the key `name` from one server and restores it to a scratch key on the other. Returns the problem, if any.
-fn moved(from: &mut Wire, to: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
-    let payload = from.bytes(&[b"DUMP".to_vec(), name.to_vec()])?;
-    let Some(payload) = payload.as_bytes() else {
-        return Ok(Some(format!("DUMP returned {}", shown(&payload))));
-    };
-    let trial = || TRIAL.to_vec();
-    let restored = to.bytes(&[b"RESTORE".to_vec(), trial(), b"0".to_vec(), payload.to_vec()])?;
-    if restored.is_error() {
-        let name = String::from_utf8_lossy(name);
-        return Ok(Some(format!("RESTORE of {name}: {}", shown(&restored))));
+/// Restores each server's payload of the key `name` on the other, and returns the difference, if any.
+///
+/// The reference is what Redis restores from its own payload. That can differ from the original: a sorted set that becomes a
+/// listpack loses the sign of a zero.
+fn exchange_payloads(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
+    let dump = [b"DUMP".to_vec(), name.to_vec()];
+    let (of_redoubt, of_redis) = (redoubt.bytes(&dump)?, redis.bytes(&dump)?);
+    let expected = restored_digest(redis, &of_redis)?;
+    for (direction, found) in [
+        ("from Redoubt to Redis", restored_digest(redis, &of_redoubt)?),
+        ("from Redis to Redoubt", restored_digest(redoubt, &of_redis)?),
+    ] {
+        if found.is_error() || found != expected {
+            let (name, found, expected) = (name.escape_ascii(), shown(&found), shown(&expected));
+            return Ok(Some(format!("RESTORE of {name} {direction}: {found}, not {expected}")));
+        }
     }
-    let question = |name: Vec<u8>| [b"DEBUG".to_vec(), b"DIGEST-VALUE".to_vec(), name];
-    let found = to.bytes(&question(trial()))?;
-    to.bytes(&[b"DEL".to_vec(), trial()])?;
-    // The digest of a key includes whether it has an expiry time.
-    let value = from.bytes(&question(name.to_vec()))?;
-    let expires = from.bytes(&[b"PEXPIRETIME".to_vec(), name.to_vec()])?;
-    let same = found == value || expires.as_integer() != Some(-1);
-    let name = String::from_utf8_lossy(name);
-    Ok((!same).then(|| format!("{name} has a different value after RESTORE")))
+    Ok(None)
+}
+
+/// Restores `payload` to a scratch key. Returns the digest of its value, or the error of `RESTORE`.
+fn restored_digest(server: &mut Wire, payload: &Value) -> Outcome<Value> {
+    let trial = || TRIAL.to_vec();
+    let reply = server.bytes(&[b"RESTORE".to_vec(), trial(), b"0".to_vec(), bytes(payload)])?;
+    if reply.is_error() {
+        return Ok(reply);
+    }
+    let digest = server.bytes(&[b"DEBUG".to_vec(), b"DIGEST-VALUE".to_vec(), trial()])?;
+    server.bytes(&[b"DEL".to_vec(), trial()])?;
+    Ok(digest)
 }
 
 fn bytes(value: &Value) -> Vec<u8> {
