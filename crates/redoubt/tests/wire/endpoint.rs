@@ -424,7 +424,8 @@ fn a_replica_retains_the_state_of_its_clients_on_the_primary() {
         run(&mut primary.connect(), "rpush jobs 1");
         assert_eq!(shown(&client.reply()), "jobs 1");
         fill(&mut client, "key", 1_000);
-        check(&mut client, &[("dbsize", "1002")]);
+        // A reply waits only 100 ms for its write to reach the replica.
+        check(&mut client, &[("wait 1 0", "1"), ("dbsize", "1002")]);
     }
     let (mut client, mut subscriber) = (connect(port), primary.connect());
     assert!(run(&mut client, "info replication").contains("role:master"));
