@@ -127,7 +127,15 @@ def versions(program, version, commit):
 
 def archive(directory):
     """Installs the archive as the manual describes, and tests a failover. Runs in the overlay."""
-    run("tar", "-xzf", *glob(f"{directory}/*.tar.gz"), "-C", "/", "--strip-components=1", "--no-overwrite-dir")
+    unpack = ["tar", "-xzf", *glob(f"{directory}/*.tar.gz"), "-C", "/", "--strip-components=1"]
+    configuration = Path("/etc/redoubt/redoubt.conf")
+    for is_upgrade in False, True:
+        run(*unpack, "--no-overwrite-dir", "--exclude=etc")
+        run(*unpack, "--skip-old-files")
+        assert (configuration.read_text() == "# edited\n") == is_upgrade
+        configuration.write_text("# edited\n")
+    notices = Path("/usr/share/doc/redoubt/copyright").read_text()
+    assert "Jason Evans" in notices and "\nrustls v" in notices, "the notices lack jemalloc or a crate"
     failover("/usr/bin/redoubt")
 
 
@@ -163,13 +171,18 @@ def services():
     return [name.removeprefix("running-") for name in glob("running-*", root_dir="/run/systemd/system")]
 
 
-def packages(directory):
-    """Tests the package life cycle from installation to purge. Runs in the overlay."""
-    package, = glob(f"{directory}/redoubt_*.deb")
+def mock_systemd() -> None:
     os.makedirs("/run/systemd/system", exist_ok=True)
     with open("/usr/local/sbin/systemctl", "w") as mock:
         mock.write(SYSTEMCTL)
     os.chmod("/usr/local/sbin/systemctl", 0o755)
+
+
+def packages(directory):
+    """Tests the package life cycle from installation to purge. Runs in the overlay."""
+    package, = glob(f"{directory}/redoubt_*.deb")
+    mock_systemd()
+    shutil.rmtree("/etc/redis", ignore_errors=True)
     run("dpkg", "--install", package)
     assert services() == ["redoubt-server.service"]
     assert run("dpkg", "--verify", "redoubt") == ""
@@ -203,8 +216,13 @@ def packages(directory):
 
 
 def names(directory):
-    """Tests the Redis command names. Runs in the overlay."""
+    """Tests the Redis command names, on a host that has had Redis. Runs in the overlay."""
+    mock_systemd()
+    os.makedirs("/etc/redis", exist_ok=True)
+    Path("/etc/redis/redis.conf").touch()
     run("dpkg", "--install", *glob(f"{directory}/redoubt*.deb"))
+    assert services() == [], "an empty server has taken the place of Redis"
+    assert "redis-server (= 6:" in run("dpkg-query", "-W", "-f", "${Provides}", "redoubt-redis-compat")
     assert run("redis-cli", "--version").startswith("redoubt")
     assert "redoubt" in run("redis-server", "--version")
     for name in "redoubt", "redis-cli":

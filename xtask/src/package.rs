@@ -8,6 +8,7 @@ mod binaries;
 mod build;
 pub mod image;
 pub mod install;
+mod licenses;
 mod man;
 mod profile;
 pub mod release;
@@ -15,7 +16,7 @@ pub mod release;
 pub use binaries::Arguments;
 
 use binaries::Binaries;
-use harness::failure::{During, Outcome};
+use harness::failure::{During, Failure, Outcome};
 use harness::image::tree::Tree;
 use harness::image::{LINKS, metadata};
 use harness::{run, workspace};
@@ -43,6 +44,7 @@ fn write(binaries: &Binaries) -> Outcome<Vec<PathBuf>> {
     let packager = Packager::new(build::runnable(target, server)?)?;
     let time = metadata::commit_time()?;
     let tree = packager.tree(&directory.join("tree"), time, &fs::read(server)?)?;
+    tree.file(licenses::PATH, licenses::notices(target)?)?;
     let top = format!("redoubt-{}-{}", packager.version, binaries.architecture());
     let archive = directory.join(format!("{top}.tar.gz"));
     tree.archive(&archive, &top)?;
@@ -90,6 +92,13 @@ impl Packager {
 
     fn document(&self, name: &[&str]) -> Outcome<String> {
         run::output(Command::new(&self.program).arg("internal-docs").args(name))
+    }
+
+    /// Returns the version of Redis that the server is compatible with.
+    fn redis_version(&self) -> Outcome<String> {
+        let line = run::output(Command::new(&self.program).args(["server", "--version"]))?;
+        let version = line.split(' ').find_map(|word| word.strip_prefix("v="));
+        version.map(str::to_owned).ok_or_else(|| Failure::new(format!("no version in {line}")))
     }
 
     /// Creates the tree of installed files.
@@ -150,8 +159,10 @@ impl Packager {
         architecture: &str,
     ) -> Outcome<Vec<PathBuf>> {
         let architecture = metadata::architecture(architecture)?;
+        let redis_version = self.redis_version()?;
         let control = |name: &str, size: u64| -> Outcome<String> {
             let text = source(name)?.replace("{version}", &self.version);
+            let text = text.replace("{redis_version}", &redis_version);
             Ok(text.replace("{architecture}", architecture).replace("{size}", &size.to_string()))
         };
         let about = Tree::new(&directory.join("control"), time)?;
@@ -162,6 +173,7 @@ impl Packager {
         let program = directory.join(format!("redoubt_{}_{architecture}.deb", self.version));
         tree.debian(&program, &about)?;
         let links = Tree::new(&directory.join("links"), time)?;
+        links.link("usr/share/doc/redoubt-redis-compat", "redoubt")?;
         for (name, command) in LINKS {
             links.link(&format!("usr/bin/{name}"), "redoubt")?;
             let page = format!("redoubt-{command}.1");

@@ -1,6 +1,7 @@
 //! `cargo xtask image`: builds the static binaries, writes the container image and tests it.
 
 use super::binaries::{Arguments, Binaries};
+use super::licenses;
 use harness::failure::{Outcome, ensure};
 use harness::image::{self, layout};
 use harness::process::Process;
@@ -23,7 +24,9 @@ pub fn task(arguments: &Arguments) -> Outcome {
 /// Writes the image, and returns the path of its archive.
 pub(super) fn write(binaries: &Binaries) -> Outcome<PathBuf> {
     let programs = [binaries.server.clone(), binaries.operator()?];
-    image::write(&binaries.directory, &binaries.target, &programs, binaries.commit.as_deref())
+    let Binaries { directory, target, commit, .. } = binaries;
+    let documents = [(licenses::PATH, licenses::notices(target)?)];
+    image::write(directory, target, &programs, &documents, commit.as_deref())
 }
 
 /// Runs the services of `deploy/docker/compose.yaml` from the image. `compose` is the path of `docker-compose`.
@@ -58,6 +61,7 @@ pub(super) fn test(binaries: &Binaries, archive: &Path) -> Outcome {
             format!("{} does not match {}", output.trim(), config["Labels"])
         })?;
     }
+    ensure(root.join(licenses::PATH).is_file(), || "the image has no license notices".to_owned())?;
     let settings = ["--port", "0", "--unixsocket", "/data/socket", "--dir", "/data"];
     let server = inside(&[&["/usr/bin/redis-server"][..], &settings].concat());
     let mut server = Process::start(server, &directory.join("server.log"))?;

@@ -254,7 +254,13 @@ fn development_image(program: Option<&str>) -> Outcome<PathBuf> {
     let server =
         Program::chosen(program.map(AsRef::as_ref), Kind::Redoubt)?.command().get_program().into();
     let programs = [server, workspace::target().join("debug/redoubt-operator")];
-    image::write(&workspace::scratch("kubernetes-redoubt")?, env::consts::ARCH, &programs, None)
+    image::write(
+        &workspace::scratch("kubernetes-redoubt")?,
+        env::consts::ARCH,
+        &programs,
+        &[],
+        None,
+    )
 }
 
 /// Installs the operator and runs the scenarios.

@@ -1,8 +1,8 @@
 //! Writes the container image without a container engine, for `cargo xtask image` and the Kubernetes suite.
 //!
-//! The image contains only the static binaries, their symlinks, an empty `/data` and the user database. It has no
-//! shell, libraries or certificates. Its runtime configuration comes from the last stage of `deploy/docker/Dockerfile`,
-//! which builds the same image with an engine.
+//! The image contains only the static binaries, their symlinks, an empty `/data`, the user database and license
+//! notices. It has no shell, libraries or certificates. Its runtime configuration comes from the last stage of
+//! `deploy/docker/Dockerfile`, which builds the image with an engine.
 
 pub mod layout;
 pub mod metadata;
@@ -38,7 +38,8 @@ const USERS: &str = "root:x:0:0:root:/:/\nredis:x:999:999:redis:/data:/\n";
 const GROUPS: &str = "root:x:0:\nredis:x:999:\n";
 
 /// Writes the image into `directory`, and returns its archive. `paths` are the server and the operator. If they are linked
-/// dynamically, as development builds are, the image gets their libraries. `commit` is their commit ID, if known.
+/// dynamically, as development builds are, the image gets their libraries. `documents` are the paths and texts of further
+/// files. `commit` is the commit ID of the binaries, if known.
 ///
 /// # Errors
 /// Returns an error if a program cannot be read or a tool fails.
@@ -46,6 +47,7 @@ pub fn write(
     directory: &Path,
     target: &str,
     paths: &[PathBuf],
+    documents: &[(&str, String)],
     commit: Option<&str>,
 ) -> Outcome<PathBuf> {
     let architecture = metadata::architecture(target)?;
@@ -57,6 +59,7 @@ pub fn write(
     }
     let root = root(&directory.join("image"), time, &programs)?;
     paths.iter().try_for_each(|path| root.libraries_of(path, ""))?;
+    documents.iter().try_for_each(|(path, text)| root.file(path, text))?;
     let version = env!("CARGO_PKG_VERSION");
     let mut config = recipe(&fs::read_to_string(workspace::root().join(RECIPE))?)?;
     config["Labels"]["org.opencontainers.image.version"] = json!(version);
