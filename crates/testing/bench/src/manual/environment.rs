@@ -54,7 +54,7 @@ fn host() -> Outcome<String> {
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
     // The suffix after the version number is specific to the host's owner.
     let kernel = kernel.split('-').next().unwrap_or_default().trim();
-    Ok(format!("{count} x {model}, Linux {kernel}"))
+    Ok(format!("{model}, {count} cores, Linux {kernel}"))
 }
 
 /// Formats the Environment section from the link and the environment of each result. Results share a row only if they

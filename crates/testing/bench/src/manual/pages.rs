@@ -3,7 +3,7 @@
 //! ```text
 //! <!-- NAME: begin -->
 //! <!--
-//! host = "2 x AMD EPYC, kernel 7.3.0"     the environment, in TOML; derived blocks have none
+//! host = "AMD EPYC, 2 cores, Linux 7.3.0" the environment, in TOML; derived blocks have none
 //! -->
 //!
 //! the command and the tables
