@@ -73,16 +73,18 @@ impl Slots {
     }
 
     fn set(&self, routes: &Arc<Routes>) {
-        // Held throughout, so that concurrent callers do not leave the flags of one table with another.
-        let mut current = self.routes.lock();
-        for (at, word) in self.stable.iter().enumerate() {
+        let stable: [u64; SLOT_COUNT / WORD_BITS] = std::array::from_fn(|at| {
             let is_stable = |bit: &usize| {
                 u16::try_from(at * WORD_BITS + bit).is_ok_and(|slot| {
                     let is_unclear = routes.open.contains_key(&slot) || routes.held.contains(slot);
                     routes.is_in_own_shard(slot) && !routes.is_down && !is_unclear
                 })
             };
-            let bits = (0..WORD_BITS).filter(is_stable).fold(0, |bits, bit| bits | 1 << bit);
+            (0..WORD_BITS).filter(is_stable).fold(0, |bits, bit| bits | 1 << bit)
+        });
+        // The stores are under the lock, so that concurrent callers do not leave the flags of one table with another.
+        let mut current = self.routes.lock();
+        for (word, bits) in self.stable.iter().zip(stable) {
             word.store(bits, Ordering::Relaxed);
         }
         self.of_primary.store(routes.primary.is_some(), Ordering::Relaxed);
