@@ -40,7 +40,7 @@ pub(crate) fn replica_row(port: u16, state: &'static str, offset: Offset) -> Rep
         state,
         channel: Channel::Only,
         offset,
-        lag_ms: 0,
+        acked_at: None,
         lag_bytes: 0,
         is_trusted: true,
     }

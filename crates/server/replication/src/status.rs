@@ -30,8 +30,8 @@ pub fn link(node: &Node, machine: &Replica, now: Millis) -> Link {
     }
 }
 
-/// Returns the status of a replica of a node whose log ends at `end`.
-pub fn replica(row: primary::ReplicaRow, end: Offset, is_trusted: bool) -> ReplicaRow {
+/// Returns the status of a replica of a node whose log ends at `end`. The row is from `now`.
+pub fn replica(row: primary::ReplicaRow, now: Millis, end: Offset, is_trusted: bool) -> ReplicaRow {
     // The replica chooses this text, which must not add fields or lines to INFO.
     let is_separator = |character: char| character == ',' || character.is_control();
     ReplicaRow {
@@ -45,7 +45,7 @@ pub fn replica(row: primary::ReplicaRow, end: Offset, is_trusted: bool) -> Repli
         state: row.state.as_str(),
         channel: row.channel,
         offset: row.offset,
-        lag_ms: row.lag.0,
+        acked_at: (row.state == primary::ReplicaState::Online).then(|| now.since(row.lag)),
         lag_bytes: end.0.saturating_sub(row.offset.0),
     }
 }

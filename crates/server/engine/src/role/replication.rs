@@ -82,8 +82,8 @@ pub struct ReplicaRow {
     pub channel: Channel,
     /// The acknowledged offset.
     pub offset: Offset,
-    /// The time since the last acknowledgment.
-    pub lag_ms: u64,
+    /// The monotonic time of the last acknowledgment, if the replica is online.
+    pub acked_at: Option<Millis>,
     /// The bytes not yet acknowledged.
     pub lag_bytes: u64,
     /// The replica has logged in as `masteruser` or with all permissions, so its address may receive credentials.
@@ -91,6 +91,11 @@ pub struct ReplicaRow {
 }
 
 impl ReplicaRow {
+    /// Returns the whole seconds since the last acknowledgment, or 0 during a sync.
+    pub fn lag_seconds(&self, now: Millis) -> u64 {
+        self.acked_at.map_or(0, |at| now.since(at).0 / 1000)
+    }
+
     /// Returns the replica as a failover target, or `None` if it cannot be promoted.
     pub(crate) fn candidate(&self) -> Option<Candidate<'_>> {
         let (host, port, is_online) = (self.host.as_str(), self.port, self.state == "online");

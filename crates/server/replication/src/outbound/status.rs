@@ -35,7 +35,8 @@ impl Outbound<'_> {
             }
             let client = self.node.connections().clients().get(row.id.0);
             let accounts = self.node.connections().accounts();
-            status::replica(row, end, client.is_some_and(|client| accounts.is_node_login(&client)))
+            let is_trusted = client.is_some_and(|client| accounts.is_node_login(&client));
+            status::replica(row, now, end, is_trusted)
         });
         let rows: Vec<_> = rows.collect();
         for offsets in [&mut acked, &mut durable] {
@@ -54,7 +55,7 @@ impl Outbound<'_> {
             (state.snapshots, state.awaited_replicas) =
                 (self.full_syncs.len(), self.machine.awaited_count());
             state.standbys =
-                standbys.into_iter().map(|row| status::replica(row, end, false)).collect();
+                standbys.into_iter().map(|row| status::replica(row, now, end, false)).collect();
         }
         self.count();
         if has_new_acks && self.node.role().replication().anyone_waits() {

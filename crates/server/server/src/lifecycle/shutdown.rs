@@ -268,7 +268,7 @@ fn log_replica_status(node: &Node) {
             row.host,
             row.port,
             end - row.offset,
-            row.lag_ms / 1000,
+            row.lag_seconds(base::clock::monotonic()),
             row.state
         );
     }

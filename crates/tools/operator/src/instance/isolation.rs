@@ -5,10 +5,10 @@
 //! that pod: its sentinel is not running, or its server replicates from this one.
 
 use super::lease::Kubernetes;
+use super::observation::Observation;
 use crate::facts::{Facts, Peer, SENTINEL_PORT};
 use base::Millis;
 use k8s_openapi::api::core::v1::Pod;
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -17,7 +17,6 @@ use std::time::Duration;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Returns the Unix time until which the pods other than `own` cannot elect a primary, if that is in the future.
-/// `replica_lags` has the seconds since each replica's last acknowledgment, by host.
 ///
 /// # Errors
 /// Returns an error if a request to the API server fails.
@@ -25,7 +24,7 @@ pub(super) fn lease_end(
     kubernetes: &Kubernetes,
     facts: &Facts,
     own: &str,
-    replica_lags: &BTreeMap<String, u64>,
+    observed: &Observation,
     duration: Millis,
 ) -> Result<Option<Millis>, String> {
     let now = base::clock::unix();
@@ -33,8 +32,7 @@ pub(super) fn lease_end(
         if !kubernetes.pod(&peer.name)?.as_ref().is_some_and(may_vote) {
             return Ok(Some(now));
         }
-        // INFO rounds the lag down.
-        Ok(replica_lags.get(&peer.host).map(|lag| now.since(Millis((lag + 1) * 1_000))))
+        Ok(observed.last_ack(&peer.host))
     };
     let others = facts.servers.iter().chain(&facts.witnesses).filter(|peer| peer.name != own);
     let starts = others.map(start).collect::<Result<Vec<_>, String>>()?;

@@ -188,9 +188,9 @@ fn is_isolated(observed: &Observation, started: &ServerStart) -> bool {
 /// Lets the server accept writes for as long as a failover is ruled out. If that fails, it pauses them until the next renewal.
 fn extend_server_lease(agent: &Agent, kubernetes: &Kubernetes, started: &ServerStart) {
     let (facts, pod) = (&started.mounted.facts, agent.options.pod.as_str());
-    let lags = agent.shared.observed().replica_lags;
+    let observed = agent.shared.observed();
     let extend = |end: Millis| send_to_server(agent, started, &["EXTENDLEASE", &end.0.to_string()]);
-    let end = isolation::lease_end(kubernetes, facts, pod, &lags, lease_duration(started));
+    let end = isolation::lease_end(kubernetes, facts, pod, &observed, lease_duration(started));
     if let Err(reason) = end.and_then(|end| end.map_or(Ok(()), extend)) {
         super::log(&format!("cannot extend the server's lease: {reason}"));
     }

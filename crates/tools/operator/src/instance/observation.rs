@@ -1,8 +1,8 @@
 //! The state that a server and its embedded sentinel report.
 
 use crate::facts::Role;
-use base::HostPort;
 use base::host_port::parse_port;
+use base::{HostPort, Millis};
 use client::lossless::Status;
 use client::{group, info};
 use resp::Value;
@@ -22,6 +22,8 @@ pub(super) struct Observation {
     pub(super) replicas: u64,
     /// The seconds since the last acknowledgment of each replica that is online, by host.
     pub(super) replica_lags: BTreeMap<String, u64>,
+    /// The Unix time at which INFO was requested.
+    pub(super) requested_at: Millis,
     /// The replication offset.
     pub(super) offset: u64,
     /// The server has the primary's data and its replication link is up.
@@ -102,6 +104,12 @@ impl Observation {
         Status::parse(&self.lossless_info).filter(Status::is_voter)
     }
 
+    /// Returns the earliest Unix time at which the last acknowledgment of the replica at `host` can have arrived.
+    pub(super) fn last_ack(&self, host: &str) -> Option<Millis> {
+        // INFO rounds the lag down.
+        self.replica_lags.get(host).map(|lag| self.requested_at.since(Millis((lag + 1) * 1_000)))
+    }
+
     /// Returns whether the server is a primary, and its sentinel or a quorum of the voters agrees.
     pub(super) fn leads(&self) -> bool {
         if let Some(status) = Status::parse(&self.lossless_info) {
@@ -154,12 +162,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_online_replicas_have_a_lag() {
+    fn acknowledgments_of_online_replicas_are_dated_from_the_request() {
         let text = "slave0:ip=db-1.db,port=6379,state=online,offset=14,lag=1\r\n\
                     slave1:ip=db-2.db,port=6379,state=wait_bgsave,offset=0,lag=0\r\n";
-        let mut observed = Observation::default();
+        let mut observed = Observation { requested_at: Millis(10_500), ..Observation::default() };
         observed.read_info(text, "db-0.db");
-        assert_eq!(observed.replica_lags, [("db-1.db".to_owned(), 1)].into());
+        assert_eq!(observed.last_ack("db-1.db"), Some(Millis(8_500)));
+        assert_eq!(observed.last_ack("db-2.db"), None);
     }
 
     #[test]

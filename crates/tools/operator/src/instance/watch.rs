@@ -86,6 +86,7 @@ impl Watch {
             let version = info::field(&text, "redoubt_version").unwrap_or_default();
             version.clone_into(&mut self.observed.version);
         }
+        self.observed.requested_at = base::clock::unix();
         let reply =
             call(&mut self.server, &["INFO", "replication", "persistence", "lossless", "region"]);
         self.observed.responds = reply.is_some();

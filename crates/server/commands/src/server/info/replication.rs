@@ -198,7 +198,7 @@ fn standby_link(info: &InfoContext<'_>) -> Option<LinkReport> {
 fn standbys(info: &InfoContext<'_>, text: &mut String) {
     for (number, standby) in info.node.role().replication().state().standbys.iter().enumerate() {
         let (address, state) = (HostPort::new(&standby.host, standby.port), standby.state);
-        let (offset, lag) = (standby.offset, standby.lag_ms / 1000);
+        let (offset, lag) = (standby.offset, standby.lag_seconds(info.now));
         // Writing to a string cannot fail.
         let _ = write!(
             text,
@@ -219,7 +219,7 @@ fn untrusted_replicas(info: &InfoContext<'_>) -> Option<String> {
 fn replicas(info: &InfoContext<'_>, text: &mut String) {
     for (number, replica) in info.replication().replicas.iter().enumerate() {
         let (host, port, state) = (&replica.host, replica.port, replica.state);
-        let (offset, lag) = (replica.offset, replica.lag_ms / 1000);
+        let (offset, lag) = (replica.offset, replica.lag_seconds(info.now));
         // Valkey 8 always reports the type, but scripts written for Redis parse everything after `lag=` as a number.
         let shows_type =
             state != "online" || info.node.settings().dual_channel_replication_enabled.get();

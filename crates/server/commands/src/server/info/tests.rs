@@ -1,9 +1,8 @@
 //! Tests of INFO. The expected field names are those of Redis 7.0.15.
 
-use crate::harness::Server;
+use crate::harness::{Server, replica_row};
 use base::Offset;
 use engine::role::replication::{Link, LinkState, ReplicaRow};
-use psync::primary::Channel;
 
 fn text(server: &mut Server, line: &str) -> String {
     let reply = server.line(line);
@@ -126,23 +125,29 @@ fn a_replica_reports_its_link_state() {
 }
 
 #[test]
+fn the_lag_of_a_silent_replica_grows_without_a_new_status() {
+    let mut server = Server::new();
+    let acked_at = base::clock::monotonic();
+    let row = ReplicaRow { acked_at: Some(acked_at), ..replica_row(1, "online", Offset(14)) };
+    server.node().publish_replicas(vec![row], vec![], vec![], 1);
+    let lag = base::poll::value(|| {
+        let text = text(&mut server, "info replication");
+        let lag = text.split_once(",lag=")?.1.lines().next()?;
+        lag.parse::<u64>().ok().filter(|lag| *lag > 0)
+    });
+    assert!(lag * 1000 <= base::clock::monotonic().since(acked_at).0, "lag={lag}");
+}
+
+#[test]
 fn a_primary_lists_its_replicas() {
     let mut server = Server::new();
-    let row = |port, lag_ms| ReplicaRow {
-        host: "10.0.0.2".into(),
-        port,
-        state: "online",
-        channel: Channel::Only,
-        offset: Offset(14),
-        lag_ms,
-        is_trusted: true,
-        lag_bytes: 0,
-    };
-    server.node().publish_replicas(vec![row(1, 0), row(2, 2500)], vec![], vec![], 2);
+    let row =
+        |port| ReplicaRow { host: "10.0.0.2".into(), ..replica_row(port, "online", Offset(14)) };
+    server.node().publish_replicas(vec![row(1), row(2)], vec![], vec![], 2);
     let text = text(&mut server, "info replication");
     let expected = "role:master\r\nconnected_slaves:2\r\n\
          slave0:ip=10.0.0.2,port=1,state=online,offset=14,lag=0\r\n\
-         slave1:ip=10.0.0.2,port=2,state=online,offset=14,lag=2\r\n\
+         slave1:ip=10.0.0.2,port=2,state=online,offset=14,lag=0\r\n\
          replicas_waiting_psync:0\r\nmaster_failover_state:";
     assert!(text.contains(expected), "{text}");
 }
