@@ -65,7 +65,7 @@ pub fn documentation() -> Outcome {
     run::finish(cargo.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
 }
 
-/// Runs the tests of `structures` under Miri.
+/// Runs the tests of the unsafe code in `structures` under Miri.
 ///
 /// # Errors
 /// Returns an error if Miri is not installed or a test fails.
@@ -73,7 +73,12 @@ pub fn miri() -> Outcome {
     let remedy = "Miri is not installed; run `rustup +nightly component add miri rust-src`";
     run::quietly("rustup", &["run", "nightly", "cargo", "miri", "--version"])
         .map_err(|_| Failure::new(remedy).missing())?;
-    run::loudly("rustup", &["run", "nightly", "cargo", "miri", "test", "-p", "structures", "--lib"])
+    let test = ["run", "nightly", "cargo", "miri", "test", "-p", "structures", "--lib", "--"];
+    let mut cargo = run::command("rustup", &test);
+    // These modules have no unsafe code, and their inputs are too large for an interpreter.
+    cargo.args(["--skip", "intset::", "--skip", "listpack::", "--skip", "lzf::"]);
+    // Isolation would hide the variable from proptest, and forbid it to look for the file of its regressions.
+    run::finish(cargo.env("PROPTEST_CASES", "2").env("MIRIFLAGS", "-Zmiri-disable-isolation"))
 }
 
 impl TestBinary {

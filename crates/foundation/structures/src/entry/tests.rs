@@ -126,12 +126,6 @@ fn run(entry: Entry<Shared>, model: &mut Model, step: Step, shared: &Shared) -> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: if cfg!(miri) { 8 } else { 256 },
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
-
     #[test]
     fn behaves_as_a_plain_struct(
         key in prop::collection::vec(any::<u8>(), 0..60),

@@ -262,11 +262,7 @@ impl Pair {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: if cfg!(miri) { 2 } else { 200 },
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn behaves_as_a_set(is_poor in any::<bool>(), steps in prop::collection::vec(step(), 0..150)) {
@@ -377,14 +373,14 @@ fn per_member_overhead_is_small() {
 #[test]
 fn long_members_are_stored_externally() {
     let mut set = PagedSet::default();
-    let long = vec![b'x'; 3 << 20];
+    let long = vec![b'x'; amount(3 << 20) as usize];
     let hash = mix(&long);
     for number in 0..40_u8 {
         set.insert(mix(&[number]), &[number], None, &mix, &mut ());
     }
     set.insert(hash, &long, None, &mix, &mut ());
     assert!(set.contains(hash, &long) && set.contains(mix(&[7]), &[7]));
-    assert!(set.heap_bytes() > 3 << 20 && set.heap_bytes() < 4 << 20);
+    assert!(set.heap_bytes() > long.len() && set.heap_bytes() < long.len() * 4 / 3);
     for at in [Some(Millis(5)), None] {
         assert!(set.set_expire_at(hash, &long, at, &mut ()));
         assert_eq!(set.get(hash, &long).map(|member| member.expire_at), Some(at));
