@@ -220,6 +220,8 @@ pub struct Report {
     pub version: String,
     /// Whether the desired configuration requires a client password. It takes effect once all pods agree.
     pub wants_password: Option<bool>,
+    /// The server has yet to start or stop requiring a client password.
+    pub is_password_pending: bool,
     /// The agent implements [`Facts::has_bridge`].
     pub can_bridge: bool,
     /// The pod's DNS name does not resolve to its address yet, so other nodes and Sentinel clients cannot reach it.

@@ -34,9 +34,10 @@ pub(super) fn await_agents(step: Step, observed: &ObservedState, generation: Opt
         .iter()
         .filter(|(name, _)| step == Step::Idle && !observed.fenced.contains(*name));
     let outdated = pods.find(|(_, pod)| {
-        pod.report
-            .as_ref()
-            .is_some_and(|report| report.generation.is_some() && report.generation < generation)
+        pod.report.as_ref().is_some_and(|report| {
+            report.is_password_pending
+                || report.generation.is_some() && report.generation < generation
+        })
     });
     outdated.map_or(step, |(name, _)| {
         Step::Wait(format!("{name} has not applied the configuration yet"))
@@ -94,9 +95,14 @@ mod tests {
 
     #[test]
     fn a_live_change_is_complete_once_the_agents_have_applied_it() {
-        for (generation, is_idle) in [(None, true), (Some(1), false), (Some(2), true)] {
-            let pod =
-                Pod { report: Some(Report { generation, ..Report::default() }), ..Pod::default() };
+        for (generation, is_password_pending, is_idle) in [
+            (None, false, true),
+            (Some(1), false, false),
+            (Some(2), true, false),
+            (Some(2), false, true),
+        ] {
+            let report = Report { generation, is_password_pending, ..Report::default() };
+            let pod = Pod { report: Some(report), ..Pod::default() };
             let observed = ObservedState {
                 pods: [("db-0".to_owned(), pod)].into(),
                 ..ObservedState::default()

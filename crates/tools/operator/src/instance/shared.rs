@@ -215,6 +215,7 @@ impl SharedState {
             version: state.observed.version.clone(),
             can_bridge: true,
             wants_password: (state.started.number > 0).then(|| !state.passwords.desired.is_empty()),
+            is_password_pending: state.passwords.toggles_auth(),
             has_stale_name: state.has_stale_name,
             is_standby: state.observed.is_standby,
             standby_error: state.observed.standby_error.clone(),
