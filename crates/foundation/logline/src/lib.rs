@@ -78,7 +78,7 @@ pub fn pairs(fields: &[(&str, Value)]) -> String {
     fields.iter().fold(String::new(), |text, (name, value)| format!("{text} {name}={value}"))
 }
 
-/// Selects the format of [`write`] from [`VARIABLE`]. With a structured format, panics are logged in it, too.
+/// Selects the format of [`write()`] from [`VARIABLE`]. With a structured format, panics are logged in it, too.
 ///
 /// # Errors
 /// Returns a message if the variable has an unknown value.

@@ -5,7 +5,7 @@
 //!
 //! Encryption is implemented entirely within [`Socket`]: a [`tls::Acceptor`] or [`tls::Connector`] turns a plaintext
 //! socket into an encrypted one with the same interface. Callers must pass all bytes through the socket, and must check
-//! [`Socket::owed_bytes`] for pending output, because a TLS read can generate output. Reading and writing both take
+//! [`Socket::pending_tls_bytes`] for pending output, because a TLS read can generate output. Reading and writing both take
 //! `&self`, so that one thread can send a snapshot while another reads from the replica.
 
 mod address;

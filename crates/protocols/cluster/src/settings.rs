@@ -138,7 +138,7 @@ pub struct Facts {
     pub is_linked: bool,
     /// The server replicates the stream of a lossless shard, and is not one of its voters.
     pub is_non_voter: bool,
-    /// Whether writes are paused because of [`crate::Duty::holds_writes`]. If so, `offset` is final.
+    /// Whether writes are paused because of [`crate::DesiredRole::holds_writes`]. If so, `offset` is final.
     pub is_paused: bool,
 }
 

@@ -1,8 +1,8 @@
 //! The rules for one key.
 //!
-//! A [local](local) write updates the key's records and becomes an operation. Other regions [apply](apply) it, or
-//! [repeat](edit) it if it is an edit. In a full sync, they [join](join) the state of the key instead. Both ways store their
-//! results through an [editor](editor). A [sweep](sweep) deletes the records that all regions have confirmed.
+//! A [local] write updates the key's records and becomes an operation. Other regions [apply](mod@apply) it, or
+//! [repeat](edit) it if it is an edit. In a full sync, they [join] the state of the key instead. Both ways store their
+//! results through an [editor]. A [sweep] deletes the records that all regions have confirmed.
 
 mod apply;
 mod edit;

@@ -1,7 +1,7 @@
 //! The definitions that regions share (`region-definitions`): function libraries, and those of extensions.
 //!
-//! The commands that change a definition do not involve this module. A primary compares each [`DefinitionSource`] with the
-//! [records](records), gives its own changes a version, and installs the newer records of other regions (`peering`). It logs
+//! The commands that change a definition do not involve this module. A primary compares each [`source`] with the
+//! [records], gives its own changes a version, and installs the newer records of other regions (`peering`). It logs
 //! the installation as ordinary commands, and the records as `REGION DEFINE` in the same transaction. Snapshots contain the
 //! records in an auxiliary field, so they always describe the data.
 

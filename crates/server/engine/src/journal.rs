@@ -1,4 +1,4 @@
-//! The node's [journal](Journal) of active-active replication, and its place in snapshots and in the replication stream.
+//! The node's [journal](region::Journal) of active-active replication, and its place in snapshots and in the replication stream.
 //!
 //! Every node has one, because any replica can be promoted in a region. It stays empty unless the data comes from a region.
 

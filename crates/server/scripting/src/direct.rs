@@ -1,4 +1,4 @@
-//! Direct functions: native functions that scripts call so often that they use the [heap](crate::heap) instead of `mlua`.
+//! Direct functions: native functions that scripts call so often that they use the [heap] instead of `mlua`.
 //!
 //! Neither Lua's hook nor its memory limit applies while they run. A function that can produce large output from small
 //! input checks both itself.

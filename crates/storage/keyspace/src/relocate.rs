@@ -15,7 +15,7 @@ pub struct PendingRelocation {
     pub db: DbId,
     /// The key of the value.
     pub key: Box<[u8]>,
-    /// The progress so far, as returned by [`values::Object::relocate`].
+    /// The progress so far, as returned by [`values::Value::relocate`].
     pub reached: u128,
 }
 

@@ -139,7 +139,7 @@ impl Batch {
     }
 
     /// Restricts the commands since `mark` to the AOF, to the replicas, or to neither. Differences between the AOF and
-    /// the stream are added to `overrides`, which must be passed to [`crate::Log::append_parted`] with the batch.
+    /// the stream are added to `overrides`, which must be passed to [`crate::Log::append_with_overrides`].
     pub fn propagate_only_to(
         &mut self,
         mark: Mark,

@@ -67,7 +67,7 @@ impl Reader {
         Ok(copied)
     }
 
-    /// Like [`Reader::read`], but applies the AOF overrides ([`crate::Detours`]). Returns whether an override was
+    /// Like [`Reader::read`], but applies the [AOF overrides](crate::AofOverrides). Returns whether an override was
     /// applied. In that case the output can exceed `max`, but never extends past the end of a batch.
     ///
     /// # Errors

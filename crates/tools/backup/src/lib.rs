@@ -1,10 +1,10 @@
 //! `redoubt backup`: continuous backup and point-in-time restore.
 //!
-//! [`run`] reads a group's replication stream ([`chain`]) and uploads it in segments ([`writer`], [`segment`]), which
+//! [`run`](mod@run) reads a group's replication stream ([`chain`]) and uploads it in segments ([`writer`], [`segment`]), which
 //! [`compaction`] merges and [`retention`] removes. [`archive`] defines the layout of a [`store`]. A [`cluster`] has a
 //! directory for each shard, and [`maps`] of its slots.
 //!
-//! A restore makes a [`selection`] and writes files ([`restore`]). A [`scratch`] server loads them for [`verification`], and
+//! A restore makes a [`selection`] and writes files ([`mod@restore`]). A [`scratch`] server loads them for [`verification`], and
 //! to copy the keys into running [`servers`] ([`gather`]).
 //!
 //! Invariants: a backup is listed once its snapshot is complete; the server is acknowledged only what is in the store; exit

@@ -168,7 +168,7 @@ pub(super) fn apply_for_peer(cx: &mut Context<'_>, args: &mut Args<'_>) -> Comma
     apply(cx, db, &args.arguments().collect::<Vec<_>>(), true)
 }
 
-/// Runs [`FT._PURGE`](purge).
+/// Runs [`FT._PURGE`](mod@purge).
 pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (db, name) = (database(cx, args)?, args.bytes()?);
     let index = State::of(cx.node)?.index(db, name);

@@ -1,4 +1,5 @@
-//! ARGREP key start end predicate... [AND | OR] [LIMIT limit] [WITHVALUES] [NOCASE]: searches the elements in a range.
+//! `ARGREP key start end predicate... [AND | OR] [LIMIT limit] [WITHVALUES] [NOCASE]`: searches the elements in a
+//! range.
 //!
 //! Predicates and options can be in any order. NOCASE applies to all predicates, and only to ASCII letters.
 

@@ -1,4 +1,4 @@
-//! AUTH [username] password: authenticates the connection as a user.
+//! `AUTH [username] password`: authenticates the connection as a user.
 
 use cluster::InternalSecret;
 use engine::connections::session::MigrationLink;

@@ -1,4 +1,4 @@
-//! PING [message] and ECHO message: test that the connection is alive.
+//! `PING [message]` and `ECHO message`: test that the connection is alive.
 
 use engine::error::CommandError;
 use engine::{Args, Command, CommandResult, Context};

@@ -1,4 +1,4 @@
-//! GEOADD key [NX | XX] [CH] longitude latitude member [...]: adds positions to a sorted set.
+//! `GEOADD key [NX | XX] [CH] longitude latitude member [...]`: adds positions to a sorted set.
 //!
 //! It is executed and replicated as a ZADD of geohashes.
 

@@ -1,4 +1,4 @@
-//! GEODIST key member1 member2 [unit]: returns the distance between two members.
+//! `GEODIST key member1 member2 [unit]`: returns the distance between two members.
 
 use super::coordinates::{UNIT, unit, write_distance};
 use engine::{Args, Command, CommandResult, Context};

@@ -1,4 +1,4 @@
-//! HRANDFIELD key [count [WITHVALUES]]: returns random fields.
+//! `HRANDFIELD key [count [WITHVALUES]]`: returns random fields.
 
 use crate::sampling::{Pool, SampleRequest};
 use base::Millis;

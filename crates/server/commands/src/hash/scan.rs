@@ -1,4 +1,4 @@
-//! HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES].
+//! `HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]`.
 
 use crate::elements::{Scan, cursor, nothing_scanned};
 use engine::{Args, Command, CommandResult, Context};

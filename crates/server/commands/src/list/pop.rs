@@ -1,4 +1,4 @@
-//! LPOP and RPOP key [count]: pop elements from one end of a list.
+//! `LPOP` and `RPOP key [count]`: pop elements from one end of a list.
 
 use super::{take, write_from};
 use engine::{Args, Command, CommandError, CommandResult, Context};

@@ -1,4 +1,4 @@
-//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]: stops the server. Replies only on failure.
+//! `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]`: stops the server. Replies only on failure.
 
 use engine::connections::session::Blocked;
 use engine::context::Outcome;

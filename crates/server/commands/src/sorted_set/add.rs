@@ -1,4 +1,4 @@
-//! ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [...] and ZINCRBY key increment member.
+//! `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [...]` and `ZINCRBY key increment member`.
 
 use super::limits;
 use crate::count::count;

@@ -1,4 +1,4 @@
-//! ZRANDMEMBER key [count [WITHSCORES]]: returns random members.
+//! `ZRANDMEMBER key [count [WITHSCORES]]`: returns random members.
 
 use crate::sampling::{Pool, SampleRequest};
 use base::random::Random;

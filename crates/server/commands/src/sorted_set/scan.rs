@@ -1,4 +1,4 @@
-//! ZSCAN key cursor [MATCH pattern] [COUNT n] [NOSCORES].
+//! `ZSCAN key cursor [MATCH pattern] [COUNT n] [NOSCORES]`.
 
 use crate::elements::{Scan, cursor, nothing_scanned};
 use engine::{Args, Command, CommandResult, Context};

@@ -1,5 +1,5 @@
-//! XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [MAXLEN | MINID [= | ~] threshold [LIMIT count]]
-//! [IDMP producer message | IDMPAUTO producer] * | id field value ...
+//! `XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] [IDMP producer
+//! message | IDMPAUTO producer] * | id field value ...`.
 //!
 //! Replicated in the syntax of Redis 7.0, with the entry's actual ID and the exact trim that was performed. Only
 //! the producer needs a newer replica. A repeated message is not replicated.

@@ -1,4 +1,4 @@
-//! XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]: transfers idle pending entries to a
+//! `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`: transfers idle pending entries to a
 //! consumer, in ID order.
 //!
 //! Replicated as one XCLAIM per entry.

@@ -1,5 +1,5 @@
-//! XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-ms] [RETRYCOUNT count] [FORCE]
-//! [JUSTID] [LASTID id]: transfers pending entries to a consumer.
+//! `XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-ms] [RETRYCOUNT count] [FORCE]
+//! [JUSTID] [LASTID id]`: transfers pending entries to a consumer.
 //!
 //! An entry that has been deleted from the stream is released instead. Both cases are replicated as an XCLAIM with
 //! exactly that effect.

@@ -1,4 +1,4 @@
-//! XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE]: releases pending entries
+//! `XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE]`: releases pending entries
 //! without acknowledging them, so that any consumer can claim them immediately.
 //!
 //! The result depends only on the stream, so the command is replicated unchanged.

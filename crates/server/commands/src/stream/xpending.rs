@@ -1,4 +1,4 @@
-//! XPENDING key group [[IDLE min-idle-time] start end count [consumer]]: reports unacknowledged entries.
+//! `XPENDING key group [[IDLE min-idle-time] start end count [consumer]]`: reports unacknowledged entries.
 
 use super::ids;
 use super::reply::{write_count, write_id};

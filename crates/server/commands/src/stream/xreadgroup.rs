@@ -1,5 +1,5 @@
-//! XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] [CLAIM min-idle-time] STREAMS key [key ...] id [id
-//! ...]: delivers entries to a consumer of a group.
+//! `XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] [CLAIM min-idle-time] STREAMS key [key ...] id [id
+//! ...]`: delivers entries to a consumer of a group.
 //!
 //! The ID `>` requests entries that have not been delivered to the group yet. With CLAIM, these are preceded by pending
 //! entries that have been idle for too long. Any other ID requests the consumer's own pending entries. A client that

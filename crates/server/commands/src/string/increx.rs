@@ -1,5 +1,5 @@
-//! INCREX key [BYFLOAT n | BYINT n] [SATURATE] [LBOUND n] [UBOUND n] [EX s | PX ms | EXAT s | PXAT ms | PERSIST] [ENX]:
-//! increments a number within bounds and changes its expiry.
+//! `INCREX key [BYFLOAT n | BYINT n] [SATURATE] [LBOUND n] [UBOUND n] [EX s | PX ms | EXAT s | PXAT ms | PERSIST]
+//! [ENX]`: increments a number within bounds and changes its expiry.
 //!
 //! A result outside the bounds changes nothing, unless SATURATE replaces it with the bound. The command is replicated
 //! as a SET of the result, or as a deletion if the expiry is in the past.

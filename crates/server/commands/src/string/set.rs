@@ -1,5 +1,4 @@
-//! SET key value [NX | XX | IFEQ v | IFNE v | IFDEQ d | IFDNE d] [GET]
-//! [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL].
+//! `SET key value [NX | XX | IFEQ v | IFNE v | IFDEQ d | IFDNE d] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`.
 //!
 //! With an expiry, the command is replicated with the absolute time in milliseconds and without the condition, which
 //! has already been checked. GET is not replicated, because it has no effect on the data.

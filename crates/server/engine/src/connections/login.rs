@@ -246,7 +246,7 @@ impl Login {
         self.identity.lock().check(predicate)
     }
 
-    /// Like [`Login::ask`], using the session's cache `known`. Costs one load if the user is unchanged.
+    /// Like [`Login::query`], using the session's cache `known`. Costs one load if the user is unchanged.
     #[inline]
     pub(crate) fn ask_known<T>(
         &self,

@@ -23,7 +23,7 @@ impl Worker<'_> {
     /// Runs `request` for `session` and appends the reply to `out`. Called inside a request batch.
     ///
     /// A panic is a bug. It is caught here and returned as an error reply. If it may have left the dataset
-    /// inconsistent, the node has already been marked as failed ([`Whole`]).
+    /// inconsistent, the node has already been marked as [failed](crate::data::failure).
     pub fn execute(
         &mut self,
         session: &mut Session,

@@ -34,7 +34,7 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// Records one [`Item::Aux`](super::Item::Aux).
+    /// Records one [`Item::Aux`].
     pub fn note(&mut self, key: &[u8], value: &[u8]) {
         let number = || parse_i64(value).and_then(|number| u64::try_from(number).ok());
         match key {

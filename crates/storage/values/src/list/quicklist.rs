@@ -69,7 +69,7 @@ impl Quicklist {
         SharedNodes(self.nodes.iter_mut().map(Node::share).collect())
     }
 
-    /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`]. `reached` is a node index.
+    /// Relocates the allocations that `mover` selects; see [`crate::Value::relocate`]. `reached` is a node index.
     pub(super) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         if reached == 0 {
             mover.ring(&mut self.nodes);

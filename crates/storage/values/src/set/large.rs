@@ -178,7 +178,7 @@ impl LargeSet {
         })
     }
 
-    /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`].
+    /// Relocates the allocations that `mover` selects; see [`crate::Value::relocate`].
     pub(crate) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         if reached == 0 {
             self.expiries.relocate(mover);

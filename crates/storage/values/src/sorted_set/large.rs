@@ -128,7 +128,7 @@ impl LargeSortedSet {
         self.expiries.track(&self.sorted);
     }
 
-    /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`]. Processes the table first and
+    /// Relocates the allocations that `mover` selects; see [`crate::Value::relocate`]. Processes the table first and
     /// then the tree, for which `reached` is a rank combined with [`IN_TREE`].
     pub(super) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         if reached == 0 {

@@ -1,7 +1,7 @@
 //! Sorted sets: distinct members ordered by (score, member).
 //!
 //! As in Redis, a small sorted set is an ordered listpack of alternating members and scores. A set that exceeds the
-//! limits is permanently converted to a table with a counted tree ([`structures::Sorted`]). Scores are never NaN. An
+//! limits is permanently converted to a table with a counted tree ([`structures::SortedIndex`]). Scores are never NaN. An
 //! integral score is packed as an integer, and any other in C's `%.17g` format. Member expiry (a `KeyDB` feature)
 //! requires the large encoding. An expired member stays in the set until a sweep removes it.
 

@@ -1,8 +1,10 @@
 //! The certificates of a group with TLS, in its `tls` directory. Only their owner can read the files.
 //!
-//!     ca.crt, ca.key            the group's CA, which all clients and nodes trust
-//!     node.crt, node.key        the certificate that every node presents to clients and to other nodes
-//!     client.crt, client.key    the client certificate
+//! ```text
+//! ca.crt, ca.key            the group's CA, which all clients and nodes trust
+//! node.crt, node.key        the certificate that every node presents to clients and to other nodes
+//! client.crt, client.key    the client certificate
+//! ```
 //!
 //! The CA and the client certificate are created only once, because users copy them elsewhere. The node certificate is
 //! reissued at every start, because it contains the addresses on which the nodes listen.

@@ -9,7 +9,7 @@
 //! the backups. `age --decrypt --identity key.age` reads any object. The recipient is not stored in the clear, so objects
 //! cannot be forged without the secret either.
 //!
-//! In a store that [`legacy`](super::legacy) has encrypted, `key.age` also holds the old key, as a comment.
+//! In a store that [`legacy`] has encrypted, `key.age` also holds the old key, as a comment.
 
 use super::legacy::{self, LegacyKey};
 use super::{Store, Upload};
