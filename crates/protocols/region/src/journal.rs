@@ -163,6 +163,11 @@ impl Journal {
         state.term_start = state.clock.time;
     }
 
+    /// Returns whether some key includes a write of the current writer.
+    pub(crate) fn is_writer_used(&self) -> bool {
+        self.state.lock().is_writer_used
+    }
+
     /// Continues the term with another `writer`, unless the current one has not been used. Returns the writer in use.
     pub(crate) fn change_writer(&self, writer: u32) -> u32 {
         let mut state = self.state.lock();

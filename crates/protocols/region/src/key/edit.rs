@@ -240,7 +240,7 @@ pub(super) fn consider(
                 dispute.disclosure = Disclosure::Digest;
             }
         }
-        _ if dispute.rank > rank && dispute.disclosure == Disclosure::Value => {}
+        // The value is sent even if it has been before, because a full sync may have replaced that operation.
         _ if dispute.rank > rank => editor.correct(name.clone(), Write::ProposeValue),
         Some(value) => {
             (dispute.rank, dispute.disclosure) = (rank, Disclosure::Value);

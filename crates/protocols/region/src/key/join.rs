@@ -351,10 +351,13 @@ impl Join<'_> {
         changes: &mut Changes,
     ) -> Option<Vec<u8>> {
         let is_edited = !joined.edits.is_empty();
+        if is_edited {
+            // A full sync cannot repeat edits, and a region that had no value has ignored them.
+            joined.open_dispute(Quality::Incomplete, 0);
+        }
         let (value, has_conflict) = match (local.value, remote.value) {
             _ if !joined.is_live() => (None, false),
             (Some(own), Some(theirs)) if is_edited => {
-                joined.open_dispute(Quality::Incomplete, 0);
                 let union = unite(tag, [own, theirs]);
                 let has_conflict = union.is_none();
                 (union.or_else(|| self.choose(key, local, remote)), has_conflict)

@@ -179,14 +179,21 @@ impl Site {
     }
 
     /// Marks `slots` as partial, and continues as a [new writer](crate::key::Rejoin), which is derived from `session`.
+    /// A full sync retains only the writes of its own writer, so concurrent ones must share it.
     fn start_rejoin<S: Store>(
         &mut self,
         store: &mut S,
         slots: &SlotMap<bool>,
         session: u64,
-    ) -> Result<(), Unavailable> {
-        let random = values::murmur64(&session.to_le_bytes(), self.writer.into()) >> 32;
-        let writer = self.journal.change_writer(u32::try_from(random).unwrap_or(0).max(1));
+    ) -> Result<(), Rejection> {
+        let writer = if self.inbound.values().all(|other| other.relation == Relation::Current) {
+            let random = values::murmur64(&session.to_le_bytes(), self.writer.into()) >> 32;
+            self.journal.change_writer(u32::try_from(random).unwrap_or(0).max(1))
+        } else if self.journal.is_writer_used() {
+            return Err(Rejection::Stale);
+        } else {
+            self.writer
+        };
         if std::mem::replace(&mut self.writer, writer) != writer {
             self.end_inbound(|old| !old.is_full_sync());
             self.outbound.clear();
@@ -196,7 +203,8 @@ impl Site {
         self.change_progress(store, slots, update, |own| {
             own.marks.is_partial = true;
             own.delivered.fill(false);
-        })
+        })?;
+        Ok(())
     }
 
     /// Applies a frame.

@@ -24,7 +24,7 @@ pub(super) const ORDERED_KEYS: [u16; 3] = [KEYS + 2, KEYS, KEYS + 1];
 /// The number of slots.
 pub(super) const SLOTS: u16 = KEYS + 3;
 
-type Writes = Vec<(Name, Write)>;
+pub(super) type Writes = Vec<(Name, Write)>;
 
 /// Runs a random command on the key in `slot`.
 pub(super) fn run(
@@ -95,7 +95,7 @@ fn any_command(random: &mut Random, key: &mut LockedKey<'_>) -> Writes {
     }
 }
 
-fn append(key: &mut LockedKey<'_>, byte: u8) -> Writes {
+pub(super) fn append(key: &mut LockedKey<'_>, byte: u8) -> Writes {
     let (name, commands) = (Tag::String.name(), vec![byte]);
     let before = key.get(&name);
     let is_creation = before.is_none();
@@ -120,7 +120,7 @@ fn remove(key: &mut LockedKey<'_>, name: &Name) -> Writes {
     removed.map(|name| (name, Write::Remove)).collect()
 }
 
-fn delete(key: &mut LockedKey<'_>) -> Writes {
+pub(super) fn delete(key: &mut LockedKey<'_>) -> Writes {
     key.delete();
     vec![(Tag::Deletions.name(), Write::Remove)]
 }

@@ -438,3 +438,6 @@ impl World {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
