@@ -437,14 +437,13 @@ pub(super) fn transient_bytes(node: &Node) -> u64 {
 /// - snapshot queues, and deleted values that stay allocated until a snapshot has saved them.
 pub fn not_counted(node: &Node) -> u64 {
     let log = node.role().log().memory() + node.role().replication().output_buffer_bytes();
-    let pushes: usize = node
-        .connections()
-        .loops()
-        .mailboxes()
-        .iter()
-        .map(|mailbox| mailbox.in_transit_bytes())
-        .sum();
-    (log + pushes + node.persistence().snapshot_queues().bytes()) as u64
+    (log + node.persistence().snapshot_queues().bytes()) as u64 + push_bytes(node)
+}
+
+/// Returns the bytes of the pushes that event loops have yet to deliver, with their copies in output buffers.
+pub(super) fn push_bytes(node: &Node) -> u64 {
+    let mailboxes = node.connections().loops().mailboxes().iter();
+    mailboxes.map(|mailbox| mailbox.in_transit_bytes() as u64).sum()
 }
 
 /// Returns the bytes that background threads have yet to free: deleted keys, also in indexes, and values that were
