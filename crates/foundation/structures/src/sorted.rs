@@ -342,7 +342,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
+        #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 2 } else { 32 }))]
         #[test]
         fn behaves_as_a_sorted_map(steps in prop::collection::vec((0..5u8, 0..900u32, -20..20i32), 1..3000)) {
             let mut sorted = SortedIndex::new(hash);

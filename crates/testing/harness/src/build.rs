@@ -77,8 +77,8 @@ pub fn miri() -> Outcome {
     let mut cargo = run::command("rustup", &test);
     // These modules have no unsafe code, and their inputs are too large for an interpreter.
     cargo.args(["--skip", "intset::", "--skip", "listpack::", "--skip", "lzf::"]);
-    // Isolation would hide the variable from proptest, and forbid it to look for the file of its regressions.
-    run::finish(cargo.env("PROPTEST_CASES", "2").env("MIRIFLAGS", "-Zmiri-disable-isolation"))
+    // With isolation, proptest cannot look for the file of its regressions.
+    run::finish(cargo.env("MIRIFLAGS", "-Zmiri-disable-isolation"))
 }
 
 impl TestBinary {

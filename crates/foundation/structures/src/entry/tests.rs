@@ -126,6 +126,8 @@ fn run(entry: Entry<Shared>, model: &mut Model, step: Step, shared: &Shared) -> 
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 8 } else { 256 }))]
+
     #[test]
     fn behaves_as_a_plain_struct(
         key in prop::collection::vec(any::<u8>(), 0..60),

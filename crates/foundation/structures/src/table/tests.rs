@@ -169,7 +169,7 @@ impl Pair {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 2 } else { 200 }))]
 
     #[test]
     fn behaves_as_a_map(is_poor in any::<bool>(), steps in prop::collection::vec(step(), 0..150)) {

@@ -54,14 +54,19 @@ pub enum Pressure {
 }
 
 impl Pressure {
-    fn of(levels: Levels, used_bytes: u64, client_bytes: u64, push_bytes: u64) -> Pressure {
+    fn of(
+        levels: Levels,
+        used_bytes: u64,
+        client_bytes: u64,
+        push_bytes: impl FnOnce() -> u64,
+    ) -> Pressure {
         if used_bytes <= levels.high() {
             return Pressure::Low;
         }
         let excess_bytes = used_bytes.saturating_sub(levels.critical());
         // If the data takes the rest, disconnecting the last clients would not help. Undelivered pushes count toward
-        // their share: they can fill the process up to its ceiling, and all of it would then not fit.
-        let share = levels.unit().saturating_sub(push_bytes).max(levels.unit() / 4);
+        // their share, because they can fill the process up to its ceiling before they are copied to the clients.
+        let share = levels.unit().saturating_sub(push_bytes()).max(levels.unit() / 4);
         let allowed = client_bytes.saturating_sub(excess_bytes).max(share);
         if client_bytes <= allowed {
             return Pressure::High;
@@ -132,7 +137,7 @@ impl Node {
     pub fn memory_pressure(&self) -> Pressure {
         self.room();
         let client_bytes = self.connections().clients().memory() as u64;
-        Pressure::of(self.levels(), self.process_bytes(), client_bytes, evict::push_bytes(self))
+        Pressure::of(self.levels(), self.process_bytes(), client_bytes, || evict::push_bytes(self))
     }
 
     /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`. Usually costs three comparisons. Also keeps
@@ -294,7 +299,11 @@ mod tests {
             (1590, 80, Pressure::Critical(50)),
             (1590, 50, Pressure::High),
         ] {
-            assert_eq!(Pressure::of(Levels(1600), used, clients, 0), expected, "{used} {clients}");
+            assert_eq!(
+                Pressure::of(Levels(1600), used, clients, || 0),
+                expected,
+                "{used} {clients}"
+            );
         }
     }
 
@@ -307,7 +316,7 @@ mod tests {
             (1590, 12, 900, Pressure::High),
         ] {
             assert_eq!(
-                Pressure::of(Levels(1600), used, clients, pushes),
+                Pressure::of(Levels(1600), used, clients, || pushes),
                 expected,
                 "{used} {pushes}"
             );
