@@ -8,6 +8,7 @@ use std::net::TcpStream;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::thread;
 
 const DEBUG: &str = "--enable-debug-command yes --repl-diskless-sync-delay 0 --rdbcompression no";
 /// Every value is on disk between commands.
@@ -391,12 +392,20 @@ fn large_collections_are_loaded_one_at_a_time() {
 
 #[test]
 fn a_full_disk_falls_back_to_the_eviction_policy() {
+    const READERS: usize = 8;
     let server = start("--storage-provider flash tier 16mb --maxmemory 16mb");
     let (mut client, stored) = (server.connect(), fill_disk(&server, "set K V"));
     assert!(stored * VALUE_BYTES > 20 << 20, "{stored}");
     let info = || ask(&mut server.connect(), "info tier");
     wait_until(|| info().contains("tier_status:disk_full"), info);
-    verify(&server, 0..stored, |_| 0);
+    // Concurrent reads empty the files faster than the values return to them.
+    thread::scope(|scope| {
+        for reader in 0..READERS {
+            let (server, keys) =
+                (&server, stored * reader / READERS..stored * (reader + 1) / READERS);
+            scope.spawn(move || (0..2).for_each(|_| verify(server, keys.clone(), |_| 0)));
+        }
+    });
     server.wait_for_info_that("used_memory", |used| used < MAXMEMORY * 5 / 4);
     client.set("maxmemory-policy", "allkeys-lru");
     write(&server, stored..KEYS, 0);

@@ -20,7 +20,8 @@ pub(crate) const PADDING_BYTES_MAX: u64 = 2 * BLOCK_BYTES as u64;
 pub enum Purpose {
     /// The record has new data.
     Offload,
-    /// The record replaces one in a file that is being emptied, and may use the capacity reserved for that.
+    /// The record replaces one in a file that is being emptied, and may use the capacity reserved for that. Once that is
+    /// used up by other records, no file can be emptied anymore.
     Compaction,
 }
 

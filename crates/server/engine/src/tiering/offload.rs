@@ -125,7 +125,8 @@ impl<'a> ValueWriter<'a> {
             let record = Record { key: entry.key(), value: &this.buffer };
             Ok(Some(match file {
                 Some(_) => loaded.stub.address,
-                None => this.writer.append(record, Purpose::Compaction)?,
+                // The old record may be gone already, so nothing would return the space to the reserve.
+                None => this.writer.append(record, Purpose::Offload)?,
             }))
         })
     }
