@@ -20,7 +20,7 @@ use crate::group::{Cause, Failover, Reboot, Step};
 use crate::instance::{InstanceId, Reconf, Role};
 use crate::machine::Sentinel;
 use crate::scripts::Caller;
-use crate::vote::{DESYNC_MS, Tally};
+use crate::vote::{DESYNC_MS, Tally, VOTER_MARGIN_MS};
 use base::Millis;
 
 /// The maximum random delay between marking the primary as objectively down and starting an election.
@@ -31,7 +31,7 @@ pub const RETRY_MIN_MS: u64 = 250;
 pub const RETRY_SPREAD_MS: u64 = 1_000;
 /// The maximum number of times that the random part doubles.
 pub const RETRY_DOUBLINGS_MAX: u32 = 5;
-/// The retry delay after a failover that found no replica to promote.
+/// The retry delay after a failover that found no replica to promote, once there is one.
 pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
 /// How long to wait for fresh INFO from the replicas before the selection.
 pub const INFO_WAIT_MAX_MS: u64 = 300;
@@ -49,7 +49,11 @@ impl Sentinel {
     pub(crate) fn start_failover_if_needed(&mut self, name: &str, now: Millis) {
         let usable = self.usable_sentinels(name) >= self.votes_needed(name);
         let spread = Millis(self.random.below(START_SPREAD_MS));
-        let is_blocked = self.is_unsaved() || self.is_lossless(name);
+        let needs_replica =
+            self.groups.get(name).is_some_and(|group| now < group.needs_replica_until);
+        let is_blocked = self.is_unsaved()
+            || self.is_lossless(name)
+            || needs_replica && self.chosen_replica(name, now).is_none();
         let not_before = self.may_start_at(name);
         let Some(group) = self.groups.get_mut(name) else { return };
         if group.objectively_down.is_none() || group.failover.is_some() || is_blocked {
@@ -182,7 +186,7 @@ impl Sentinel {
         let longest = group.settings.failover_timeout.0 * 2;
         let soon = (RETRY_MIN_MS + (spread << doublings)).min(longest);
         let wait = if led_by_other {
-            group.settings.failover_timeout.0 + crate::vote::VOTER_MARGIN_MS + spread
+            group.settings.failover_timeout.0 + VOTER_MARGIN_MS + spread
         } else {
             soon
         };
@@ -231,8 +235,11 @@ impl Sentinel {
             return;
         }
         let Some(chosen) = self.chosen_replica(name, now) else {
-            let Some(group) = self.groups.get(name) else { return };
-            let wait = Millis(NO_REPLICA_RETRY_MS.min(group.settings.failover_timeout.0 * 2));
+            let Some(group) = self.groups.get_mut(name) else { return };
+            // Another sentinel may know a replica, but every election postpones its own. Redis waits the longest.
+            let deferral = group.settings.failover_timeout.0 * 2;
+            group.needs_replica_until = now + Millis(deferral + VOTER_MARGIN_MS + 2 * DESYNC_MS);
+            let wait = Millis(NO_REPLICA_RETRY_MS.min(deferral));
             let desync = Millis(self.random.below(DESYNC_MS));
             self.abort(name, "-failover-abort-no-good-slave", now + wait + desync);
             return;

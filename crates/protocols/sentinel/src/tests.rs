@@ -605,6 +605,19 @@ fn without_a_good_replica_nothing_is_promoted_until_there_is_one() {
 }
 
 #[test]
+fn a_leader_without_a_replica_lets_another_sentinel_lead() {
+    let mut net = converged(16, 3, 1);
+    net.servers.get_mut(&2).unwrap().priority = 0;
+    net.kill(1);
+    assert!(net.run_until(20_000, |net| net.count("-failover-abort-no-good-slave") == 1));
+    let leader =
+        (0..3).find(|&index| net.has(index, "+elected-leader master g 127.0.0.1 1")).unwrap();
+    net.cut.insert((leader, 1_002));
+    net.servers.get_mut(&2).unwrap().priority = 100;
+    assert!(net.run_until(20_000, |net| net.count("+promoted-slave") == 1));
+}
+
+#[test]
 fn restarted_sentinel_retains_its_vote_and_state() {
     let mut net = converged(17, 3, 2);
     net.kill(1);
