@@ -108,6 +108,13 @@ impl Cluster {
         self.twice_the_timeout().max(VOTE_TIMEOUT_MIN)
     }
 
+    /// Returns whether this replica has requested votes that still count.
+    pub(crate) fn can_win(&self, now: Millis) -> bool {
+        self.election.as_ref().is_some_and(|election| {
+            election.round.is_some() && now.since(election.at) <= self.vote_timeout()
+        })
+    }
+
     fn begin_election(&mut self, now: Millis, is_ordered: bool) {
         let (rank, turn) = if is_ordered { (0, 0) } else { (self.rank(), self.rank_of_primary()) };
         let (delay, offset) =
@@ -301,9 +308,9 @@ impl Cluster {
 
     /// Counts a vote, and promotes this node if it has a majority.
     pub(crate) fn count_vote(&mut self, now: Millis, from: NodeId, header: &Header) {
-        let (timeout, quorum) = (self.vote_timeout(), self.quorum());
+        let (can_win, quorum) = (self.can_win(now), self.quorum());
         let Some(Election { at, round: Some(round), .. }) = &mut self.election else { return };
-        let counts = round.epoch == header.current_epoch && now.since(*at) <= timeout;
+        let counts = can_win && round.epoch == header.current_epoch;
         if !counts || !self.peers.get(&from).is_some_and(Node::is_voter) {
             return;
         }

@@ -66,6 +66,13 @@ impl Cluster {
         if peer.has_failed() {
             let name = self.display_name(id);
             self.log(Level::Notice, format!("Node {name} is no longer marked as failed: {why}"));
+            if let Some(candidate) = self.possible_successor(self.learned, id) {
+                let text = format!(
+                    "Granting node {name} no lease until its replica {candidate} reports the result of its election. \
+                     If that replica is permanently lost, remove it with CLUSTER FORGET"
+                );
+                self.log(Level::Warning, text);
+            }
         }
         self.set_health(id, Health::Fine);
     }
@@ -79,10 +86,11 @@ impl Cluster {
     }
 
     /// Records a PONG from a node on the connection to it.
-    pub(crate) fn record_pong(&mut self, now: Millis, link: LinkId, id: NodeId) {
+    pub(crate) fn record_pong(&mut self, now: Millis, link: LinkId, id: NodeId, is_lease: bool) {
         let twice = self.twice_the_timeout();
         let is_first = self.peers.get(&id).is_some_and(|peer| peer.lease_start.is_none());
-        if let Some(asked) = self.links.get_mut(&link).and_then(|link| link.asked.pop_front()) {
+        let asked = self.links.get_mut(&link).and_then(|link| link.asked.pop_front());
+        if let Some(asked) = asked.filter(|_| is_lease) {
             self.renew_lease(id, asked);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };

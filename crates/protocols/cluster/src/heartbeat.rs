@@ -38,6 +38,7 @@ impl Cluster {
             marks: MessageFlags::EXTENSIONS
                 | MessageFlags::MOVES
                 | MessageFlags::BRIEF
+                | MessageFlags::CANDIDATE.when(self.can_win(self.learned))
                 | MessageFlags::FAST_FAILOVER.when(self.settings.fast_failover)
                 | MessageFlags::LEDGER_OWNS
                     .when(self.ledger().is_some() && self.disputed_slots().is_empty())
@@ -98,7 +99,9 @@ impl Cluster {
         if knows_extensions {
             extensions.extend(self.forgotten_extensions(now));
         }
-        let header = self.header();
+        let mut header = self.header();
+        let is_doubted = id.is_some_and(|id| self.possible_successor(now, id).is_some());
+        header.marks = header.marks | MessageFlags::NO_LEASE.when(is_doubted);
         let Some(state) = self.links.get_mut(&link) else { return };
         let message = state.baselines.encode(kind, header, extensions, gossip, summary);
         self.send(link, &message);

@@ -105,6 +105,8 @@ pub struct Node {
     pub awaits_first_ping: bool,
     /// The replica of the node for which this node last voted, and when.
     pub voted: Option<(NodeId, Millis)>,
+    /// Whether the node has received this node's vote, and has not reported the end of its election.
+    pub may_have_won: bool,
     /// The highest current epoch that the node has announced, or in which one of its replicas has requested votes.
     pub shard_epoch: u64,
     /// Whether a failure report of the node may still be recorded.
@@ -169,6 +171,7 @@ impl Node {
             met: None,
             awaits_first_ping: false,
             voted: None,
+            may_have_won: false,
             shard_epoch: 0,
             has_reported: false,
             refusals: Refusals::default(),

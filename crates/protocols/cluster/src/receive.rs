@@ -60,7 +60,9 @@ impl Cluster {
                     }
                     self.record_activity(now, id);
                     self.process_header(now, id, &header);
-                    self.check_restarted_primary(now, link, id, &header);
+                    if matches!(body, Body::Heartbeat { kind: Heartbeat::Pong, .. }) {
+                        self.check_restarted_primary(now, link, id, &header);
+                    }
                     if let Some(summary) = summary {
                         self.process_summary(id, summary);
                     }
@@ -154,6 +156,8 @@ impl Cluster {
         let gains = peer.offset == 0 && header.offset > 0;
         (peer.offset, peer.was_linked) = (header.offset, self.facts.is_linked);
         peer.shard_epoch = peer.shard_epoch.max(header.current_epoch);
+        // A winner is known only once a heartbeat has brought its claim.
+        peer.may_have_won &= header.marks.has(MessageFlags::CANDIDATE) || header.primary.is_none();
         if gains {
             self.role_changed();
         }
@@ -295,7 +299,7 @@ impl Cluster {
         }
         if kind == Heartbeat::Pong {
             if !is_inbound {
-                self.record_pong(now, link, id);
+                self.record_pong(now, link, id, !header.marks.has(MessageFlags::NO_LEASE));
             }
         } else {
             let peer = self.peers.get_mut(&id).filter(|_| kind == Heartbeat::Ping);
@@ -305,6 +309,9 @@ impl Cluster {
             self.learn_own_address(link, kind);
             self.update_address(link, id, header);
             self.send_heartbeat(now, link, Heartbeat::Pong);
+            if let Some(candidate) = self.possible_successor(now, id) {
+                self.ping_unless_pending(now, candidate);
+            }
         }
         true
     }

@@ -2,8 +2,8 @@
 //!
 //! A primary that restarts before its failure is detected would remain the primary, and its replicas would copy its
 //! data, which may be empty. To prevent that, the replica with the highest offset starts a forced failover as soon as
-//! its primary reports a lower offset than its own. Only a reply on an outbound connection opened after the replication
-//! stream stopped is used for this. An unsolicited message may be older than it appears: a replica that was paused can
+//! its primary reports a lower offset than its own. Only the reply to a ping that was sent after the replication
+//! stream stopped is used for this. Any other message may be older than it appears: a replica that was paused can
 //! read it together with later writes.
 //!
 //! If the primary restarts at a new address, as it does in Kubernetes, replicas do not connect to its server until it
@@ -43,8 +43,8 @@ impl Cluster {
         }
     }
 
-    /// Checks the offset that `id` reports. Starts a failover if it is this node's primary, has lost data, and this
-    /// replica is eligible.
+    /// Checks the offset that `id` reports in a PONG. Starts a failover if it is this node's primary, has lost data, and
+    /// this replica is eligible.
     pub(crate) fn check_restarted_primary(
         &mut self,
         now: Millis,
@@ -58,8 +58,8 @@ impl Cluster {
             return;
         }
         let outbound = self.links.get(&link).filter(|link| !link.is_inbound);
-        let opened = outbound.map(|link| link.since);
-        if opened.zip(self.facts.silence).is_none_or(|(opened, last)| opened <= last) {
+        let asked = outbound.and_then(|link| link.asked.front().copied());
+        if asked.zip(self.facts.silence).is_none_or(|(asked, last)| asked <= last) {
             // The message may be older than the last write that this replica received.
             return;
         }

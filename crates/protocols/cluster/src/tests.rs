@@ -161,6 +161,22 @@ fn primary_that_restarts_empty_is_replaced_immediately() {
 }
 
 #[test]
+fn empty_primary_is_replaced_if_the_bus_reconnects_before_the_stream_is_found_dead() {
+    let mut net = with_an_emptied_primary();
+    net.hosts[3].is_link_broken = true;
+    net.start(0);
+    let primary = net.id(0);
+    net.wait(300, |net| net.machine(3).peers[&primary].inbound.is_some());
+    net.wait(300, |net| {
+        let machine = net.machine(3);
+        machine.peers[&primary].outbound.is_some_and(|link| machine.links[&link].is_open)
+    });
+    // After a partition, the server notices the end of the stream only now.
+    net.hosts[3].silence = Some(net.now);
+    net.wait(1_000, |net| net.machine(3).is_primary());
+}
+
+#[test]
 fn empty_primary_at_a_new_address_does_not_erase_replicas() {
     let mut net = with_an_emptied_primary();
     net.start_at(0, "127.0.0.9");

@@ -3,6 +3,9 @@
 //! A vote is saved before it is sent. A refusal is logged but not sent. A failed primary that was recently in contact
 //! may still hold a lease, so the vote is deferred until that expires (`health.rs`) or its process has exited (`exits.rs`).
 //!
+//! A candidate can win and be partitioned before its claim reaches anyone. If the old primary served again, the claim would later
+//! discard those writes. After its vote, a primary therefore grants the old one no lease until the candidate reports the result.
+//!
 //! Redis refuses an epoch once it has seen a higher one, so concurrent elections spoil each other. But a winner only has to
 //! supersede its own shard. An epoch is therefore refused only if the failed primary or one of its replicas has used a higher
 //! one.
@@ -12,6 +15,9 @@ use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::Node;
 use crate::wire::{Body, Header, MessageFlags};
 use base::{Millis, NodeId};
+
+/// How long a voter waits for the result of an election. A candidate that never returns must not keep its shard down.
+pub(crate) const RESULT_WAIT_MAX: Millis = Millis(600_000);
 
 /// The reason why a candidate gets no vote.
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +70,9 @@ impl Cluster {
         if let Some(primary) = primary.and_then(|id| self.node_mut(id)) {
             primary.voted = Some((id, now));
         }
+        if let Some(candidate) = self.peers.get_mut(&id) {
+            candidate.may_have_won = true;
+        }
         if epoch > self.voted.highest() {
             self.changed(UnsavedChanges::Critical);
         }
@@ -79,6 +88,14 @@ impl Cluster {
             || request.marks.has(MessageFlags::EXITED) && self.has_exited(primary);
         let timeout = self.settings.node_timeout;
         !is_waived && primary.last_received.is_some_and(|at| now.since(at) <= timeout)
+    }
+
+    /// Returns the replica that may have replaced the primary `id` with this node's vote, and has not announced that.
+    pub(crate) fn possible_successor(&self, now: Millis, id: NodeId) -> Option<NodeId> {
+        let (candidate, voted_at) = self.peers.get(&id)?.voted?;
+        let is_open = |candidate: &Node| candidate.may_have_won && candidate.follows(id);
+        (now.since(voted_at) < RESULT_WAIT_MAX && self.peers.get(&candidate).is_some_and(is_open))
+            .then_some(candidate)
     }
 
     /// Retries the vote requests that were deferred.

@@ -2,6 +2,7 @@
 
 use super::agree;
 use super::net::Net;
+use crate::vote::RESULT_WAIT_MAX;
 use base::Millis;
 
 const TIMEOUT: u64 = 15_000;
@@ -29,6 +30,53 @@ fn a_primary_is_replaced_when_its_process_exits() {
     let mut net = cluster(3, 3);
     net.kill(0);
     net.wait(100, |net| serves(net, 3) && agree(net, &[1, 2, 3, 4, 5]));
+}
+
+/// Returns a cluster in which the first primary has restarted, and the replica that has all votes to replace it is partitioned.
+fn with_a_silent_candidate(has_won: bool) -> Net {
+    let mut net = cluster(3, 3);
+    net.kill(0);
+    let primary = net.machine(3).myself.primary().unwrap();
+    net.wait(100, |net| [1, 2].iter().all(|&at| net.machine(at).peers[&primary].voted.is_some()));
+    net.cut.extend([0, 1, 2, 4, 5].map(|other| (3, other)));
+    if has_won {
+        net.wait(100, |net| serves(net, 3));
+    } else {
+        net.kill(3);
+    }
+    net.start(0);
+    net.run(4 * TIMEOUT);
+    assert!(!serves(&mut net, 0));
+    net
+}
+
+#[test]
+fn a_primary_does_not_serve_while_its_successor_may_be_partitioned() {
+    let mut net = with_a_silent_candidate(true);
+    net.cut.clear();
+    let successor = net.id(3);
+    net.wait(TIMEOUT, |net| net.machine(0).myself.follows(successor));
+}
+
+#[test]
+fn a_primary_serves_again_when_the_candidate_has_lost_or_is_gone() {
+    let remedies: [fn(&mut Net); 3] = [
+        |net| {
+            net.cut.clear();
+            net.start(3);
+        },
+        |net| {
+            let primary = net.id(0);
+            let candidate = net.machine(1).replicas(primary).next().unwrap().id;
+            net.ok(1, &format!("forget {candidate}"));
+        },
+        |net| net.run(RESULT_WAIT_MAX.0 - 4 * TIMEOUT),
+    ];
+    for remedy in remedies {
+        let mut net = with_a_silent_candidate(false);
+        remedy(&mut net);
+        net.wait(TIMEOUT, |net| serves(net, 0));
+    }
 }
 
 #[test]

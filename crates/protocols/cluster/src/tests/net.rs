@@ -37,7 +37,7 @@ pub(super) struct Host {
     /// The address of its network interface.
     pub(super) local_ip: &'static str,
     settings: Settings,
-    silence: Option<Millis>,
+    pub(super) silence: Option<Millis>,
     /// The host whose data the server has.
     data_of: Option<usize>,
     is_paused: bool,

@@ -77,6 +77,10 @@ impl MessageFlags {
     pub const EXITED: MessageFlags = MessageFlags(1 << 16);
     /// The sender has fast failover enabled. Specific to Redoubt.
     pub const FAST_FAILOVER: MessageFlags = MessageFlags(1 << 15);
+    /// The sender is a replica that can still win an election. Specific to Redoubt.
+    pub const CANDIDATE: MessageFlags = MessageFlags(1 << 14);
+    /// This PONG grants no lease, because its receiver may have been replaced. Specific to Redoubt.
+    pub const NO_LEASE: MessageFlags = MessageFlags(1 << 13);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {
