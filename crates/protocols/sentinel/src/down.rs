@@ -13,6 +13,7 @@
 //! ask periods are ignored.
 
 use crate::action::{Level, Reply};
+use crate::failover::NO_REPLICA_RETRY_MS;
 use crate::group::{Reboot, Step};
 use crate::instance::{InstanceId, Purpose, Role};
 use crate::machine::Sentinel;
@@ -110,10 +111,18 @@ impl Sentinel {
         if reached == group.objectively_down.is_some() {
             return;
         }
+        let is_reachable =
+            |&id: &InstanceId| self.at(id).command.up && self.at(id).down_since.is_none();
+        let reaches_replica = group.replicas.values().any(is_reachable);
         let Some(group) = self.groups.get_mut(name) else { return };
         group.objectively_down = reached.then_some(now);
         group.start_at = None;
         if reached {
+            if !reaches_replica {
+                // Let a sentinel that reaches one start first.
+                let until = now + Millis(NO_REPLICA_RETRY_MS);
+                group.needs_replica_until = group.needs_replica_until.max(until);
+            }
             let text = format!("{} #quorum {}/{quorum}", self.describe(primary), others + 1);
             self.announce(name, Level::Warning, "+odown", text);
         } else {

@@ -31,7 +31,7 @@ pub const RETRY_MIN_MS: u64 = 250;
 pub const RETRY_SPREAD_MS: u64 = 1_000;
 /// The maximum number of times that the random part doubles.
 pub const RETRY_DOUBLINGS_MAX: u32 = 5;
-/// The retry delay after a failover that found no replica to promote, once there is one.
+/// The delay of an election if this sentinel reaches no replica, or its last failover has found none to promote.
 pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
 /// How long to wait for fresh INFO from the replicas before the selection.
 pub const INFO_WAIT_MAX_MS: u64 = 300;

@@ -618,6 +618,18 @@ fn a_leader_without_a_replica_lets_another_sentinel_lead() {
 }
 
 #[test]
+fn a_sentinel_that_reaches_no_replica_does_not_start_the_election() {
+    for seed in 0..8 {
+        let mut net = converged(seed, 3, 1);
+        net.kill_sentinel(2);
+        net.cut.insert((0, 1_002));
+        net.run(3_000);
+        net.kill(1);
+        assert!(net.run_until(5_000, |net| net.count("+promoted-slave") == 1), "seed {seed}");
+    }
+}
+
+#[test]
 fn restarted_sentinel_retains_its_vote_and_state() {
     let mut net = converged(17, 3, 2);
     net.kill(1);
