@@ -12,6 +12,7 @@ use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node};
 use crate::wire::Body;
 use base::{Millis, NodeId};
+use std::mem::replace;
 
 impl Cluster {
     /// Marks nodes as suspect if they have not replied within the node timeout, or have exited.
@@ -66,13 +67,6 @@ impl Cluster {
         if peer.has_failed() {
             let name = self.display_name(id);
             self.log(Level::Notice, format!("Node {name} is no longer marked as failed: {why}"));
-            if let Some(candidate) = self.possible_successor(self.learned, id) {
-                let text = format!(
-                    "Granting node {name} no lease until its replica {candidate} reports the result of its election. \
-                     If that replica is permanently lost, remove it with CLUSTER FORGET"
-                );
-                self.log(Level::Warning, text);
-            }
         }
         self.set_health(id, Health::Fine);
     }
@@ -92,6 +86,15 @@ impl Cluster {
         let asked = self.links.get_mut(&link).and_then(|link| link.asked.pop_front());
         if let Some(asked) = asked.filter(|_| is_lease) {
             self.renew_lease(id, asked);
+        }
+        let did_deny =
+            self.peers.get_mut(&id).map(|peer| replace(&mut peer.denies_lease, !is_lease));
+        if did_deny == Some(false) && !is_lease {
+            let text = format!(
+                "Node {id} grants this primary no lease, because it has voted for a replica that has not reported the \
+                 result. Restart that replica, or run CLUSTER FORGET on all nodes if it is permanently lost"
+            );
+            self.log(Level::Warning, text);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.last_pong = Some(now);

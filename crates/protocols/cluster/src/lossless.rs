@@ -38,7 +38,8 @@ impl Cluster {
         if changes_mode || !contested.without(&self.contested).is_empty() {
             self.broadcast_state(now);
         }
-        (self.election, self.order, self.failover_pause, self.moved) = (None, None, None, None);
+        (self.election, self.order, self.failover_pause, self.suspension) =
+            (None, None, None, None);
         if was_primary != self.ledger().is_some() {
             let open = self.transfers.known.iter().filter(|one| !one.phase.is_last());
             for name in open.map(|one| one.name).collect::<Vec<_>>() {

@@ -18,7 +18,7 @@ use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
 use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
-use crate::restart::RelocatedPrimary;
+use crate::restart::Suspension;
 use crate::schedule::Schedule;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
@@ -101,10 +101,10 @@ pub struct Cluster {
     pub(crate) unknown_voter: Option<(NodeId, Millis)>,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
-    /// The primary from which this node has received the replication stream since becoming its replica.
+    /// The primary from which this node has received the replication stream since becoming its replica, or before a restart.
     pub(crate) stream_of: Option<NodeId>,
-    /// Set while the primary has a new address that has not been verified yet.
-    pub(crate) moved: Option<RelocatedPrimary>,
+    /// Set while a full sync from the primary could erase data that only its replicas have.
+    pub(crate) suspension: Option<Suspension>,
     /// The highest epoch that this node has seen.
     pub(crate) current_epoch: u64,
     /// The epochs in which this node has voted.
@@ -190,7 +190,7 @@ impl Cluster {
             abandoned: (SlotSet::default(), now),
             unknown_voter: None,
             stream_of: None,
-            moved: None,
+            suspension: None,
             current_epoch: saved.current_epoch,
             voted: VotedEpochs::up_to(saved.voted_epoch),
             checked_epochs: None,
@@ -330,6 +330,8 @@ impl Cluster {
                 // The other nodes regard this one as no candidate, and hide it from clients.
                 self.broadcast_state(now);
             }
+        } else if facts.has_primary_lost_data {
+            self.stream_of = self.myself.primary();
         } else if self.myself.is_primary() {
             self.stream_of = None;
         }
@@ -369,7 +371,7 @@ impl Cluster {
             self.expire_abandoned(now);
             self.run_repair_timers(now);
             self.advance_manual_failover(now);
-            self.follow_moved(now);
+            self.end_suspension(now);
             self.retry_deferred_votes(now);
         }
         self.probe_exits(now);

@@ -95,6 +95,8 @@ pub struct Node {
     /// When the last acknowledged ping was sent. This starts a lease: the node will not mark this node as failing until
     /// one node timeout later.
     pub lease_start: Option<Millis>,
+    /// Whether its last PONG has granted no lease, which has been logged.
+    pub denies_lease: bool,
     /// When the last message of any type was received.
     pub last_received: Option<Millis>,
     /// Since when the node has had slots but no healthy replica.
@@ -103,8 +105,8 @@ pub struct Node {
     pub met: Option<Millis>,
     /// Whether the node sent the MEET and no ping since. It may have abandoned the handshake before the reply arrived.
     pub awaits_first_ping: bool,
-    /// The replica of the node for which this node last voted, and when.
-    pub voted: Option<(NodeId, Millis)>,
+    /// The replica of the node for which this node last voted, the epoch, and the time.
+    pub voted: Option<(NodeId, u64, Millis)>,
     /// Whether the node has received this node's vote, and has not reported the end of its election.
     pub may_have_won: bool,
     /// The highest current epoch that the node has announced, or in which one of its replicas has requested votes.
@@ -166,6 +168,7 @@ impl Node {
             pinged: None,
             last_pong: None,
             lease_start: None,
+            denies_lease: false,
             last_received: None,
             orphaned: None,
             met: None,

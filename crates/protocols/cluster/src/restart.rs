@@ -7,7 +7,8 @@
 //! read it together with later writes.
 //!
 //! If the primary restarts at a new address, as it does in Kubernetes, replicas do not connect to its server until it
-//! has replied on the bus. Otherwise a full sync could erase their data before they fail over.
+//! has replied on the bus. Otherwise a full sync could erase their data before they fail over. For the same reason, they
+//! stay disconnected from a primary that is behind for as long as their data is recent enough for an election.
 //!
 //! A former primary can also have a higher offset than its successor, because of writes that it accepted while
 //! partitioned. That does not trigger a failover.
@@ -19,9 +20,9 @@ use crate::wire::Header;
 use base::{Millis, NodeId};
 use lineage::{Position, Relation, compare};
 
-/// This node's primary has a new address and has not reported its offset from there yet.
+/// Replication from the primary is suspended, because it has lost data, or has not reported its offset from a new address yet.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RelocatedPrimary {
+pub(crate) struct Suspension {
     pub(crate) id: NodeId,
     until: Millis,
 }
@@ -32,13 +33,15 @@ impl Cluster {
         let is_mine = self.stream_of == Some(id) && self.myself.follows(id);
         if is_mine && !self.facts.is_linked {
             let until = self.learned + self.settings.manual_failover_timeout;
-            self.moved = Some(RelocatedPrimary { id, until });
+            self.suspension = Some(Suspension { id, until });
         }
     }
 
-    /// Resumes replication from a relocated primary, whatever its offset, if no replica has replaced it in time.
-    pub(crate) fn follow_moved(&mut self, now: Millis) {
-        if self.order.is_none() && self.moved.take_if(|moved| now > moved.until).is_some() {
+    /// Resumes replication from the primary, whatever its offset, if no replica has replaced it in time.
+    pub(crate) fn end_suspension(&mut self, now: Millis) {
+        if self.order.is_none()
+            && self.suspension.take_if(|suspension| now > suspension.until).is_some()
+        {
             self.role_changed();
         }
     }
@@ -66,14 +69,21 @@ impl Cluster {
         // The bus carries only offsets, but this replica has received the stream of this primary.
         let (local, remote) = (self.myself.offset, header.offset);
         if compare(&Position::in_stream(remote), &Position::in_stream(local)) != Relation::Behind {
-            if self.moved.take().is_some() {
+            if self.suspension.take().is_some() {
                 self.role_changed();
             }
-        } else if !self.settings.no_failover
-            && !self.is_non_voter()
-            && self.has_recent_data(now)
-            && self.rank() == 0
-        {
+            return;
+        }
+        if self.settings.no_failover || self.is_non_voter() || !self.has_recent_data(now) {
+            return;
+        }
+        // This lasts until the reply after a failed attempt.
+        let until =
+            now + self.settings.manual_failover_timeout + self.settings.manual_failover_timeout;
+        if self.suspension.replace(Suspension { id, until }).is_none() {
+            self.role_changed();
+        }
+        if self.rank() == 0 {
             self.log(
                 Level::Warning,
                 format!(

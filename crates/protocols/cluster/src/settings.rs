@@ -136,6 +136,8 @@ pub struct Facts {
     pub is_synced: bool,
     /// Whether the replication link is currently up.
     pub is_linked: bool,
+    /// Whether the server refuses a full sync, because the assigned primary has lost data that it has.
+    pub has_primary_lost_data: bool,
     /// The server replicates the stream of a lossless shard, and is not one of its voters.
     pub is_non_voter: bool,
     /// Whether writes are paused because of [`crate::DesiredRole::holds_writes`]. If so, `offset` is final.

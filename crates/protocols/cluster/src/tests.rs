@@ -177,6 +177,27 @@ fn empty_primary_is_replaced_if_the_bus_reconnects_before_the_stream_is_found_de
 }
 
 #[test]
+fn restarted_replica_replaces_an_empty_primary() {
+    let mut net = with_an_emptied_primary();
+    net.kill(3);
+    (net.hosts[3].data_of, net.hosts[3].refuses_sync) = (None, true);
+    net.start(3);
+    net.start(0);
+    net.wait(1_000, |net| net.machine(3).is_primary());
+}
+
+#[test]
+fn replica_retains_its_data_until_it_can_reach_the_voters() {
+    let mut net = with_an_emptied_primary();
+    net.cut.extend([(3, 1), (3, 2)]);
+    net.start(0);
+    net.run(12_000);
+    assert_eq!(net.hosts[3].offset, 1_000);
+    net.cut.clear();
+    net.wait(10_000, |net| net.machine(3).is_primary());
+}
+
+#[test]
 fn empty_primary_at_a_new_address_does_not_erase_replicas() {
     let mut net = with_an_emptied_primary();
     net.start_at(0, "127.0.0.9");

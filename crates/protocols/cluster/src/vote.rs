@@ -53,8 +53,11 @@ impl Cluster {
             return;
         }
         let chosen = primary.and_then(|id| self.node(id)?.voted);
-        if chosen.is_some_and(|(candidate, _)| candidate == id) && self.voted.contains(epoch) {
-            // The request was repeated before the vote arrived.
+        if chosen.is_some_and(|(candidate, voted, _)| (candidate, voted) == (id, epoch)) {
+            // The vote is lost if the connection to the candidate was not open. Redis would count it twice.
+            if header.marks.has(MessageFlags::CANDIDATE) {
+                self.send_vote(id, epoch);
+            }
             return;
         }
         if let Err(why) = self.may_vote(now, id, header) {
@@ -68,7 +71,7 @@ impl Cluster {
             return;
         }
         if let Some(primary) = primary.and_then(|id| self.node_mut(id)) {
-            primary.voted = Some((id, now));
+            primary.voted = Some((id, epoch, now));
         }
         if let Some(candidate) = self.peers.get_mut(&id) {
             candidate.may_have_won = true;
@@ -78,7 +81,11 @@ impl Cluster {
         }
         self.voted.insert(epoch);
         self.log(Level::Notice, format!("Granted a failover vote to {id} for epoch {epoch}"));
-        self.send_to(id, Header { current_epoch: epoch, ..self.header() }, Body::Vote);
+        self.send_vote(id, epoch);
+    }
+
+    fn send_vote(&mut self, to: NodeId, epoch: u64) {
+        self.send_to(to, Header { current_epoch: epoch, ..self.header() }, Body::Vote);
     }
 
     /// Returns whether a vote request must wait, because the primary `id` may still hold a lease from this node.
@@ -92,7 +99,7 @@ impl Cluster {
 
     /// Returns the replica that may have replaced the primary `id` with this node's vote, and has not announced that.
     pub(crate) fn possible_successor(&self, now: Millis, id: NodeId) -> Option<NodeId> {
-        let (candidate, voted_at) = self.peers.get(&id)?.voted?;
+        let (candidate, _, voted_at) = self.peers.get(&id)?.voted?;
         let is_open = |candidate: &Node| candidate.may_have_won && candidate.follows(id);
         (now.since(voted_at) < RESULT_WAIT_MAX && self.peers.get(&candidate).is_some_and(is_open))
             .then_some(candidate)
@@ -128,7 +135,7 @@ impl Cluster {
         if !primary.has_failed() && !header.marks.has(MessageFlags::FORCED) {
             return Err(VoteRefusal::PrimaryIsUp);
         }
-        if let Some((other, voted)) = primary.voted
+        if let Some((other, _, voted)) = primary.voted
             && other != id
             && now.since(voted) < self.twice_the_timeout()
         {

@@ -244,7 +244,7 @@ pub struct Replica {
     /// During a switchover, the number of promotion requests sent to the failover target so far.
     promotion_requests: Option<u32>,
     /// The error of the last attempt, or `None` while the link is up.
-    last_fault: Option<String>,
+    last_fault: Option<Fault>,
     last_io: Millis,
     down_since: Option<Millis>,
     actions: VecDeque<Action>,

@@ -24,6 +24,7 @@ pub fn link(node: &Node, machine: &Replica, now: Millis) -> Link {
         ever_synced: node.role().replication().state().link.ever_synced,
         kept_bytes: status.buffer_bytes,
         fault: status.last_fault,
+        has_primary_lost_data: machine.has_primary_lost_data(),
         retry_at: status.retry_at,
         recent_full_syncs: machine.recent_full_syncs(now),
         ..Link::default()

@@ -46,7 +46,7 @@ fn with_a_silent_candidate(has_won: bool) -> Net {
     }
     net.start(0);
     net.run(4 * TIMEOUT);
-    assert!(!serves(&mut net, 0));
+    assert!(!serves(&mut net, 0) && has_logged(&net, "grants this primary no lease"));
     net
 }
 

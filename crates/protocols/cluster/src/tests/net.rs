@@ -24,6 +24,8 @@ pub(super) struct Host {
     pub(super) disk_fails: bool,
     /// The replication link is down, although the bus works.
     pub(super) is_link_broken: bool,
+    /// The server refuses a full sync from a primary that has lost data.
+    pub(super) refuses_sync: bool,
     /// How many times the config file was written.
     pub(super) saves: usize,
     /// The replication offset of the server.
@@ -39,7 +41,7 @@ pub(super) struct Host {
     settings: Settings,
     pub(super) silence: Option<Millis>,
     /// The host whose data the server has.
-    data_of: Option<usize>,
+    pub(super) data_of: Option<usize>,
     is_paused: bool,
     lives: u64,
     pub(super) started: Millis,
@@ -125,6 +127,7 @@ impl Net {
                 disk: None,
                 disk_fails: false,
                 is_link_broken: false,
+                refuses_sync: false,
                 saves: 0,
                 offset: 1,
                 keys: BTreeMap::new(),
@@ -309,7 +312,8 @@ impl Net {
         });
         let source =
             primary.filter(|&at| self.hosts[at].machine.is_some() && !self.is_cut(host, at));
-        let source = source.filter(|_| !self.hosts[host].is_link_broken);
+        let source =
+            source.filter(|_| !self.hosts[host].is_link_broken && !self.hosts[host].refuses_sync);
         // A replica needs some time to reconnect to a primary with a lower offset and sync from it.
         let copied = |at: &usize| {
             let (there, here) = (&self.hosts[*at], &self.hosts[host]);
@@ -329,6 +333,7 @@ impl Net {
             silence: entry.silence,
             is_synced: primary.is_some() && entry.data_of == primary,
             is_linked: ahead.is_some(),
+            has_primary_lost_data: primary.is_some() && entry.refuses_sync,
             is_non_voter: false,
             is_paused: entry.is_paused,
         };

@@ -1,6 +1,6 @@
 //! Handles link failures: logs them and schedules the next attempt with backoff.
 
-use super::{Action, Fault, Replica, State, printable};
+use super::{Action, Fault, Replica, State};
 use crate::Level;
 use crate::failover::PromotionStatus;
 use base::{HostPort, Millis};
@@ -16,7 +16,7 @@ impl Replica {
     /// recently come up after several full syncs.
     pub(super) fn fail(&mut self, now: Millis, fault: &Fault) {
         self.actions.push_back(Action::Log(Level::Warning, fault.to_string()));
-        self.last_fault = Some(printable(fault.to_string().as_bytes()));
+        self.last_fault = Some(fault.clone());
         if self.promotion_requests.is_some() {
             self.actions.push_back(Action::Switchover(PromotionStatus::Unreachable));
         }

@@ -1,6 +1,6 @@
 //! The status of the link to the primary, for INFO and ROLE.
 
-use super::{Phase, Replica, State};
+use super::{Fault, Phase, Replica, State, printable};
 use crate::PeerIdentity;
 use base::{HostPort, Millis, Offset};
 
@@ -87,7 +87,10 @@ impl Replica {
             sync_left_bytes: total - read,
             sync_last_io_seconds_ago: idle,
             link_down_since_seconds: self.down_since.map_or(-1, |since| seconds(now.since(since))),
-            last_fault: self.last_fault.clone(),
+            last_fault: self
+                .last_fault
+                .as_ref()
+                .map(|fault| printable(fault.to_string().as_bytes())),
             retry_at: match self.state {
                 State::Waiting { until } => Some(until),
                 _ => None,
@@ -106,6 +109,11 @@ impl Replica {
     /// Returns the monotonic time at which the link went down, or `None` if it is up or has never been up.
     pub fn down_since(&self) -> Option<Millis> {
         self.down_since
+    }
+
+    /// Returns whether the last attempt has shown that the primary has lost data that this replica has.
+    pub fn has_primary_lost_data(&self) -> bool {
+        matches!(self.last_fault, Some(Fault::PrimaryLostData { .. }))
     }
 
     /// Returns the identity that the primary of the running full sync reported.

@@ -50,6 +50,8 @@ pub struct Link {
     pub is_loading: bool,
     /// The one-line reason why the last attempt failed, or `None` while replicating.
     pub fault: Option<String>,
+    /// That attempt has refused a primary that has lost data.
+    pub has_primary_lost_data: bool,
     /// The monotonic time of the next attempt, while waiting to retry.
     pub retry_at: Option<Millis>,
     /// Full syncs that were started since the link last stayed up for a minute.
@@ -222,6 +224,7 @@ impl Replication {
         let mut state = self.state.lock();
         state.is_user_request = is_user_request;
         // The link thread may take long to notice, and INFO must not attribute the old link to the new primary.
+        state.link.has_primary_lost_data = false;
         if state.link.state == LinkState::Connected {
             state.link.state = LinkState::Connect;
             state.link.down_since = Some(base::clock::monotonic());

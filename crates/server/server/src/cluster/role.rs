@@ -44,6 +44,7 @@ impl Shared {
             silence: last_heard.filter(|_| link.ever_synced && !node.data().failure().has_failed()),
             is_synced: is_replica && is_synced,
             is_linked: is_replica && is_linked,
+            has_primary_lost_data: is_replica && link.has_primary_lost_data,
             is_non_voter: node.is_non_voter(),
             is_paused: node.role().pause().is_failing_over(),
         };

@@ -382,6 +382,7 @@ impl World {
             silence: *silence,
             is_synced: is_linked,
             is_linked,
+            has_primary_lost_data: false,
             is_paused: *is_paused,
         };
         if let Some(machine) = machine {
