@@ -86,8 +86,7 @@ impl Report {
         let name = format!("{} ({} s)", self.name, self.seconds);
         let exited = self.status.and_then(|status| {
             if status.code() == Some(EXIT_SKIPPED.into()) {
-                let reason = self.output.lines().last().unwrap_or_default();
-                return Err(Failure::new(reason).missing());
+                return Err(Failure::new(skip_reason(&self.output)).missing());
             }
             // A job that has counted its failures is expected to exit with an error.
             ensure(status.success() || counts.failed > 0, || status.to_string())
@@ -104,6 +103,12 @@ impl Report {
 /// Runs `jobs`, at most `concurrency` at a time, and records each result when the job exits.
 pub fn run_all(jobs: Vec<Job>, concurrency: usize, verdicts: &mut Verdicts) {
     parallel::run(jobs, concurrency, Job::run, |report| report.record(verdicts));
+}
+
+/// Returns the first line of the error of a task, which can have several, or else the last line.
+fn skip_reason(output: &str) -> &str {
+    let error = output.lines().rfind(|line| line.starts_with("xtask "));
+    error.or_else(|| output.lines().next_back()).unwrap_or_default()
 }
 
 /// Returns whether `line` only shows the progress of a test binary or of cargo.
@@ -131,6 +136,15 @@ mod tests {
         check("passes", "true", (1, 0, 0));
         check("fails", "exit 1", (0, 1, 0));
         check("skips", "echo no network; exit 77", (0, 0, 1));
+    }
+
+    #[test]
+    fn a_skipped_job_reports_the_start_of_its_error() {
+        assert_eq!(
+            skip_reason("ok\nxtask manual: requires root\ndetails\n\n"),
+            "xtask manual: requires root"
+        );
+        assert_eq!(skip_reason("ok\nno network\n"), "no network");
     }
 
     #[test]
