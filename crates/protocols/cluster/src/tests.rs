@@ -180,7 +180,7 @@ fn empty_primary_is_replaced_if_the_bus_reconnects_before_the_stream_is_found_de
 fn restarted_replica_replaces_an_empty_primary() {
     let mut net = with_an_emptied_primary();
     net.kill(3);
-    (net.hosts[3].data_of, net.hosts[3].refuses_sync) = (None, true);
+    (net.hosts[3].data_of, net.hosts[3].is_link_broken) = (None, true);
     net.start(3);
     net.start(0);
     net.wait(1_000, |net| net.machine(3).is_primary());

@@ -24,8 +24,6 @@ pub(super) struct Host {
     pub(super) disk_fails: bool,
     /// The replication link is down, although the bus works.
     pub(super) is_link_broken: bool,
-    /// The server refuses a full sync from a primary that has lost data.
-    pub(super) refuses_sync: bool,
     /// How many times the config file was written.
     pub(super) saves: usize,
     /// The replication offset of the server.
@@ -127,7 +125,6 @@ impl Net {
                 disk: None,
                 disk_fails: false,
                 is_link_broken: false,
-                refuses_sync: false,
                 saves: 0,
                 offset: 1,
                 keys: BTreeMap::new(),
@@ -312,14 +309,15 @@ impl Net {
         });
         let source =
             primary.filter(|&at| self.hosts[at].machine.is_some() && !self.is_cut(host, at));
-        let source =
-            source.filter(|_| !self.hosts[host].is_link_broken && !self.hosts[host].refuses_sync);
+        let source = source.filter(|_| !self.hosts[host].is_link_broken);
         // A replica needs some time to reconnect to a primary with a lower offset and sync from it.
         let copied = |at: &usize| {
             let (there, here) = (&self.hosts[*at], &self.hosts[host]);
             let has_moved = !there.settings.announced.ip.is_empty();
             there.offset >= here.offset || has_moved || now.since(there.started) > COPY
         };
+        let has_primary_lost_data = self.hosts[host].is_link_broken
+            && primary.is_some_and(|at| self.hosts[at].offset < self.hosts[host].offset);
         let ahead = source.filter(copied).map(|at| self.hosts[at].offset);
         let entry = &mut self.hosts[host];
         if let Some(offset) = ahead {
@@ -333,7 +331,7 @@ impl Net {
             silence: entry.silence,
             is_synced: primary.is_some() && entry.data_of == primary,
             is_linked: ahead.is_some(),
-            has_primary_lost_data: primary.is_some() && entry.refuses_sync,
+            has_primary_lost_data,
             is_non_voter: false,
             is_paused: entry.is_paused,
         };
