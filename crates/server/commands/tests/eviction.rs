@@ -237,6 +237,9 @@ fn every_key_has_the_same_chance(server: &mut Server<'_>) {
                 ..Default::default()
             };
             let access = node.access_clock().restored(&unused).expect("both attributes are set");
+            // TinyLFU restores no age, and may have adapted to pure LRU. Its ticks are above the lowest 8 bits.
+            let ticks = if policy.as_str().ends_with("tinylfu") { 100 } else { 0 };
+            let access = access.wrapping_sub(ticks << 8) & engine::data::access::ACCESS_MASK;
             node.data().keyspace().each_shard(|_, shard| {
                 shard
                     .dbs()
