@@ -275,6 +275,8 @@ proptest! {
                 let _ = settings.set(&[(ROWS[*at].name, value)]);
             }
         }
+        // The server rejects such a change when it applies it.
+        prop_assume!(settings.check_cluster_bus().is_ok());
         settings.rewrite(&path, &RewriteContext::default()).unwrap();
         prop_assert_eq!(plains(&load().unwrap().settings), plains(&settings));
     }
