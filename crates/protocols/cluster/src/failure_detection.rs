@@ -80,16 +80,22 @@ impl Cluster {
     }
 
     /// Records a PONG from a node on the connection to it.
-    pub(crate) fn record_pong(&mut self, now: Millis, link: LinkId, id: NodeId, is_lease: bool) {
+    pub(crate) fn record_pong(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        id: NodeId,
+        grants_lease: bool,
+    ) {
         let twice = self.twice_the_timeout();
         let is_first = self.peers.get(&id).is_some_and(|peer| peer.lease_start.is_none());
         let asked = self.links.get_mut(&link).and_then(|link| link.asked.pop_front());
-        if let Some(asked) = asked.filter(|_| is_lease) {
+        if let Some(asked) = asked.filter(|_| grants_lease) {
             self.renew_lease(id, asked);
         }
         let did_deny =
-            self.peers.get_mut(&id).map(|peer| replace(&mut peer.denies_lease, !is_lease));
-        if did_deny == Some(false) && !is_lease {
+            self.peers.get_mut(&id).map(|peer| replace(&mut peer.denies_lease, !grants_lease));
+        if did_deny == Some(false) && !grants_lease {
             let text = format!(
                 "Node {id} grants this primary no lease, because it has voted for a replica that has not reported the \
                  result. Restart that replica, or run CLUSTER FORGET on all nodes if it is permanently lost"

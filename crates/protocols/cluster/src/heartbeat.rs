@@ -100,8 +100,8 @@ impl Cluster {
             extensions.extend(self.forgotten_extensions(now));
         }
         let mut header = self.header();
-        let is_doubted = id.is_some_and(|id| self.possible_successor(now, id).is_some());
-        header.marks = header.marks | MessageFlags::NO_LEASE.when(is_doubted);
+        let denies_lease = id.is_some_and(|id| self.possible_successor(now, id).is_some());
+        header.marks = header.marks | MessageFlags::NO_LEASE.when(denies_lease);
         let Some(state) = self.links.get_mut(&link) else { return };
         let message = state.baselines.encode(kind, header, extensions, gossip, summary);
         self.send(link, &message);

@@ -111,9 +111,7 @@ impl Sentinel {
         if reached == group.objectively_down.is_some() {
             return;
         }
-        let is_reachable =
-            |&id: &InstanceId| self.at(id).command.up && self.at(id).down_since.is_none();
-        let reaches_replica = group.replicas.values().any(is_reachable);
+        let reaches_replica = group.replicas.values().any(|&id| self.at(id).is_reachable());
         let Some(group) = self.groups.get_mut(name) else { return };
         group.objectively_down = reached.then_some(now);
         group.start_at = None;

@@ -224,9 +224,7 @@ impl Sentinel {
         let mut stale = self.replicas_of(name);
         stale.retain(|&id| {
             let replica = self.at(id);
-            replica.command.up
-                && replica.down_since.is_none()
-                && replica.info_at.is_none_or(|at| at < failover.step_since)
+            replica.is_reachable() && replica.info_at.is_none_or(|at| at < failover.step_since)
         });
         if !stale.is_empty() && now.since(failover.step_since) < Millis(INFO_WAIT_MAX_MS) {
             for id in stale {

@@ -214,6 +214,11 @@ pub(crate) struct LosslessReport {
 }
 
 impl Instance {
+    /// Returns whether the command link is up, and the instance is not marked as down.
+    pub(crate) fn is_reachable(&self) -> bool {
+        self.command.up && self.down_since.is_none()
+    }
+
     /// Creates an instance first seen at `now`. It is considered available until it is detected as down.
     pub(crate) fn new(kind: Kind, group: &str, address: HostPort, now: Millis) -> Instance {
         let role = if matches!(kind, Kind::Primary) { Role::Primary } else { Role::Replica };

@@ -89,8 +89,7 @@ impl Sentinel {
                     *votes.entry(leader).or_default() += 1;
                 }
                 _ => {
-                    awaited |=
-                        state.leader_epoch <= epoch && peer.command.up && peer.down_since.is_none();
+                    awaited |= state.leader_epoch <= epoch && peer.is_reachable();
                 }
             }
         }
@@ -132,10 +131,7 @@ impl Sentinel {
     /// Returns the number of reachable sentinels, including this one.
     pub(crate) fn usable_sentinels(&self, name: &str) -> usize {
         self.groups.get(name).map_or(0, |group| {
-            let usable = group.sentinels.values().filter(|&&id| {
-                let peer = self.at(id);
-                peer.down_since.is_none() && peer.command.up
-            });
+            let usable = group.sentinels.values().filter(|&&id| self.at(id).is_reachable());
             usable.count() + 1
         })
     }
