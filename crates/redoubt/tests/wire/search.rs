@@ -167,22 +167,23 @@ fn eviction_counts_the_index_memory_of_evicted_keys() {
     let mut client = server.connect();
     assert_eq!(ask(&mut client, "ft.create i schema t text nostem"), "OK");
     let empty = server.info("used_memory");
-    for n in 0..3_000 {
+    // With more than 1,024 documents, a merge would shrink the index at an unknown time.
+    for n in 0..1_000 {
         let text = (0..20).map(|word| format!("w{n}x{word}")).collect::<Vec<_>>().join(" ");
         assert_eq!(client.call(&["hset", &n.to_string(), "t", &text]), Value::Integer(1));
     }
-    server.wait_for_info("search_total_num_docs_in_indexes", 3_000);
+    server.wait_for_info("search_total_num_docs_in_indexes", 1_000);
     // The indexer frees a batch after it has published the count, but before it starts the next one.
     assert_eq!(ask(&mut client, "hset last t word"), "Integer(1)");
-    server.wait_for_info("search_total_num_docs_in_indexes", 3_001);
-    // Most of the memory is that of the index.
+    server.wait_for_info("search_total_num_docs_in_indexes", 1_001);
+    // Most of the memory is that of the index. The keys alone would free a fifth only after 600 evictions.
     let full = server.info("used_memory");
     client.set("maxmemory", &(full - (full - empty) / 5).to_string());
     wait_until(
         || ask(&mut client, "set other 1") == "OK" && server.info("evicted_keys") > 0,
         || "no eviction".into(),
     );
-    assert!(server.info("evicted_keys") < 1_800, "{}", server.info("evicted_keys"));
+    assert!(server.info("evicted_keys") < 400, "{}", server.info("evicted_keys"));
 }
 
 /// The files hold the indexes `idx:users` and `all`, the alias `other`, a synonym, a dictionary and a suggestion.
