@@ -99,6 +99,16 @@ fn a_cluster() {
 }
 
 #[test]
+fn a_cluster_without_a_majority() {
+    let mut nodes = cluster::primaries(2, &QUIET);
+    // The remaining primary is no majority, so it never marks the other one as failed.
+    nodes.pop();
+    nodes[0].ok("config set cluster-node-timeout 500");
+    nodes[0].wait("get hello", |reply| reply.contains("CLUSTERDOWN"));
+    assert_eq!(Report::of(&[&address(&nodes[0].server)]).names(), ["cluster-down", "node-lost"]);
+}
+
+#[test]
 fn a_lossless_group() {
     let options = [
         &lossless::TIMEOUTS[..],

@@ -32,6 +32,8 @@ pub(crate) struct Server {
     pub(crate) slow: Vec<SlowLogEntry>,
     /// The reply to CLUSTER NODES.
     pub(crate) members: Vec<Arc<Member>>,
+    /// Whether CLUSTER INFO reports `cluster_state:fail`.
+    pub(crate) is_cluster_down: bool,
     /// The number of sentinels connected to the server.
     pub(crate) sentinels: usize,
     /// Whether a connected client has sent CLIENT IMPORT-SOURCE ON.

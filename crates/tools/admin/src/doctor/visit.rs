@@ -64,6 +64,9 @@ fn query(
     if server.is_cluster_node() {
         let text = node.query(&["CLUSTER", "NODES"]);
         server.members = members.read(&text.as_text().unwrap_or_default()).unwrap_or_default();
+        let state = node.query(&["CLUSTER", "INFO"]);
+        server.is_cluster_down =
+            info::field(&state.as_text().unwrap_or_default(), "cluster_state") == Some("fail");
     }
     server.rejections = node.rejections;
     Ok(Visit::Server(Box::new(server)))

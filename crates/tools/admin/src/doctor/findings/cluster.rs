@@ -1,11 +1,11 @@
-//! Cluster rules: uncovered slots, unfinished slot migrations, and primaries without a replica.
+//! Cluster rules: uncovered slots, CLUSTERDOWN, unfinished slot migrations, and primaries without a replica.
 
 use super::{Finding, Step};
 use crate::doctor::topology::{Server, Topology};
 use client::slots::{SLOTS, Slots};
 use std::collections::BTreeSet;
 
-/// Reports uncovered slots and open slots.
+/// Reports uncovered slots, nodes that return CLUSTERDOWN for another reason, and open slots.
 pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
     let nodes: Vec<&Server> =
         topology.servers.iter().filter(|server| server.is_cluster_node()).collect();
@@ -22,7 +22,10 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
         .collect();
     let free: Slots = (0..SLOTS).filter(|slot| !served.contains(*slot)).collect();
     // The slots of a shard without a quorum have their own finding, and cannot be reassigned.
-    if !free.is_empty() && !super::lossless::lacks_quorum(topology) {
+    let has_quorums = !super::lossless::lacks_quorum(topology);
+    if has_quorums && free.is_empty() {
+        findings.extend(cluster_down(&nodes));
+    } else if has_quorums {
         findings.push(Finding {
             name: "slots-without-node",
             cause: format!("no node serves {} of {SLOTS} slots", free.len()),
@@ -46,6 +49,29 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
             fix: vec![fix_step("if no migration is running, close the slots", first)],
         });
     }
+}
+
+/// Describes the `nodes` that report the cluster as down, although all slots have an owner.
+fn cluster_down(nodes: &[&Server]) -> Option<Finding> {
+    let down = nodes.iter().filter(|node| node.is_cluster_down);
+    let evidence: Vec<String> = down
+        .map(|node| {
+            let suspects = node.members.iter().filter(|member| member.has_flag("fail?")).count();
+            format!(
+                "{} reports cluster_state:fail; nodes that it cannot reach: {suspects}",
+                node.at()
+            )
+        })
+        .collect();
+    (!evidence.is_empty()).then(|| Finding {
+        name: "cluster-down",
+        cause: format!("{} of {} nodes reject commands with CLUSTERDOWN", evidence.len(), nodes.len()),
+        evidence,
+        fix: vec![
+            Step::manual("restart the failed nodes, and check that the nodes can reach each other's cluster bus port"),
+            Step::manual("if the nodes are starting, run doctor again; otherwise check their logs"),
+        ],
+    })
 }
 
 fn fix_step(description: &str, node: &Server) -> Step {
