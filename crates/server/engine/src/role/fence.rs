@@ -129,7 +129,8 @@ impl Fence {
             (false, true) => tracing::warn!(
                 "This primary cannot reach enough sentinels or cluster nodes to rule out a failover; pausing writes"
             ),
-            (true, false) if is_primary => {
+            // An isolated cluster primary drops its lease and returns CLUSTERDOWN instead.
+            (true, false) if is_primary && self.lease_end().is_some() => {
                 tracing::info!("This primary is no longer isolated; resuming writes");
             }
             _ => {}
