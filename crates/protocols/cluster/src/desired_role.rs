@@ -63,7 +63,8 @@ impl Cluster {
 
     /// Returns the address of this node's primary, if this node is a replica and has that address.
     pub fn followed(&self) -> Option<HostPort> {
-        let is_known = |id: &NodeId| self.suspension.is_none_or(|suspension| suspension.id != *id);
+        let is_known =
+            |id: &NodeId| self.restart.suspension.is_none_or(|suspension| suspension.id != *id);
         let primary = self.myself.primary().filter(is_known);
         let primary = primary.and_then(|id| self.peers.get(&id));
         primary.map(|node| self.replication_address(node))

@@ -45,6 +45,7 @@ impl Cluster {
                 | MessageFlags::LOSSLESS.when(self.shard_role.is_some())
                 | MessageFlags::DATABASES.when(self.settings.has_databases)
                 | MessageFlags::PAUSED.when(self.is_write_paused())
+                | MessageFlags::REWOUND.when(self.restart.has_rewound)
                 | MessageFlags::WITHHOLDS.when(!withheld.is_empty()),
         }
     }

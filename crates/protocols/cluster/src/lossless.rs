@@ -38,7 +38,7 @@ impl Cluster {
         if changes_mode || !contested.without(&self.contested).is_empty() {
             self.broadcast_state(now);
         }
-        (self.election, self.order, self.failover_pause, self.suspension) =
+        (self.election, self.order, self.failover_pause, self.restart.suspension) =
             (None, None, None, None);
         if was_primary != self.ledger().is_some() {
             let open = self.transfers.known.iter().filter(|one| !one.phase.is_last());

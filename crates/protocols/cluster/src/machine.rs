@@ -18,7 +18,7 @@ use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
 use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
-use crate::restart::Suspension;
+use crate::restart::RestartProtection;
 use crate::schedule::Schedule;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
@@ -101,10 +101,7 @@ pub struct Cluster {
     pub(crate) unknown_voter: Option<(NodeId, Millis)>,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
-    /// The primary from which this node has received the replication stream since becoming its replica, or before a restart.
-    pub(crate) stream_of: Option<NodeId>,
-    /// Set while a full sync from the primary could erase data that only its replicas have.
-    pub(crate) suspension: Option<Suspension>,
+    pub(crate) restart: RestartProtection,
     /// The highest epoch that this node has seen.
     pub(crate) current_epoch: u64,
     /// The epochs in which this node has voted.
@@ -189,8 +186,7 @@ impl Cluster {
             contested: SlotSet::default(),
             abandoned: (SlotSet::default(), now),
             unknown_voter: None,
-            stream_of: None,
-            suspension: None,
+            restart: RestartProtection::default(),
             current_epoch: saved.current_epoch,
             voted: VotedEpochs::up_to(saved.voted_epoch),
             checked_epochs: None,
@@ -321,19 +317,20 @@ impl Cluster {
             self.transfers.date_all(unix);
         }
         (self.facts, self.learned) = (Facts { unix, ..facts }, now);
+        self.restart.has_rewound |= facts.offset < self.myself.offset;
         self.myself.offset = facts.offset;
         if facts.is_synced {
             let was_incomplete = self.is_incomplete();
             self.data_of = self.shard_of(&self.myself);
-            self.stream_of = self.myself.primary();
+            self.restart.stream_of = self.myself.primary();
             if was_incomplete {
                 // The other nodes regard this one as no candidate, and hide it from clients.
                 self.broadcast_state(now);
             }
         } else if facts.has_primary_lost_data {
-            self.stream_of = self.myself.primary();
+            self.restart.stream_of = self.myself.primary();
         } else if self.myself.is_primary() {
-            self.stream_of = None;
+            self.restart.stream_of = None;
         }
         if is_write_paused {
             self.send_final_offset(now);

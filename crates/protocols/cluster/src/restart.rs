@@ -11,14 +11,26 @@
 //! stay disconnected from a primary that is behind for as long as their data is recent enough for an election.
 //!
 //! A former primary can also have a higher offset than its successor, because of writes that it accepted while
-//! partitioned. That does not trigger a failover.
+//! partitioned. That does not trigger a failover. Nor does the lower offset of a standby primary after a full sync with the
+//! active region.
 
 use crate::action::{Level, LinkId};
 use crate::machine::Cluster;
 use crate::manual_failover::FailoverMode;
-use crate::wire::Header;
+use crate::wire::{Header, MessageFlags};
 use base::{Millis, NodeId};
 use lineage::{Position, Relation, compare};
+
+/// What a node knows about the data of its primary, and reports about its own.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RestartProtection {
+    /// The primary from which this node has received the replication stream since becoming its replica, or before a restart.
+    pub(crate) stream_of: Option<NodeId>,
+    /// Set while a full sync from the primary could erase data that only its replicas have.
+    pub(crate) suspension: Option<Suspension>,
+    /// Whether this node's offset has fallen since it started, which only a full sync causes.
+    pub(crate) has_rewound: bool,
+}
 
 /// Replication from the primary is suspended, because it has lost data, or has not reported its offset from a new address yet.
 #[derive(Clone, Copy, Debug)]
@@ -30,17 +42,17 @@ pub(crate) struct Suspension {
 impl Cluster {
     /// Records that the address of a node has changed.
     pub(crate) fn note_moved(&mut self, id: NodeId) {
-        let is_mine = self.stream_of == Some(id) && self.myself.follows(id);
+        let is_mine = self.restart.stream_of == Some(id) && self.myself.follows(id);
         if is_mine && !self.facts.is_linked {
             let until = self.learned + self.settings.manual_failover_timeout;
-            self.suspension = Some(Suspension { id, until });
+            self.restart.suspension = Some(Suspension { id, until });
         }
     }
 
     /// Resumes replication from the primary, whatever its offset, if no replica has replaced it in time.
     pub(crate) fn end_suspension(&mut self, now: Millis) {
         if self.order.is_none()
-            && self.suspension.take_if(|suspension| now > suspension.until).is_some()
+            && self.restart.suspension.take_if(|suspension| now > suspension.until).is_some()
         {
             self.role_changed();
         }
@@ -55,8 +67,9 @@ impl Cluster {
         id: NodeId,
         header: &Header,
     ) {
-        let is_mine =
-            self.stream_of == Some(id) && self.myself.follows(id) && header.primary.is_none();
+        let is_mine = self.restart.stream_of == Some(id)
+            && self.myself.follows(id)
+            && header.primary.is_none();
         if !is_mine || self.facts.is_linked || self.order.is_some() || self.shard_role.is_some() {
             return;
         }
@@ -68,8 +81,9 @@ impl Cluster {
         }
         // The bus carries only offsets, but this replica has received the stream of this primary.
         let (local, remote) = (self.myself.offset, header.offset);
-        if compare(&Position::in_stream(remote), &Position::in_stream(local)) != Relation::Behind {
-            if self.suspension.take().is_some() {
+        let relation = compare(&Position::in_stream(remote), &Position::in_stream(local));
+        if relation != Relation::Behind || header.marks.has(MessageFlags::REWOUND) {
+            if self.restart.suspension.take().is_some() {
                 self.role_changed();
             }
             return;
@@ -80,7 +94,7 @@ impl Cluster {
         // This lasts until the reply after a failed attempt.
         let until =
             now + self.settings.manual_failover_timeout + self.settings.manual_failover_timeout;
-        if self.suspension.replace(Suspension { id, until }).is_none() {
+        if self.restart.suspension.replace(Suspension { id, until }).is_none() {
             self.role_changed();
         }
         if self.rank() == 0 {

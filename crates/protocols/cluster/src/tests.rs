@@ -228,6 +228,17 @@ fn primary_that_restarts_intact_remains_primary() {
 }
 
 #[test]
+fn standby_primary_that_syncs_to_a_lower_offset_remains_primary() {
+    let mut net = Net::cluster(3, 3);
+    net.hosts[0].offset = 1_000;
+    net.run(100);
+    (net.hosts[0].offset, net.hosts[3].is_link_broken) = (10, true);
+    net.run(3_000);
+    assert!(net.machine(0).is_primary());
+    assert!(net.machine(3).followed().is_some());
+}
+
+#[test]
 fn stale_heartbeat_after_a_pause_does_not_trigger_a_failover() {
     let mut net = Net::cluster(3, 3);
     let stale_heartbeat = net.first_ping(0);

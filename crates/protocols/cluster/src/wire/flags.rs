@@ -81,6 +81,8 @@ impl MessageFlags {
     pub const CANDIDATE: MessageFlags = MessageFlags(1 << 14);
     /// This PONG grants no lease, because its receiver may have been replaced. Specific to Redoubt.
     pub const NO_LEASE: MessageFlags = MessageFlags(1 << 13);
+    /// A full sync has lowered the sender's offset since it started. Specific to Redoubt.
+    pub const REWOUND: MessageFlags = MessageFlags(1 << 12);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {
