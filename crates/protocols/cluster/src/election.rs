@@ -17,7 +17,7 @@ use lineage::{Position, compare};
 use std::collections::BTreeSet;
 
 /// The additional delay for each replica with a better rank, in milliseconds.
-const DELAY_PER_RANK: u64 = 1_000;
+pub(crate) const DELAY_PER_RANK: u64 = 1_000;
 /// The additional delay for each failed primary that is replaced first, if elections take turns.
 const DELAY_PER_PRIMARY: u64 = 500;
 /// The interval at which the vote request is repeated, because a voter may have learned of the failure late.

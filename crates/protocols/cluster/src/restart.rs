@@ -2,9 +2,9 @@
 //!
 //! A primary that restarts before its failure is detected would remain the primary, and its replicas would copy its
 //! data, which may be empty. To prevent that, the replica with the highest offset starts a forced failover as soon as
-//! its primary reports a lower offset than its own. Only the reply to a ping that was sent after the replication
-//! stream stopped is used for this. Any other message may be older than it appears: a replica that was paused can
-//! read it together with later writes.
+//! its primary reports a lower offset than its own. The others follow by rank, in case it cannot win. Only the reply to
+//! a ping that was sent after the replication stream stopped is used for this. Any other message may be older than it
+//! appears: a replica that was paused can read it together with later writes.
 //!
 //! If the primary restarts at a new address, as it does in Kubernetes, replicas do not connect to its server until it
 //! has replied on the bus. Otherwise a full sync could erase their data before they fail over. For the same reason, they
@@ -15,6 +15,7 @@
 //! active region.
 
 use crate::action::{Level, LinkId};
+use crate::election::DELAY_PER_RANK;
 use crate::machine::Cluster;
 use crate::manual_failover::FailoverMode;
 use crate::wire::{Header, MessageFlags};
@@ -37,6 +38,8 @@ pub(crate) struct RestartProtection {
 pub(crate) struct Suspension {
     pub(crate) id: NodeId,
     until: Millis,
+    /// When the primary first reported that it is behind.
+    behind_since: Option<Millis>,
 }
 
 impl Cluster {
@@ -45,7 +48,7 @@ impl Cluster {
         let is_mine = self.restart.stream_of == Some(id) && self.myself.follows(id);
         if is_mine && !self.facts.is_linked {
             let until = self.learned + self.settings.manual_failover_timeout;
-            self.restart.suspension = Some(Suspension { id, until });
+            self.restart.suspension = Some(Suspension { id, until, behind_since: None });
         }
     }
 
@@ -94,10 +97,13 @@ impl Cluster {
         // This lasts until the reply after a failed attempt.
         let until =
             now + self.settings.manual_failover_timeout + self.settings.manual_failover_timeout;
-        if self.restart.suspension.replace(Suspension { id, until }).is_none() {
+        let before = self.restart.suspension.filter(|suspension| suspension.id == id);
+        let since = before.and_then(|suspension| suspension.behind_since).unwrap_or(now);
+        self.restart.suspension = Some(Suspension { id, until, behind_since: Some(since) });
+        if before.is_none() {
             self.role_changed();
         }
-        if self.rank() == 0 {
+        if now >= since + Millis(self.rank() * DELAY_PER_RANK) {
             self.log(
                 Level::Warning,
                 format!(

@@ -141,8 +141,8 @@ fn replica_that_missed_the_last_epoch_can_fail_over() {
 }
 
 /// Returns a cluster whose first primary has just crashed and lost its data.
-fn with_an_emptied_primary() -> Net {
-    let mut net = Net::cluster(3, 3);
+fn with_an_emptied_primary(replicas: usize) -> Net {
+    let mut net = Net::cluster(3, replicas);
     net.hosts[0].offset = 1_000;
     net.run(100);
     net.kill(0);
@@ -153,7 +153,7 @@ fn with_an_emptied_primary() -> Net {
 
 #[test]
 fn primary_that_restarts_empty_is_replaced_immediately() {
-    let mut net = with_an_emptied_primary();
+    let mut net = with_an_emptied_primary(3);
     net.start(0);
     net.wait(300, |net| net.machine(3).is_primary());
     net.wait(300, |net| !net.machine(0).is_primary());
@@ -162,7 +162,7 @@ fn primary_that_restarts_empty_is_replaced_immediately() {
 
 #[test]
 fn empty_primary_is_replaced_if_the_bus_reconnects_before_the_stream_is_found_dead() {
-    let mut net = with_an_emptied_primary();
+    let mut net = with_an_emptied_primary(3);
     net.hosts[3].is_link_broken = true;
     net.start(0);
     let primary = net.id(0);
@@ -178,7 +178,7 @@ fn empty_primary_is_replaced_if_the_bus_reconnects_before_the_stream_is_found_de
 
 #[test]
 fn restarted_replica_replaces_an_empty_primary() {
-    let mut net = with_an_emptied_primary();
+    let mut net = with_an_emptied_primary(3);
     net.kill(3);
     (net.hosts[3].data_of, net.hosts[3].is_link_broken) = (None, true);
     net.start(3);
@@ -188,7 +188,7 @@ fn restarted_replica_replaces_an_empty_primary() {
 
 #[test]
 fn replica_retains_its_data_until_it_can_reach_the_voters() {
-    let mut net = with_an_emptied_primary();
+    let mut net = with_an_emptied_primary(3);
     net.cut.extend([(3, 1), (3, 2)]);
     net.start(0);
     net.run(12_000);
@@ -198,8 +198,20 @@ fn replica_retains_its_data_until_it_can_reach_the_voters() {
 }
 
 #[test]
+fn empty_primary_is_replaced_by_the_second_replica_if_the_first_cannot_reach_the_voters() {
+    for (partitioned, other) in [(3, 6), (6, 3)] {
+        let mut net = with_an_emptied_primary(4);
+        net.cut.extend([(partitioned, 1), (partitioned, 2)]);
+        net.start(0);
+        // The empty primary would serve after 2 s.
+        net.wait(1_900, |net| net.machine(other).is_primary());
+        assert_eq!(net.hosts[other].offset, 1_000);
+    }
+}
+
+#[test]
 fn empty_primary_at_a_new_address_does_not_erase_replicas() {
-    let mut net = with_an_emptied_primary();
+    let mut net = with_an_emptied_primary(3);
     net.start_at(0, "127.0.0.9");
     net.wait(500, |net| net.machine(3).is_primary());
     assert_eq!(net.hosts[3].offset, 1_000);
