@@ -100,8 +100,12 @@ impl<'a> PlanContext<'a> {
         let others = self.observed.pods.iter().filter(|(other, _)| *other != name);
         let views: Vec<_> = others.filter_map(|(_, pod)| pod.view.as_ref()).collect();
         let responds = |id: &str| views.iter().any(|view| view.me.id == id);
-        let mut nodes = views.iter().flat_map(|view| view.all());
-        !views.is_empty() && nodes.all(|node| node.slots.is_empty() || responds(&node.id))
+        let nodes = views.iter().flat_map(|view| view.all());
+        let mut owners = nodes.filter(|node| !node.slots.is_empty()).peekable();
+        // A node on a new volume knows no owner, although the other volumes have one.
+        let expects_owner = self.observed.memory.has_begun && self.keeps_data();
+        let is_known = if expects_owner { owners.peek().is_some() } else { !views.is_empty() };
+        is_known && owners.all(|node| responds(&node.id))
     }
 
     /// Returns whether data outlives a pod. If it does, an empty server requires manual recovery from a backup.
@@ -239,7 +243,14 @@ impl<'a> PlanContext<'a> {
                 "{name} must be removed ({why}), but the Service does not route to {primary} yet"
             )));
         }
-        if !self.is_primary(name) || self.desired.replicas == 0 && self.is_desired(name) {
+        let is_alone = self.desired.replicas == 0 && self.is_desired(name);
+        let is_loading = pod.stage == Stage::Starting && pod.report.is_none() && !pod.is_witness;
+        if is_loading && !is_alone && !self.is_replaced(name) {
+            return Some(Step::Wait(format!(
+                "{name} must be removed ({why}), but it is starting and may be a primary"
+            )));
+        }
+        if !self.is_primary(name) || is_alone {
             let (pod, uid) = (name.to_owned(), pod.uid.clone());
             return Some(Step::Evict { pod, uid, why: why.to_owned() });
         }

@@ -143,6 +143,15 @@ fn run_events(mut world: World, events: &[(Event, u8)]) {
     assert!(world.backup.is_none_or(|backup| backup.is_there && backup.is_served));
 }
 
+/// After the stop, one pod starts on its new volume and knows no other node. The other one has all slots, and starts later.
+#[test]
+fn an_update_waits_for_a_starting_pod_that_may_be_the_primary() {
+    let world = World::healthy(Shape::Sharded { shards: 1, replicas: 0, forwards: false });
+    for turns in 0..15 {
+        run_events(world.clone(), &[(Event::StorageClass("a"), turns), (Event::Stop, 3)]);
+    }
+}
+
 /// Uses the same cases in every run. `PROPTEST_RNG_SEED` selects other cases, and `PROPTEST_CASES` sets their number.
 pub(super) fn cases(count: u32) -> ProptestConfig {
     let is_set = |name: &str| std::env::var_os(name).is_some();

@@ -371,8 +371,9 @@ impl World {
         let missing = desired.members.iter().map(|member| &member.name);
         let mut missing = missing.filter(|name| !self.fenced.contains(*name));
         assert_eq!(missing.find(|name| !self.pods.contains_key(*name)), None, "{pod} is evicted");
-        let has_slots =
-            self.disk(pod).id.as_ref().is_some_and(|id| !self.nodes[id].slots.is_empty());
+        // A forgotten node is unknown until its server has started.
+        let node = self.disk(pod).id.as_ref().and_then(|id| self.nodes.get(id));
+        let has_slots = node.is_some_and(|node| !node.slots.is_empty());
         let leads = self.primary.as_deref() == Some(pod) || has_slots;
         assert!(!leads || desired.replicas == 0, "the primary {pod} was evicted");
     }
