@@ -270,7 +270,9 @@ impl Node {
         process.resident_bytes.store(resident_bytes, Relaxed);
         process.overhead_bytes.store(resident_bytes.saturating_sub(allocated), Relaxed);
         process.measured_us.store(now_us, Relaxed);
-        let is_full = resident_bytes > self.memory().defrag().resident_bytes_max(levels);
+        // Event loops copy their pushes to the clients regardless of the room, so publishers must wait before that.
+        let committed_bytes = resident_bytes + evict::push_bytes(self);
+        let is_full = committed_bytes > self.memory().defrag().resident_bytes_max(levels);
         if is_full && !process.is_full() {
             process.full_since_us.store(now_us, Relaxed);
             process.write_pauses.add(1);
@@ -279,7 +281,7 @@ impl Node {
         process.is_tight.store(resident_bytes > levels.reclaim(), Relaxed);
         process.is_claimed.store(false, Relaxed);
         // Many threads may allocate their step at the same time.
-        let step_bytes = levels.ceiling().saturating_sub(resident_bytes) / 32;
+        let step_bytes = levels.ceiling().saturating_sub(committed_bytes) / 32;
         let step_bytes = step_bytes.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
         NEXT_MEASUREMENT.set(usage::allocated_by_thread() + step_bytes);
     }
@@ -288,6 +290,22 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connections::mailbox::{Mailbox, Message, Push, Via};
+
+    #[test]
+    fn writers_wait_until_pushes_whose_copies_would_not_fit_are_delivered() {
+        let node = Node::new(Arc::default(), &[], 1);
+        node.settings().maxmemory_process.set(64 << 30);
+        let mailbox = Arc::new(Mailbox::new(Box::new(|| ())));
+        node.connections().loops().set(vec![Arc::clone(&mailbox)]);
+        let bytes: Arc<[u8]> = vec![0; 64 << 20].into();
+        let (clients, resp3) = ((0..1_024).collect(), Arc::clone(&bytes));
+        mailbox.send(Message::Push(Push { clients, via: Via::Monitor, resp2: bytes, resp3 }));
+        assert_eq!(node.check_room(true), Room::Soon);
+        mailbox.take();
+        mailbox.mark_delivered();
+        assert_eq!(node.check_room(true), Room::Enough);
+    }
 
     #[test]
     fn clients_wait_before_they_are_disconnected() {
