@@ -244,8 +244,9 @@ impl<'a> PlanContext<'a> {
             )));
         }
         let is_alone = self.desired.replicas == 0 && self.is_desired(name);
-        let is_loading = pod.stage == Stage::Starting && pod.report.is_none() && !pod.is_witness;
-        if is_loading && !is_alone && !self.is_replaced(name) {
+        let has_unknown_role =
+            pod.stage == Stage::Starting && pod.report.is_none() && !pod.is_witness;
+        if has_unknown_role && !is_alone && !self.is_replaced(name) {
             return Some(Step::Wait(format!(
                 "{name} must be removed ({why}), but it is starting and may be a primary"
             )));

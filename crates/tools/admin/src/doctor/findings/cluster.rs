@@ -56,9 +56,11 @@ fn cluster_down(nodes: &[&Server]) -> Option<Finding> {
     let down = nodes.iter().filter(|node| node.is_cluster_down);
     let evidence: Vec<String> = down
         .map(|node| {
-            let suspects = node.members.iter().filter(|member| member.has_flag("fail?")).count();
+            let members = node.members.iter();
+            let unreachable =
+                members.filter(|it| it.has_flag("fail?") || it.has_flag("fail")).count();
             format!(
-                "{} reports cluster_state:fail; nodes that it cannot reach: {suspects}",
+                "{} reports cluster_state:fail; nodes that it cannot reach: {unreachable}",
                 node.at()
             )
         })
@@ -140,6 +142,24 @@ mod tests {
         let topology =
             Topology { servers: (1..).zip(views).map(server).collect(), ..Topology::default() };
         assert_eq!(names(slots, &topology), ["slots-without-node"]);
+    }
+
+    #[test]
+    fn clusterdown_is_reported_unless_uncovered_slots_explain_it() {
+        let down = |lines: &str| {
+            let mut topology = cluster(lines);
+            topology.servers[0].is_cluster_down = true;
+            topology
+        };
+        let lines = "a h:1@2 myself,master - 0 0 1 connected 0-8191\n\
+                     b h:2@2 master,fail? - 0 0 2 connected 8192-16383\n\
+                     c h:3@2 slave,fail b 0 0 2 connected\n";
+        let evidence = &found(slots, &down(lines))[0].evidence;
+        assert_eq!(
+            evidence,
+            &["10.0.0.1:1 reports cluster_state:fail; nodes that it cannot reach: 2"]
+        );
+        assert_eq!(names(slots, &down(&lines.replace("fail?", "fail"))), ["slots-without-node"]);
     }
 
     #[test]
