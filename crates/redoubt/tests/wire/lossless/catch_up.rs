@@ -2,6 +2,7 @@
 
 use super::{elected, group, restart, say, wait_for};
 use crate::server::{Server, ask, request, wait_until};
+use resp::value::Value;
 use tempfile::TempDir;
 
 fn stop(server: Server) -> (u16, TempDir) {
@@ -70,9 +71,15 @@ fn a_voter_needs_a_full_sync_only_after_a_rewrite() {
 #[test]
 fn an_uncommitted_tail_of_an_old_term_is_dropped_locally() {
     let mut servers = group(3);
+    let mut client = servers[0].connect();
+    // Both other voters need the same log. One that lags would receive the rest under the replication ID of the next term.
+    client.set("repl-ping-replica-period", "3600");
     write(&servers[0]);
+    assert_eq!(ask(&mut client, "set committed v"), "OK");
+    let synced = Value::Array(vec![Value::Integer(1), Value::Integer(2)]);
+    assert_eq!(client.call(&["waitaof", "1", "2", "0"]), synced);
     let mut others: Vec<_> = servers.drain(1..).map(stop).collect();
-    let (size, mut client) = (servers[0].info("aof_current_size"), servers[0].connect());
+    let size = servers[0].info("aof_current_size");
     client.send(&request(&["set", "uncommitted", &"v".repeat(10_000)]));
     servers[0].wait_for_info_that("aof_current_size", |now| now > size + 10_000);
     let former = stop(servers.remove(0));
