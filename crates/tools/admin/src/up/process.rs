@@ -9,6 +9,7 @@ use base::Millis;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use std::fs;
+use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -45,7 +46,11 @@ impl Process {
         let Ok(handle) = pidfd_open(id, PidfdFlags::empty()) else { return Ok(None) };
         let is_node = match fs::read_link(format!("/proc/{id}/cwd")) {
             Ok(cwd) => cwd == directory,
-            // The link is unreadable for another user's process, and for all processes without /proc.
+            // An exiting process loses its directory before its last thread closes the ports, so it is awaited below.
+            Err(error) if Path::new(&format!("/proc/{id}")).exists() => {
+                error.kind() == ErrorKind::NotFound
+            }
+            // Either /proc hides the processes of other users, or there is no /proc.
             Err(_) => !Path::new("/proc/self").exists(),
         };
         if !is_node {
