@@ -97,9 +97,9 @@ pub(crate) fn detect_failures(nodes: &[Node]) {
 fn a_replica_replaces_its_dead_primary_and_has_its_data() {
     let mut nodes = cluster();
     // Slot 866 belongs to the first node.
-    nodes[0].ok("set hello world");
-    nodes[3].wait("info replication", |text| !text.contains("slave_repl_offset:0\r\n"));
-    assert_eq!(format!("{:?}", nodes[0].server.connect().call(&["wait", "1", "0"])), "Integer(1)");
+    let mut client = nodes[0].server.connect();
+    assert_eq!(ask(&mut client, "set hello world"), "OK");
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
     let dir = nodes.remove(0).server.kill();
     detect_failures(&nodes);
     let successor = &nodes[2];

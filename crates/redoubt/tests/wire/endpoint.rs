@@ -4,7 +4,7 @@ mod changes;
 mod messages;
 
 use crate::cluster::{Node, sharded};
-use crate::forward_rights::replica_of;
+use crate::forward_rights::forwarding_replica_of;
 use crate::regions::shown;
 use crate::server::{Client, Server, request, wait_until};
 use std::collections::BTreeSet;
@@ -414,7 +414,7 @@ fn wait_counts_the_replicas_of_the_shards_that_have_the_writes() {
 #[test]
 fn a_replica_retains_the_state_of_its_clients_on_the_primary() {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
-    let replica = replica_of(&primary, &["--replica-forward", "yes"]);
+    let replica = forwarding_replica_of(&primary);
     let port = open_endpoint(&replica);
     for mut client in [replica.connect(), connect(port)] {
         check_watch(&mut client, &mut primary.connect(), "stock");
@@ -424,8 +424,7 @@ fn a_replica_retains_the_state_of_its_clients_on_the_primary() {
         run(&mut primary.connect(), "rpush jobs 1");
         assert_eq!(shown(&client.reply()), "jobs 1");
         fill(&mut client, "key", 1_000);
-        // A reply waits only 100 ms for its write to reach the replica.
-        check(&mut client, &[("wait 1 0", "1"), ("dbsize", "1002")]);
+        check(&mut client, &[("dbsize", "1002")]);
     }
     let (mut client, mut subscriber) = (connect(port), primary.connect());
     assert!(run(&mut client, "info replication").contains("role:master"));

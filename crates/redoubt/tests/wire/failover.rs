@@ -42,7 +42,7 @@ pub fn pair(of_replica: &[&str]) -> (Server, Server) {
     (primary, replica)
 }
 
-/// The setting that extends the periods after a switchover.
+/// The setting that extends the periods after a switchover, and the wait for the replication of a forwarded write.
 pub const SCALE: &str = "debug-switchover-scale";
 
 /// Subscribes like a sentinel, so that the server forwards writes after a switchover. No period of the switchover expires
@@ -299,7 +299,7 @@ fn a_replica_forwards_writes_to_its_primary_if_configured() {
     let mut check =
         |line: &str, expected: &str| assert_eq!(ask(&mut client, line), expected, "{line}");
     check("incr n", refused);
-    check("config set replica-forward yes", "OK");
+    check(&format!("config set replica-forward yes {SCALE} 1000"), "OK");
     for number in 1..100 {
         check("incr n", &format!("Integer({number})"));
         check("get n", &number.to_string());

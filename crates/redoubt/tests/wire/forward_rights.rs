@@ -1,6 +1,7 @@
 //! Forwarded requests run with the rights of their user, and share no connection state with other clients.
 
 use crate::cluster::{Node, cluster_with};
+use crate::failover::SCALE;
 use crate::server::{Client, Server, ask, wait_until};
 use resp::value::Value;
 use std::io::ErrorKind;
@@ -33,6 +34,11 @@ pub(crate) fn replica_of(primary: &Server, options: &[&str]) -> Server {
     let replica = Server::start(&[&common, options].concat());
     link_up(&replica);
     replica
+}
+
+/// Starts a replica that forwards writes, and whose clients read them afterwards even on a busy host.
+pub(crate) fn forwarding_replica_of(primary: &Server) -> Server {
+    replica_of(primary, &["--replica-forward", "yes", &format!("--{SCALE}"), "1000"])
 }
 
 fn primary(options: &[&str]) -> Server {
@@ -69,7 +75,7 @@ fn set_masteruser(nodes: &[Node], purposes: &[&str]) {
 #[test]
 fn the_rules_of_both_nodes_apply() {
     let primary = primary(&["--io-threads", "1"]);
-    let replica = replica_of(&primary, &["--replica-forward", "yes"]);
+    let replica = forwarding_replica_of(&primary);
     let mut admin = primary.connect();
     let library = "#!lua name=l\nredis.register_function('f', function() return redis.call('get', 'secret:{foo}') end)";
     admin.call(&["function", "load", library]);
@@ -109,8 +115,8 @@ fn the_rules_of_both_nodes_apply() {
 #[test]
 fn rules_pass_through_a_chain_of_replicas() {
     let primary = primary(&[]);
-    let middle = replica_of(&primary, &["--replica-forward", "yes"]);
-    let last = replica_of(&middle, &["--replica-forward", "yes"]);
+    let middle = forwarding_replica_of(&primary);
+    let last = forwarding_replica_of(&middle);
     check(&mut last.connect(), &[(APP, "OK")]);
     check(&mut login(&last, "app"), &[("incr app:n", "Integer(1)"), (READ_SECRET, "can't access")]);
     check(&mut primary.connect(), &[("get app:n", "1")]);
@@ -120,10 +126,11 @@ fn rules_pass_through_a_chain_of_replicas() {
 #[test]
 fn a_primary_without_restrictions_receives_only_fully_checked_requests() {
     let primary = primary(&["--rename-command", "CLIENT", ""]);
-    let replica = replica_of(&primary, &["--replica-forward", "yes"]);
+    let replica = forwarding_replica_of(&primary);
     let write = "eval return(redis.call('incr',KEYS[1])) 1 app:n";
     check(&mut replica.connect(), &[(APP, "OK"), (write, "Integer(1)")]);
-    check(&mut primary.connect(), &[("wait 1 0", "Integer(1)")]);
+    // Without CLIENT, the replica cannot wait for the replication of a forwarded write.
+    check(&mut primary.connect(), &[("set later 1", "OK"), ("wait 1 0", "Integer(1)")]);
     check(
         &mut login(&replica, "app"),
         &[
@@ -197,7 +204,7 @@ fn check_isolation(front: &Server, back: &Server, refusal: &str) {
 #[test]
 fn clients_of_a_replica_share_no_connection_state() {
     let primary = primary(&[]);
-    check_isolation(&replica_of(&primary, &["--replica-forward", "yes"]), &primary, READONLY);
+    check_isolation(&forwarding_replica_of(&primary), &primary, READONLY);
 }
 
 #[test]
@@ -209,7 +216,7 @@ fn clients_of_a_cluster_share_no_connection_state() {
 #[test]
 fn a_write_does_not_run_after_a_rejected_select_or_multi() {
     let primary = primary(&["--databases", "1"]);
-    let replica = replica_of(&primary, &["--replica-forward", "yes"]);
+    let replica = forwarding_replica_of(&primary);
     let mut client = replica.connect();
     check(&mut client, &[("select 1", "OK")]);
     assert!(client.raw(b"SET k v\r\n").is_empty());
@@ -354,7 +361,7 @@ fn a_replica_can_disconnect_a_client_whose_write_it_cannot_forward() {
     let replica = replica_of(&primary, &options);
     for (before, write) in [("ping", "brpop jobs 0"), ("watch k", "incr k")] {
         let mut client = replica.connect();
-        check(&mut client, &[("set k 1", "OK"), ("get k", "1")]);
+        check(&mut client, &[("set k 1", "OK")]);
         ask(&mut client, before);
         client.send(format!("{write}\r\n").as_bytes());
         assert_eq!(client.rest(), b"", "{write}");

@@ -8,7 +8,7 @@
 use crate::cluster::cluster_with;
 use crate::endpoint::open_endpoint;
 use crate::failover::pose_as_sentinel;
-use crate::forward_rights::{link_up, login, replica_of};
+use crate::forward_rights::{forwarding_replica_of, link_up, login, replica_of};
 use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
 use spec::{Arg, ArgKind, Channels, CommandSpec, Flag, Group};
@@ -304,7 +304,7 @@ fn transactions_scripts_and_replicas_have_the_rights_of_a_direct_request() {
     let expected = direct(&primary, &cases);
     compare_at(&primary, &primary, &cases, &expected);
 
-    let replica = replica_of(&primary, &["--replica-forward", "yes"]);
+    let replica = forwarding_replica_of(&primary);
     define_users(&replica, None);
     define_users(&primary, Some("~* &* +@all"));
     compare_at(&replica, &primary, &cases, &expected);
@@ -379,7 +379,8 @@ fn a_switchover_forwards_with_the_rights_of_a_direct_request() {
     compare(&cases, &expected, true, |case, wrapper| {
         let Some((case, expected)) = case else {
             reset_data(primary);
-            assert_eq!(ask(&mut primary.connect(), "wait 1 0"), "Integer(1)");
+            let offset = primary.info("master_repl_offset");
+            first.wait_for_info_that("master_repl_offset", |own| own >= offset);
             return None;
         };
         // Such a client waits until Sentinel disconnects it.

@@ -109,7 +109,8 @@ macro_rules! replication_settings {
         /// during the sync are then buffered on the replica instead of the primary.
         dual_channel_replication_enabled: Flag =
             Row::flag("dual-channel-replication-enabled", false);
-        /// For tests: multiplies the periods for which the old primary serves its clients after a switchover.
+        /// For tests: multiplies the periods for which the old primary serves its clients after a switchover, and for which
+        /// a forwarded reply waits for replication.
         debug_switchover_scale: Number = Row::number("debug-switchover-scale", 1, 1, 10_000).hidden();
     } } };
 }

@@ -220,7 +220,7 @@ impl Forwarder {
             Some(Expected::Preparation) => {
                 link.cause = link.cause.take().or_else(|| error_in(frame));
             }
-            Some(Expected::Position) => self.handle_position(connections, link, Some(frame)),
+            Some(Expected::Position) => self.handle_position(node, connections, link, Some(frame)),
             Some(Expected::Multi(ticket)) => match client_of(connections, ticket) {
                 Some(client) if frame.starts_with(b"-") => {
                     link.is_retired = true;
@@ -384,6 +384,7 @@ impl Forwarder {
     /// Records the position of the link's last write for the clients that have written, or that it is unknown.
     fn handle_position(
         &mut self,
+        node: &Node,
         connections: &mut Connections,
         link: &mut Link,
         frame: Option<&[u8]>,
@@ -399,7 +400,7 @@ impl Forwarder {
                 || Some(link.address.clone()),
             );
             if let Some(offset) = offset.filter(|_| link.profile.peer == Peer::Primary) {
-                window.note_primary_offset(offset, self.now);
+                window.note_primary_offset(node, offset, self.now);
             }
             window.in_flight -= 1;
             self.touch(client.slot, client.state);
@@ -442,7 +443,7 @@ impl Forwarder {
     ) {
         let Some(mut link) = self.links[at].take() else { return };
         self.discard(at, &link);
-        self.handle_position(connections, &mut link, None);
+        self.handle_position(node, connections, &mut link, None);
         // A node that rejects a connection sends the reason before closing it.
         let reason = if let Stage::Handshake(_, errors) = &link.stage {
             errors.first().cloned().flatten()

@@ -9,6 +9,7 @@ use base::{Millis, Offset};
 use engine::Node;
 use engine::budget::Uncounted;
 use engine::forwarding::{Destination, Reply, Route};
+use engine::role::failover;
 use std::ops::Range;
 
 /// The limits at which a client waits for its calls.
@@ -239,8 +240,9 @@ impl Window {
     }
 
     /// Records that the calls have written up to `offset` on the primary.
-    pub(super) fn note_primary_offset(&mut self, offset: Offset, now: Millis) {
-        self.replication = (self.replication.0.max(offset), now + REPLICATION_TIMEOUT);
+    pub(super) fn note_primary_offset(&mut self, node: &Node, offset: Offset, now: Millis) {
+        let deadline = now + failover::scaled(node, REPLICATION_TIMEOUT);
+        self.replication = (self.replication.0.max(offset), deadline);
     }
 
     /// Returns whether the replies wait, because the client's next read on this node must see its writes.
