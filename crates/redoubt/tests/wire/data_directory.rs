@@ -253,7 +253,9 @@ fn temporary_files_of_a_killed_server_are_removed() {
     let directory = server.dir.path().join("appendonlydir");
     let temporaries = |directory: &Path| {
         let names = fs::read_dir(directory).unwrap().flatten().map(|entry| entry.file_name());
-        names.filter(|name| name.to_string_lossy().starts_with("temp-")).count()
+        let names = names.map(|name| name.to_string_lossy().into_owned());
+        // A temporary manifest remains until the next change of the manifest, which reuses its name.
+        names.filter(|name| name.starts_with("temp-") && !name.ends_with(".manifest")).count()
     };
     wait_until(|| temporaries(&directory) > 0, || "no rewrite starts".to_owned());
     client.call(&["bgsave"]);

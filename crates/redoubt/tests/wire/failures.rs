@@ -132,9 +132,13 @@ fn bulk_array(args: &[&str]) -> Value {
 fn a_replica_that_panics_in_the_stream_requests_a_full_sync() {
     let (primary, replica) = pair();
     assert_eq!(replica.connect().call(&["debug", "panic-on-change", "hash"]), ok());
-    primary.connect().call(&["hset", "hash", "a", "1"]);
+    let mut client = primary.connect();
+    // The full sync ends the failure, so it must wait until that has been observed.
+    client.set("repl-diskless-sync-delay", "1000");
+    client.call(&["hset", "hash", "a", "1"]);
     wait_until(|| has_failed(&replica), || section(&replica, "server"));
     assert!(section(&replica, "replication").contains("slave_priority:0\r\n"));
+    client.set("repl-diskless-sync-delay", "0");
     agree(&primary, &replica);
     assert!(section(&replica, "replication").contains("slave_priority:100\r\n"));
     assert_eq!(primary.info("sync_full"), 2);

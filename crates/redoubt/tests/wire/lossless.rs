@@ -403,12 +403,13 @@ fn a_recovery_says_what_may_be_lost_and_starts_a_new_group() {
     assert_refused(&survivor, "get k", "MASTERDOWN");
     assert!(say(&survivor, "lossless recover force").starts_with("This server has the log"));
     assert_eq!(say(&survivor, "get k"), "v");
+    // The old voter would leave its group as soon as it reaches the survivor.
+    survivor.freeze();
     let old = restart(dir, port, &[]);
-    let add = format!("lossless add {}", address(&old));
-    assert_refused(&survivor, &add, "LOSSLESS RESET");
     assert_refused(&old, "lossless disable", "LOSSLESS RESET");
     assert_eq!(say(&old, "lossless reset"), "OK");
-    assert_eq!(say(&survivor, &add), "OK");
+    survivor.signal("CONT");
+    assert_eq!(say(&survivor, &format!("lossless add {}", address(&old))), "OK");
 }
 
 #[test]
