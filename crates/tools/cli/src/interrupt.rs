@@ -31,6 +31,12 @@ impl Interrupt {
         Ok(interrupt)
     }
 
+    /// Creates a state in which setting `received` stands for the signal, which would reach every test of the process.
+    #[cfg(test)]
+    pub(crate) fn of_flag(received: Arc<AtomicBool>) -> Interrupt {
+        Interrupt { received, terminates: Arc::default() }
+    }
+
     /// Sets whether the signal is caught (`true`) or terminates the process. Clears any pending signal.
     pub(crate) fn hold(&self, holds: bool) {
         self.terminates.store(!holds, Ordering::Release);

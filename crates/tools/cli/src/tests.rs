@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::io::{Cursor, Write};
 use std::net::{TcpListener, TcpStream};
 use std::rc::Rc;
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread::spawn;
 
 /// Returns the reply to a request, given as space-separated arguments. `None` closes the connection.
@@ -337,19 +338,20 @@ fn prompt_shows_the_connection_state() {
 
 #[test]
 fn ctrl_c_interrupts_the_command_but_not_the_session() {
+    static RECEIVED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
     let server = server(|request| {
         if matches!(request, "ping" | "SELECT 3") {
             return Some("+PONG\r\n");
         }
         // The command has been sent, so the client is waiting for a reply that never arrives.
-        signal_hook::low_level::raise(signal_hook::consts::SIGINT).unwrap();
+        RECEIVED.store(true, Ordering::Release);
         Some(if request.starts_with("blpop") { "" } else { "+OK\r\n" })
     });
     let Ok(Request::Run(options)) = options::parse(&[], true) else { panic!("no options") };
     let mut console = Console { output: Box::new(Sink::default()), ..Console::of_process() };
     let options = Options { port: server.port, db: 3, ..*options };
     let mut session = Session::new(options, Source::Lines);
-    session.interrupt = Some(interrupt::Interrupt::watch().unwrap());
+    session.interrupt = Some(interrupt::Interrupt::of_flag(Arc::clone(&RECEIVED)));
     for line in
         ["subscribe c", "psubscribe c*", "ssubscribe c", "monitor", "blpop k 0", "-1 ping x"]
     {
