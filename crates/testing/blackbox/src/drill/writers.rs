@@ -171,7 +171,8 @@ impl Writer {
                 return Some(Ok(found));
             }
             self.process.ended().map(|status| {
-                self.seen.extend(self.lines.try_iter());
+                // The reader thread may not have passed on the last lines yet.
+                self.seen.extend(self.lines.iter());
                 let found = self.seen.iter().find_map(|line| wanted(line));
                 found.ok_or_else(|| Failure::new(format!("a client exited with {status}")))
             })
