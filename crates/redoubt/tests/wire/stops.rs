@@ -88,3 +88,15 @@ fn a_signal_also_waits_for_an_initial_aof_that_starts_during_the_shutdown() {
     client.send(&request(&["config", "set", "rdb-key-save-delay", "0"]));
     assert_eq!(primary.code(), Some(0));
 }
+
+/// Scripts start the next server as soon as `redis-cli shutdown` returns.
+#[test]
+fn the_client_that_requests_a_shutdown_is_disconnected_last() {
+    let node = crate::cluster::start_with(tempfile::tempdir().unwrap(), &["--pidfile", "pid"]);
+    let server = node.unwrap().server;
+    let (mut client, pid_file) = (server.connect(), server.dir.path().join("pid"));
+    assert!(pid_file.exists());
+    client.send(b"SHUTDOWN\r\n");
+    assert_eq!(client.rest(), b"");
+    assert!(!pid_file.exists(), "the server is still running");
+}

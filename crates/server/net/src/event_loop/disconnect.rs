@@ -226,7 +226,12 @@ impl LoopState<'_> {
                 if connection.in_flight == 0 && may_send {
                     let _ = connection.write();
                 }
-                self.end_session(connection);
+                if matches!(connection.session.blocked, Some(Blocked::Shutdown)) {
+                    // The exit closes this socket together with the file locks, so its client can then start a server.
+                    std::mem::forget(connection);
+                } else {
+                    self.end_session(connection);
+                }
             }
         }
     }
