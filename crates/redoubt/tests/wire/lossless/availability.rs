@@ -127,7 +127,8 @@ fn reads_continue_while_a_majority_of_the_disks_is_full() {
         let mut writer = servers[0].connect();
         writer.send(&request(&["set", "a", "new"]));
         wait_for(&servers[0], "has_quorum", "0");
-        servers[0].connect().set("lossless-election-timeout", "300");
+        // The reply is dropped after 10 timeouts. A pause of one timeout would end the term.
+        servers[0].connect().set("lossless-election-timeout", "900");
         assert_eq!(writer.rest(), b"", "the outcome of the write is unknown");
         assert_refused(
             &servers[0],

@@ -8,9 +8,10 @@ fn replica_of(primary: &Server) -> Server {
     let port = primary.port.to_string();
     let replica =
         Server::start(&["--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", &port]);
-    let mut client = replica.connect();
+    // The backup asks the primary, which lists the replica only after its first acknowledgment.
+    let (mut client, row) = (primary.connect(), format!("port={},state=online", replica.port));
     wait_until(
-        || ask(&mut client, "info replication").contains("master_link_status:up"),
+        || ask(&mut client, "info replication").contains(&row),
         || "the replica does not sync".to_owned(),
     );
     replica
