@@ -178,8 +178,12 @@ impl Quorum {
         Ok(machine)
     }
 
-    /// Changes the settings.
-    pub fn set_settings(&mut self, settings: Settings) {
+    /// Changes the settings. A shorter election timeout also applies to the wait that is in progress.
+    pub fn set_settings(&mut self, now: Millis, settings: Settings) {
+        if settings.election_timeout < self.settings.election_timeout {
+            let latest = self.follower.promised_until.max(now + settings.election_timeout);
+            self.follower.election_at = self.follower.election_at.min(latest);
+        }
         self.settings = settings;
     }
 

@@ -2,7 +2,7 @@
 
 use super::{FAILOVER, group};
 use crate::memory::{Group, Server};
-use crate::{Request, Response};
+use crate::{Request, Response, Settings};
 use base::Millis;
 
 enum Packet {
@@ -62,6 +62,25 @@ fn elections_succeed_on_slow_disks() {
         run_with_blocking_saves(&mut group, Millis(8_000));
         assert!((1..count).any(|index| group.status(index).has_quorum), "{save_times:?}");
     }
+}
+
+#[test]
+fn a_shorter_election_timeout_applies_without_another_heartbeat() {
+    let set_timeout = |group: &mut Group, election_timeout| {
+        for index in [1, 2] {
+            let Server { machine, host } = group.server(index);
+            machine.set_settings(host.now, Settings { election_timeout, ..machine.settings });
+        }
+    };
+    let mut group = group(3, 3);
+    set_timeout(&mut group, Millis(600_000));
+    group.run(FAILOVER);
+    group.host(0).is_isolated = true;
+    group.run(Millis(5_000));
+    assert_eq!(group.primaries(), []);
+    set_timeout(&mut group, Millis(1_000));
+    group.run(Millis(5_000));
+    assert_eq!(group.primaries().len(), 1);
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl Driver {
             // CLUSTER RESET gives a node that is not a member a new ID.
             self.cluster_id =
                 self.node().services().cluster().map(engine::services::ClusterService::node_id);
-            self.machine.set_settings(settings(self.node(), self.cluster_id));
+            self.machine.set_settings(clock::monotonic(), settings(self.node(), self.cluster_id));
             for message in messages.try_iter() {
                 match message {
                     Message::Request(request, waiter) => self.handle_request(request, waiter),
