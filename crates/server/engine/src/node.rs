@@ -386,10 +386,11 @@ impl Node {
         }
     }
 
-    /// Records the end of the save in progress.
+    /// Records the end of the save in progress. Writes are rejected or accepted again before a client can see that end.
     pub fn finish_save(&self, outcome: SaveOutcome) {
-        self.persistence.saves().finish(outcome);
+        self.persistence.saves().set_status(outcome);
         self.derive_gates();
+        self.persistence.saves().finish(outcome);
     }
 
     /// Resets the statistics of all parts, for `CONFIG RESETSTAT`.

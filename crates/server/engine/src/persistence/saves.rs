@@ -133,13 +133,17 @@ impl Saves {
         state.last_duration_s = i64::try_from(took).unwrap_or(i64::MAX);
         state.last_ahead_bytes = state.running.take().map_or(0, |scan| scan.ahead_bytes());
         (state.keys_saved, state.keys_total) = (0, 0);
+        if let SaveOutcome::Saved(changes) = outcome {
+            state.saves += 1;
+            state.saved_changes = changes;
+            state.last_save_s = base::clock::unix().0 / 1000;
+        }
+    }
+
+    /// Records whether the save in progress has failed. An abandoned save retains the previous status.
+    pub(crate) fn set_status(&self, outcome: SaveOutcome) {
         match outcome {
-            SaveOutcome::Saved(changes) => {
-                state.saves += 1;
-                state.saved_changes = changes;
-                state.last_save_s = base::clock::unix().0 / 1000;
-                self.failed.store(false, Ordering::Release);
-            }
+            SaveOutcome::Saved(_) => self.failed.store(false, Ordering::Release),
             SaveOutcome::Failed => self.failed.store(true, Ordering::Release),
             SaveOutcome::Abandoned => {}
         }
