@@ -359,9 +359,10 @@ fn a_replica_can_disconnect_a_client_whose_write_it_cannot_forward() {
     let primary = primary(&[]);
     let options = ["--replica-forward", "yes", "--replica-forward-disconnect", "yes"];
     let replica = replica_of(&primary, &options);
+    replica.connect().set(SCALE, "1000");
     for (before, write) in [("ping", "brpop jobs 0"), ("watch k", "incr k")] {
         let mut client = replica.connect();
-        check(&mut client, &[("set k 1", "OK")]);
+        check(&mut client, &[("set k 1", "OK"), ("get k", "1")]);
         ask(&mut client, before);
         client.send(format!("{write}\r\n").as_bytes());
         assert_eq!(client.rest(), b"", "{write}");

@@ -403,6 +403,9 @@ fn a_recovery_says_what_may_be_lost_and_starts_a_new_group() {
     assert_refused(&survivor, "get k", "MASTERDOWN");
     assert!(say(&survivor, "lossless recover force").starts_with("This server has the log"));
     assert_eq!(say(&survivor, "get k"), "v");
+    let unrelated = group(3);
+    let add = format!("lossless add {}", address(&unrelated[1]));
+    assert_refused(&survivor, &add, "LOSSLESS RESET");
     // The old voter would leave its group as soon as it reaches the survivor.
     survivor.freeze();
     let old = restart(dir, port, &[]);

@@ -1,5 +1,6 @@
 //! Shutdown during other work. A load is aborted immediately, because no data can be lost.
 
+use crate::cluster;
 use crate::server::{Client, Process, Server, request, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
@@ -92,8 +93,8 @@ fn a_signal_also_waits_for_an_initial_aof_that_starts_during_the_shutdown() {
 /// Scripts start the next server as soon as `redis-cli shutdown` returns.
 #[test]
 fn the_client_that_requests_a_shutdown_is_disconnected_last() {
-    let node = crate::cluster::start_with(tempfile::tempdir().unwrap(), &["--pidfile", "pid"]);
-    let server = node.unwrap().server;
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = cluster::start_with(dir, &["--pidfile", "pid"]).expect("a node").server;
     let (mut client, pid_file) = (server.connect(), server.dir.path().join("pid"));
     assert!(pid_file.exists());
     client.send(b"SHUTDOWN\r\n");
