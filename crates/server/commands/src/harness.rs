@@ -3,6 +3,7 @@
 use base::Offset;
 use engine::role::replication::ReplicaRow;
 use psync::primary::Channel;
+use psync::primary::ReplicaState;
 use std::ops::{Deref, DerefMut};
 use testnode::TestNode;
 
@@ -33,7 +34,7 @@ impl DerefMut for Server {
 }
 
 /// Returns the INFO and ROLE entry of a replica that has no lag.
-pub(crate) fn replica_row(port: u16, state: &'static str, offset: Offset) -> ReplicaRow {
+pub(crate) fn replica_row(port: u16, state: ReplicaState, offset: Offset) -> ReplicaRow {
     ReplicaRow {
         host: "127.0.0.1".into(),
         port,

@@ -18,10 +18,10 @@ use conf::{AppendFsync, ProtectedAction, Settings};
 use engine::Node;
 use engine::connections::mailbox::Mailbox;
 use engine::gates::FILE;
+use engine::role::{Actor, LocalRole};
 use keyspace::StoredEntry;
 use persist::append_only::{self, AofTail, load};
 use persist::snapshot::LoadOptions;
-use psync::History;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -90,12 +90,7 @@ fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<
         loaded.tail
     });
     append_only::start(&node, tail).map_err(|error| error.to_string())?;
-    let end = node.role().log().end();
-    node.role()
-        .replication()
-        .state()
-        .history
-        .shift(end, RunId::generate(&mut Random::from_system()));
+    node.role().restart_history();
     Ok(node)
 }
 
@@ -478,11 +473,12 @@ fn a_restart_resumes_at_the_offset_where_the_file_ends() {
     client.run("set k 2");
     drop(client);
     append_only::flush(&node).expect("a flush");
-    let (end, replid) = (node.role().log().end(), node.role().replication().state().history.replid);
+    let (end, replid) =
+        (node.role().log().end(), node.role().replication().state().history().replid);
     assert!(end > Offset(0));
     append_only::stop(&node).expect("a flush");
     let node = start(&template, &disk.kill(), AppendFsync::Everysec).expect("a start");
-    let history = node.role().replication().state().history;
+    let history = node.role().replication().state().history();
     assert_eq!(
         (node.role().log().end(), history.replid2, history.second_offset),
         (end, replid, Some(end))
@@ -644,15 +640,17 @@ fn a_file_that_is_turned_off_before_its_first_sync_fails_holds_nothing() {
     let _ = append_only::stop(&node);
 }
 
-/// Gives `node` a new replication history, as a full sync does, but keeps its data.
+/// Gives `node` a new replication history, as a full sync and a promotion do, but keeps its data.
 fn replace_history(node: &Node) {
     let exclusive = node.data().keyspace().global_lock.exclusive();
-    let mut state = node.role().replication().state();
-    state.history = History::new(RunId::generate(&mut Random::from_system()));
-    node.role().log().reset(Offset(1_000));
-    node.persistence().append_only().history_replaced(node.role().barrier());
-    drop(state);
-    drop(exclusive);
+    let actor = Actor::Administrator { reports_demotion: false };
+    let primary = base::HostPort::new("127.0.0.1", 1);
+    node.change_role(&exclusive, LocalRole::Replica(Some(primary)), actor).expect("a demotion");
+    let replid = RunId::generate(&mut Random::from_system());
+    node.role().replace_history(&exclusive, replid, Offset(1_000), None, || {
+        node.persistence().append_only().history_replaced(node.role().barrier());
+    });
+    node.change_role(&exclusive, LocalRole::Primary, actor).expect("a promotion");
 }
 
 #[test]

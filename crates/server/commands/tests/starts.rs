@@ -6,8 +6,7 @@ mod servers;
 
 use base::disk::Disk;
 use base::disk::memory::MemoryDisk;
-use base::random::Random;
-use base::{HostPort, Millis, Offset, RunId};
+use base::{HostPort, Millis, Offset};
 use client::Client;
 use conf::Settings;
 use engine::Node;
@@ -73,12 +72,6 @@ fn a_directory_of_an_earlier_version_is_opened() {
     append_only::stop(&node).expect("a flush");
 }
 
-/// Starts a new replication history at the end of the log.
-fn begin_history(node: &Node) {
-    let fresh = RunId::generate(&mut Random::from_system());
-    node.role().replication().state().history.shift(node.role().log().end(), fresh);
-}
-
 /// Checks that the file receives the contents of the log and is not recreated.
 fn check_file_continues(node: &Node) {
     append_only::flush(node).expect("a flush");
@@ -130,12 +123,12 @@ fn nothing_expires_while_data_is_loaded() {
 fn a_replica_that_resumes_its_history_keeps_its_file() {
     let disk = one_key();
     let (node, tail) = loaded(&disk);
-    let before = node.role().replication().state().history;
+    let before = node.role().replication().state().history();
     append_only::start(&node, tail).expect("a start");
     // A server does this at startup, and reverts it when its primary accepts a partial resync.
-    begin_history(&node);
+    node.role().restart_history();
     become_replica(&node);
-    node.role().replication().state().history = before;
+    node.role().continue_history(&node.data().keyspace().global_lock.exclusive(), before.replid);
     node.role().log().append_raw(SET_K_2);
     check_file_continues(&node);
     let end = node.role().log().end();
@@ -151,12 +144,12 @@ fn later_writes_belong_to_the_latest_replication_id() {
     let disk = one_key();
     let (node, tail) = loaded(&disk);
     append_only::start(&node, tail).expect("a start");
-    begin_history(&node);
+    node.role().restart_history();
     // The node becomes a replica and then a primary again before any write.
-    begin_history(&node);
+    node.role().restart_history();
     Client::new(&node).run("set k 2");
     check_file_continues(&node);
-    let place = (node.role().replication().state().history.replid, node.role().log().end());
+    let place = (node.role().replication().state().history().replid, node.role().log().end());
     append_only::stop(&node).expect("a flush");
     let directory = append_only::directory(node.settings(), node.persistence().disk());
     let found = load::find(&directory, None).expect("readable").expect("a file");

@@ -1,9 +1,10 @@
 //! The node's role in its group: what it is, its replication log, and the mechanisms that hold back writes and replies.
 //!
 //! `state` defines the role, and `transition` changes it. `admission` derives the admission checks from it, and `policy`
-//! everything else that other modules need.
+//! everything else that other modules need. `ancestry` owns the history, the epoch and the group.
 
 mod admission;
+mod ancestry;
 pub mod barrier;
 pub mod failover;
 pub mod fence;
@@ -89,7 +90,7 @@ impl Role {
     /// Returns the identity that this node presents to other Redoubt nodes.
     pub fn identity(&self) -> psync::Identity {
         let state = self.replication.state();
-        psync::Identity { group: state.group, node: self.node_id, epoch: state.epoch }
+        psync::Identity { group: state.group(), node: self.node_id, epoch: state.epoch() }
     }
 
     /// Returns the replication log.

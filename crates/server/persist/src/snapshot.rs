@@ -96,7 +96,7 @@ impl SnapshotPoint {
             return None;
         }
         let cut = SnapshotPoint::take(node, exclusive, dialect)?;
-        let replid = node.role().replication().state().history.replid;
+        let replid = node.role().replication().state().history().replid;
         Some(SnapshotPoint {
             replid,
             refusal: unloadable_keys(node.data().keyspace(), dialect),
@@ -113,7 +113,7 @@ impl SnapshotPoint {
         let queues = Arc::clone(node.persistence().snapshot_queues());
         let records = Arc::new(Records::new(form, node.snapshot_clock(), limits, queues));
         let offset = node.role().log().end();
-        let replid = node.role().replication().state().history.resumable(offset);
+        let replid = node.role().replication().state().history().resumable(offset);
         let scan = node
             .data()
             .keyspace()

@@ -1,7 +1,6 @@
 //! The changes of a node's replication history: at startup, when it starts to replicate, and after a sync.
 
 use crate::settings;
-use base::random::Random;
 use base::{HostPort, Millis, Offset, RunId};
 use engine::Node;
 use engine::connections::user_readiness::Stage;
@@ -13,11 +12,9 @@ use psync::{History, PeerIdentity, Primary, Replica};
 /// Ends the replication history of the data loaded at startup, and starts a new one at its offset.
 pub fn restart(node: &Node, group: RunId, epoch: u64) {
     let role = node.role();
-    let mut state = role.replication().state();
-    state.epoch = state.epoch.max(epoch);
-    state.group = group;
-    if state.link.ever_synced {
-        state.history.reload(role.log().end(), RunId::generate(&mut Random::from_system()));
+    role.load_identity(group, epoch);
+    if role.replication().state().link.ever_synced {
+        role.restart_history();
         role.log().retain(settings::backlog_bytes(node));
     }
 }
@@ -29,7 +26,7 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     let end = node.role().log().end();
     let state = node.role().replication().state();
     let (history, ever_synced, is_user_request) =
-        (state.history, state.link.ever_synced, state.is_user_request);
+        (state.history(), state.link.ever_synced, state.is_user_request);
     let is_switchover = state.failover.is_in_progress();
     drop(state);
     if is_switchover {
@@ -47,12 +44,10 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
 }
 
 /// Continues the history after a partial resync, possibly under a new replication ID.
-pub fn resume(node: &Node, _exclusive: &Exclusive<'_>, replid: RunId) {
+pub fn resume(node: &Node, exclusive: &Exclusive<'_>, replid: RunId) {
     node.advance_users(Stage::Ready);
     let role = node.role();
-    let mut state = role.replication().state();
-    state.history.continue_as(role.log().end(), replid);
-    state.link.ever_synced = true;
+    role.continue_history(exclusive, replid);
     role.log().retain(settings::backlog_bytes(node));
 }
 
@@ -66,7 +61,6 @@ pub fn replace(
     (replid, offset): (RunId, Offset),
 ) -> Vec<Shard> {
     let (role, keys, stream_db) = (node.role(), dataset.keys, dataset.stream_db);
-    let joined = role.identity().joined(primary);
     // The new marker is set last, so that the AOF writer never combines it with an offset of the old log.
     let records = std::mem::replace(&mut dataset.aux_data.lossless, role.lossless().records());
     let old = dataset.install(node, exclusive);
@@ -75,15 +69,11 @@ pub fn replace(
     node.connections().invalidate_caches();
     node.data().add_changes(keys.max(1));
     node.reset_stream_positions(exclusive, offset);
-    let mut state = role.replication().state();
-    state.history = History::new(replid);
-    state.link.ever_synced = true;
-    role.log().reset(offset);
-    node.persistence().append_only().history_replaced(role.barrier());
-    role.replication().set_stream_db(stream_db);
-    role.log().retain(settings::backlog_bytes(node));
-    (state.group, state.epoch) = (joined.group, joined.epoch);
-    drop(state);
+    role.replace_history(exclusive, replid, offset, primary, || {
+        node.persistence().append_only().history_replaced(role.barrier());
+        role.replication().set_stream_db(stream_db);
+        role.log().retain(settings::backlog_bytes(node));
+    });
     role.lossless().set_records(records);
     old
 }
@@ -91,7 +81,7 @@ pub fn replace(
 /// Passes the node's role and history to `machine`, which disconnects its replicas if the replication ID has changed.
 /// Returns the history if it is new to `machine`.
 pub fn announce(node: &Node, machine: &mut Primary, now: Millis) -> Option<History> {
-    let history = node.role().replication().state().history;
+    let history = node.role().replication().state().history();
     machine.set_chained(now, node.role().is_replica(), node.serves_syncs());
     if history == *machine.history() {
         return None;

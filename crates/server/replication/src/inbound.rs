@@ -218,10 +218,7 @@ impl Inbound<'_> {
                 }
                 Action::DisconnectForSnapshot => self.snapshot_connection = None,
                 Action::Persist { epoch } => {
-                    let mut state = self.node.role().replication().state();
-                    // A promotion may have raised it since.
-                    state.epoch = state.epoch.max(epoch);
-                    drop(state);
+                    self.node.role().observe_epoch(epoch);
                     self.persist_identity();
                 }
                 Action::StartSnapshot { replid, .. } if !self.node.accepts_history(replid) => {

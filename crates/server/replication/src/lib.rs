@@ -92,7 +92,7 @@ struct Shared {
 
 impl Shared {
     fn new(node: Arc<Node>, identity: Identity) -> io::Result<Shared> {
-        let announced = node.role().replication().state().history;
+        let announced = node.role().replication().state().history();
         let disk_backlog = Arc::new(DiskBacklog::new(Arc::clone(&node)));
         Ok(Shared {
             node,

@@ -336,7 +336,7 @@ impl<'n> Outbound<'n> {
         let held = link.held.take().filter(|held| held.position() == from);
         link.stream = held.or_else(|| {
             let state = self.node.role().replication().state();
-            let same = state.history.replid == self.machine.history().replid;
+            let same = state.history().replid == self.machine.history().replid;
             Source::open(self.node.role().log(), &self.shared.disk_backlog, from).filter(|_| same)
         });
         let is_lost = link.stream.is_none();

@@ -43,7 +43,7 @@ pub fn replica(row: primary::ReplicaRow, now: Millis, end: Offset, is_trusted: b
         },
         is_trusted,
         port: row.port,
-        state: row.state.as_str(),
+        state: row.state,
         channel: row.channel,
         offset: row.offset,
         acked_at: (row.state == primary::ReplicaState::Online).then(|| now.since(row.lag)),

@@ -244,7 +244,7 @@ fn a_replica_gets_everything_while_writes_go_on() {
         client.check("GET lost", "$-1\r\n");
         let known = |server: &Server| {
             let state = server.node.role().replication().state();
-            (state.history.replid, state.group)
+            (state.history().replid, state.group())
         };
         assert_eq!(known(&primary), known(&replica));
     }
@@ -281,9 +281,9 @@ fn siblings_resume_from_the_promoted_replica() {
     });
     check_equal(&primary, &failover_target);
     check_equal(&primary, &sibling);
-    let epoch = failover_target.node.role().replication().state().epoch;
+    let epoch = failover_target.node.role().replication().state().epoch();
     failover_target.follow(None);
-    assert_eq!(failover_target.node.role().replication().state().epoch, epoch + 1);
+    assert_eq!(failover_target.node.role().replication().state().epoch(), epoch + 1);
     failover_target.client().check("SET by heir", "+OK\r\n");
     sibling.follow(Some(failover_target.port));
     primary.follow(Some(failover_target.port));
@@ -298,7 +298,7 @@ fn a_request_to_take_over_ends_with_its_connection() {
     let [primary, failover_target] = [(); 2].map(|()| Server::start(settings()));
     failover_target.follow(Some(primary.port));
     until("the link is up", || failover_target.is_linked());
-    let replid = failover_target.node.role().replication().state().history.replid;
+    let replid = failover_target.node.role().replication().state().history().replid;
     // Part of the stream is missing, so the reply is delayed.
     let next = failover_target.node.role().log().end() + 1000;
     let mut socket = TcpStream::connect(("127.0.0.1", failover_target.port)).unwrap();
@@ -580,7 +580,7 @@ fn a_partial_transaction_is_dropped_on_promotion_and_requested_again_on_reconnec
     replica.client().check("DEL a", "-READONLY You can't write against a read only replica.\r\n");
     replica.follow(None);
     let state = replica.node.role().replication().state();
-    assert_eq!(state.history.second_offset, Some(border));
+    assert_eq!(state.history().second_offset, Some(border));
     drop(state);
     assert_eq!(replica.node.role().log().end(), border);
     // Data that arrives from now on is discarded.
@@ -648,7 +648,14 @@ fn wait_returns_promptly() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the replica is online", || {
-        primary.node.role().replication().state().replicas.iter().any(|row| row.state == "online")
+        primary
+            .node
+            .role()
+            .replication()
+            .state()
+            .replicas
+            .iter()
+            .any(engine::role::replication::ReplicaRow::is_online)
     });
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
     let mut reader = BufReader::new(socket.try_clone().unwrap());

@@ -124,8 +124,8 @@ impl Log {
     /// Appends a finished batch, preceded by a SELECT if the stream's current database differs. Returns the new end
     /// offset, which becomes the tag of the command's reply. An empty batch has no effect.
     ///
-    /// Commands must not append in [`Mode::Proxy`]. Doing so is a bug in the caller, and the batch is dropped because
-    /// it would make the log diverge from the primary's stream.
+    /// # Panics
+    /// In [`Mode::Proxy`], because the log would diverge from the primary's stream.
     pub fn append(&self, batch: &Batch) -> Offset {
         self.append_with(batch, |_, _| {})
     }
@@ -163,10 +163,7 @@ impl Log {
         note: impl FnOnce(&mut State, u64),
     ) -> Offset {
         let mut state = self.state.lock();
-        if self.mode() == Mode::Proxy {
-            debug_assert!(false, "a command was appended while the log is in proxy mode");
-            return self.end();
-        }
+        base::invariant!(self.mode() == Mode::Originate, "a replica logs a command of its own");
         let mut end = self.watermark.end();
         if let Some(db) = first_db.filter(|&db| state.db != Some(db)) {
             end = state.push_select(end, db);

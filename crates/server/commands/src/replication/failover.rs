@@ -92,6 +92,7 @@ fn order(args: &mut Args<'_>) -> Result<FailoverRequest, CommandError> {
 mod tests {
     use crate::harness::{Server, replica_row as row};
     use base::Offset;
+    use psync::primary::ReplicaState;
 
     fn state(server: &mut Server) -> String {
         let info = server.line("info replication");
@@ -118,7 +119,10 @@ mod tests {
         ] {
             server.check(line, expected);
         }
-        let rows = vec![row(1, "online", Offset(0)), row(2, "send_bulk", Offset(0))];
+        let rows = vec![
+            row(1, ReplicaState::Online, Offset(0)),
+            row(2, ReplicaState::SendBulk, Offset(0)),
+        ];
         server.node().publish_replicas(rows, vec![], vec![], 1);
         for (line, expected) in [
             ("failover force timeout 100", force),
@@ -138,7 +142,7 @@ mod tests {
     fn writes_are_paused_until_the_failover_is_aborted() {
         let mut server = Server::new();
         server.check("append k v", ":1\r\n");
-        let rows = vec![row(1, "online", Offset(0))];
+        let rows = vec![row(1, ReplicaState::Online, Offset(0))];
         server.node().publish_replicas(rows, vec![Offset(0)], vec![], 1);
         server.check("FAILOVER TO 127.0.0.1 1 TIMEOUT 60000", "+OK\r\n");
         assert_eq!(state(&mut server), "waiting-for-sync");

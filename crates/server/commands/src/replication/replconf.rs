@@ -65,7 +65,7 @@ fn replconf(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     replica.options.extend(options);
     if requests_identity {
-        let history = cx.node.role().replication().state().history;
+        let history = cx.node.role().replication().state().history();
         let primary_history = cx.node.role().announces_history().then_some(&history);
         let is_lossless = cx.node.settings().lossless.get() || cx.node.is_non_voter();
         let mode = if is_lossless { "" } else { psync::PeerIdentity::ASYNCHRONOUS };

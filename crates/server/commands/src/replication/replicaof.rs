@@ -140,7 +140,7 @@ mod tests {
         }
         server.check("slaveof no two", "-ERR Invalid master port\r\n");
         server.check("replicaof a", "-ERR wrong number of arguments for 'replicaof' command\r\n");
-        let replid = server.node().role().replication().state().history.replid;
+        let replid = server.node().role().replication().state().history().replid;
         server.check("replicaof 127.0.0.1 6380", "+OK\r\n");
         assert!(server.node().role().is_replica());
         let same = "+OK Already connected to specified master\r\n";
@@ -148,7 +148,7 @@ mod tests {
         server.check("append k v", "-READONLY You can't write against a read only replica.\r\n");
         server.check("replicaof NO ONE", "+OK\r\n");
         assert!(!server.node().role().is_replica());
-        let history = server.node().role().replication().state().history;
+        let history = server.node().role().replication().state().history();
         assert_ne!(history.replid, replid, "a promotion begins a new history");
         assert_eq!(history.replid2, replid);
         server.check("append k v", ":1\r\n");

@@ -57,7 +57,7 @@ fn role(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
         reply.integer(if connected { end } else { -1 });
         return Ok(());
     }
-    let online: Vec<_> = replicas.iter().filter(|replica| replica.state == "online").collect();
+    let online: Vec<_> = replicas.iter().filter(|replica| replica.is_online()).collect();
     reply.array(3);
     reply.bulk("master");
     reply.integer(end);
@@ -76,8 +76,9 @@ mod tests {
     use crate::harness::{Server, replica_row};
     use base::Offset;
     use engine::role::replication::{Link, LinkState, ReplicaRow};
+    use psync::primary::ReplicaState;
 
-    fn row(port: u16, state: &'static str) -> ReplicaRow {
+    fn row(port: u16, state: ReplicaState) -> ReplicaRow {
         replica_row(port, state, Offset(7))
     }
 
@@ -85,7 +86,7 @@ mod tests {
     fn a_primary_names_its_online_replicas() {
         let mut server = Server::new();
         server.check("role", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
-        let rows = vec![row(7001, "online"), row(7002, "wait_bgsave")];
+        let rows = vec![row(7001, ReplicaState::Online), row(7002, ReplicaState::WaitBgsave)];
         server.node().publish_replicas(rows, vec![Offset(7)], vec![], 1);
         server.check(
             "role",

@@ -4,10 +4,8 @@
 use crate::data::fail::end_write_pause;
 use crate::node::Node;
 use crate::role::failover;
-use base::random::Random;
-use base::{Millis, RunId};
+use base::Millis;
 use keyspace::Exclusive;
-use psync::History;
 use psync::failover::FailoverRequest;
 
 /// How long a replica may take to catch up. Writes are paused meanwhile, and Sentinel has not been alerted yet.
@@ -63,11 +61,7 @@ pub fn accept(node: &Node, exclusive: &Exclusive<'_>) {
     tracing::warn!(
         "Resuming writes after an internal error. The dataset may be inconsistent; replicas will do a full sync."
     );
-    let [unknown, fresh] = [(); 2].map(|()| RunId::generate(&mut Random::from_system()));
-    // A history without a predecessor would look like that of a node that lost its data.
-    let mut history = History::new(unknown);
-    history.shift(node.role().log().end(), fresh);
-    node.role().replication().state().history = history;
+    node.role().abandon_history(exclusive);
     node.end_failure(exclusive);
     if node.settings().appendonly.get() {
         // The append-only file does not contain the partial changes.

@@ -19,12 +19,12 @@ pub(crate) struct RemoteWait;
 impl Node {
     /// Returns the position of `offset` in this node's current history.
     pub fn write_position(&self, offset: Offset) -> WritePosition {
-        WritePosition { history: self.role().replication().state().history.replid, offset }
+        WritePosition { history: self.role().replication().state().history().replid, offset }
     }
 
     /// Returns whether this node's log contains everything up to `position`.
     pub fn has_position(&self, position: WritePosition) -> bool {
-        let history = self.role().replication().state().history;
+        let history = self.role().replication().state().history();
         if position.history == history.replid {
             return position.offset <= self.role().log().end();
         }

@@ -232,7 +232,7 @@ impl Node {
         // The state comes first: the offset of a passive region is then final.
         let (region, before) = (role.standby.state(), shards());
         let state = role.replication.state();
-        let (history, offset, local) = (state.history, role.log.end(), role.local());
+        let (history, offset, local) = (state.history(), role.log.end(), role.local());
         let replicas = state.replicas.iter().filter_map(ReplicaRow::candidate);
         let replicas: Vec<_> = replicas.map(|one| HostPort::new(one.host, one.port)).collect();
         drop(state);

@@ -101,7 +101,7 @@ impl Role {
 
     /// Returns whether the node may have less data than its replicas, which must then compare their histories.
     pub fn announces_history(&self) -> bool {
-        !self.is_replica() || self.is_standby() && self.replication.state().history.is_reloaded
+        !self.is_replica() || self.is_standby() && self.replication.state().history().is_reloaded
     }
 
     /// Returns whether a link can be healthy without any traffic. A standby primary without a source sends no PING.

@@ -2,13 +2,14 @@
 //!
 //! The PSYNC state machines run in the server's replication driver, which publishes their state here after every step.
 
+use super::ancestry::Ancestry;
 use crate::waker::Waker;
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset, RunId};
 use psync::Failover;
 use psync::failover::{Candidate, is_promotable};
 use psync::history::History;
-use psync::primary::Channel;
+use psync::primary::{Channel, ReplicaState};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 /// The state of the link to the primary.
@@ -78,8 +79,8 @@ pub struct ReplicaRow {
     pub host: String,
     /// The replica's listening port.
     pub port: u16,
-    /// `wait_bgsave`, `send_bulk`, `bg_transfer` or `online`.
-    pub state: &'static str,
+    /// The stage of its synchronization.
+    pub state: ReplicaState,
     /// The replication channel of this connection.
     pub channel: Channel,
     /// The acknowledged offset.
@@ -93,6 +94,11 @@ pub struct ReplicaRow {
 }
 
 impl ReplicaRow {
+    /// Returns whether the replica has completed its sync and receives the stream.
+    pub fn is_online(&self) -> bool {
+        self.state == ReplicaState::Online
+    }
+
     /// Returns the whole seconds since the last acknowledgment, or 0 during a sync.
     pub fn lag_seconds(&self, now: Millis) -> u64 {
         self.acked_at.map_or(0, |at| now.since(at).0 / 1000)
@@ -100,7 +106,7 @@ impl ReplicaRow {
 
     /// Returns the replica as a failover target, or `None` if it cannot be promoted.
     pub(crate) fn candidate(&self) -> Option<Candidate<'_>> {
-        let (host, port, is_online) = (self.host.as_str(), self.port, self.state == "online");
+        let (host, port, is_online) = (self.host.as_str(), self.port, self.is_online());
         is_promotable(host, port).then_some(Candidate { host, port, is_online, acked: self.offset })
     }
 }
@@ -113,8 +119,8 @@ pub struct State {
     pub is_user_request: bool,
     /// The last demotion returns `UNBLOCKED` to blocked clients before it closes their connections.
     pub reports_demotion: bool,
-    /// Replication IDs.
-    pub history: History,
+    /// The history, the epoch and the group.
+    pub(super) ancestry: Ancestry,
     /// The link to the primary.
     pub link: Link,
     /// The switchover in progress. Only `engine::role::failover` changes it, under the exclusive keyspace lock.
@@ -131,17 +137,27 @@ pub struct State {
     pub snapshots: usize,
     /// Dual-channel replicas that are receiving a snapshot and have not requested the stream yet.
     pub awaited_replicas: usize,
-    /// Epoch of the primary this history belongs to (see the handshake between Redoubt nodes).
-    pub epoch: u64,
-    /// The replica group this node belongs to; zeros while it has none.
-    pub group: RunId,
 }
 
 impl State {
+    /// Returns the replication IDs.
+    pub fn history(&self) -> History {
+        self.ancestry.history()
+    }
+
+    /// Returns the latest epoch of the group that this node has seen.
+    pub fn epoch(&self) -> u64 {
+        self.ancestry.epoch()
+    }
+
+    /// Returns the ID of the replication group, or zeros until replication has started.
+    pub fn group(&self) -> RunId {
+        self.ancestry.group()
+    }
+
     /// Returns whether an online replica in any region has not acknowledged `offset`.
     pub fn is_any_behind(&self, offset: Offset) -> bool {
-        let remote =
-            self.standbys.iter().filter(|row| row.state == "online").map(|row| &row.offset);
+        let remote = self.standbys.iter().filter(|row| row.is_online()).map(|row| &row.offset);
         self.acked.iter().chain(remote).any(|&acked| acked < offset)
     }
 
@@ -175,11 +191,11 @@ pub struct Replication {
 
 impl Replication {
     /// Creates the state of a primary with a new replication history.
-    pub fn new(replid: RunId) -> Replication {
+    pub(super) fn new(replid: RunId) -> Replication {
         let state = State {
             is_user_request: false,
             reports_demotion: false,
-            history: History::new(replid),
+            ancestry: Ancestry::new(replid),
             link: Link::default(),
             failover: Failover::default(),
             replicas: Vec::new(),
@@ -188,8 +204,6 @@ impl Replication {
             durable: Vec::new(),
             snapshots: 0,
             awaited_replicas: 0,
-            epoch: 0,
-            group: RunId::zero(),
         };
         Replication {
             state: Mutex::new(Rank::Replication, state),

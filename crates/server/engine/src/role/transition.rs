@@ -9,8 +9,7 @@ use crate::connections::maintenance::Notice;
 use crate::connections::user_readiness::Stage;
 use crate::node::Node;
 use crate::services::SaveIdentityError;
-use base::random::Random;
-use base::{Millis, Offset, RunId};
+use base::{Millis, Offset};
 use keyspace::Exclusive;
 use oplog::Mode;
 use std::sync::Arc;
@@ -136,12 +135,8 @@ impl Node {
             // The group has no other primary, and the replication thread retries the save.
             tracing::error!("{error}. Promoting this node anyway");
         }
-        let (role, fresh) = (self.role(), RunId::generate(&mut Random::from_system()));
-        let mut state = role.replication.state();
-        state.history.shift(role.log.end(), fresh);
-        state.epoch = state.epoch.saturating_add(1);
-        drop(state);
-        role.log.force_select();
+        self.role().start_epoch();
+        self.role().log.force_select();
         if !self.data().slots().is_on() {
             self.advance_users(Stage::Ready);
         }

@@ -15,7 +15,6 @@ use base::{Millis, Offset, RunId};
 use cluster::Ledger;
 use keyspace::Exclusive;
 use oplog::{Batch, Framing};
-use psync::History;
 use quorum::{Facts, Marker, Membership, Position, Primary, Status};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,7 +42,8 @@ impl Node {
     pub fn quorum_facts(&self) -> Facts {
         let role = self.role();
         let state = role.replication.state();
-        let (replid, replication_group, epoch) = (state.history.replid, state.group, state.epoch);
+        let (replid, replication_group, epoch) =
+            (state.history().replid, state.group(), state.epoch());
         let is_down = role.is_replica() && !matches!(state.link.state, LinkState::Sync);
         let link_fault = state.link.fault.clone().filter(|_| is_down);
         drop(state);
@@ -156,15 +156,13 @@ impl Node {
     pub fn append_marker(&self, exclusive: &Exclusive<'_>, marker: Marker) {
         let role = self.role();
         let Some(id) = role.lossless.voter_id() else { return };
-        let mut state = role.replication.state();
         let is_promotion = role.is_replica();
         if is_promotion {
             // The other voters know the ID under which the log was last written, not one from a restart since.
-            state.history = History::new(state.history.resumable(role.log.end()));
+            role.revert_to_written_history();
         }
         // A promotion increments the epoch.
-        state.epoch = state.epoch.max(marker.term.saturating_sub(u64::from(is_promotion)));
-        drop(state);
+        role.observe_epoch(marker.term.saturating_sub(u64::from(is_promotion)));
         self.apply_event(Some(exclusive), &Event::Elect);
         // The ledger is repeated, because a server that has just been added may not have retained it.
         let cluster = self.services().cluster();
@@ -174,7 +172,7 @@ impl Node {
         }
         let marker = Arc::new(Marker { at: role.log.end(), ..marker });
         self.append_record(&marker.to_string());
-        let replid = role.replication.state().history.replid;
+        let replid = role.replication.state().history().replid;
         let mut inputs = role.lossless.inputs.lock();
         if let Some(tenure) = &mut inputs.tenure {
             base::invariant!(

@@ -55,7 +55,7 @@ pub fn sample(node: &Node, time_s: u64, before: &Reading, now: &Reading) -> Samp
     let replicas = node.role().replication().state().replicas.clone();
     let lag = replicas
         .iter()
-        .filter(|replica| replica.state == "online" && replica.port != 0)
+        .filter(|replica| replica.is_online() && replica.port != 0)
         .map(|replica| replica.lag_bytes)
         .max();
     let memory = crate::memory::usage::used_memory();

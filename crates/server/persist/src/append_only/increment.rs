@@ -166,7 +166,7 @@ impl OpenIncrement {
     fn history(&self, node: &Node) -> Option<History> {
         // Log and history are replaced together, under this lock.
         let state = node.role().replication().state();
-        self.reader.is_current().then_some(state.history)
+        self.reader.is_current().then_some(state.history())
     }
 
     /// Switches to another file. `start` describes what that file has recorded so far.

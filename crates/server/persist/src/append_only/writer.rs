@@ -178,7 +178,7 @@ impl Writer {
         let last = self.manifest.increments.last().map(|piece| piece.name.clone());
         let (appender, start) = if let (Some(length), Some(name)) = (tail.length, last) {
             let path = self.directory.file(&name);
-            let replid = self.node.role().replication().state().history.replid;
+            let replid = self.node.role().replication().state().history().replid;
             let place = (replid, reader.position());
             let opened = Appender::reopen(self.directory.disk(), &path, length, place);
             let failed = |source| DirectoryError::Disk { action: "Cannot open", path, source };

@@ -12,7 +12,6 @@ use engine::data::image::{Limits, PartialValue};
 use engine::memory::cold_store::ColdStore;
 use engine::{AuxData, Node};
 use keyspace::{DbId, DbKind, DbLayout, Exclusive, SHARD_COUNT, Shard};
-use psync::history::History;
 use rdb::{Item, LoadError, Loader, MemberExpiry, ModulePolicy, Piece};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -178,11 +177,8 @@ impl Dataset {
         let exclusive = node.data().keyspace().global_lock.exclusive();
         drop(self.install(node, &exclusive));
         if let Some((replid, offset)) = history {
-            node.role().log().reset(offset);
+            node.role().load_history(&exclusive, replid, offset);
             node.role().replication().set_stream_db(stream_db);
-            let mut state = node.role().replication().state();
-            state.history = History::new(replid);
-            state.link.ever_synced = true;
         }
     }
 

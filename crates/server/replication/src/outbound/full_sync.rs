@@ -67,7 +67,7 @@ impl Outbound<'_> {
             return self.machine.handle_snapshot_started(now, id, Err(text), RunId::zero());
         };
         engine::data::recovery::accept_unless_replicated(self.node, &exclusive);
-        let history = self.node.role().replication().state().history;
+        let history = self.node.role().replication().state().history();
         let same = history.replid == self.machine.history().replid;
         let has_failed = self.node.data().failure().has_failed();
         let made =

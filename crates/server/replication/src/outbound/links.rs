@@ -105,7 +105,7 @@ impl Replicas {
         self.seen.store(node.role().log().end().0, Ordering::Relaxed);
         let mut ended = links.fill(node);
         // The data just read may belong to a history that has not been announced to the replicas.
-        if node.role().replication().state().history != links.announced {
+        if node.role().replication().state().history() != links.announced {
             return SendResult::HistoryChanged;
         }
         let limits = limits(node);

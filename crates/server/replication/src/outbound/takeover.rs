@@ -5,7 +5,6 @@
 
 use super::{Message, Outbound};
 use base::Millis;
-use engine::role::replication::State;
 use psync::failover::{FailoverTarget, TakeoverDecision};
 use transport::Socket;
 
@@ -100,7 +99,7 @@ impl Outbound<'_> {
     }
 
     fn successor(&self) -> FailoverTarget {
-        let State { history, .. } = *self.node.role().replication().state();
+        let history = self.node.role().replication().state().history();
         FailoverTarget {
             is_replica: self.node.role().is_local_replica(),
             history,

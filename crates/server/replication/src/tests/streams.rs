@@ -5,7 +5,7 @@ use super::*;
 /// Returns the reply to a replica that sends this checksum and requests to resume at the end of the primary's stream.
 fn answer(primary: &Server, sum: &str) -> String {
     let (end, id) = (primary.node.role().log().end(), "b".repeat(40));
-    let replid = primary.node.role().replication().state().history.replid;
+    let replid = primary.node.role().replication().state().history().replid;
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
     let request = format!(
         "REPLCONF redoubt-node-id {id} redoubt-stream-sum {sum}\r\nREPLCONF capa eof capa psync2\r\n"

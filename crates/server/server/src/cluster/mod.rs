@@ -122,7 +122,7 @@ pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, StartErro
 pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<Arc<Handle>> {
     let StartupResources { listeners, config_file, machine } = prepared;
     check_databases(&node, config_file.is_new())?;
-    let history = node.role().replication().state().history.replid;
+    let history = node.role().replication().state().history().replid;
     let shared = Arc::new(Shared {
         node,
         config_file: Mutex::new(Rank::ClusterFile, config_file),

@@ -27,7 +27,7 @@ impl Shared {
         let node = &self.node;
         let (link, history, primary) = {
             let state = node.role().replication().state();
-            (state.link.clone(), state.history.replid, node.role().local_primary())
+            (state.link.clone(), state.history().replid, node.role().local_primary())
         };
         // The server may still be replicating from its previous primary.
         let is_replica = primary.is_some() && primary == machine.followed();
@@ -119,7 +119,7 @@ impl Shared {
         if self.node.role().local() == role {
             return;
         }
-        let history = self.node.role().replication().state().history.replid;
+        let history = self.node.role().replication().state().history().replid;
         *self.history_before.lock() = history;
         if let Err(error) = self.node.change_role(exclusive, role, Actor::Cluster) {
             tracing::error!("Cannot take the role that the cluster has assigned: {error}");

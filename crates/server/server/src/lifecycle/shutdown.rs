@@ -269,7 +269,7 @@ fn log_replica_status(node: &Node) {
             row.port,
             end - row.offset,
             row.lag_seconds(base::clock::monotonic()),
-            row.state
+            row.state.as_str()
         );
     }
     let count = state.replicas.len();

@@ -156,7 +156,7 @@ impl Follower {
             }
         })?;
         let (history, applied) =
-            (node.role().replication().state().history, node.role().log().end());
+            (node.role().replication().state().history(), node.role().log().end());
         let mut status = node.role().standby().status();
         status.approved = (!is_held).then_some(report.history.replid);
         if plan == SyncPlan::Continue {

@@ -468,3 +468,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+#[should_panic(expected = "invariant violated: a replica logs a command")]
+fn a_command_in_proxy_mode_violates_an_invariant() {
+    let log = Log::new(Offset(0));
+    log.set_mode(Mode::Proxy);
+    set(&log, 0, b"v");
+}

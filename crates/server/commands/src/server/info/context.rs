@@ -112,15 +112,15 @@ impl<'a> InfoContext<'a> {
             let state = self.node.role().replication().state();
             ReplicationFacts {
                 primary: self.node.role().local().reported_primary(),
-                history: state.history,
+                history: state.history(),
                 link: state.link.clone(),
                 replicas: state.replicas.clone(),
                 good_replicas: self.node.role().replication().good_replicas(),
                 snapshots: state.snapshots,
                 awaited_replicas: state.awaited_replicas,
                 failover: state.failover.name(),
-                epoch: state.epoch,
-                group: state.group,
+                epoch: state.epoch(),
+                group: state.group(),
             }
         })
     }

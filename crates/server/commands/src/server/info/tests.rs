@@ -3,6 +3,7 @@
 use crate::harness::{Server, replica_row};
 use base::Offset;
 use engine::role::replication::{Link, LinkState, ReplicaRow};
+use psync::primary::ReplicaState;
 
 fn text(server: &mut Server, line: &str) -> String {
     let reply = server.line(line);
@@ -128,7 +129,8 @@ fn a_replica_reports_its_link_state() {
 fn the_lag_of_a_silent_replica_grows_without_a_new_status() {
     let mut server = Server::new();
     let acked_at = base::clock::monotonic();
-    let row = ReplicaRow { acked_at: Some(acked_at), ..replica_row(1, "online", Offset(14)) };
+    let row =
+        ReplicaRow { acked_at: Some(acked_at), ..replica_row(1, ReplicaState::Online, Offset(14)) };
     server.node().publish_replicas(vec![row], vec![], vec![], 1);
     let lag = base::poll::value(|| {
         let text = text(&mut server, "info replication");
@@ -141,8 +143,10 @@ fn the_lag_of_a_silent_replica_grows_without_a_new_status() {
 #[test]
 fn a_primary_lists_its_replicas() {
     let mut server = Server::new();
-    let row =
-        |port| ReplicaRow { host: "10.0.0.2".into(), ..replica_row(port, "online", Offset(14)) };
+    let row = |port| ReplicaRow {
+        host: "10.0.0.2".into(),
+        ..replica_row(port, ReplicaState::Online, Offset(14))
+    };
     server.node().publish_replicas(vec![row(1), row(2)], vec![], vec![], 2);
     let text = text(&mut server, "info replication");
     let expected = "role:master\r\nconnected_slaves:2\r\n\

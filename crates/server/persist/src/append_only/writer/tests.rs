@@ -5,8 +5,6 @@ use crate::append_only::{flush, stop};
 use crate::snapshot::SnapshotPoint;
 use base::disk::Disk;
 use base::disk::memory::MemoryDisk;
-use base::random::Random;
-use base::{Offset, RunId};
 use conf::Settings;
 use oplog::{Batch, Framing};
 use std::sync::mpsc::channel;
@@ -18,8 +16,7 @@ fn node(disk: &MemoryDisk, is_on: bool) -> Arc<Node> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let node = Node::new(Arc::new(Settings::default()), &[], 1);
     let node = Arc::new(node.another(settings, disk, 1));
-    let replid = RunId::generate(&mut Random::from_seed(1));
-    node.role().replication().state().history.shift(Offset(0), replid);
+    node.role().restart_history();
     node
 }
 

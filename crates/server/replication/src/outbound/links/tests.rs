@@ -2,8 +2,6 @@
 
 use super::*;
 use crate::identity::Identity;
-use base::RunId;
-use base::random::Random;
 use conf::Settings;
 use engine::connections::client::Origin;
 use oplog::{Batch, Framing};
@@ -170,11 +168,10 @@ fn a_full_socket_wakes_the_replicas_thread_once() {
 fn nothing_is_sent_before_a_new_history_is_announced() {
     let shared = without_threads();
     let mut replica = shared.with_replica();
-    let renamed = RunId::generate(&mut Random::from_seed(7));
-    shared.node.role().replication().state().history.shift(shared.node.role().log().end(), renamed);
+    shared.node.role().restart_history();
     let written = shared.write(b"1");
     assert!(received(&mut replica).is_empty() && shared.is_send_requested());
-    let history = shared.node.role().replication().state().history;
+    let history = shared.node.role().replication().state().history();
     shared.replicas.links().announced = history;
     shared.send_all();
     assert!(received(&mut replica) == written);

@@ -231,7 +231,7 @@ impl<'a, 'n> Import<'a, 'n> {
         let is_late = || {
             let state = replication.state();
             let mut successors =
-                state.replicas.iter().filter(|row| row.state == "online" && row.port != 0);
+                state.replicas.iter().filter(|row| row.is_online() && row.port != 0);
             successors.any(|row| row.offset < self.session.last_write)
         };
         let until = clock::monotonic() + Millis(longest.as_secs() * 1_000);
