@@ -223,6 +223,7 @@ impl Cluster {
         self.unclaimed = unclaimed.without(&taken).or(&given_up);
         let reopened = self.reopen_imports(now, claimant, &lost);
         let stranded = self.strand(claimant, &lost.without(&reopened)).or(&reopened);
+        self.mark_seized(&lost.without(&stranded));
         self.end_taken_over();
         self.redirect_imports(claimant, &taken);
         self.moves.retain(|&slot, one| matches!(one, Move::From(_)) || !taken.contains(slot));
@@ -318,6 +319,7 @@ impl Cluster {
 
     /// Becomes a replica of `primary`, unless this node's lossless shard decides its role.
     pub(crate) fn follow(&mut self, now: Millis, primary: NodeId) {
+        self.mark_orphaned_keys();
         if self.shard_role.is_none() {
             self.become_replica(now, primary);
         }

@@ -254,6 +254,8 @@ impl Cluster {
         }
         let strange = with_keys.without(&self.myself.slots);
         self.lost = self.lost.or(&strange.and(&self.left));
+        // The process may have exited before it saved a copy of these keys.
+        self.mark_seized(&strange.and(&self.left));
         for slot in strange.without(&self.left).iter() {
             let owner = self.peers.values().find(|peer| peer.slots.contains(slot));
             if let Some(owner) = owner.map(|owner| owner.id) {

@@ -43,6 +43,8 @@ pub(crate) struct RecentImport {
 pub(crate) struct Repair {
     /// Slots that other primaries have taken and whose keys have not been counted yet.
     pub(crate) stranded: SlotSet,
+    /// The slots that were taken from this node without a migration, so that it may have the only copy of their keys.
+    pub(crate) seized: SlotSet,
     /// Slots that DELSLOTS removed from this node while they had keys. An importing node that sees the gap before ADDSLOTS
     /// takes the slot.
     pub(crate) unassigned: SlotSet,

@@ -36,6 +36,7 @@ impl Cluster {
     /// Runs the timers of this module.
     pub(crate) fn run_repair_timers(&mut self, now: Millis) {
         self.expire_imports();
+        self.forget_seized();
         if now >= self.repair.unassigned_until {
             self.repair.unassigned = SlotSet::default();
         }

@@ -3,8 +3,11 @@
 //! The server deletes them in the background, and never in a slot that its routing table serves. That table follows this
 //! state machine with a delay, so a deletion is requested only once the table has caught up. A slot cannot be imported
 //! again while its stale keys exist.
+//!
+//! A slot that was lost without a migration is *seized*. The server saves a copy before it discards such keys.
 
 use crate::machine::Cluster;
+use crate::node::Health;
 use crate::slots::SlotSet;
 
 impl Cluster {
@@ -30,6 +33,40 @@ impl Cluster {
             self.deleting.push_back(due.clone());
         }
         due
+    }
+
+    /// Marks the `lost` slots of a primary as seized, unless a migration has copied their keys.
+    pub(crate) fn mark_seized(&mut self, lost: &SlotSet) {
+        if self.myself.is_primary() && !lost.is_empty() {
+            let seized = lost.without(&self.granted_up_to(u64::MAX));
+            self.repair.seized = self.repair.seized.or(&seized);
+        }
+    }
+
+    /// Marks all slots as seized if this replica is about to leave a primary that may never return.
+    pub(crate) fn mark_orphaned_keys(&mut self) {
+        if !self.my_primary().is_some_and(|primary| matches!(primary.health, Health::Fine)) {
+            self.repair.seized = (0..crate::SLOTS).collect();
+        }
+    }
+
+    /// Removes the marks of a replica that has the data of its own shard, for which the replication histories decide.
+    pub(crate) fn forget_seized(&mut self) {
+        if !self.myself.is_primary() && !self.is_incomplete() && !self.repair.seized.is_empty() {
+            self.repair.seized = SlotSet::default();
+        }
+    }
+
+    /// Returns the seized slots among those that [`Cluster::take_lost`] has returned.
+    pub fn take_seized(&mut self, lost: &SlotSet) -> SlotSet {
+        let seized = self.repair.seized.and(lost);
+        self.repair.seized = self.repair.seized.without(lost);
+        seized
+    }
+
+    /// Returns whether this node is joining another shard, and its keys have been migrated or remain on its former primary.
+    pub fn has_redundant_keys(&self) -> bool {
+        self.is_incomplete() && self.repair.seized.is_empty()
     }
 
     /// Records that the oldest deletion from [`Cluster::take_lost`] has completed.

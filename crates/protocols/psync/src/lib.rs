@@ -13,6 +13,7 @@
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
+mod ancestors;
 mod compression;
 mod encode;
 pub mod failover;
@@ -25,6 +26,7 @@ pub mod replica;
 mod snapshot;
 mod stream_checksum;
 
+pub use ancestors::Ancestors;
 pub use compression::{Compression, StreamDecoder};
 pub use failover::Failover;
 pub use frames::FrameEncoder;

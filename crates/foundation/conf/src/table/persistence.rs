@@ -29,6 +29,10 @@ macro_rules! persistence_settings {
         /// load or full sync drops them, and also drops data that Redoubt cannot retain instead of failing.
         rdb_keep_unknown_modules: Flag =
             Row::flag("rdb-keep-unknown-modules", true).hidden();
+        /// Maximum disk space of the `*.kept-*-diverged` files, which save the dataset before a failover discards some of its
+        /// writes. A percentage refers to the free space plus these files. A new file evicts the oldest ones. 0 disables them.
+        kept_files_max_size: Number = Row::bytes("kept-files-max-size", -50, -100, LONG)
+            .unit(Unit::BytesOrPercent).hidden();
         /// Rejects writes after a background save has failed.
         stop_writes_on_bgsave_error: Flag = Row::flag("stop-writes-on-bgsave-error", true);
         /// Enables the append-only file, which logs every write.

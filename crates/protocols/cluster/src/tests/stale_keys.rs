@@ -52,3 +52,14 @@ fn a_slot_is_not_imported_while_its_stale_keys_exist() {
     net.hosts[0].keys.clear();
     net.ok(0, &import);
 }
+
+#[test]
+fn a_slot_that_is_lost_without_a_migration_is_seized() {
+    let mut net = Net::cluster(3, 0);
+    lose_slot(&mut net);
+    let lost = net.machine(0).take_lost(|_| false);
+    assert_eq!(net.machine(0).take_seized(&lost).to_string(), "7");
+    assert!(net.machine(0).take_seized(&lost).is_empty());
+    net.machine(0).handle_loaded(&lost);
+    assert_eq!(net.machine(0).take_seized(&lost).to_string(), "7");
+}
