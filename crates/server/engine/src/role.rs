@@ -34,7 +34,7 @@ use pause::Pause;
 use replication::Replication;
 use state::{Control, Duty, State};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{self, AtomicU8, AtomicU64, Ordering};
 
 // The bits of the summary.
 const REPLICA: u8 = 1;

@@ -18,10 +18,13 @@
 //! A replica guarantees nothing about the writes that it applies, but a demoted primary must still honor its earlier
 //! guarantees. The watermarks therefore apply only up to the *ceiling*, the end of the log at the demotion. A full sync
 //! reuses offsets, and starts a new *generation*. A hold is never released in another generation or tenure than its own.
+//!
+//! `tests/barrier.rs` compiles this file with the atomics of `loom`, and contains all of its tests.
 
+use super::atomic::{AtomicBool, AtomicU64};
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 /// The value of an inactive limit.
 const LIFTED: u64 = u64::MAX;
@@ -304,87 +307,5 @@ impl Barrier {
     /// Returns the number of such connections.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Watermark::{Appended, Handed};
-    use super::*;
-
-    const NOW: Millis = Millis(5);
-
-    fn waits(barrier: &Barrier, offset: u64) -> bool {
-        barrier.check(barrier.hold(Offset(offset)), NOW) == Release::Wait
-    }
-
-    fn start_tenure(barrier: &Barrier) -> Hold {
-        barrier.start_tenure();
-        Hold { tenure: barrier.tenure(), at: NOW, ..barrier.hold(Offset(200)) }
-    }
-
-    #[test]
-    fn event_loops_are_woken_when_the_lowest_watermark_releases_a_reply() {
-        let barrier = Barrier::default();
-        assert!(!waits(&barrier, 10), "no watermark is active");
-        assert!(!barrier.publish(Handed, Some(Offset(5))), "no reply is held");
-        barrier.publish(Appended, Some(Offset(9)));
-        assert!(!waits(&barrier, 5) && waits(&barrier, 10) && waits(&barrier, 12));
-        assert!(!barrier.publish(Handed, None), "the file is still behind");
-        assert!(barrier.publish(Appended, Some(Offset(11))));
-        assert!(!barrier.publish(Appended, Some(Offset(12))), "no event loop has registered again");
-    }
-
-    #[test]
-    fn a_demoted_primary_holds_only_the_writes_that_it_accepted() {
-        let barrier = Barrier::default();
-        barrier.publish(Appended, Some(Offset(7)));
-        barrier.set_ceiling(Some(Offset(10)));
-        assert!(waits(&barrier, 50) && !waits(&barrier, 7));
-        assert!(barrier.publish(Appended, Some(Offset(10))), "the loop is woken");
-        assert!(!waits(&barrier, 50), "replicated writes delay no reply");
-        let discarded = barrier.hold(Offset(10));
-        barrier.start_generation();
-        barrier.publish(Appended, Some(Offset(0)));
-        barrier.publish_overdue(Some(NOW));
-        assert!(!waits(&barrier, 50) && barrier.check(discarded, NOW) == Release::Drop);
-        barrier.set_ceiling(None);
-        assert!(waits(&barrier, 50), "a promoted node holds replies again");
-    }
-
-    #[test]
-    fn overdue_fsync_holds_all_replies() {
-        let barrier = Barrier::default();
-        assert!(!barrier.publish_overdue(Some(NOW)));
-        assert!(!barrier.must_hold(Offset(1), Millis(4)) && waits(&barrier, 1));
-        assert!(barrier.publish_overdue(Some(Millis(200))), "the holder is woken");
-        assert!(!waits(&barrier, 1));
-    }
-
-    #[test]
-    fn a_reply_with_a_tenure_needs_the_commit_and_the_lease() {
-        let barrier = Barrier::default();
-        let hold = start_tenure(&barrier);
-        assert!(barrier.check(hold, NOW) == Release::Wait && !waits(&barrier, 200));
-        assert!(!barrier.publish_lease(NOW) && !barrier.publish_commit(Offset(199)));
-        assert!(barrier.publish_commit(Offset(200)));
-        assert!(barrier.set_stalled(true));
-        assert_eq!(barrier.check(hold, NOW), Release::Wait, "the lease has ended");
-        assert_eq!(barrier.check(Hold { offset: Offset(201), ..hold }, NOW), Release::Drop);
-        assert!(barrier.publish_lease(NOW + Millis(1)));
-        barrier.end_tenure();
-        assert_eq!(barrier.check(hold, NOW), Release::Send);
-    }
-
-    #[test]
-    fn no_later_tenure_releases_a_reply() {
-        let barrier = Barrier::default();
-        let hold = start_tenure(&barrier);
-        barrier.end_tenure();
-        assert_eq!(barrier.check(hold, NOW), Release::Drop);
-        let next = start_tenure(&barrier);
-        barrier.publish_lease(Millis(1_000));
-        barrier.publish_commit(Offset(300));
-        assert_eq!([next, hold].map(|one| barrier.check(one, NOW)), [Release::Send, Release::Drop]);
     }
 }
