@@ -1,6 +1,7 @@
 //! Failover elections: a replica of a failed primary requests votes from all primaries.
 //!
-//! The replicas of the primary exchange their offsets first. The best one then starts at once, and the others wait by rank.
+//! The replicas of the primary exchange their offsets first. The best one then starts at once, and the others wait by rank
+//! (`candidates.rs`), or longer while a replica that may have newer data is connected.
 //! Votes are counted per voter and epoch, so a vote for an earlier attempt does not count.
 //!
 //! Each shard uses different epochs, so the elections of many shards run concurrently (`vote.rs`). They take turns only if a
@@ -10,14 +11,13 @@ use crate::action::{Level, LinkId};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::manual_failover::ManualFailover;
 use crate::node::{Health, Node};
-use crate::settings::Settings;
 use crate::wire::{Body, Header, Heartbeat, Message, MessageFlags};
 use base::{Millis, NodeId};
-use lineage::{Position, compare};
+use lineage::promotion::REPLICA_WAIT_MAX;
 use std::collections::BTreeSet;
 
 /// The additional delay for each replica with a better rank, in milliseconds.
-pub(crate) const DELAY_PER_RANK: u64 = 1_000;
+const DELAY_PER_RANK: u64 = 1_000;
 /// The additional delay for each failed primary that is replaced first, if elections take turns.
 const DELAY_PER_PRIMARY: u64 = 500;
 /// The interval at which the vote request is repeated, because a voter may have learned of the failure late.
@@ -76,11 +76,16 @@ impl Cluster {
             if self.election.take().is_some_and(|election| election.round.is_none()) {
                 self.log(Level::Debug, "Failover election cancelled.".to_owned());
             }
-            self.log_blocked_failover(
-                now,
+            let why = if self.is_unfit() {
+                "this replica has no complete copy of the data, or cannot serve it. Restart the primary"
+            } else if self.last_contact.is_none() {
+                "this replica has not synced since its start, and may lack recent writes. Restart the primary, or run \
+                 CLUSTER FAILOVER FORCE"
+            } else {
                 "the link to the primary has been down for too long. Raise \
-                 cluster-replica-validity-factor, or run CLUSTER FAILOVER FORCE",
-            );
+                 cluster-replica-validity-factor, or run CLUSTER FAILOVER FORCE"
+            };
+            self.log_blocked_failover(now, why);
             return;
         }
         let retry_after = Millis(self.vote_timeout().0.saturating_mul(2));
@@ -134,15 +139,10 @@ impl Cluster {
 
     /// Schedules the vote request by this replica's rank, which is certain once its competitors have replied.
     fn update_delay(&mut self, now: Millis) {
-        let (Some(election), Some(primary)) = (&self.election, self.myself.primary()) else {
-            return;
-        };
-        let (since, rank) = (election.since, self.rank());
-        let others = self.peers.values().filter(|peer| peer.follows(primary) && competes(peer));
-        // One that is connected and has not replied ranks first, from the time of its oldest pending ping.
-        let silent =
-            others.filter(|peer| peer.outbound.is_some() && peer.lease_start < Some(since));
-        let awaited = silent.map(|peer| peer.pinged.unwrap_or(since) + Millis(DELAY_PER_RANK));
+        let Some(election) = &self.election else { return };
+        let since = election.since;
+        let rank = self.rank();
+        let awaited = self.competitors().filter_map(|peer| self.awaited_until(peer, since));
         let due = awaited.fold(since + Millis(rank * DELAY_PER_RANK), Millis::max);
         if rank > election.rank {
             let more = (rank - election.rank) * DELAY_PER_RANK;
@@ -155,6 +155,20 @@ impl Cluster {
             let at = due.max(election.not_before).max(now);
             (election.at, election.rank) = (at, rank);
         }
+    }
+
+    /// Returns until when an election that began at `since` waits for a connected competitor that may have newer data.
+    fn awaited_until(&self, peer: &Node, since: Millis) -> Option<Millis> {
+        peer.outbound?;
+        let has_replied = peer.lease_start >= Some(since);
+        if has_replied && self.offset_in_shard(peer) <= self.offset_in_shard(&self.myself) {
+            return None;
+        }
+        let limit = since + REPLICA_WAIT_MAX;
+        // A pending ping ends the wait earlier, when the competitor counts as unreachable.
+        let timeout = self.settings.node_timeout.clamp(Millis(DELAY_PER_RANK), REPLICA_WAIT_MAX);
+        let pinged = peer.pinged.or((!has_replied).then_some(since));
+        Some(pinged.map_or(limit, |at| limit.min(at + timeout)))
     }
 
     /// Repeats the vote requests, or replaces a round that voters may have refused because of a higher epoch.
@@ -207,48 +221,21 @@ impl Cluster {
         let Some(primary) = self.myself.primary().and_then(|id| self.peers.get(&id)) else {
             return false;
         };
-        let is_wanted = is_ordered || (primary.has_failed() && !self.settings.no_failover);
-        let is_wanted = is_wanted && self.shard_role.is_none() && !self.is_non_voter();
-        is_wanted && !primary.slots.is_empty() && (is_ordered || self.has_recent_data(now))
-    }
-
-    /// Returns whether this replica's data is recent enough for a failover.
-    pub(crate) fn has_recent_data(&self, now: Millis) -> bool {
-        let Settings { validity_factor, node_timeout, replica_ping_period, .. } = &self.settings;
-        if self.is_incomplete() {
+        if self.shard_role.is_some() || self.is_non_voter() || primary.slots.is_empty() {
             return false;
         }
-        if *validity_factor == 0 {
-            return true;
-        }
-        let Some(since) = self.facts.silence else { return false };
-        let age = now.since(since);
-        let age = if age > *node_timeout { age.since(*node_timeout) } else { age };
-        age.0
-            <= replica_ping_period.0.saturating_add(node_timeout.0.saturating_mul(*validity_factor))
-    }
-
-    /// Returns the number of replicas of the same primary that have a better rank.
-    pub(crate) fn rank(&self) -> u64 {
-        let Some(primary) = self.myself.primary() else { return 0 };
-        self.replicas(primary).filter(|peer| self.goes_first(peer)).count() as u64
-    }
-
-    /// Returns whether another replica has a better rank: a higher offset, or the same offset and a smaller ID. The
-    /// tie-break prevents simultaneous elections.
-    fn goes_first(&self, other: &Node) -> bool {
-        let position = |node: &Node| Position::in_stream(node.offset);
-        let by_data = compare(&position(other), &position(&self.myself)).newest_first();
-        let order = by_data.then_with(|| other.id.cmp(&self.myself.id));
-        competes(other) && order.is_lt()
+        // The age of the data is no reason to prefer a primary that is known to have less.
+        let is_needed =
+            self.has_primary_lost_data() || primary.has_failed() && self.has_recent_data(now);
+        is_ordered || is_needed && !self.settings.no_failover && !self.is_unfit()
     }
 
     /// Delays this node's election if a better-ranked replica of the same primary is requesting votes. That can take a
     /// while if the voters were recently in contact with the primary, and a second epoch would invalidate its votes.
     pub(crate) fn give_precedence(&mut self, now: Millis, to: NodeId) {
-        let primary = self.myself.primary();
-        let goes_first =
-            self.peers.get(&to).is_some_and(|to| to.primary() == primary && self.goes_first(to));
+        // Voters never defer a forced request, so its sender would have won if it could.
+        let goes_first = !self.has_primary_lost_data()
+            && self.competitors().any(|peer| peer.id == to && self.goes_first(peer));
         if let Some(election) = self.election.as_mut().filter(|_| goes_first) {
             election.not_before = election.not_before.max(now + Millis(DELAY_PER_RANK));
         }
@@ -301,7 +288,7 @@ impl Cluster {
         let Some(Election { round: Some(round), .. }) = &self.election else { return };
         let mut header = Header { current_epoch: round.epoch, ..self.header() };
         header.marks = header.marks
-            | MessageFlags::FORCED.when(self.is_ordered())
+            | MessageFlags::FORCED.when(self.is_ordered() || self.has_primary_lost_data())
             | MessageFlags::EXITED.when(self.has_primary_exited());
         self.send_to_all(links, &Message::Full(Box::new(header), Body::VoteRequest));
     }
@@ -347,9 +334,4 @@ impl Cluster {
         self.myself.takes_replicas = true;
         self.lead(now);
     }
-}
-
-/// Returns whether another replica can stand for election.
-fn competes(replica: &Node) -> bool {
-    !replica.no_failover && !replica.has_failed()
 }

@@ -1,8 +1,7 @@
 //! Fast failover: a primary whose process has [exited](lineage::exit) is suspect without waiting for the node timeout.
 //!
 //! The usual majority must still report it. A voter also disregards the lease that it has granted to the primary, but only if
-//! both it and the candidate have seen the exit. A firewall can produce the same evidence, so any open connection or any
-//! message refutes it.
+//! both it and the candidate have seen the exit. Any open connection or any message refutes the evidence.
 
 use crate::action::LinkId;
 use crate::links::{End, Link};
@@ -12,32 +11,45 @@ use base::{Millis, NodeId};
 use lineage::exit::REFUSAL_INTERVAL;
 
 impl Cluster {
-    /// Like [`Cluster::handle_closed`], for a connection that was refused because no process is listening.
+    /// Like [`Cluster::handle_failed`], for a connection that the remote end has closed in an orderly way.
+    pub fn handle_closed(&mut self, now: Millis, link: LinkId) {
+        if let Some(Link { end: End::Node(id), .. }) = self.links.get(&link)
+            && let Some(peer) = self.peers.get_mut(id)
+        {
+            peer.exit.record_close(now);
+        }
+        self.handle_failed(now, link);
+    }
+
+    /// Like [`Cluster::handle_failed`], for a connection that was refused because no process is listening.
     pub fn handle_refused(&mut self, now: Millis, link: LinkId) {
         if let Some(Link { end: End::Node(id), .. }) = self.links.get(&link)
             && let Some(peer) = self.peers.get_mut(id)
             // A node that has not been in contact may be starting.
             && (self.settings.fast_failover && peer.last_received.is_some())
         {
-            peer.refusals.record(now);
+            peer.exit.record_refusal(now);
         }
-        self.handle_closed(now, link);
+        self.handle_failed(now, link);
     }
 
     /// Returns whether the process of `peer` has exited. Its replica must also have its writes.
     pub(crate) fn has_exited(&self, peer: &Node) -> bool {
         let is_open = |id| self.links.get(&id).is_some_and(|link| link.is_open);
         self.settings.fast_failover
-            && peer.refusals.show_exit()
+            && peer.exit.shows_exit()
             && peer.inbound.is_none()
             && !peer.outbound.is_some_and(is_open)
             && !(self.myself.follows(peer.id) && self.lacks_writes_of(peer))
     }
 
-    /// Returns whether this replica is still reading the stream of `primary`, or has heard of writes while its link was down.
-    /// The primary then gets the node timeout to restart with them.
+    /// Returns whether this replica is still reading the stream of `primary`, or may have missed writes. The primary then
+    /// gets the node timeout to restart with them.
     fn lacks_writes_of(&self, primary: &Node) -> bool {
-        self.facts.is_linked || self.myself.offset < primary.offset && !primary.was_linked
+        let offset = self.offset_in_shard(&self.myself);
+        // No lag is ordinary for writes that were reported while the link was down.
+        let has_missed_writes = offset < primary.position().offset && !primary.was_linked;
+        self.facts.is_linked || has_missed_writes || !primary.exit.was_keeping_up(offset)
     }
 
     /// Tells the replicas the final offset of this primary, whose process is about to exit.
@@ -74,7 +86,7 @@ impl Cluster {
             self.connect_to(now, id);
         } else if peer.inbound.is_none()
             && peer.last_received.is_some_and(|at| now.since(at) < self.settings.node_timeout)
-            && !peer.refusals.show_exit()
+            && !peer.exit.is_port_closed()
             && self.schedule.probes.iter().all(|&(_, other)| other != id)
         {
             self.schedule.probes.push_back((now + REFUSAL_INTERVAL, id));
@@ -92,7 +104,9 @@ impl Cluster {
     /// Discards the evidence about a node that has sent a message, and the failure that rested on it.
     pub(crate) fn refute_exit(&mut self, id: NodeId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        if std::mem::take(&mut peer.refusals).show_exit() {
+        let had_exited = peer.exit.shows_exit();
+        peer.exit.record_contact();
+        if had_exited {
             self.clear_failure(id, "its process has restarted.");
         }
     }

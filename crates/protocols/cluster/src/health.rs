@@ -74,7 +74,9 @@ impl Cluster {
             }
         }
         let is_covered = self.view().served_slots == usize::from(SLOTS);
-        let is_up = rejoins.is_none() && (is_covered || !self.settings.needs_all_slots);
+        let is_up = rejoins.is_none()
+            && (is_covered || !self.settings.needs_all_slots)
+            && !self.awaits_replica(now);
         let is_too_soon = self.myself.is_primary() && now < self.health_state.not_before;
         if is_up == self.health_state.is_up || is_up && is_too_soon {
             return;

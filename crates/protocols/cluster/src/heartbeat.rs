@@ -16,7 +16,7 @@ impl Cluster {
             | Flags::MYSELF
             | Flags::EXTENSIONS
             | Flags::LIGHT
-            | Flags::NO_FAILOVER.when(incomplete || self.is_non_voter());
+            | Flags::NO_FAILOVER.when(self.is_unfit());
         let mut address = self.myself.address.clone();
         // Without an announced IP address, receivers use the source address of the connection.
         address.ip.clone_from(&self.settings.announced.ip);
@@ -97,12 +97,18 @@ impl Cluster {
         }
         extensions.extend(self.moves_for(id));
         extensions.extend(self.versions_for(link));
+        if self.links.get(&link).is_some_and(|link| link.is_redoubt) {
+            extensions.extend(self.myself.history.clone().map(Extension::History));
+        }
         if knows_extensions {
             extensions.extend(self.forgotten_extensions(now));
         }
         let mut header = self.header();
         let denies_lease = id.is_some_and(|id| self.possible_successor(now, id).is_some());
-        header.marks = header.marks | MessageFlags::NO_LEASE.when(denies_lease);
+        let confirms_data = id.is_some_and(|id| self.can_confirm_data_of(now, id));
+        header.marks = header.marks
+            | MessageFlags::NO_LEASE.when(denies_lease)
+            | MessageFlags::RECENT_DATA.when(confirms_data);
         let Some(state) = self.links.get_mut(&link) else { return };
         let message = state.baselines.encode(kind, header, extensions, gossip, summary);
         self.send(link, &message);
@@ -188,7 +194,10 @@ impl Cluster {
                 Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
                 Extension::Zone(zone) => peer.zone = zone,
                 Extension::Secret(secret) => peer.internal_secret = Some(secret),
-                Extension::Moves(_) | Extension::Versions(_) | Extension::Unknown(_) => {}
+                Extension::Moves(_)
+                | Extension::Versions(_)
+                | Extension::History(_)
+                | Extension::Unknown(_) => {}
             }
         }
         if before != announced(peer) {

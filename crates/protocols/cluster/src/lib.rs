@@ -10,6 +10,7 @@
 
 mod action;
 mod brief;
+mod candidates;
 mod claims;
 mod command;
 mod confirmation;
@@ -64,6 +65,7 @@ pub use desired_role::{DesiredRole, Member};
 pub use file::{BUS_PORT_DISTANCE, FileError, LineError, SavedConfig};
 pub use foreign::MigrationProtocol;
 pub use ledger::{Export, Import, Ledger, ShardRole};
+pub use lineage::Position;
 pub use machine::Cluster;
 pub use moves::Move;
 pub use routes::{

@@ -99,8 +99,8 @@ impl Cluster {
         self.finish();
     }
 
-    /// Handles a connection that the remote end closed or that could not be opened.
-    pub fn handle_closed(&mut self, now: Millis, id: LinkId) {
+    /// Handles a connection that was reset, has timed out or could not be opened.
+    pub fn handle_failed(&mut self, now: Millis, id: LinkId) {
         if let Some(Link { end: End::Node(node), is_inbound, dialect, .. }) = self.forget_link(id) {
             self.check_exit(now, node, !is_inbound && dialect.is_some());
         }

@@ -71,7 +71,7 @@ impl Cluster {
     /// Returns whether this node is a replica in a lossless shard, and not one of its voters. The stream shows that, and
     /// the bus does until the node has data.
     pub fn is_non_voter(&self) -> bool {
-        let is_empty_outsider = self.facts.offset == 0 && self.shard_role.is_none();
+        let is_empty_outsider = self.myself.offset == 0 && self.shard_role.is_none();
         self.facts.is_non_voter || is_empty_outsider && self.has_lossless_primary()
     }
 

@@ -101,6 +101,8 @@ pub struct Cluster {
     pub(crate) unknown_voter: Option<(NodeId, Millis)>,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
+    /// When this node last received the stream of its shard or served as its primary; `None` if not since its start.
+    pub(crate) last_contact: Option<Millis>,
     pub(crate) restart: RestartProtection,
     /// The highest epoch that this node has seen.
     pub(crate) current_epoch: u64,
@@ -168,6 +170,7 @@ impl Cluster {
             learned: now,
             data_of: saved.myself.id,
             health_state: ClusterHealth::new(now, !saved.myself.slots.is_empty()),
+            restart: RestartProtection::new(now, saved.myself.is_voter()),
             myself: saved.myself,
             peers: saved.peers,
             handshakes: BTreeMap::new(),
@@ -186,7 +189,7 @@ impl Cluster {
             contested: SlotSet::default(),
             abandoned: (SlotSet::default(), now),
             unknown_voter: None,
-            restart: RestartProtection::default(),
+            last_contact: None,
             current_epoch: saved.current_epoch,
             voted: VotedEpochs::up_to(saved.voted_epoch),
             checked_epochs: None,
@@ -319,8 +322,13 @@ impl Cluster {
             self.transfers.date_all(unix);
         }
         (self.facts, self.learned) = (Facts { unix, ..facts }, now);
-        self.restart.has_rewound |= facts.offset < self.myself.offset;
-        self.myself.offset = facts.offset;
+        self.update_position(now);
+        if self.myself.is_primary() && self.is_up() {
+            self.last_contact = Some(now);
+        } else if facts.is_linked || self.last_contact.is_none() {
+            // The server can notice the end of a link long after its last byte.
+            self.last_contact = self.last_contact.max(facts.silence);
+        }
         if facts.is_synced {
             let was_incomplete = self.is_incomplete();
             self.data_of = self.shard_of(&self.myself);

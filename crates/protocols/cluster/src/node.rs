@@ -3,9 +3,10 @@
 use crate::action::LinkId;
 use crate::secret::InternalSecret;
 use crate::slots::SlotSet;
-use crate::wire::{Address, Flags};
-use base::{Millis, NodeId};
-use lineage::exit::Refusals;
+use crate::wire::{Address, Flags, History};
+use base::{Millis, NodeId, Offset};
+use lineage::Position;
+use lineage::exit::Evidence;
 use std::collections::BTreeMap;
 
 /// The failure detection state of a node.
@@ -58,6 +59,10 @@ pub struct Node {
     pub slots: SlotSet,
     /// The node's replication offset.
     pub offset: u64,
+    /// The node's replication history. Redis nodes and earlier releases report none.
+    pub history: Option<Box<History>>,
+    /// When the node last confirmed that the data of this replica is recent.
+    pub confirmed_data: Option<Millis>,
     /// Whether this node had a replication link when `offset` arrived.
     pub was_linked: bool,
     /// The node's failure detection state.
@@ -113,8 +118,8 @@ pub struct Node {
     pub shard_epoch: u64,
     /// Whether a failure report of the node may still be recorded.
     pub has_reported: bool,
-    /// The connections that the node has refused since its last message. Recorded only for fast failover.
-    pub refusals: Refusals,
+    /// The evidence for a fast failover.
+    pub exit: Evidence,
     /// The earliest time of the next attempt to connect to the node.
     pub next_connect: Millis,
     /// The primaries that report the node as failing, with the time of each last report.
@@ -150,6 +155,8 @@ impl Node {
             epoch: 0,
             slots: SlotSet::default(),
             offset: 0,
+            history: None,
+            confirmed_data: None,
             was_linked: false,
             health: Health::Fine,
             no_failover: false,
@@ -177,12 +184,20 @@ impl Node {
             may_have_won: false,
             shard_epoch: 0,
             has_reported: false,
-            refusals: Refusals::default(),
+            exit: Evidence::default(),
             next_connect: Millis(0),
             reports: BTreeMap::new(),
             outbound: None,
             inbound: None,
         }
+    }
+
+    /// Returns the position of the node's data. Without a history, it is unrelated to all others.
+    pub fn position(&self) -> Position {
+        // A synced replica reports 1 instead of 0, and no command is that short.
+        let offset = Offset(if self.offset == 1 { 0 } else { self.offset });
+        let position = self.history.as_ref().map(|history| history.position);
+        Position { offset, ..position.unwrap_or_default() }
     }
 
     /// Returns whether the node is a primary.

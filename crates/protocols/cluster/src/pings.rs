@@ -6,7 +6,9 @@
 //! | The monitor | Any node | The same, for an eighth. Its summary saves the other nodes those pings |
 //! | Every node | A random node | Every `cluster-ping-interval` |
 //! | A primary | A majority of the primaries | To renew its lease (`health.rs`) |
-//! | A replica | Its primary | Every [`WATCH_INTERVAL`] |
+//! | A replica | Its primary | Every [`REPORT_INTERVAL`] |
+//! | A replica | The other replicas of its shard | Its primary's reply is late, so that their timeouts start with the primary's |
+//! | A replica | Those, and the primaries | Its primary has failed, and they must confirm that its data is recent |
 //! | A primary | A primary | Its replica reports a late reply. The timeouts of all voters then start soon after the failure |
 
 use crate::action::LinkId;
@@ -14,12 +16,11 @@ use crate::machine::{Cluster, TICK};
 use crate::node::Node;
 use crate::wire::Heartbeat;
 use base::{Millis, NodeId};
+use lineage::exit::REPORT_INTERVAL;
 
 /// The number of nodes sampled for the random ping. The one with the oldest PONG is pinged.
 const PING_SAMPLE_SIZE: usize = 5;
-/// The interval at which a replica pings its primary.
-const WATCH_INTERVAL: Millis = Millis(400);
-/// The time after which the reply to such a ping is late. It allows for one TCP retransmission.
+/// The time after which a primary's reply to its replica is late. It allows for one TCP retransmission.
 const LATE_REPLY: Millis = Millis(300);
 
 impl Cluster {
@@ -61,6 +62,15 @@ impl Cluster {
         }
     }
 
+    /// Pings the peers that match the predicate and have no pending ping.
+    fn ping_all(&mut self, now: Millis, matches: impl Fn(&Node) -> bool) {
+        let peers = self.peers.values().filter(|peer| matches(peer));
+        let links: Vec<LinkId> = peers.filter_map(|peer| self.idle_link(peer)).collect();
+        for link in links {
+            self.send_heartbeat(now, link, Heartbeat::Ping);
+        }
+    }
+
     fn send_pings(&mut self, now: Millis) {
         let part = if self.view().monitor == Some(self.myself.id) { 8 } else { 2 };
         let period = Millis(self.settings.node_timeout.0 / part);
@@ -96,9 +106,13 @@ impl Cluster {
         {
             self.schedule.late_ping = pinged;
             self.send_news(now, id, |peer| peer.is_voter() && peer.knows_brief);
+            self.ping_all(now, |peer| peer.follows(id));
         } else if now >= self.schedule.next_watch {
-            self.schedule.next_watch = now + WATCH_INTERVAL;
+            self.schedule.next_watch = now + REPORT_INTERVAL;
             self.ping_unless_pending(now, id);
+            if self.my_primary().is_some_and(Node::has_failed) && !self.was_linked_recently(now) {
+                self.ping_all(now, |peer| peer.follows(id) || peer.is_voter());
+            }
         }
     }
 

@@ -60,8 +60,11 @@ impl Cluster {
                     }
                     self.record_activity(now, id);
                     self.process_header(now, id, &header);
-                    if matches!(body, Body::Heartbeat { kind: Heartbeat::Pong, .. }) {
-                        self.check_restarted_primary(now, link, id, &header);
+                    if let Body::Heartbeat { kind, extensions, .. } = &body {
+                        self.process_history(now, link, &header, extensions);
+                        if *kind == Heartbeat::Pong {
+                            self.process_reported_offset(now, link, &header);
+                        }
                     }
                     if let Some(summary) = summary {
                         self.process_summary(id, summary);
@@ -73,7 +76,7 @@ impl Cluster {
             Message::Brief(_) => {}
         }
         // A failover does not wait for ticks.
-        if self.my_primary().is_some_and(Node::has_failed) {
+        if self.my_primary().is_some_and(Node::has_failed) || self.has_primary_lost_data() {
             self.run_election(now);
         }
         if is_from_primary && self.has_role_changed() && !self.is_up() {
@@ -163,6 +166,38 @@ impl Cluster {
         }
         if header.marks.has(MessageFlags::PAUSED) {
             self.process_final_offset(now, id, header.offset);
+        }
+    }
+
+    /// Records what a heartbeat reports about the data of its sender and of this node.
+    fn process_history(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        header: &Header,
+        extensions: &[Extension],
+    ) {
+        let Some(peer) = self.peers.get_mut(&header.sender) else { return };
+        peer.confirmed_data = header.marks.has(MessageFlags::RECENT_DATA).then_some(now);
+        let history = extensions.iter().find_map(|extension| match extension {
+            Extension::History(history) => Some(history.clone()),
+            _ => None,
+        });
+        // A ping omits the history until its sender has seen that this is a Redoubt node. A reply never does.
+        if history.is_some() || self.links.get(&link).is_some_and(|link| !link.is_inbound) {
+            peer.history = history;
+        }
+    }
+
+    /// Handles the offset in a PONG, if that is the reply to a ping. Any other message may be older than it appears: a node
+    /// that was paused reads it together with later writes.
+    fn process_reported_offset(&mut self, now: Millis, link: LinkId, header: &Header) {
+        let outbound = self.links.get(&link).filter(|link| !link.is_inbound);
+        if let Some(&requested_at) = outbound.and_then(|link| link.asked.front())
+            && let Some(peer) = self.peers.get_mut(&header.sender)
+        {
+            peer.exit.record_offset(requested_at, peer.position().offset);
+            self.check_restarted_primary(now, requested_at, header);
         }
     }
 

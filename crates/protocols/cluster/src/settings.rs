@@ -1,6 +1,7 @@
 //! The inputs of the state machine: user settings and the state of the server.
 
 use base::Millis;
+use lineage::Position;
 
 /// The minimum node timeout. Shorter values are raised to this, because timers run only every 100 ms.
 pub(crate) const NODE_TIMEOUT_MIN: Millis = Millis(500);
@@ -128,10 +129,12 @@ pub(crate) struct Faults {
 pub struct Facts {
     /// The wall-clock time.
     pub unix: Millis,
-    /// The replication offset: the end of the replication log.
-    pub offset: u64,
-    /// When data was last received from the primary; `None` if this node has never synced with it.
+    /// The replication history, and the end of the replication log.
+    pub position: Position,
+    /// When the replication link last received data or, if it is down, when it went down; `None` if it has not been up.
     pub silence: Option<Millis>,
+    /// Whether the server must not be promoted automatically.
+    pub is_unfit: bool,
     /// Whether this replica has synced with its assigned primary and is replicating from it.
     pub is_synced: bool,
     /// Whether the replication link is currently up.
@@ -140,7 +143,7 @@ pub struct Facts {
     pub has_primary_lost_data: bool,
     /// The server replicates the stream of a lossless shard, and is not one of its voters.
     pub is_non_voter: bool,
-    /// Whether writes are paused because of [`crate::DesiredRole::holds_writes`]. If so, `offset` is final.
+    /// Whether writes are paused because of [`crate::DesiredRole::holds_writes`]. If so, the offset is final.
     pub is_paused: bool,
 }
 

@@ -9,6 +9,7 @@ mod disputes;
 mod fast_failover;
 mod files;
 mod net;
+mod newest_data;
 mod repair;
 mod stale_epoch;
 mod stale_keys;

@@ -16,6 +16,7 @@
 
 mod extension;
 mod flags;
+mod history;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ mod write;
 
 pub use extension::{Dialect, Extension};
 pub use flags::{Flags, MessageFlags};
+pub use history::History;
 pub use read::{Frame, FramingError, frame};
 
 use crate::slots::SlotSet;

@@ -1,5 +1,5 @@
-//! The rule that decides which of two nodes has newer data. [`lease`] decides how long a primary may accept writes,
-//! and [`exit`] whether its process has exited.
+//! The rule that decides which of two nodes has newer data. [`promotion`] applies it to a failover, [`lease`] decides how long
+//! a primary may accept writes, and [`exit`] whether its process has exited.
 //!
 //! A [`Position`] is what a node reports about its data, and [`compare`] relates two positions. A replication ID names a
 //! history, which is a stream of writes. Each promotion and each restart branches off a new history, and offsets continue
@@ -23,6 +23,7 @@
 
 pub mod exit;
 pub mod lease;
+pub mod promotion;
 #[cfg(test)]
 mod tests;
 
@@ -114,7 +115,7 @@ impl Position {
 
     /// Returns the offset at which this node left a history that `other` has, if it did. Any later bytes of that history
     /// are not part of this node's data.
-    pub fn branch_from(&self, other: &Position) -> Option<Offset> {
+    fn branch_from(&self, other: &Position) -> Option<Offset> {
         self.end_of_shared_history(other).filter(|_| other.includes(self.previous_replid))
     }
 

@@ -1,6 +1,7 @@
 //! Tests the comparison with a table of cases, with arbitrary positions, and against a model that stores every write.
 
 use super::Relation::{Ahead, Behind, Diverged, Equal, Unrelated};
+use super::promotion::{Dataset, Stage, offset_in_group, replaces_primary};
 use super::*;
 use proptest::prelude::*;
 
@@ -82,6 +83,49 @@ fn branch_offset_applies_only_to_the_previous_history() {
         (at(3, 700), None),
     ] {
         assert_eq!(promoted.branch_from(&other), expected, "{other:?}");
+    }
+}
+
+#[test]
+fn a_restarted_primary_yields_less_the_longer_it_has_served() {
+    let replica = Dataset { position: at(1, 700).in_epoch(1), size: 50 };
+    let reloaded = |loaded, offset| at(2, offset).branched(1, loaded).in_epoch(1);
+    let from_scratch = Position { is_from_scratch: true, ..at(2, 9).in_epoch(1) };
+    // Columns: the primary's position and size, and whether it is replaced in each stage.
+    for (position, size, expected) in [
+        (reloaded(700, 700), 0, [false; 3]),
+        (reloaded(500, 500), 90, [true; 3]),
+        (reloaded(500, 600), 90, [true, true, false]),
+        (reloaded(500, 900), 10, [true, false, false]),
+        // A restore starts a new epoch.
+        (reloaded(500, 500).in_epoch(2), 10, [false; 3]),
+        (from_scratch, 0, [true; 3]),
+        (from_scratch, 10, [true, true, false]),
+        (from_scratch, 90, [true, false, false]),
+        (at(2, 9), 10, [false; 3]),
+    ] {
+        let primary = Dataset { position, size };
+        let stages = [Stage::Starting, Stage::Serving, Stage::Established];
+        let found = stages.map(|stage| replaces_primary(&replica, &primary, stage));
+        assert_eq!(found, expected, "{primary:?}");
+    }
+}
+
+#[test]
+fn discarded_writes_do_not_count_towards_a_promotion() {
+    let replica = at(1, 700).in_epoch(1);
+    let promoted = at(2, 600).branched(1, 500).in_epoch(2);
+    let lagging = at(2, 450).branched(1, 400).in_epoch(2);
+    let from_scratch = Position { is_from_scratch: true, ..at(2, 90).in_epoch(1) };
+    for (members, expected) in [
+        (&[][..], 700),
+        (&[at(1, 600).in_epoch(1)], 700),
+        (&[promoted], 500),
+        (&[lagging, promoted], 500),
+        (&[at(3, 600).in_epoch(3)], 599),
+        (&[from_scratch], 89),
+    ] {
+        assert_eq!(offset_in_group(&replica, members), Offset(expected), "{members:?}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! Selects the replica to promote.
 //!
 //! As in Redis, a replica is excluded if it is down or unreachable, has priority 0, has not replied to INFO or PING for
-//! too long, or has been disconnected from the primary for too long. The target of a completed switchover
-//! (`external_switchover.rs`) takes precedence over all others.
+//! too long, or has been disconnected from the primary for too long. The last condition does not apply to a replica that is
+//! ahead of an eligible one. The target of a completed switchover (`external_switchover.rs`) takes precedence over all others.
 //!
 //! Among the rest, Redis prefers the lowest priority, then the highest offset, then the smallest run ID. A manual
 //! failover uses the same order, because the primary is available to bring the replica up to date. If the primary is
@@ -12,12 +12,13 @@
 //! replica may have the data. That includes nodes that became unreachable recently: they may return with the data, and
 //! a promoted empty replica would make them discard it. Redis promotes the empty replica and loses the dataset.
 //! Similarly, a restarted replica whose link has not been up since is excluded for a limited time if a replica whose
-//! link has been up is ahead of it, or is unresponsive and may be ahead.
+//! link has been up is unresponsive and may be ahead, or if the primary was ahead of it.
 
 use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
 use crate::machine::Sentinel;
-use base::{Millis, RunId};
+use base::{Millis, Offset, RunId};
+use lineage::promotion::{ABSENCE_MAX, offset_in_group};
 use lineage::{Position, Relation, compare};
 
 /// The number of ping periods without a valid reply after which a replica is not promoted.
@@ -27,11 +28,8 @@ pub const INFO_PERIODS_MAX: u64 = 3;
 /// The number of `down-after` periods for which a replica's link may have been down, in addition to the primary's
 /// downtime.
 pub const LINK_DOWN_AFTERS_MAX: u64 = 10;
-/// How long to wait for an unresponsive replica that may be ahead of a restarted one.
+/// How long to wait for an unresponsive node that may be ahead of a restarted replica.
 pub const RETURN_MAX_MS: u64 = 60_000;
-/// How long to wait for an unresponsive replica that may have the only copy of the data. A replica that was replaced
-/// months ago must not leave the group without a primary.
-pub const ABSENCE_MAX_MS: u64 = 600_000;
 
 /// The state of a replica that is relevant to the selection.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +59,8 @@ pub(crate) struct SelectionLimits {
     pub(crate) primary_down_for: Option<Millis>,
     /// Whether the primary had keys in its last INFO.
     pub(crate) primary_had_data: bool,
+    /// The primary's offset in that INFO.
+    pub(crate) primary_offset: u64,
 }
 
 impl<T> Candidate<T> {
@@ -72,8 +72,19 @@ impl<T> Candidate<T> {
 impl SelectionLimits {
     /// Returns whether the primary has the data, or may return with it.
     fn may_have_data(&self) -> bool {
-        self.primary_down_for
-            .is_none_or(|absent| self.primary_had_data && absent <= Millis(ABSENCE_MAX_MS))
+        self.primary_down_for.is_none_or(|absent| self.primary_had_data && absent <= ABSENCE_MAX)
+    }
+
+    /// Returns for how long the link of a replica with recent data may have been down.
+    fn link_down_max(&self) -> Millis {
+        let absent = self.primary_down_for.unwrap_or_default();
+        absent + Millis(self.down_after.0.saturating_mul(LINK_DOWN_AFTERS_MAX))
+    }
+
+    /// Returns the offset with which the primary may soon return.
+    fn awaited_offset(&self) -> u64 {
+        let may_return = self.primary_down_for.is_some_and(|absent| absent.0 <= RETURN_MAX_MS);
+        if may_return { self.primary_offset } else { 0 }
     }
 }
 
@@ -142,32 +153,36 @@ impl Sentinel {
     fn shared_offset(&self, id: InstanceId, offset: u64) -> u64 {
         let replica = self.at(id);
         let Some(group) = self.groups.get(&replica.group) else { return offset };
-        // Redoubt starts a new history at startup, and reports that of its data as the secondary ID.
-        let left_at = |member: &Instance| member.position.branch_from(&replica.position);
-        // Ignore the branch point of a primary that is being replaced because it lost data.
-        let has_lost =
-            |member: &Instance| member.is_primary() && group.reboot == Some(Reboot::LostData);
-        let end = self.members(group).filter(|member| !has_lost(member)).filter_map(left_at).min();
-        end.map_or(offset, |end| offset.min(end.0))
+        // The history of a primary that is being replaced because it lost data is not that of the group.
+        let has_lost_data = group.reboot == Some(Reboot::LostData);
+        let of_primary = self.at(group.primary).position.replid;
+        let positions = self.members(group).map(|member| member.position);
+        let members: Vec<_> =
+            positions.filter(|member| !has_lost_data || member.replid != of_primary).collect();
+        offset_in_group(&Position { offset: Offset(offset), ..replica.position }, &members).0
     }
 }
 
 /// Returns the replica to promote. O(replicas).
 pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLimits) -> Option<T> {
-    let eligible: Vec<_> =
-        candidates.iter().filter(|candidate| is_eligible(candidate, bounds)).collect();
     let may_hold_data = |candidate: &Candidate<T>| {
-        !candidate.never_synced && candidate.unresponsive_for <= Millis(ABSENCE_MAX_MS)
+        !candidate.never_synced && candidate.unresponsive_for <= ABSENCE_MAX
     };
     let has_copy = bounds.may_have_data() || candidates.iter().any(may_hold_data);
-    let reached = candidates.iter().map(|other| reached(other, bounds)).max().unwrap_or(0);
-    let is_behind = |candidate: &Candidate<T>| {
-        compare(&candidate.position(), &Position::in_stream(reached)) == Relation::Behind
+    let awaits_replica = candidates.iter().any(|other| is_awaited(other, bounds));
+    let is_recent = |candidate: &Candidate<T>| match candidate.link_down_for {
+        Some(down) => down <= bounds.link_down_max(),
+        // The age of a restarted replica's data is unknown.
+        None => !has_copy || !awaits_replica && candidate.offset >= bounds.awaited_offset(),
     };
+    let eligible = candidates
+        .iter()
+        .filter(|candidate| is_eligible(candidate, bounds))
+        .filter(|candidate| !has_copy || !candidate.never_synced);
+    let recent = eligible.clone().filter(|candidate| is_recent(candidate));
+    let recent_offset = recent.map(|candidate| candidate.offset).max()?;
     eligible
-        .into_iter()
-        .filter(|candidate| !has_copy || !candidate.never_synced)
-        .filter(|candidate| candidate.link_down_for.is_some() || !is_behind(candidate))
+        .filter(|candidate| is_recent(candidate) || candidate.offset > recent_offset)
         .min_by(|first, second| {
             let by_data = compare(&first.position(), &second.position()).newest_first();
             let by_priority = first.priority.cmp(&second.priority);
@@ -182,20 +197,16 @@ pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLim
         .map(|candidate| candidate.id)
 }
 
-/// Returns the offset that a restarted replica needs in order to be promoted despite `other`, whose link has been up
-/// since its start. An unresponsive replica may be ahead of its last report, and may return soon.
-fn reached<T>(other: &Candidate<T>, bounds: &SelectionLimits) -> u64 {
-    if other.never_synced || other.link_down_for.is_none() {
-        return 0;
-    }
+/// Returns whether a restarted replica must wait for `other`, whose link has been up since its start. An unresponsive
+/// replica may be ahead of its last report, and may return soon.
+fn is_awaited<T>(other: &Candidate<T>, bounds: &SelectionLimits) -> bool {
     let is_responsive = other.connected
         && !other.down
         && other.info_age.is_some_and(|age| age <= bounds.ping_period);
-    if is_responsive {
-        // Waiting would not make an ineligible replica eligible.
-        return if is_eligible(other, bounds) { other.offset } else { 0 };
-    }
-    if other.unresponsive_for <= Millis(RETURN_MAX_MS) { u64::MAX } else { 0 }
+    !other.never_synced
+        && other.link_down_for.is_some()
+        && !is_responsive
+        && other.unresponsive_for <= Millis(RETURN_MAX_MS)
 }
 
 fn is_eligible<T>(candidate: &Candidate<T>, bounds: &SelectionLimits) -> bool {
@@ -205,14 +216,11 @@ fn is_eligible<T>(candidate: &Candidate<T>, bounds: &SelectionLimits) -> bool {
     } else {
         Millis(bounds.info_period.0.saturating_mul(INFO_PERIODS_MAX))
     };
-    let absent = bounds.primary_down_for.unwrap_or_default();
-    let link_max = absent + Millis(bounds.down_after.0.saturating_mul(LINK_DOWN_AFTERS_MAX));
     !candidate.down
         && candidate.connected
         && candidate.priority != 0
         && candidate.unresponsive_for <= ping_max
         && candidate.info_age.is_some_and(|age| age <= info_max)
-        && candidate.link_down_for.is_none_or(|down| down <= link_max)
 }
 
 #[cfg(test)]
@@ -240,6 +248,7 @@ mod tests {
         down_after: Millis(1000),
         primary_down_for: Some(Millis(2000)),
         primary_had_data: false,
+        primary_offset: 500,
     };
 
     /// Modifies candidate `a`, which would win over `b` by its run ID, and checks the winner.
@@ -293,7 +302,7 @@ mod tests {
             None,
             "the other replica may return with the data"
         );
-        let gone = Candidate { unresponsive_for: Millis(ABSENCE_MAX_MS + 1), ..dead };
+        let gone = Candidate { unresponsive_for: Millis(ABSENCE_MAX.0 + 1), ..dead };
         assert_eq!(choose(&[empty, gone], &BOUNDS), Some('a'));
         let dead = Candidate { never_synced: true, ..dead };
         assert_eq!(choose(&[empty, dead], &BOUNDS), Some('a'));
@@ -301,7 +310,7 @@ mod tests {
         let had_data = SelectionLimits { primary_had_data: true, ..BOUNDS };
         assert_eq!(choose(&[empty], &had_data), None, "the primary may return with the data");
         let for_good =
-            SelectionLimits { primary_down_for: Some(Millis(ABSENCE_MAX_MS + 1)), ..had_data };
+            SelectionLimits { primary_down_for: Some(Millis(ABSENCE_MAX.0 + 1)), ..had_data };
         assert_eq!(choose(&[empty], &for_good), Some('a'));
         let is_up = SelectionLimits { primary_down_for: None, ..BOUNDS };
         assert_eq!(choose(&[empty], &is_up), None, "SENTINEL FAILOVER would throw the data away");
@@ -337,6 +346,25 @@ mod tests {
             b.down = true;
             b.never_synced = true;
         });
+    }
+
+    #[test]
+    fn the_age_of_a_link_never_lets_older_data_win() {
+        for link_down_for in [Some(Millis(3_600_000)), None] {
+            let newer = Candidate { link_down_for, offset: 400, ..candidate('b') };
+            let older = Candidate { offset: 300, ..candidate('a') };
+            assert_eq!(choose(&[newer], &BOUNDS), None);
+            assert_eq!(choose(&[older, newer], &BOUNDS), Some('b'));
+        }
+    }
+
+    #[test]
+    fn an_outdated_replica_that_boots_first_waits_for_its_primary() {
+        let outdated = Candidate { link_down_for: None, offset: 20, ..candidate('a') };
+        for (absent, expected) in [(RETURN_MAX_MS, None), (RETURN_MAX_MS + 1, Some('a'))] {
+            let bounds = SelectionLimits { primary_down_for: Some(Millis(absent)), ..BOUNDS };
+            assert_eq!(choose(&[outdated], &bounds), expected);
+        }
     }
 
     #[test]

@@ -1,8 +1,7 @@
 //! Fast failover: marks a primary as down as soon as its process has exited (`lineage::exit`).
 //!
-//! A supervisor may restart the primary with all of its writes before `down-after` has passed. A sentinel therefore acts on the
-//! exit only if a promotable replica has the writes that the primary reported at least [`LAG_MAX`] earlier. Every promotable
-//! replica that is connected must also have reported its final offset, because a stalled replica may be the most up-to-date one.
+//! A sentinel acts on the exit only if a promotable replica was keeping up. Every promotable replica that is connected must
+//! also have reported its final offset, because a stalled replica may be the most up-to-date one.
 //! Otherwise the primary is marked as down after `down-after`, as in Redis.
 
 use crate::group::Group;
@@ -10,9 +9,6 @@ use crate::instance::InstanceId;
 use crate::machine::Sentinel;
 use base::{Millis, Offset};
 use lineage::exit::REFUSAL_INTERVAL;
-
-/// The replication lag that does not delay a fast failover. Even a healthy replica can miss the last writes of its primary.
-const LAG_MAX: Millis = Millis(250);
 
 impl Sentinel {
     /// Returns whether the instance is the primary of a group with `fast-failover` and has replied at least once.
@@ -26,7 +22,7 @@ impl Sentinel {
 
     /// Handles a connection that the instance has refused.
     pub(crate) fn note_refusal(&mut self, id: InstanceId, now: Millis) {
-        self.at_mut(id).refusals.record(now);
+        self.at_mut(id).exit.record_refusal(now);
         if !self.is_fast(id) {
             return;
         }
@@ -61,9 +57,6 @@ impl Sentinel {
     /// without replicas cannot lose writes in a failover.
     fn has_current_replica(&self, group: &Group) -> bool {
         let primary = self.at(group.primary);
-        let is_recent = primary.info_at.is_some_and(|at| primary.closed_at.since(at) < LAG_MAX);
-        let latest = primary.position.offset;
-        let required = if is_recent { primary.previous_offset.min(latest) } else { latest };
         let is_promotable = |id: &InstanceId| {
             let replica = self.at(*id);
             replica.command.up
@@ -72,7 +65,9 @@ impl Sentinel {
         };
         let promotable = || group.replicas.values().copied().filter(is_promotable);
         let has_reported = |id| self.at(id).info_at >= Some(primary.closed_at);
-        let has_writes = |id| !self.never_synced(id) && Offset(self.group_offset(id)) >= required;
+        let has_writes = |id| {
+            !self.never_synced(id) && primary.exit.was_keeping_up(Offset(self.group_offset(id)))
+        };
         group.replicas.is_empty() || promotable().all(has_reported) && promotable().any(has_writes)
     }
 }

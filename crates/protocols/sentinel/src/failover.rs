@@ -277,6 +277,7 @@ impl Sentinel {
             down_after: group.settings.down_after,
             primary_down_for,
             primary_had_data: primary.keys > 0,
+            primary_offset: primary.position.offset.0,
         };
         let candidate = |&id: &InstanceId| {
             let replica = self.at(id);

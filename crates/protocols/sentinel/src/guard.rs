@@ -6,10 +6,8 @@
 //! as subjectively down if a healthy, promotable replica that does not replicate from it has newer data. Quorum, election
 //! and promotion then proceed as usual.
 //!
-//! The position of a Redoubt replica is compared by [`lineage::compare`]. If either side is ahead, that decides. Otherwise
-//! one side's writes must be lost: the primary has accepted writes after it lost data, or has started with an empty
-//! dataset. While no replica has synced with it, the replicas win for [`UNREPLICATED_MAX_SECONDS`]. After that, the higher
-//! offset wins, or the higher key count if the primary started empty and its offset is therefore meaningless.
+//! [`replaces_primary`] decides that for a Redoubt replica. Sentinels cannot keep a primary from serving, so it counts as
+//! starting for [`UNREPLICATED_MAX_SECONDS`], unless a replica has synced with it.
 //!
 //! A Redis replica reports no epoch, and PINGs advance its offset. It is ahead of a Redis primary only if it has **both**
 //! a higher offset and more keys, so a primary that reloaded its data remains the primary.
@@ -25,15 +23,15 @@ use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId};
 use crate::machine::Sentinel;
 use base::{Millis, Offset};
-use lineage::{Position, Relation, compare};
+use lineage::Position;
+use lineage::promotion::{Dataset, Stage, replaces_primary};
 
 /// How long to wait for INFO from the replicas.
 pub const RESTART_CHECK_WAIT_MS: u64 = 1_000;
 /// How long to wait for a primary that is loading.
 pub const LOADING_WAIT_MAX_MS: u64 = 60_000;
 /// For this long after a restart, unreplicated writes on the primary are discarded in favor of the data that it lost,
-/// as for a partitioned primary. After that, its replicas may have been offline for days, so the side with more data
-/// wins.
+/// as for a partitioned primary.
 pub const UNREPLICATED_MAX_SECONDS: u64 = 60;
 
 impl Sentinel {
@@ -103,8 +101,12 @@ impl Sentinel {
         let has_synced = |&id: &InstanceId| self.at(id).position.replid == primary.position.replid;
         let is_unreplicated = primary.position.group == replica.position.group
             && !group.replicas.values().any(has_synced);
-        let is_young =
-            primary.uptime_seconds.is_some_and(|seconds| seconds < UNREPLICATED_MAX_SECONDS);
+        let uptime_seconds = primary.uptime_seconds.unwrap_or(UNREPLICATED_MAX_SECONDS);
+        let stage = if is_unreplicated && uptime_seconds < UNREPLICATED_MAX_SECONDS {
+            Stage::Starting
+        } else {
+            Stage::after(Millis(uptime_seconds.saturating_mul(1_000)))
+        };
         let has_one_history =
             primary.position.replid.is_some() && primary.position.previous_replid.is_none();
         let of_replica = Position { offset, ..replica.position };
@@ -114,14 +116,10 @@ impl Sentinel {
             is_from_scratch: is_unreplicated && has_one_history && replica.keys > 0,
             ..primary.position
         };
-        match compare(&of_replica, &of_primary) {
-            Relation::Ahead => true,
-            Relation::Behind | Relation::Equal => false,
-            Relation::Diverged if is_unreplicated && is_young => {
-                of_replica.supersedes(&of_primary.at_branch())
-            }
-            Relation::Diverged => of_replica.supersedes(&of_primary),
-            Relation::Unrelated => is_young || has_more_keys,
-        }
+        replaces_primary(
+            &Dataset { position: of_replica, size: replica.keys },
+            &Dataset { position: of_primary, size: primary.keys },
+            stage,
+        )
     }
 }

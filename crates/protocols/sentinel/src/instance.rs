@@ -6,9 +6,9 @@
 
 use crate::action::LinkId;
 use crate::tilt::PrimaryView;
-use base::{HostPort, Millis, Offset, RunId};
+use base::{HostPort, Millis, RunId};
 use lineage::Position;
-use lineage::exit::Refusals;
+use lineage::exit::Evidence;
 use std::collections::VecDeque;
 
 /// The maximum number of pending commands on a link. At this limit, PING and INFO are not sent.
@@ -164,8 +164,8 @@ pub(crate) struct Instance {
     pub(crate) closed_at: Millis,
     /// Whether the last connection attempt failed.
     pub(crate) refused: bool,
-    /// The refused connections since a link was last open.
-    pub(crate) refusals: Refusals,
+    /// The evidence for a fast failover.
+    pub(crate) exit: Evidence,
     /// The send time of the oldest PING without a valid reply.
     pub(crate) unanswered_ping: Option<Millis>,
     pub(crate) last_ping: Millis,
@@ -189,8 +189,6 @@ pub(crate) struct Instance {
     pub(crate) uptime_seconds: Option<u64>,
     /// The position in the last INFO, with `master_repl_offset`. Only Redoubt reports a group and an epoch.
     pub(crate) position: Position,
-    /// The `master_repl_offset` in the INFO before the last one.
-    pub(crate) previous_offset: Offset,
     /// The total number of keys in all databases, from the last INFO.
     pub(crate) keys: u64,
     pub(crate) loading: bool,
@@ -232,7 +230,7 @@ impl Instance {
             last_reconnect: None,
             closed_at: now,
             refused: false,
-            refusals: Refusals::default(),
+            exit: Evidence::default(),
             unanswered_ping: None,
             last_ping: now,
             last_available: now,
@@ -248,7 +246,6 @@ impl Instance {
             info: Vec::new(),
             uptime_seconds: None,
             position: Position::default(),
-            previous_offset: Offset(0),
             keys: 0,
             loading: false,
             lossless: None,
@@ -283,7 +280,7 @@ impl Instance {
 
     /// Returns whether the process has exited.
     pub(crate) fn has_exited(&self) -> bool {
-        !self.command.up && !self.subscription.up && self.refusals.show_exit()
+        !self.command.up && !self.subscription.up && self.exit.shows_exit()
     }
 
     /// Returns whether a link that this kind of instance needs is down.

@@ -9,7 +9,7 @@ use crate::hello::{HELLO_CHANNEL, Hello};
 use crate::instance::{InstanceId, Link, PENDING_MAX, Purpose, Reconf, ReplicaState};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
-use lineage::exit::{REFUSAL_INTERVAL, Refusals};
+use lineage::exit::{REFUSAL_INTERVAL, REPORT_INTERVAL};
 
 /// The minimum number of connection attempts within `down-after-milliseconds`.
 const RETRIES_PER_DOWN_AFTER: u64 = 5;
@@ -67,7 +67,7 @@ impl Sentinel {
         // as down because it refused the first attempt.
         let pause = self.periods.ping.min(Millis(self.down_after(id).0 / RETRIES_PER_DOWN_AFTER));
         let is_in_doubt =
-            !instance.refusals.is_empty() && !instance.has_exited() && self.is_fast(id);
+            instance.exit.has_refusal() && !instance.exit.is_port_closed() && self.is_fast(id);
         let pause = if is_in_doubt { REFUSAL_INTERVAL } else { pause };
         if instance.last_reconnect.is_some_and(|last| now.since(last) < pause) {
             return;
@@ -94,7 +94,8 @@ impl Sentinel {
     /// Handles an established link: authenticates, sets the client name, then queries or subscribes.
     pub(crate) fn link_opened(&mut self, id: InstanceId, link: LinkId, host: &str, now: Millis) {
         let is_command = self.at(id).command.id == Some(link);
-        (self.at_mut(id).refused, self.at_mut(id).refusals) = (false, Refusals::default());
+        self.at_mut(id).refused = false;
+        self.at_mut(id).exit.record_contact();
         let state = self.link_mut(id, is_command);
         state.up = true;
         host.clone_into(&mut state.local_host);
@@ -285,6 +286,9 @@ impl Sentinel {
             |state: &ReplicaState| matches!(state.reconf, Reconf::Sent(_) | Reconf::InProgress);
         if instance.replica().is_some_and(moving) {
             return Millis(INFO_PERIOD_MOVING_MS);
+        }
+        if self.is_fast(id) {
+            return REPORT_INTERVAL.min(self.periods.info);
         }
         let alert = group.objectively_down.is_some()
             || group.failover.is_some()

@@ -220,19 +220,27 @@ impl Sentinel {
         }
     }
 
-    /// Handles a connection that was closed by the peer or could not be opened.
-    pub fn handle_closed(&mut self, now: Millis, link: LinkId) {
+    /// Handles a connection that was reset, has timed out or could not be opened.
+    pub fn handle_failed(&mut self, now: Millis, link: LinkId) {
         if let Some(id) = self.links.remove(&link) {
             self.link_closed(id, link, now);
         }
     }
 
-    /// Like [`Sentinel::handle_closed`], for a connection that was refused because no process is listening.
+    /// Like [`Sentinel::handle_failed`], for a connection that the peer has closed in an orderly way.
+    pub fn handle_closed(&mut self, now: Millis, link: LinkId) {
+        if let Some(&id) = self.links.get(&link) {
+            self.at_mut(id).exit.record_close(now);
+        }
+        self.handle_failed(now, link);
+    }
+
+    /// Like [`Sentinel::handle_failed`], for a connection that was refused because no process is listening.
     pub fn handle_refused(&mut self, now: Millis, link: LinkId) {
         if let Some(&id) = self.links.get(&link) {
             self.note_refusal(id, now);
         }
-        self.handle_closed(now, link);
+        self.handle_failed(now, link);
     }
 
     /// Handles a reply or a push message on `link`.

@@ -29,8 +29,10 @@ impl Sentinel {
         instance.keys = report.keys;
         instance.lossless = Some(report.lossless);
         (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
-        instance.previous_offset = instance.position.offset;
         instance.position = report.position(report.primary_offset.unwrap_or(0));
+        if let Some(requested_at) = instance.info_at.filter(|_| !report.loading) {
+            instance.exit.record_offset(requested_at, instance.position.offset);
+        }
         let group = instance.group.clone();
         if !report.loading {
             instance.reloads_since = None;

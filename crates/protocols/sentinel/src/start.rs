@@ -21,6 +21,7 @@ mod tests;
 use crate::action::Reply;
 use crate::failover::NO_REPLICA_RETRY_MS;
 use base::{HostPort, Millis, Offset, RunId};
+use lineage::promotion::{Dataset, Stage, replaces_primary};
 use lineage::{Position, Relation, compare};
 use replies::{DatasetSummary, Row, View, address_of, field, rows};
 use std::collections::{BTreeMap, VecDeque};
@@ -103,8 +104,8 @@ pub enum Step {
 enum Round {
     /// The role to start in, and an optional warning to log.
     Decided(Verdict, Option<String>),
-    /// A promotable peer is ahead. The sentinels, whose configuration has this epoch, get `timeout` to promote it, or
-    /// longer if enough of them have marked this server as down.
+    /// A promotable peer is ahead. The sentinels, whose configuration has this epoch, need about `timeout` to promote it
+    /// once enough of them have marked this server as down.
     PeerAhead { peer: HostPort, epoch: u64, timeout: Millis, is_marked_down: bool },
     /// A peer did not reply.
     NoReply,
@@ -130,8 +131,6 @@ struct FailoverWait {
     since: BTreeMap<HostPort, Millis>,
     epoch: u64,
     timeout: Millis,
-    /// Whether enough sentinels for an election have marked this server as down.
-    was_marked_down: bool,
     logged_at: Millis,
 }
 
@@ -334,17 +333,21 @@ impl Start {
 
     /// Returns whether a peer has newer data than this server.
     fn is_behind(&self, peer: &DatasetSummary) -> bool {
-        let is_comparable = |local: &Position| {
-            compare(&peer.position, local) != Relation::Unrelated && !peer.position.predates(local)
-        };
-        match self.position {
+        if self.head.is_restored {
             // A restore discards newer data on purpose.
-            _ if self.head.is_restored => false,
-            Some(local) if is_comparable(&local) => peer.position.supersedes(&local),
-            // The positions do not show which data is newer, so only a server without data yields.
-            Some(_) => !self.head.has_keys && peer.keys > 0,
-            None => peer.keys > 0,
+            return false;
         }
+        let position = match self.position {
+            // The offset of a peer that has missed a promotion is not comparable, but its data is better than none.
+            Some(local) if peer.position.predates(&local) => Position::default(),
+            Some(local) => local,
+            None => Position { is_from_scratch: true, ..Position::default() },
+        };
+        replaces_primary(
+            &Dataset { position: peer.position, size: peer.keys },
+            &Dataset { position, size: self.head.has_keys.into() },
+            Stage::Starting,
+        )
     }
 
     /// Handles the result of a round that ended at `now`, measured by [`Start::waited`]. Returns `None` if another
@@ -390,12 +393,12 @@ impl Start {
     ) -> Option<Verdict> {
         let last = self.failover_wait.take();
         let logged_at = last.as_ref().map(|failover_wait| failover_wait.logged_at);
-        let was_marked_down = is_marked_down
-            || last.as_ref().is_some_and(|failover_wait| failover_wait.was_marked_down);
-        let limit = if was_marked_down { timeout + ELECTION_MAX } else { timeout };
-        // A new configuration epoch shows that the sentinels are making progress, so restart the timers.
+        let limit = timeout + ELECTION_MAX;
+        // The timers run only while the sentinels could hold an election. If they still promote no replica, their restart
+        // guard takes over once this server listens. Without them, nothing would keep this server from erasing the peer.
+        // A new configuration epoch shows that they are making progress.
         let mut since = last
-            .filter(|failover_wait| failover_wait.epoch == epoch)
+            .filter(|failover_wait| is_marked_down && failover_wait.epoch == epoch)
             .map_or_else(BTreeMap::new, |failover_wait| failover_wait.since);
         if now.since(*since.entry(peer.clone()).or_insert(now)) >= limit {
             self.warnings.push_back(format!(
@@ -408,12 +411,12 @@ impl Start {
         if is_due {
             self.warnings.push_back(format!(
                 "{peer} has newer data than this node; not accepting connections until the sentinels \
-                 have elected a primary"
+                 have elected a primary. If too few of them are running, send SENTINEL FAILOVER, or set \
+                 replica-priority 0 on that node to discard its data"
             ));
         }
         let logged_at = logged_at.filter(|_| !is_due).unwrap_or(now);
-        self.failover_wait =
-            Some(FailoverWait { since, epoch, timeout, was_marked_down, logged_at });
+        self.failover_wait = Some(FailoverWait { since, epoch, timeout, logged_at });
         None
     }
 

@@ -100,7 +100,8 @@ impl Sentinel {
         fresh.command = std::mem::take(&mut old.command);
         fresh.subscription = std::mem::take(&mut old.subscription);
         fresh.last_reconnect = old.last_reconnect;
-        (fresh.refused, fresh.refusals) = (old.refused, old.refusals);
+        fresh.refused = old.refused;
+        fresh.exit = old.exit;
         fresh.lossless = old.lossless.map(|report| LosslessReport { has_quorum: false, ..report });
         fresh.last_ping = old.last_ping;
         *old = fresh;

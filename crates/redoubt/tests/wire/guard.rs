@@ -32,13 +32,17 @@ fn a_server_queries_its_sentinel_on_the_bind_address() {
     }
 }
 
-/// Starts an empty server that its sentinel considers the primary of a replica that has keys.
-fn start_with_replica_ahead(priority: &str, timeouts: &str) -> Server {
+fn replica_with_keys(priority: &str) -> Server {
     let replica_options = ["--replicaof", "127.0.0.1", "1", "--replica-priority", priority];
     let replica = Server::start(&replica_options);
     let mut client = replica.connect();
     client.set("replica-read-only", "no");
     client.call(&["set", "key", "value"]);
+    replica
+}
+
+/// Starts an empty server that its sentinel considers the primary of `replica`.
+fn start_primary_of(replica: &Server, timeouts: &str) -> Server {
     // No election is possible, because there is one sentinel and the quorum is 2. The server announces an address that
     // this test owns, where its sentinel gets no reply.
     let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -55,13 +59,25 @@ fn start_with_replica_ahead(priority: &str, timeouts: &str) -> Server {
 
 #[test]
 fn a_server_waits_only_for_a_replica_that_can_be_promoted() {
-    let server = start_with_replica_ahead("0", "");
+    let server = start_primary_of(&replica_with_keys("0"), "");
     assert_eq!(role(&server), Value::Bulk(b"master".to_vec()));
 }
 
 #[test]
-fn a_server_does_not_wait_forever_if_no_replica_is_elected() {
+fn a_server_waits_for_a_newer_replica_that_cannot_be_elected_until_it_is_excluded() {
     let timeouts = "sentinel down-after-milliseconds m 1\nsentinel failover-timeout m 1";
-    let server = start_with_replica_ahead("100", timeouts);
+    let replica = replica_with_keys("100");
+    let mut monitor = replica.connect();
+    monitor.call(&["monitor"]);
+    let server = std::thread::scope(|scope| {
+        let starting = scope.spawn(|| start_primary_of(&replica, timeouts));
+        // Each round of the startup check sends INFO, and takes far longer than the timeouts.
+        let commands = std::iter::repeat_with(|| monitor.reply());
+        let mut queries = commands.filter(|line| line.as_text().unwrap().ends_with("\"INFO\""));
+        queries.nth(10);
+        assert!(!starting.is_finished());
+        replica.connect().set("replica-priority", "0");
+        starting.join().unwrap()
+    });
     assert_eq!(role(&server), Value::Bulk(b"master".to_vec()));
 }

@@ -16,12 +16,12 @@ fn cluster(primaries: usize, replicas: usize) -> Net {
     net
 }
 
-fn serves(net: &mut Net, host: usize) -> bool {
+pub(super) fn serves(net: &mut Net, host: usize) -> bool {
     let (now, machine) = (net.now, net.machine(host));
     machine.is_primary() && machine.is_up() && machine.has_lease(now)
 }
 
-fn has_logged(net: &Net, text: &str) -> bool {
+pub(super) fn has_logged(net: &Net, text: &str) -> bool {
     net.hosts.iter().flat_map(|host| &host.log).any(|line| line.contains(text))
 }
 
@@ -146,10 +146,42 @@ fn a_firewall_does_not_depose_a_primary_that_a_majority_hears() {
 }
 
 #[test]
+fn a_firewall_that_resets_all_connections_for_a_moment_causes_no_failover() {
+    let mut net = cluster(3, 3);
+    net.hosts[3].is_link_broken = true;
+    for other in 1..6 {
+        net.reject(0, other);
+        net.reject(other, 0);
+    }
+    net.run(1_500);
+    net.rejected.clear();
+    net.run(2 * TIMEOUT);
+    assert!(serves(&mut net, 0) && !has_logged(&net, "has exited"));
+}
+
+#[test]
+fn a_connected_replica_that_lags_lets_its_primary_restart() {
+    let mut net = cluster(3, 3);
+    net.hosts[0].offset = 1_000;
+    net.run(2_000);
+    net.kill(0);
+    net.hosts[3].offset = 100;
+    net.run(1_000);
+    net.start(0);
+    net.wait(3_000, |net| serves(net, 0));
+    assert!(!has_logged(&net, "election won"));
+}
+
+#[test]
 fn voters_wait_for_the_lease_unless_the_replica_has_seen_the_exit_too() {
     let mut net = cluster(3, 3);
-    for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0)] {
-        net.reject(from, to);
+    // A proxy between the primary and the voters exits.
+    net.rejected.extend([(0, 1), (1, 0), (0, 2), (2, 0)]);
+    for voter in [1, 2] {
+        let id = net.id(voter);
+        net.machine(0).close_links_of(id);
+        net.machine(0).finish();
+        net.perform(0);
     }
     net.wait(TIMEOUT + 1_000, |net| serves(net, 3));
     let now = net.now;
@@ -171,6 +203,7 @@ fn a_primary_that_was_not_replaced_is_healthy_as_soon_as_it_has_restarted() {
     net.kill(0);
     net.wait(200, |net| !net.machine(1).is_up());
     net.start(0);
+    net.hosts[3].disk_fails = false;
     net.wait(3_000, |net| (0..3).all(|host| serves(net, host)));
 }
 
@@ -209,7 +242,7 @@ fn a_better_replica_that_stalls_briefly_is_waited_for() {
         net.hosts[better].offset += 1;
         net.cut.insert((better, other));
         net.hosts[better].disk_fails = true;
-        net.run(800);
+        net.run(5_000);
         assert!(!net.machine(other).is_primary());
     }
 }

@@ -1,10 +1,11 @@
 //! A small simulated network of state machines, with virtual time, ordered connections and disks that can fail.
 
 use crate::{
-    Action, Client, Cluster, CommandOutput, Facts, KeyCounts, LinkId, SavedConfig, Settings, wire,
+    Action, Client, Cluster, CommandOutput, Facts, KeyCounts, LinkId, Position, SavedConfig,
+    Settings, wire,
 };
 use base::random::Random;
-use base::{HostPort, Millis, NodeId};
+use base::{HostPort, Millis, NodeId, Offset};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,8 @@ pub(super) struct Host {
     pub(super) saves: usize,
     /// The replication offset of the server.
     pub(super) offset: u64,
+    /// The replication history of the server. By default it reports none, like a Redis node.
+    pub(super) history: Position,
     pub(super) keys: BTreeMap<u16, usize>,
     pub(super) published: Vec<wire::Publication>,
     pub(super) log: Vec<String>,
@@ -56,6 +59,7 @@ enum Event {
     Opened(End),
     Data(End, Vec<u8>),
     Closed(End),
+    Reset(End),
     Refused(End),
 }
 
@@ -68,7 +72,7 @@ pub(super) struct Net {
     /// Pairs of hosts that are partitioned from each other.
     pub(super) cut: BTreeSet<(usize, usize)>,
     /// The sources and targets of the connections that a firewall rejects.
-    rejected: BTreeSet<(usize, usize)>,
+    pub(super) rejected: BTreeSet<(usize, usize)>,
 }
 
 impl Host {
@@ -127,6 +131,7 @@ impl Net {
                 is_link_broken: false,
                 saves: 0,
                 offset: 1,
+                history: Position::default(),
                 keys: BTreeMap::new(),
                 published: Vec::new(),
                 log: Vec::new(),
@@ -210,8 +215,11 @@ impl Net {
         let id = self.id(to);
         if let Some(link) = self.machine(from).peers[&id].outbound {
             let end = End { host: from, link };
-            self.close(end);
-            self.plan(Event::Closed(end));
+            if let Some(other) = self.ends.remove(&end) {
+                self.ends.remove(&other);
+                self.plan(Event::Reset(other));
+            }
+            self.plan(Event::Reset(end));
         }
     }
 
@@ -318,16 +326,18 @@ impl Net {
         };
         let has_primary_lost_data = self.hosts[host].is_link_broken
             && primary.is_some_and(|at| self.hosts[at].offset < self.hosts[host].offset);
-        let ahead = source.filter(copied).map(|at| self.hosts[at].offset);
+        let ahead = source.filter(copied).map(|at| (self.hosts[at].history, self.hosts[at].offset));
         let entry = &mut self.hosts[host];
-        if let Some(offset) = ahead {
+        if let Some((history, offset)) = ahead {
+            entry.history = Position { is_from_scratch: false, ..history };
             (entry.offset, entry.silence, entry.data_of) = (offset, Some(now), primary);
         } else if primary.is_none() {
             entry.data_of = None;
         }
         let facts = Facts {
             unix: Millis(BEGIN_UNIX) + now,
-            offset: entry.offset,
+            position: Position { offset: Offset(entry.offset), ..entry.history },
+            is_unfit: false,
             silence: entry.silence,
             is_synced: primary.is_some() && entry.data_of == primary,
             is_linked: ahead.is_some(),
@@ -452,6 +462,12 @@ impl Net {
                 self.update_facts(host);
                 if let Some(machine) = &mut self.hosts[host].machine {
                     machine.handle_refused(now, link);
+                }
+                host
+            }
+            Event::Reset(End { host, link }) => {
+                if let Some(machine) = &mut self.hosts[host].machine {
+                    machine.handle_failed(now, link);
                 }
                 host
             }

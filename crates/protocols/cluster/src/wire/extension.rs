@@ -17,7 +17,7 @@
 //! Sources: redis/redis#13763, valkey-io/valkey#736, and the messages in `tests/packets`.
 
 use super::read::Input;
-use super::{Flags, NAME_BYTES_MAX};
+use super::{Flags, History, NAME_BYTES_MAX};
 use crate::moves::Move;
 use crate::secret::InternalSecret;
 use crate::slots::SLOTS;
@@ -29,6 +29,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 const MOVES: u16 = 0x5244;
 /// The type of [`Extension::Versions`].
 const VERSIONS: u16 = 0x5245;
+/// The type of [`Extension::History`].
+const HISTORY: u16 = 0x5246;
 
 /// The size of an extension's header.
 const HEAD_BYTES: usize = 8;
@@ -82,6 +84,8 @@ pub enum Extension {
     Moves(Vec<(u16, Move)>),
     /// The versions of the slots that the sender's lossless shard owns. Sent only to Redoubt nodes.
     Versions(SlotVersions),
+    /// The sender's replication history. Sent only to Redoubt nodes.
+    History(Box<History>),
     /// An extension that this node does not use. Its data is discarded.
     Unknown(u16),
 }
@@ -117,6 +121,7 @@ impl Extension {
             7 => Extension::ClientTlsPort(data.u16()?),
             8 => Extension::Zone(data.text()),
             MOVES => Extension::Moves(read_moves(data)),
+            HISTORY => Extension::History(Box::new(History::read(data)?)),
             VERSIONS => Extension::Versions(read_versions(data)?),
             _ => Extension::Unknown(kind),
         })
@@ -138,6 +143,7 @@ impl Extension {
             Extension::Zone(zone) => (8, terminated(zone)),
             Extension::Moves(moves) => (MOVES, moves.iter().flat_map(encode_move).collect()),
             Extension::Versions(all) => (VERSIONS, all.0.iter().flat_map(encode_range).collect()),
+            Extension::History(history) => (HISTORY, history.to_bytes()),
             Extension::Unknown(kind) => (*kind, Vec::new()),
         };
         let len = HEAD_BYTES + data.len().next_multiple_of(HEAD_BYTES);

@@ -83,6 +83,8 @@ impl MessageFlags {
     pub const NO_LEASE: MessageFlags = MessageFlags(1 << 13);
     /// A full sync has lowered the sender's offset since it started. Specific to Redoubt.
     pub const REWOUND: MessageFlags = MessageFlags(1 << 12);
+    /// The receiver is a replica whose data is recent enough to replace its failing primary. Specific to Redoubt.
+    pub const RECENT_DATA: MessageFlags = MessageFlags(1 << 11);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {

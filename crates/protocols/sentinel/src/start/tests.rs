@@ -314,62 +314,51 @@ fn primary_yields_only_to_peers_that_are_ahead() {
     }
 }
 
+fn ahead(port: u16, epoch: u64, is_marked_down: bool) -> Round {
+    Round::PeerAhead { peer: peer(port), epoch, timeout: TIMEOUT, is_marked_down }
+}
+
 #[test]
 fn server_waits_for_the_maximum_duration_of_an_election() {
-    let ahead =
-        |epoch| Round::PeerAhead { peer: peer(2), epoch, timeout: TIMEOUT, is_marked_down: false };
     let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     for (now, round, expected) in [
-        (0, ahead(1), None),
-        (699, ahead(1), None),
+        (0, ahead(2, 1, true), None),
+        (15_699, ahead(2, 1, true), None),
         // A new epoch shows that the sentinels are active.
-        (1_000, ahead(2), None),
-        (1_699, ahead(2), None),
+        (16_000, ahead(2, 2, true), None),
+        (31_699, ahead(2, 2, true), None),
         // One late reply does not mean that the peer is gone.
-        (1_700, Round::NoReply, None),
-        (1_701, ahead(2), Some(Verdict::Primary)),
+        (31_700, Round::NoReply, None),
+        (31_701, ahead(2, 2, true), Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), round), expected, "{now}");
     }
 }
 
 #[test]
-fn wait_is_extended_while_sentinels_attempt_an_election() {
-    let ahead = |is_marked_down| Round::PeerAhead {
-        peer: peer(2),
-        epoch: 1,
-        timeout: TIMEOUT,
-        is_marked_down,
-    };
+fn wait_is_unlimited_while_the_sentinels_cannot_hold_an_election() {
     let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     for (now, is_marked_down, expected) in [
         (0, false, None),
-        (500, true, None),
-        // A sentinel whose clock has jumped temporarily marks no instance as down.
-        (15_699, false, None),
-        (15_700, true, Some(Verdict::Primary)),
+        (9_000_000, false, None),
+        (9_015_699, true, None),
+        (9_015_700, true, Some(Verdict::Primary)),
     ] {
-        assert_eq!(start.decide(Millis(now), ahead(is_marked_down)), expected, "{now}");
+        assert_eq!(start.decide(Millis(now), ahead(2, 1, is_marked_down)), expected, "{now}");
     }
 }
 
 #[test]
 fn peer_that_appears_late_gets_the_full_timeout() {
-    let ahead = |port| Round::PeerAhead {
-        peer: peer(port),
-        epoch: 1,
-        timeout: TIMEOUT,
-        is_marked_down: false,
-    };
     let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     for (now, port, expected) in [
         (0, 2, None),
         (600, 3, None),
-        (1_299, 3, None),
+        (16_299, 3, None),
         // The wait does not restart when the two peers alternate.
-        (1_300, 2, Some(Verdict::Primary)),
+        (16_300, 2, Some(Verdict::Primary)),
     ] {
-        assert_eq!(start.decide(Millis(now), ahead(port)), expected, "{now}");
+        assert_eq!(start.decide(Millis(now), ahead(port, 1, true)), expected, "{now}");
     }
 }
 

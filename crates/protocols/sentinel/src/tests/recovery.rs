@@ -2,9 +2,10 @@
 
 use super::converged;
 use super::net::Net;
-use crate::choose::{ABSENCE_MAX_MS, RETURN_MAX_MS};
+use crate::choose::RETURN_MAX_MS;
 use crate::guard::UNREPLICATED_MAX_SECONDS;
 use base::{Millis, RunId};
+use lineage::promotion::ABSENCE_MAX;
 
 /// Returns a group after a power failure that the primary's host did not survive. The primary is on port 1, the
 /// replicas are on 2 and 3, and a replica that was replaced long ago is on 4.
@@ -44,7 +45,7 @@ fn empty_replica_waits_a_limited_time_for_replicas_with_data() {
     for port in [2, 3] {
         net.servers.get_mut(&port).unwrap().offset = 1;
     }
-    net.run(ABSENCE_MAX_MS - 1_000);
+    net.run(ABSENCE_MAX.0 - 1_000);
     assert_eq!(net.primary_seen_by(0), 1);
     assert!(net.count("-failover-abort-no-good-slave") > 0);
     assert!(net.run_until(30_000, |net| net.moved_from(1)));
@@ -220,6 +221,7 @@ fn primary_that_started_empty_stays_with_enough_uptime_and_keys() {
         (UNREPLICATED_MAX_SECONDS, 500, 1, false),
         (UNREPLICATED_MAX_SECONDS, 499, 1, true),
         (UNREPLICATED_MAX_SECONDS, 0, 2, true),
+        (ABSENCE_MAX.0 / 1_000, 499, 1, false),
     ] {
         let mut net = converged(151, 3, 2);
         let [group, replid] = [(); 2].map(|()| RunId::generate(&mut net.random));

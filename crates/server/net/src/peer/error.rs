@@ -56,6 +56,16 @@ impl LinkError {
         }
     }
 
+    /// Returns whether the peer's host has ended the stream, as it does when a process exits. A firewall resets it instead.
+    pub fn is_orderly_close(&self) -> bool {
+        // A write fails with EPIPE only if the end preceded the reset.
+        match self {
+            LinkError::Closed => true,
+            LinkError::Io(error) => error.kind() == io::ErrorKind::BrokenPipe,
+            _ => false,
+        }
+    }
+
     /// Returns the message, with `address` if no connection was established.
     pub fn describe(&self, address: &HostPort) -> String {
         use LinkError::{Connect, ConnectTimeout, Refused, Resolve, TlsConfig};

@@ -9,6 +9,7 @@ use net::peer::{LinkError, Peer, PeerLink};
 use net::wake::{Ready, Watch};
 use net::watch_set::WatchSet;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use transport::Socket;
 
@@ -118,8 +119,8 @@ impl<'s> Links<'s> {
     fn flush_one(&mut self, id: LinkId) {
         let Some(connection) = self.open.get_mut(&id) else { return };
         let link = &mut connection.link;
-        if link.flush().and_then(|_| link.register(&self.sockets, id.0)).is_err() {
-            return self.fail(id);
+        if let Err(error) = link.flush().and_then(|_| link.register(&self.sockets, id.0)) {
+            return self.fail(id, &error);
         }
         let unsent = link.unsent();
         if unsent != connection.reported_unsent {
@@ -135,11 +136,15 @@ impl<'s> Links<'s> {
         self.dialing.remove(&id);
     }
 
-    fn fail(&mut self, id: LinkId) {
+    fn fail(&mut self, id: LinkId, error: &LinkError) {
         self.forget(id);
         let mut machine = self.shared.machine.lock();
         let now = self.shared.learn(&mut machine);
-        machine.handle_closed(now, id);
+        match error {
+            LinkError::Refused => machine.handle_refused(now, id),
+            _ if error.is_orderly_close() => machine.handle_closed(now, id),
+            _ => machine.handle_failed(now, id),
+        }
     }
 
     fn fail_to_connect(&mut self, id: LinkId, to: &HostPort, error: &LinkError) {
@@ -148,13 +153,7 @@ impl<'s> Links<'s> {
         } else {
             tracing::trace!("Cannot open a cluster bus link to {to}: {error}");
         }
-        if !matches!(error, LinkError::Refused) {
-            return self.fail(id);
-        }
-        self.forget(id);
-        let mut machine = self.shared.machine.lock();
-        let now = self.shared.learn(&mut machine);
-        machine.handle_refused(now, id);
+        self.fail(id, error);
     }
 
     /// Handles expired connect timeouts.
@@ -174,13 +173,13 @@ impl<'s> Links<'s> {
             Ok(has_opened) => has_opened,
             Err(error) => match connection.to.take() {
                 Some(to) => return self.fail_to_connect(id, &to, &error),
-                None => return self.fail(id),
+                None => return self.fail(id, &error),
             },
         };
         if has_opened {
             self.dialing.remove(&id);
             let Some(Ok(own)) = connection.link.socket().map(Socket::local) else {
-                return self.fail(id);
+                return self.fail(id, &LinkError::Io(ErrorKind::NotConnected.into()));
             };
             let own = text(own.ip());
             self.shared.machine.lock().handle_connected(clock::monotonic(), id, &own);
@@ -193,7 +192,7 @@ impl<'s> Links<'s> {
 
     fn read(&mut self, id: LinkId) {
         let Some(connection) = self.open.get_mut(&id) else { return };
-        let mut is_over = connection.link.read(READ_BYTES_MAX).is_err();
+        let mut failure = connection.link.read(READ_BYTES_MAX).err();
         let mut used = 0;
         loop {
             let rest = connection.link.input().get(used..).unwrap_or_default();
@@ -211,14 +210,14 @@ impl<'s> Links<'s> {
                 }
                 Err(broken) => {
                     tracing::warn!("{broken}");
-                    is_over = true;
+                    failure = Some(LinkError::Io(ErrorKind::InvalidData.into()));
                     break;
                 }
             }
         }
         connection.link.consume(used);
-        if is_over {
-            self.fail(id);
+        if let Some(error) = failure {
+            self.fail(id, &error);
         }
     }
 }

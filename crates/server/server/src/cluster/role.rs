@@ -1,9 +1,10 @@
 //! Applies the role and routes that the cluster state machine requires, and reports the server's state to it.
 
 use super::shared::Shared;
-use ::cluster::{Cluster, DesiredRole, Facts, Owner, Routes, SLOTS, SlotSet};
+use ::cluster::{Cluster, DesiredRole, Facts, Owner, Position, Routes, SLOTS, SlotSet};
 use base::{Millis, clock};
 use engine::Node;
+use engine::role::replication::LinkState;
 use engine::role::{Actor, LocalRole};
 use keyspace::{Exclusive, Slot};
 
@@ -25,23 +26,39 @@ impl Shared {
     /// Passes the current time and the server's state to the state machine.
     pub(super) fn learn(&self, machine: &mut Cluster) -> Millis {
         let node = &self.node;
-        let (link, history, primary) = {
+        let (link, position, primary) = {
             let state = node.role().replication().state();
-            (state.link.clone(), state.history().replid, node.role().local_primary())
+            let history = state.history();
+            let position = Position {
+                group: Some(state.group()),
+                epoch: state.epoch(),
+                replid: Some(history.replid),
+                previous_replid: history.second_offset.map(|_| history.replid2),
+                branch_offset: history.second_offset,
+                is_from_scratch: history.second_offset.is_none() && !state.link.ever_synced,
+                offset: node.role().log().end(),
+            };
+            (state.link.clone(), position, node.role().local_primary())
         };
         // The server may still be replicating from its previous primary.
         let is_replica = primary.is_some() && primary == machine.followed();
         // A link that went up and down since the last check has left the primary's replication history on this node.
         let is_linked = node.role().replication().is_link_up();
-        let is_synced = is_linked || history != *self.history_before.lock();
-        let is_idle = node.role().has_idle_link();
-        let last_heard =
-            if is_idle { Some(clock::monotonic()) } else { link.down_since.or(link.last_io) };
+        let is_synced = is_linked || position.replid != Some(*self.history_before.lock());
+        let last_contact = if node.role().has_idle_link() {
+            Some(clock::monotonic())
+        } else if link.state == LinkState::Connected {
+            link.last_io
+        } else {
+            // Every connection attempt renews `last_io`.
+            link.down_since
+        };
         let facts = Facts {
             unix: base::clock::unix(),
-            offset: node.role().log().end().0,
+            position,
+            silence: last_contact,
             // A replica that failed to apply the stream must not be elected with its data.
-            silence: last_heard.filter(|_| link.ever_synced && !node.data().failure().has_failed()),
+            is_unfit: node.data().failure().has_failed(),
             is_synced: is_replica && is_synced,
             is_linked: is_replica && is_linked,
             has_primary_lost_data: is_replica && link.has_primary_lost_data,

@@ -227,7 +227,7 @@ impl RedisNode {
 
     pub(super) fn update_facts(&mut self, facts: Facts) {
         self.facts = facts;
-        self.myself.offset = facts.offset;
+        self.myself.offset = facts.position.offset.0;
     }
 
     pub(super) fn poll_action(&mut self) -> Option<Action> {

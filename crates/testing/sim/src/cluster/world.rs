@@ -378,7 +378,8 @@ impl World {
         let facts = Facts {
             is_non_voter: false,
             unix: BEGIN_UNIX + now,
-            offset: *offset,
+            position: ::cluster::Position::in_stream(*offset),
+            is_unfit: false,
             silence: *silence,
             is_synced: is_linked,
             is_linked,

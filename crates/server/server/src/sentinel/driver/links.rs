@@ -120,7 +120,8 @@ impl Driver {
         }
         match error {
             LinkError::Refused => self.machine.handle_refused(clock::monotonic(), link),
-            _ => self.machine.handle_closed(clock::monotonic(), link),
+            _ if error.is_orderly_close() => self.machine.handle_closed(clock::monotonic(), link),
+            _ => self.machine.handle_failed(clock::monotonic(), link),
         }
     }
 
