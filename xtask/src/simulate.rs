@@ -9,15 +9,26 @@ use std::process::Command;
 
 /// The number of seeds within which each mutation must be detected.
 const MUTATION_RUNS: u64 = 250;
-/// The arguments that simulate the server in all topologies except active-active regions.
-const DEPLOYMENTS: &str = "deployments --program release/redoubt --redis redis8/bin/redis-server";
+/// Builds the server and the simulator with optimizations and with the checks of a development build.
+const BUILD_CHECKED: [&str; 7] =
+    ["build", "--profile", "checked", "--package", "redoubt", "--package", "sim"];
+/// The arguments that simulate the server in the default topologies. Paths are relative to the binaries.
+const DEPLOYMENTS: &str = "deployments --program ./redoubt --redis ../redis8/bin/redis-server";
+/// The same for the other topologies with a passive region, whose mutations are among those of [`DEPLOYMENTS`].
+const PASSIVE_REGIONS: [&str; 2] = [
+    "deployments --program ./redoubt --topology cluster-regions",
+    "deployments --program ./redoubt --topology lossless-source",
+];
 
 /// The options of the task.
 #[derive(clap::Args, Clone)]
 pub struct Arguments {
-    /// The number of runs of the server, in all topologies except active-active regions
+    /// The number of runs of the server, in groups, clusters and pairs of an active and a passive group
     #[arg(long, default_value_t = 16)]
     deployments: u64,
+    /// The number of runs of the server in a passive cluster, and in the passive region of a lossless group
+    #[arg(long, default_value_t = 0)]
+    passive_regions: u64,
     /// The number of runs of the server in active-active regions
     #[arg(long, default_value_t = 2)]
     active_regions: u64,
@@ -33,6 +44,9 @@ pub struct Arguments {
     /// Omit the mutations of `--deployments`, which take several times as long as all other runs
     #[arg(long)]
     short: bool,
+    /// Build with the profile `checked`, which also checks lock ranks, overflows and debug assertions
+    #[arg(long)]
+    checked: bool,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -43,9 +57,19 @@ pub struct Arguments {
 /// # Errors
 /// Returns an error if an invariant is violated or a broken rule goes undetected.
 pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { deployments, active_regions, clusters, shards, regions, short, seed } =
-        arguments;
-    run::loudly("cargo", &build::RELEASE)?;
+    let Arguments {
+        deployments,
+        passive_regions,
+        active_regions,
+        clusters,
+        shards,
+        regions,
+        short,
+        checked,
+        seed,
+    } = arguments;
+    run::loudly("cargo", if checked { &BUILD_CHECKED[..] } else { &build::RELEASE })?;
+    let binaries = workspace::target().join(if checked { "checked" } else { "release" });
     let mut subjects = vec![("clusters", clusters), ("regions", regions)];
     let mut runs = Vec::new();
     // The virtual kernel implements only this architecture.
@@ -55,11 +79,12 @@ pub fn task(arguments: Arguments) -> Outcome {
         runs.push(format!("{DEPLOYMENTS} --seed {seed} --twice"));
     }
     if cfg!(target_arch = "x86_64") {
-        let subject = "deployments --program release/redoubt --topology active-regions";
+        let subject = "deployments --program ./redoubt --topology active-regions";
         subjects.insert(0, (subject, active_regions));
+        subjects.extend(PASSIVE_REGIONS.map(|subject| (subject, passive_regions)));
     }
     for (subject, count) in subjects.into_iter().filter(|&(_, count)| count > 0) {
-        if !(short && subject == DEPLOYMENTS) {
+        if !(short && subject == DEPLOYMENTS || PASSIVE_REGIONS.contains(&subject)) {
             runs.push(format!("{subject} --runs {} --mutations", count.max(MUTATION_RUNS)));
         }
         let size = count.div_ceil(parallel::cores() as u64);
@@ -70,9 +95,8 @@ pub fn task(arguments: Arguments) -> Outcome {
         shards.iter().map(|shards| format!("large-cluster --seed {seed} --shards {shards}")),
     );
     let simulate = |options: String| {
-        let mut simulator = Command::new(workspace::target().join("release/sim"));
-        let outcome =
-            run::output(simulator.current_dir(workspace::target()).args(options.split(' ')));
+        let mut simulator = Command::new(binaries.join("sim"));
+        let outcome = run::output(simulator.current_dir(&binaries).args(options.split(' ')));
         (format!("sim {options}"), outcome.map(drop))
     };
     let mut verdicts = Verdicts::default();

@@ -71,11 +71,11 @@ pub const SHORT: &[Suite] = &[
 pub const LONG: &[Suite] = &[
     suite(
         "simulated-deployments",
-        "simulate --deployments 500 --active-regions 0 --clusters 0 --regions 0",
+        "simulate --checked --deployments 500 --passive-regions 20 --active-regions 0 --clusters 0 --regions 0",
     ),
     suite(
         "simulated-clusters",
-        "simulate --deployments 0 --active-regions 0 --clusters 4000 --regions 0",
+        "simulate --checked --deployments 0 --active-regions 0 --clusters 4000 --regions 0",
     ),
     suite(
         "simulated-large-clusters",
@@ -83,7 +83,7 @@ pub const LONG: &[Suite] = &[
     ),
     suite(
         "simulated-regions",
-        "simulate --deployments 0 --active-regions 40 --clusters 0 --regions 3000",
+        "simulate --checked --deployments 0 --active-regions 40 --clusters 0 --regions 3000",
     ),
     suite("documentation", "doc"),
     suite("miri", "miri"),
