@@ -30,6 +30,7 @@ mod groups;
 mod guard;
 mod guide;
 mod help;
+mod kept_files;
 mod large_cluster;
 mod large_values;
 mod limits;

@@ -1,12 +1,14 @@
 //! The state of snapshots and the append-only file. The `persist` crate writes the files and updates this state.
 
 pub mod append_only;
+pub mod kept_files;
 pub mod saves;
 pub mod snapshot_queues;
 
 use append_only::AppendOnly;
 use base::disk::Disk;
-use base::lock::{Mutex, Rank};
+use base::lock::{Mutex, MutexGuard, Rank};
+use kept_files::KeptFiles;
 use saves::Saves;
 use snapshot_queues::SnapshotQueues;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ pub struct Persistence {
     saves: Saves,
     snapshot_queues: Arc<SnapshotQueues>,
     append_only: AppendOnly,
+    kept_files: Mutex<KeptFiles>,
     /// The state of encryption at rest, if there is a key file.
     encryption: Mutex<Option<EncryptionStatus>>,
 }
@@ -42,6 +45,7 @@ impl Persistence {
             saves: Saves::new(),
             snapshot_queues: Arc::default(),
             append_only: AppendOnly::default(),
+            kept_files: Mutex::new(Rank::Leaf, KeptFiles::default()),
             encryption: Mutex::new(Rank::Leaf, None),
         }
     }
@@ -56,7 +60,13 @@ impl Persistence {
         self.encryption.lock().replace(status)
     }
 
+    /// Locks and returns the state of the kept files.
+    pub fn kept_files(&self) -> MutexGuard<'_, KeptFiles> {
+        self.kept_files.lock()
+    }
+
     pub(crate) fn reset_stats(&self) {
+        self.kept_files().reset_stats();
         self.saves.reset_stats();
         self.append_only.reset_stats();
     }

@@ -8,6 +8,7 @@ pub mod append_only;
 pub mod check;
 pub mod file_locks;
 pub mod inventory;
+pub mod kept;
 pub mod snapshot;
 mod tick;
 

@@ -26,6 +26,7 @@ use base::{Millis, Offset, RunId};
 use engine::memory::usage::used_memory;
 use engine::{AuxData, Node};
 use keyspace::{DbId, Exclusive, Keyspace, Record, SnapshotScan, Step};
+use psync::Ancestors;
 use rdb::{Dialect, Encoder};
 use records::{Encoding, FLUSH_BYTES, LIMITS, RecordSink, Records};
 use spool::{Chunk, Limits};
@@ -65,6 +66,10 @@ pub struct SnapshotPoint {
     aux_data: AuxData,
     /// The reason why the keys must not be sent to the replicas of this snapshot.
     refusal: Option<String>,
+    /// The histories of the data, in a snapshot for replicas.
+    ancestors: Ancestors,
+    /// The setting that slows the scan down for tests, if it applies.
+    pub(crate) delay: Option<fn(&conf::Settings) -> &conf::Number>,
     counts: Vec<(DbId, u64, u64)>,
 }
 
@@ -100,6 +105,7 @@ impl SnapshotPoint {
         Some(SnapshotPoint {
             replid,
             refusal: unloadable_keys(node.data().keyspace(), dialect),
+            ancestors: node.role().ancestors(),
             ..cut
         })
     }
@@ -132,6 +138,8 @@ impl SnapshotPoint {
             has_cluster_databases: node.has_cluster_databases(),
             aux_data: node.aux_data(),
             refusal: None,
+            ancestors: Ancestors::default(),
+            delay: Some(|settings| &settings.rdb_key_save_delay),
             counts: counts(node.data().keyspace()),
         })
     }
@@ -239,14 +247,16 @@ impl SnapshotPoint {
             reduced_streams: 0,
         };
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
-        let mut delay = Delay::new(&node.settings().rdb_key_save_delay);
+        let mut delay = self.delay.map(|setting| Delay::new(setting(node.settings())));
         let complete = node.data().keyspace().run_scan(&self.scan, |step| {
             if failure.is_some() {
                 return false;
             }
             failure = sink.step(step).err();
             let before = std::mem::replace(&mut keys, self.records.keys());
-            delay.wait(keys.saturating_sub(before), || !self.scan.is_aborted());
+            if let Some(delay) = &mut delay {
+                delay.wait(keys.saturating_sub(before), || !self.scan.is_aborted());
+            }
             failure.is_none() && progress(self.records.keys())
         });
         if let Some(error) = failure {
@@ -269,6 +279,9 @@ impl SnapshotPoint {
             return Err(io::Error::new(io::ErrorKind::Unsupported, refusal.clone()));
         }
         self.write_info(writer)?;
+        if let Some(field) = self.ancestors.encode() {
+            writer.aux(Ancestors::FIELD, rdb::StringRef::Bytes(field.as_bytes()))?;
+        }
         self.aux_data.write_before_keys(writer)
     }
 

@@ -63,6 +63,7 @@ pub fn replace(
     let (role, keys, stream_db) = (node.role(), dataset.keys, dataset.stream_db);
     // The new marker is set last, so that the AOF writer never combines it with an offset of the old log.
     let records = std::mem::replace(&mut dataset.aux_data.lossless, role.lossless().records());
+    let ancestors = std::mem::take(&mut dataset.ancestors);
     let old = dataset.install(node, exclusive);
     node.advance_users(Stage::Ready);
     node.end_failure(exclusive);
@@ -74,6 +75,7 @@ pub fn replace(
         role.replication().set_stream_db(stream_db);
         role.log().retain(settings::backlog_bytes(node));
     });
+    role.inherit_ancestors(exclusive, ancestors);
     role.lossless().set_records(records);
     old
 }

@@ -5,6 +5,7 @@
 //! events. Otherwise the thread blocks only briefly on the global keyspace lock and shard locks.
 
 mod connection;
+mod divergence;
 mod install;
 mod loading;
 mod staging;
@@ -227,7 +228,7 @@ impl Inbound<'_> {
                 Action::StartSnapshot { replid, offset, .. } => {
                     self.announced = Some((replid, offset));
                     self.loads += 1;
-                    self.load = Load::start(self.shared, self.loads);
+                    self.load = Load::start(self.shared, self.loads, replid, offset);
                     self.shared.stop_at_sync();
                 }
                 Action::SnapshotBytes(bytes) => {

@@ -12,12 +12,14 @@ use super::Role;
 use base::random::Random;
 use base::{Offset, RunId, invariant};
 use keyspace::Exclusive;
-use psync::{History, OFFSET_MAX, PeerIdentity};
+use psync::{Ancestors, History, OFFSET_MAX, PeerIdentity};
 
 /// The origin of the node's data.
 #[derive(Debug)]
 pub(super) struct Ancestry {
     history: History,
+    /// The earlier histories that this process has seen, or has inherited in a full sync.
+    ancestors: Ancestors,
     epoch: u64,
     /// `None` until replication has started.
     group: Option<RunId>,
@@ -25,7 +27,12 @@ pub(super) struct Ancestry {
 
 impl Ancestry {
     pub(super) fn new(replid: RunId) -> Ancestry {
-        Ancestry { history: History::new(replid), epoch: 0, group: None }
+        Ancestry {
+            history: History::new(replid),
+            ancestors: Ancestors::default(),
+            epoch: 0,
+            group: None,
+        }
     }
 
     pub(super) fn history(&self) -> History {
@@ -55,16 +62,36 @@ impl Ancestry {
         // A file can specify an offset so high that the log wraps around.
         let start = self.history.second_offset.filter(|&start| start < OFFSET_MAX);
         invariant!(start <= Some(end), "a history that started at {start:?} ends at {end}");
+        self.ancestors.record(self.history.replid, end);
         &mut self.history
+    }
+
+    /// Switches to a history that does not continue the current one.
+    fn reset(&mut self, history: History) {
+        self.history = history;
+        self.ancestors = Ancestors::default();
     }
 }
 
 impl Role {
+    /// Returns the known histories of the data, including the current one up to the end of the log.
+    pub fn ancestors(&self) -> Ancestors {
+        let ancestry = &self.replication.state().ancestry;
+        let mut ancestors = ancestry.ancestors.clone();
+        ancestors.record(ancestry.history.replid, self.log.end());
+        ancestors
+    }
+
+    /// Takes over the ancestors of the snapshot that has just replaced the history.
+    pub fn inherit_ancestors(&self, _exclusive: &Exclusive<'_>, ancestors: Ancestors) {
+        self.replication.state().ancestry.ancestors = ancestors;
+    }
+
     /// Continues the log from the position of the file that was loaded at startup.
     pub fn load_history(&self, _exclusive: &Exclusive<'_>, replid: RunId, offset: Offset) {
         let mut state = self.replication.state();
         invariant!(state.ancestry.group.is_none(), "a file replaces the history after startup");
-        state.ancestry.history = History::new(replid);
+        state.ancestry.reset(History::new(replid));
         state.link.ever_synced = true;
         self.log.reset(offset);
     }
@@ -108,7 +135,7 @@ impl Role {
             psync::Identity { group: state.group(), node: self.node_id, epoch: state.epoch() };
         let joined = own.joined(primary);
         state.ancestry.set_epoch(joined.group, joined.epoch);
-        state.ancestry.history = History::new(replid);
+        state.ancestry.reset(History::new(replid));
         state.link.ever_synced = true;
         self.log.reset(offset);
         on_reset();
@@ -125,7 +152,7 @@ impl Role {
         // A history without a predecessor would look like that of a node that lost its data.
         let mut history = History::new(new_replid());
         history.shift(self.log.end(), new_replid());
-        self.replication.state().ancestry.history = history;
+        self.replication.state().ancestry.reset(history);
     }
 
     /// Returns to the ID under which the log was last written, and forgets the other one.

@@ -61,6 +61,9 @@ pub trait ClusterService: Send + Sync {
     /// Returns the address of the cluster member that a redirection names.
     fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort>;
 
+    /// Returns whether this node is joining another shard, and its keys have been migrated or remain on its former primary.
+    fn has_redundant_keys(&self) -> bool;
+
     /// Claims slots whose keys have arrived from the active region. Returns false if this node may not claim any now.
     fn claim_replicated(&self, exclusive: &Exclusive<'_>, slots: &SlotSet) -> bool;
 

@@ -12,6 +12,7 @@ use engine::data::image::{Limits, PartialValue};
 use engine::memory::cold_store::ColdStore;
 use engine::{AuxData, Node};
 use keyspace::{DbId, DbKind, DbLayout, Exclusive, SHARD_COUNT, Shard};
+use psync::Ancestors;
 use rdb::{Item, LoadError, Loader, MemberExpiry, ModulePolicy, Piece};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -47,6 +48,8 @@ pub struct Dataset {
     pub history: Option<(RunId, Offset)>,
     /// The database selected in the replication stream at that offset.
     pub stream_db: u32,
+    /// The histories of the data, if the snapshot was written for a replica.
+    pub ancestors: Ancestors,
 }
 
 /// The input that follows a snapshot.
@@ -157,6 +160,7 @@ impl Dataset {
             aux_data: AuxData::default(),
             history: None,
             stream_db: 0,
+            ancestors: Ancestors::default(),
         }
     }
 
@@ -293,6 +297,7 @@ fn read_parallel<'r>(
         aux_data: metadata.aux_data,
         history: metadata.history,
         stream_db: metadata.stream_db,
+        ancestors: metadata.ancestors,
     };
     let offset = loader.input_offset();
     let (rest, unread) = loader.into_rest();
@@ -304,6 +309,7 @@ fn read_parallel<'r>(
 struct Metadata {
     history: Option<(RunId, Offset)>,
     stream_db: u32,
+    ancestors: Ancestors,
     aux_data: AuxData,
     /// The currently selected database.
     db: DbId,
@@ -394,6 +400,9 @@ impl Metadata {
             Item::Aux { key, value } if key == b"repl-offset" => {
                 let offset = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
                 self.history = self.replid.zip(offset.map(Offset));
+            }
+            Item::Aux { key, value } if key == Ancestors::FIELD => {
+                self.ancestors = Ancestors::parse(&value);
             }
             other => self.aux_data.add(other).map_err(io::Error::other)?,
         }

@@ -207,6 +207,7 @@ pub fn save_copy(node: &Node, name: &str) -> Result<(), SaveFailure> {
     let point = SnapshotPoint::take(node, &exclusive, dialect(node.settings()));
     drop(exclusive);
     let point = point.ok_or(SaveFailure::Refused(SaveRefusal::TooManyWalks))?;
+    let position = (point.replid, point.offset);
     let (options, mut point) = (options(node.settings(), &point), Some(point));
     let write = |writer: &mut _| match point.take() {
         Some(point) => point.write(node, writer, |_| true),
@@ -220,7 +221,10 @@ pub fn save_copy(node: &Node, name: &str) -> Result<(), SaveFailure> {
         // The file could not be created, but the scan must still be unregistered from the shards.
         point.discard(node);
     }
-    Ok(saved.map(drop)?)
+    saved?;
+    // A full sync need not save the same data again.
+    node.persistence().kept_files().last_position = Some(position);
+    Ok(())
 }
 
 fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), SaveFailure> {

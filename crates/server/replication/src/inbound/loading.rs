@@ -3,11 +3,12 @@
 //! The snapshot is read directly from the link, while the old data set is served. If there is no room for both, it is
 //! only verified and [copied to a file](staging).
 
-use super::Message;
 use super::staging::{self, Tee};
+use super::{Message, divergence};
 use crate::Shared;
 use base::disk::Scratch;
 use base::thread::{self, OnPanic};
+use base::{Offset, RunId};
 use persist::snapshot::{Dataset, LoadOptions, read_dataset};
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -55,8 +56,13 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Starts the loader. Returns `None` if the thread cannot be started.
-    pub(super) fn start(shared: &Arc<Shared>, number: u64) -> Option<Load> {
+    /// Starts the loader of a snapshot at `offset` of `replid`. Returns `None` if the thread cannot be started.
+    pub(super) fn start(
+        shared: &Arc<Shared>,
+        number: u64,
+        replid: RunId,
+        offset: Offset,
+    ) -> Option<Load> {
         let (pieces, receiver) = channel();
         let waiting_bytes = Arc::new(AtomicUsize::new(0));
         let given_up = Arc::new(AtomicBool::new(false));
@@ -65,14 +71,16 @@ impl Load {
             pieces: receiver,
             piece: Vec::new(),
             at: 0,
+            read_bytes: 0,
             waiting_bytes: Arc::clone(&waiting_bytes),
             given_up: Arc::clone(&given_up),
         };
-        let spawned =
-            thread::spawn("repl-loader", OnPanic::ExitProcess, move || load(pipe, number))
-                .inspect_err(|error| {
-                    tracing::error!("Cannot start the snapshot loader thread: {error}");
-                });
+        let spawned = thread::spawn("repl-loader", OnPanic::ExitProcess, move || {
+            load(pipe, number, replid, offset)
+        })
+        .inspect_err(|error| {
+            tracing::error!("Cannot start the snapshot loader thread: {error}");
+        });
         spawned.ok()?;
         Some(Load { number, pieces: Some(pieces), waiting_bytes, given_up })
     }
@@ -113,6 +121,7 @@ struct Pipe {
     pieces: Receiver<Vec<u8>>,
     piece: Vec<u8>,
     at: usize,
+    read_bytes: u64,
     waiting_bytes: Arc<AtomicUsize>,
     given_up: Arc<AtomicBool>,
 }
@@ -136,24 +145,30 @@ impl Read for Pipe {
             to.copy_from_slice(from);
         }
         self.at += count;
+        self.read_bytes += count as u64;
         Ok(count)
     }
 }
 
-fn load(pipe: Pipe, number: u64) {
+fn load(mut pipe: Pipe, number: u64, replid: RunId, offset: Offset) {
     let shared = Arc::clone(&pipe.shared);
     // The dataset is only staged, so a panic leaves the node intact.
-    let result = catch_unwind(AssertUnwindSafe(|| receive(pipe)))
+    let result = catch_unwind(AssertUnwindSafe(|| receive(&mut pipe)))
         .unwrap_or_else(|_| Err(io::Error::other("the load panicked").into()));
+    if let Ok(Received { dataset, .. }) = &result
+        && !pipe.given_up.load(Ordering::Acquire)
+    {
+        divergence::keep_own_writes(&shared.node, dataset, replid, offset, pipe.read_bytes);
+    }
     shared.inbound.send(Message::Loaded(number, result.map(Box::new)));
 }
 
-fn receive(mut pipe: Pipe) -> Result<Received, LoadFailure> {
+fn receive(pipe: &mut Pipe) -> Result<Received, LoadFailure> {
     let (node, given_up) = (Arc::clone(&pipe.shared.node), Arc::clone(&pipe.given_up));
     // Only the primary expires keys.
     let options = LoadOptions { given_up: Some(&given_up), ..LoadOptions::of(&node, None) };
     let mut head = Vec::new();
-    let file = staging::file_if_needed(&node, &mut pipe, &mut head)?;
+    let file = staging::file_if_needed(&node, pipe, &mut head)?;
     let input = head.chain(pipe);
     let Some(file) = file else {
         return Ok(Received { dataset: read(input, options)?, file: None });

@@ -272,6 +272,10 @@ impl ClusterService for Handle {
         self.shared.machine.lock().shard_views()
     }
 
+    fn has_redundant_keys(&self) -> bool {
+        self.shared.machine.lock().has_redundant_keys()
+    }
+
     fn claim_replicated(&self, exclusive: &Exclusive<'_>, slots: &SlotSet) -> bool {
         let now = base::clock::monotonic();
         let is_claimed = self.shared.machine.lock().claim_replicated(now, slots);

@@ -90,7 +90,23 @@ fn run(shared: &Shared, tasks: &Receiver<SlotTask>) {
     }
 }
 
+/// Saves a kept file if the new owners of the `lost` slots have not received their keys.
+fn keep_seized(shared: &Shared, lost: &SlotSet) {
+    let node = &shared.node;
+    let seized = shared.machine.lock().take_seized(lost);
+    // A replica deletes nothing, and a lossless primary preserves its log instead.
+    if node.originates()
+        && !node.role().is_lossless()
+        && seized.iter().any(|slot| node.keys_of_slot(Slot(slot)).found > 0)
+    {
+        let reason =
+            format!("another node has taken over {} slots without their keys", seized.len());
+        persist::kept::save(node, &reason, 0);
+    }
+}
+
 fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
+    keep_seized(shared, lost);
     let (mut deleted, mut pace) = (0, Pace::begin());
     for slot in lost.iter() {
         let keys = worker.drop_slots([Slot(slot)]);

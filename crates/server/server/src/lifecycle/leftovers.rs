@@ -53,7 +53,7 @@ fn temporary(name: &str, snapshot: &str) -> Option<TemporaryFile> {
         return certain(rest.strip_prefix("bg-").unwrap_or(rest).strip_suffix(".aof")?);
     }
     if let Some(process) = rest.strip_suffix(snapshot).and_then(|rest| rest.strip_suffix('.')) {
-        return certain(process);
+        return certain(process.strip_suffix(".kept").unwrap_or(process));
     }
     // In a snapshot received from a primary, a timestamp precedes the process ID.
     let rest = rest.strip_suffix(".rdb")?;

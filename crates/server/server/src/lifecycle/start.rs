@@ -261,6 +261,7 @@ fn load_data(
         // The higher epoch makes replicas and sentinels accept the restored data, even if theirs has a higher offset.
         identity.advance(identity.group, identity.epoch + 1)?;
     }
+    persist::kept::discover(node);
     let tail = found.load(node, follows)?;
     if tail.is_none() && node.settings().lossless.get() || !follows {
         // Only the append-only file has everything that a voter has acknowledged.

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod encryption;
+mod kept_files;
 mod lossless;
 mod memory;
 mod migration;
@@ -102,6 +103,8 @@ const RULES: &[Rule] = &[
     migration::repeated_full_syncs,
     migration::full_syncs_of_absent_replica,
     migration::dropped_keys,
+    kept_files::unsaved,
+    kept_files::saved,
     syncs::endless,
     syncs::repeated_resyncs,
     syncs::broken_link,

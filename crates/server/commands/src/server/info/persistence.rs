@@ -58,6 +58,14 @@ pub(super) const FIELDS: &[Field] = &[
     }),
     Lines(&["opaque_keys", "opaque_types:<type>=<keys>,..."], opaque_keys),
     Always("opaque_module_aux_records", |info| info.node.retained_module_data().len().to_string()),
+    Always("kept_files", |info| info.node.persistence().kept_files().files.len().to_string()),
+    Always("kept_files_bytes", |info| info.node.persistence().kept_files().bytes().to_string()),
+    Always("kept_files_failures", |info| info.node.persistence().kept_files().failures.to_string()),
+    When("kept_last_file", |info| {
+        let state = info.node.persistence().kept_files();
+        Some(state.files.last()?.path.to_string_lossy().replace(char::is_control, " "))
+    }),
+    When("kept_last_error", |info| info.node.persistence().kept_files().last_error.clone()),
     Always("aof_enabled", |info| flag(info.node.settings().appendonly.get())),
     Always("aof_rewrite_in_progress", |info| {
         flag(info.node.persistence().append_only().status().is_rewriting())
