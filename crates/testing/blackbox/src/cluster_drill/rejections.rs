@@ -13,12 +13,21 @@ use harness::wait;
 use std::path::Path;
 use std::time::Duration;
 
-/// The rejected nodes of each variant, and whether the rule covers only the bus port. Node 0 is the primary.
-const VARIANTS: [(&str, &[usize], bool); 4] = [
-    ("its replica", &[SHARDS], false),
-    ("another primary", &[1], false),
-    ("its replica and another primary", &[SHARDS, 1], false),
-    ("all connections to its bus port", &[1, 2, 3, 4, 5], true),
+/// The packets between the primary and a rejected node that the firewall answers with a reset.
+#[derive(Clone, Copy)]
+enum Scope {
+    ToPrimary,
+    ToBusPort,
+    BothDirections,
+}
+
+/// The rejected nodes of each variant. Node 0 is the primary.
+const VARIANTS: [(&str, &[usize], Scope); 5] = [
+    ("its replica", &[SHARDS], Scope::ToPrimary),
+    ("another primary", &[1], Scope::ToPrimary),
+    ("its replica and another primary", &[SHARDS, 1], Scope::ToPrimary),
+    ("all connections to its bus port", &[1, 2, 3, 4, 5], Scope::ToBusPort),
+    ("all its connections for a moment", &[1, 2, 3, 4, 5], Scope::BothDirections),
 ];
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -30,11 +39,11 @@ pub(super) fn execute(
     verdicts: &mut Verdicts,
 ) -> Outcome {
     let mut cluster = start(program, directory, 0)?;
-    for (name, rejected, is_bus_only) in VARIANTS {
-        let port = is_bus_only.then(|| format!("tcp dport {}", cluster.sentinel_port));
-        let target = format!("ip daddr {} {}", host(0, 0), port.unwrap_or_default());
-        let rules = rejected.iter().map(|&node| format!("ip saddr {} {target}", host(0, node)));
+    for (name, rejected, scope) in VARIANTS {
+        let rules = rejected.iter().flat_map(|&node| rules(scope, node, cluster.sentinel_port));
         firewall.reject_only(&rules.collect::<Vec<_>>())?;
+        // A primary that is isolated for the node timeout is rightly replaced.
+        let seconds = if matches!(scope, Scope::BothDirections) { 1 } else { seconds };
         let outcome = continues_to_serve(&cluster, rejected, seconds);
         firewall.reject_only(&[])?;
         cluster.ready()?;
@@ -50,6 +59,18 @@ pub(super) fn execute(
     let outcome = ensure(gap_ms <= FAILOVER_MAX_MS, || "the failover is not fast".to_owned());
     verdicts.outcome(&format!("the same primary is replaced {gap_ms} ms after kill -9"), outcome);
     Ok(())
+}
+
+fn rules(scope: Scope, node: usize, bus_port: u16) -> Vec<String> {
+    // The resets themselves must pass.
+    let path = |from, to| {
+        format!("ip saddr {} ip daddr {} tcp flags & rst == 0", host(0, from), host(0, to))
+    };
+    match scope {
+        Scope::ToPrimary => vec![path(node, 0)],
+        Scope::ToBusPort => vec![format!("{} tcp dport {bus_port}", path(node, 0))],
+        Scope::BothDirections => vec![path(node, 0), path(0, node)],
+    }
 }
 
 /// Waits until the `rejected` nodes have lost their links to the primary, and then writes to all shards.
