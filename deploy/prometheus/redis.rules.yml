@@ -20,7 +20,9 @@ groups:
         annotations:
           summary: "No Redis instance is reporting metrics"
       - alert: RedisPrimaryMissing
-        expr: count by (group) (redis_instance_info{role="slave"}) unless on (group) redis_instance_info{role="master"}
+        expr: |
+          count by (group) (redis_instance_info{role="slave"} unless on (job, instance) redis_standby_passive == 1)
+          unless on (group) (redis_instance_info{role="master"} unless on (job, instance) redis_standby_passive == 1)
         for: 30s
         labels:
           severity: critical
@@ -28,7 +30,9 @@ groups:
           summary: "Group {{ $labels.group }} has replicas but no primary and cannot accept writes"
       - alert: RedisTwoPrimaries
         expr: |
-          count by (group) (redis_instance_info{role="master", redis_mode="standalone"}) > 1
+          count by (group) (
+            redis_instance_info{role="master", redis_mode="standalone"} unless on (job, instance) redis_standby_passive == 1
+          ) > 1
           and on (group) redis_sentinel_masters
         for: 1m
         labels:

@@ -63,6 +63,31 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: g }
             exp_annotations: { summary: "Split brain: group g has 2 primaries, and writes to one of them will be lost" }
+  - name: "a standby primary is no second primary, and does not hide a missing one"
+    interval: 15s
+    input_series:
+      - { series: 'redis_instance_info{group="g",instance="a",role="master",redis_mode="standalone"}', values: '1x20' }
+      - { series: 'redis_standby_passive{group="g",instance="a"}', values: '0x20' }
+      - { series: 'redis_instance_info{group="g",instance="b",role="master",redis_mode="standalone"}', values: '1x20' }
+      - { series: 'redis_standby_passive{group="g",instance="b"}', values: '1x20' }
+      - { series: 'redis_instance_info{group="h",instance="c",role="slave",redis_mode="standalone"}', values: '1x20' }
+      - { series: 'redis_standby_passive{group="h",instance="c"}', values: '0x20' }
+      - { series: 'redis_instance_info{group="h",instance="d",role="master",redis_mode="standalone"}', values: '1x20' }
+      - { series: 'redis_standby_passive{group="h",instance="d"}', values: '1x20' }
+      - { series: 'redis_instance_info{group="i",instance="e",role="slave",redis_mode="standalone"}', values: '1x20' }
+      - { series: 'redis_standby_passive{group="i",instance="e"}', values: '1x20' }
+      - { series: 'redis_instance_info{group="i",instance="f",role="master",redis_mode="standalone"}', values: '1x20' }
+      - { series: 'redis_standby_passive{group="i",instance="f"}', values: '1x20' }
+      - { series: 'redis_sentinel_masters{group="g",instance="a"}', values: '1x20' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RedisTwoPrimaries
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: RedisPrimaryMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, group: h }
+            exp_annotations: { summary: "Group h has replicas but no primary and cannot accept writes" }
   - name: "a replica is missing, lagging or disconnected; replicas without sub-replicas do not alert"
     interval: 15s
     input_series:
