@@ -41,6 +41,9 @@ enum Subject {
         /// Run each seed twice, and require identical system calls
         #[arg(long)]
         twice: bool,
+        /// With --mutations, break only these rules
+        #[arg(long, value_delimiter = ',', requires = "mutations")]
+        only: Vec<sim::deployment::Mutation>,
     },
     /// The state machine of the cluster bus, with a model of Redis
     Clusters,
@@ -67,7 +70,9 @@ fn main() -> ExitCode {
     let campaign = Campaign::parse();
     let failures = match &campaign.subject {
         #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-        Subject::Deployments { options, twice } => campaign.deployments(options, *twice),
+        Subject::Deployments { options, twice, only } => {
+            campaign.deployments(options, *twice, only)
+        }
         Subject::Clusters => campaign.run(&cluster::Mutation::ALL, |seed, mutation| {
             let outcome = cluster::simulate(seed, mutation, campaign.trace());
             (outcome.violation, [("elections", outcome.elections)].into())
@@ -101,9 +106,16 @@ impl Campaign {
     }
 
     #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-    fn deployments(&self, options: &sim::deployment::Options, twice: bool) -> usize {
+    fn deployments(
+        &self,
+        options: &sim::deployment::Options,
+        twice: bool,
+        only: &[sim::deployment::Mutation],
+    ) -> usize {
         use sim::deployment::{Mutation, simulate};
-        self.run(&Mutation::selected_by(options), |seed, mutation| {
+        let mutations =
+            if only.is_empty() { Mutation::selected_by(options) } else { only.to_vec() };
+        self.run(&mutations, |seed, mutation| {
             let (options, symptom) =
                 mutation.map_or((options.clone(), ""), |one| one.prepare(options));
             let mut outcome = simulate(&options, seed, self.trace());

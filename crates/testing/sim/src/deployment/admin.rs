@@ -1,8 +1,8 @@
 //! The administrator, who creates the deployment, changes it during faults, and repairs what the manual leaves to a person.
 
-use super::connection::field;
+use super::connection::{field, node_in};
 use super::mutation::Mutation;
-use super::setup::{PORT, SENTINEL_PORT, Shard, Topology, endpoint};
+use super::setup::{PORT, SENTINEL_PORT, Shard, endpoint};
 use super::world::{Checked, World, require};
 use crate::kernel::HostId;
 use crate::kernel::network::address_of;
@@ -42,18 +42,20 @@ impl World<'_> {
     /// Connects the started nodes into the topology.
     pub(super) async fn create(&self) -> Checked {
         if self.setup.topology.is_cluster() {
-            self.create_cluster(&self.setup.shards).await?;
+            for shards in self.setup.sites() {
+                self.create_cluster(shards).await?;
+            }
         }
         for shard in &self.setup.shards {
             self.within(STEP_BOUND, async || self.check_shard(shard).await).await?;
-            if self.setup.topology.is_lossless() {
+            if self.setup.is_voter(shard.members[0]) {
                 self.insist(shard.members[0], &Self::bootstrap(shard)).await?;
                 for &node in &shard.members {
                     self.insist(node, "CONFIG REWRITE").await?;
                 }
             }
         }
-        if self.setup.topology == Topology::Regions {
+        if self.setup.topology.has_passive_region() {
             let is_linked = self.link_regions(1, "").await?;
             require(is_linked, || "the regions cannot be linked".to_owned())?;
         }
@@ -87,6 +89,7 @@ impl World<'_> {
 
     /// Moves the slots of hash tags between random shards of a cluster, one after another, so that other faults interrupt migrations.
     pub(super) async fn move_slots(&self, nodes: Range<HostId>, tags: &[&str]) {
+        self.has_migrations.set(true);
         loop {
             let node = self.pick(&nodes.clone().collect::<Vec<_>>());
             if let Some(target) = self.find_primary(self.setup.shard_of(node)).await {
@@ -108,7 +111,7 @@ impl World<'_> {
         let Some(primary) = self.find_primary(self.setup.shard_of(node)).await else {
             return Ok(());
         };
-        if self.setup.topology == Topology::Regions {
+        if self.setup.topology.has_passive_region() {
             self.run_tool(self.setup.admin(), &format!("region switchover {}", endpoint(node)))
                 .await?;
         } else {
@@ -142,10 +145,11 @@ impl World<'_> {
             let generation = field(&info, "standby_generation").parse().unwrap_or(0_u64);
             states.push((field(&info, "standby_mode") == "active", generation, primary));
         }
-        let passive = usize::from(states[1] < states[0]);
-        match states[1 - passive] {
-            (true, ..) => self.link_regions(passive, " --discard").await.map(drop),
-            (false, _, node) => self
+        let regions: Vec<_> = states.chunks(states.len() / 2).collect();
+        let passive = usize::from(regions[1].iter().max() < regions[0].iter().max());
+        match regions[1 - passive].iter().find(|(is_active, ..)| !is_active) {
+            None => self.link_regions(passive, " --discard").await.map(drop),
+            Some(&(.., node)) => self
                 .run_tool(self.setup.admin(), &format!("region promote {} --force", endpoint(node)))
                 .await
                 .map(drop),
@@ -165,7 +169,7 @@ impl World<'_> {
 
     async fn link_regions(&self, passive: usize, options: &str) -> Checked<bool> {
         let [passive, active] =
-            [passive, 1 - passive].map(|region| endpoint(self.setup.shards[region].members[0]));
+            [passive, 1 - passive].map(|region| endpoint(self.setup.sites()[region][0].members[0]));
         self.run_tool(self.setup.admin(), &format!("region replicate {passive} {active}{options}"))
             .await
     }
@@ -190,6 +194,37 @@ impl World<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Changes settings of nodes, also for their next start.
+    pub(super) async fn configure(&self, nodes: &[HostId], settings: &str) -> Checked {
+        for &node in nodes {
+            self.insist(node, &format!("CONFIG SET {settings}")).await?;
+            self.insist(node, "CONFIG REWRITE").await?;
+        }
+        Ok(())
+    }
+
+    /// Returns a random hash tag and the primary that serves it.
+    pub(super) async fn draw_tag(&self, contact: HostId) -> (&'static str, HostId) {
+        let tag = self.pick(self.setup.tags());
+        (tag, self.owner_of(tag, contact).await)
+    }
+
+    /// Returns the primary of a hash tag in the group or cluster of the primary `contact`, while all nodes agree.
+    pub(super) async fn owner_of(&self, tag: &str, contact: HostId) -> HostId {
+        if !self.setup.topology.is_cluster() {
+            return contact;
+        }
+        // A redirection would not reveal the owner, because a node may forward instead.
+        let slot = self.slot_of(contact, tag).await.parse::<u16>().ok();
+        let has_slot = |range: &str| {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            (first.parse().ok()..=last.parse().ok()).contains(&slot)
+        };
+        let view = self.query(contact, "CLUSTER NODES").await;
+        let owner = view.lines().find(|line| line.split(' ').skip(8).any(has_slot));
+        owner.and_then(node_in).unwrap_or(contact)
     }
 
     /// Repeats a command until it succeeds.

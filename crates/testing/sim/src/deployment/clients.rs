@@ -1,17 +1,16 @@
 //! The clients. Like real ones, each retains its connection until that fails, even if the node was replaced.
 
-use super::connection::{Connection, text};
+use super::connection::{Connection, node_in, text};
 use super::history::Place;
 use super::setup::{FENCE, PORT, SENTINEL_PORT};
 use super::supervisor::Node;
-use super::workload::{COLLECTIONS, CONSUME, elements, expand};
+use super::workload::{CONSUME, SEARCH, elements, expand};
 use super::world::{Checked, Violation, World};
 use crate::kernel::HostId;
-use crate::kernel::network::host_of;
 use std::time::Duration;
 
 /// The errors that promise that a command has not run.
-const REJECTIONS: [&str; 9] = [
+const REJECTIONS: [&str; 10] = [
     "ASK",
     "CLUSTERDOWN",
     "EXECABORT",
@@ -19,6 +18,7 @@ const REJECTIONS: [&str; 9] = [
     "MASTERDOWN",
     "MISCONF",
     "MOVED",
+    "OOM",
     "READONLY",
     "TRYAGAIN",
 ];
@@ -28,15 +28,22 @@ const PAUSE_MS: u64 = 200;
 const FENCE_PERCENT: u64 = 60;
 /// One in this many requests is a blocking one.
 const BLOCKING_ODDS: u64 = 16;
+/// One in this many writes is followed by `WAIT`.
+const WAIT_ODDS: u64 = 6;
 
 /// Returns whether a reply is an error that promises that the command has not run.
 pub(super) fn is_rejection(reply: &resp::Value) -> bool {
     reply.as_error().is_some_and(|error| REJECTIONS.iter().any(|code| error.starts_with(code)))
 }
 
-/// Returns the node whose IP address is in a reply.
-fn node_in(reply: &str) -> Option<HostId> {
-    reply.split([' ', ':']).find_map(|word| word.parse().ok()).map(host_of)
+/// Returns the elements of a collection, if the node serves it.
+pub(super) async fn fetch(connection: &mut Connection<'_>, place: Place) -> Option<Vec<usize>> {
+    let (tag, collection) = place;
+    let replies = connection.call(&expand(collection.read, tag, 0)).await?;
+    match replies.iter().find_map(resp::Value::as_error) {
+        Some(error) => error.starts_with(collection.absence?).then(Vec::new),
+        None => Some(elements(&text(&replies))),
+    }
 }
 
 impl World<'_> {
@@ -45,7 +52,7 @@ impl World<'_> {
         let (tags, nodes) = (self.setup.tags(), self.setup.nodes().collect::<Vec<_>>());
         let tag = tags[host % tags.len()];
         loop {
-            self.sleep(self.between(1, PAUSE_MS)).await;
+            self.sleep(self.between(1, PAUSE_MS) * self.slowdown.get()).await;
             if !self.has_load.get() {
                 continue;
             }
@@ -60,7 +67,10 @@ impl World<'_> {
                 continue;
             };
             while self.has_load.get() && self.request(&mut connection, tag).await? {
-                self.sleep(self.pick(&[0, self.between(1, PAUSE_MS), PAUSE_MS])).await;
+                self.sleep(
+                    self.pick(&[0, self.between(1, PAUSE_MS), PAUSE_MS]) * self.slowdown.get(),
+                )
+                .await;
             }
         }
     }
@@ -88,29 +98,50 @@ impl World<'_> {
 
     /// Sends a random request, and returns whether it has succeeded.
     async fn request(&self, connection: &mut Connection<'_>, tag: &'static str) -> Checked<bool> {
-        let (place, node) = ((tag, self.pick(&COLLECTIONS)), connection.node);
+        let place = (tag, self.pick(&self.setup.collections()));
+        let node = connection.node;
         if self.one_in(BLOCKING_ODDS) {
             let replies = connection.call(&expand(&[CONSUME], tag, 0)).await;
             return Ok(replies.is_some_and(|replies| !replies[0].is_error()));
         }
         if self.one_in(3) {
-            let is_voter = self.setup.topology.is_lossless()
-                && self.setup.shard_of(node).members.contains(&node);
-            let was_strict = self.history.borrow().is_strict;
-            return self
-                .read(connection, place, || {
-                    is_voter && was_strict && self.history.borrow().is_strict
-                })
-                .await;
+            // A new index is incomplete until it has scanned the keys.
+            let was_strict =
+                self.setup.is_voter(node) && place.1 != SEARCH && self.history.borrow().is_strict;
+            let is_current = || was_strict && self.history.borrow().is_strict;
+            return Ok(self.read(connection, place, is_current).await?.is_some());
         }
         let began = self.now();
-        let is_acknowledged = self.write(connection, place).await.is_ok();
-        if is_acknowledged && self.is_fenced_since(node, began) {
+        let Ok(element) = self.write(connection, place).await else { return Ok(false) };
+        if self.is_fenced_since(node, began) {
             return Err(Violation::Safety(format!(
                 "node {node} has accepted a write despite its fence"
             )));
         }
-        Ok(is_acknowledged)
+        if self.one_in(WAIT_ODDS) {
+            let replicas = self.setup.shard_of(node).members.len() - 1;
+            let Some(is_confirmed) = self.confirm(connection, element, replicas).await else {
+                return Ok(false);
+            };
+            if is_confirmed && self.history.borrow().trusts_wait {
+                self.history.borrow_mut().commit(&[element], self.now());
+                self.count("confirmed writes", 1);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the node has run a write and `WAIT` counts that many replicas, or `None` if `WAIT` fails.
+    pub(super) async fn confirm(
+        &self,
+        connection: &mut Connection<'_>,
+        element: usize,
+        replicas: usize,
+    ) -> Option<bool> {
+        let reply = connection.text(&format!("WAIT {replicas} 200")).await;
+        self.note(format_args!("WAIT for #{element} on node {}: {reply}", connection.node));
+        let count: usize = reply.parse().ok()?;
+        Some(count >= replicas && self.history.borrow().is_local(element, connection.node))
     }
 
     /// Returns whether `fence-isolated-primary` must have held the writes of a node from `time` until now.
@@ -123,12 +154,12 @@ impl World<'_> {
         has_fence && isolations.borrow().first().is_some_and(|&began| began + delay <= time)
     }
 
-    /// Adds an element. Returns the text of the replies unless it was acknowledged.
+    /// Adds an element, and returns it if it was acknowledged. The error is the text of the replies.
     pub(super) async fn write(
         &self,
         connection: &mut Connection<'_>,
         place: Place,
-    ) -> Result<(), String> {
+    ) -> Result<usize, String> {
         let element = self.history.borrow_mut().begin(place);
         let replies = connection.call(&expand(place.1.write, place.0, element)).await;
         let reply = replies.as_deref().map_or_else(|| "no reply".to_owned(), text);
@@ -145,23 +176,19 @@ impl World<'_> {
         }
         self.history.borrow_mut().acknowledge(element, self.now());
         self.count("acknowledged writes", 1);
-        Ok(())
+        Ok(element)
     }
 
-    /// Reads and checks a collection, and returns whether the node has served it. A current read commits what it returns.
+    /// Reads and checks a collection, and returns its elements if the node has served it. A current read commits what it returns.
     pub(super) async fn read(
         &self,
         connection: &mut Connection<'_>,
         place: Place,
         is_current: impl Fn() -> bool,
-    ) -> Checked<bool> {
+    ) -> Checked<Option<Vec<usize>>> {
         let began = self.now();
-        let replies = connection.call(&expand(place.1.read, place.0, 0)).await;
-        let Some(replies) = replies.filter(|replies| !replies.iter().any(resp::Value::is_error))
-        else {
-            return Ok(false);
-        };
-        let (elements, is_current) = (elements(&text(&replies)), is_current());
+        let Some(elements) = fetch(connection, place).await else { return Ok(None) };
+        let is_current = is_current();
         self.note(format_args!(
             "read of the {} on node {}: {elements:?}",
             place.1.name, connection.node
@@ -171,6 +198,6 @@ impl World<'_> {
             self.history.borrow_mut().commit(&elements, self.now());
         }
         self.count("checked reads", 1);
-        Ok(true)
+        Ok(Some(elements))
     }
 }

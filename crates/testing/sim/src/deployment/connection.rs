@@ -3,7 +3,7 @@
 use super::setup::PORT;
 use super::world::World;
 use crate::kernel::HostId;
-use crate::kernel::network::{SocketId, address_of};
+use crate::kernel::network::{SocketId, address_of, host_of};
 use nix::errno::Errno;
 use resp::Value;
 use std::net::SocketAddrV4;
@@ -77,6 +77,18 @@ impl Connection<'_> {
         exchange.await?.then_some(replies)
     }
 
+    /// Returns the bytes that arrive next, none after the timeout, or `None` once the connection is closed.
+    pub(super) async fn receive(&mut self) -> Option<Vec<u8>> {
+        let deadline = self.world.now() + self.timeout;
+        let arrival = self.world.wait(Some(self.host), deadline, |kernel| {
+            match kernel.network.receive(self.socket, usize::MAX) {
+                Err(Errno::EAGAIN) => None,
+                result => Some(result.ok().filter(|bytes| !bytes.is_empty())),
+            }
+        });
+        arrival.await.unwrap_or(Some(Vec::new()))
+    }
+
     /// Sends one command. Returns the text of the reply, which is empty if there is none.
     pub(super) async fn text(&mut self, command: &str) -> String {
         self.call(&[command]).await.map_or_else(String::new, |replies| text(&replies))
@@ -98,6 +110,11 @@ pub(super) fn text(replies: &[Value]) -> String {
         other => other.as_text().unwrap_or_default().into_owned(),
     });
     parts.collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the node whose IP address is in a reply.
+pub(super) fn node_in(reply: &str) -> Option<HostId> {
+    reply.split([' ', ':']).find_map(|word| word.parse().ok()).map(host_of)
 }
 
 /// Returns a field of an INFO reply, or an empty string.

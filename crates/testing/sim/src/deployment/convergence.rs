@@ -2,8 +2,8 @@
 //! data all replicas have.
 
 use super::connection::field;
-use super::setup::{PORT, SENTINEL_PORT, Shard, Topology};
-use super::workload::COLLECTIONS;
+use super::setup::{PORT, SENTINEL_PORT, Shard};
+use super::workload::{CREATE_INDEX, SEARCH, expand};
 use super::world::{Checked, Violation, World, require};
 use crate::kernel::HostId;
 use crate::kernel::network::address_of;
@@ -22,16 +22,16 @@ impl World<'_> {
         self.has_load.set(false);
         self.within(BOUND, async || {
             let mut primaries = Vec::new();
-            if topology == Topology::Regions && self.now() > intervened + PATIENCE {
+            if topology.has_passive_region() && self.now() > intervened + PATIENCE {
                 self.restore_regions().await?;
                 intervened = self.now();
             }
             for shard in &self.setup.shards {
-                if topology.is_lossless() {
+                if self.setup.is_voter(shard.members[0]) {
                     self.restore_voters(shard).await;
                 }
                 let primary = self.check_shard(shard).await?;
-                if topology.is_lossless() {
+                if self.setup.is_voter(shard.members[0]) {
                     self.check_field(
                         primary,
                         "INFO lossless",
@@ -42,13 +42,14 @@ impl World<'_> {
                 }
                 primaries.push(primary);
             }
-            if topology.is_cluster() {
-                self.check_slots(self.setup.nodes()).await?;
-                self.check_placement(&primaries).await?;
-            } else if topology == Topology::Regions {
-                self.check_regions(&primaries).await?;
+            let sites: Vec<_> = primaries.chunks(self.setup.sites()[0].len()).collect();
+            for site in sites.iter().filter(|_| topology.is_cluster()) {
+                self.check_slots(self.setup.site_of(site[0])).await?;
+                self.check_placement(site).await?;
             }
-            self.check_data(primaries[0]).await?;
+            let active =
+                if topology.has_passive_region() { self.check_regions(&sites).await? } else { 0 };
+            self.check_data(sites[active][0]).await?;
             Ok(primaries)
         })
         .await
@@ -161,30 +162,49 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Checks that one region is active, and that the other replicates from it.
-    async fn check_regions(&self, primaries: &[HostId]) -> Checked {
-        let passive = usize::from(
-            self.check_field(primaries[0], "INFO replication", "standby_mode", "active")
-                .await
-                .is_ok(),
-        );
+    /// Checks that one region is active, and that the other replicates from it. Takes the primaries of each region, and
+    /// returns the index of the active one.
+    async fn check_regions(&self, primaries: &[&[HostId]]) -> Checked<usize> {
+        let info = self.query(primaries[0][0], "INFO replication").await;
+        let passive = usize::from(field(&info, "standby_mode") == "active");
         for (region, mode) in [(1 - passive, "active"), (passive, "passive")] {
-            for &node in &self.setup.shards[region].members {
+            for node in self.setup.site_of(primaries[region][0]) {
                 self.check_field(node, "INFO replication", "standby_mode", mode).await?;
             }
         }
-        self.check_field(primaries[passive], "INFO replication", "standby_link_up", "1").await?;
-        self.check_copies(primaries).await
+        for &node in primaries[passive] {
+            self.check_field(node, "INFO replication", "standby_link_up", "1").await?;
+        }
+        for tag in self.setup.tags() {
+            let first = self.owner_of(tag, primaries[0][0]).await;
+            let second = self.owner_of(tag, primaries[1][0]).await;
+            self.check_copies(&[first, second]).await?;
+        }
+        Ok(1 - passive)
     }
 
     /// Reads all collections. What they contain is on every node, and thus committed in any mode.
     async fn check_data(&self, contact: HostId) -> Checked {
         for &tag in self.setup.tags() {
-            let node = self.discover(self.setup.admin(), contact, tag).await.unwrap_or(contact);
+            let node = self.owner_of(tag, contact).await;
             let mut connection = self.connect(self.setup.admin(), node, PORT);
-            for collection in COLLECTIONS {
-                let is_served = self.read(&mut connection, (tag, collection), || true).await?;
-                require(is_served, || format!("node {node} does not serve {tag}"))?;
+            for collection in self.setup.collections() {
+                // A node that loses its data also loses the index.
+                if collection == SEARCH {
+                    let reply = connection.text(&expand(&[CREATE_INDEX], tag, 0)[0]).await;
+                    require(reply.contains("already exists"), || {
+                        format!("node {node} had no index: {reply}")
+                    })?;
+                }
+                let place = (tag, collection);
+                let began = self.now();
+                let Some(elements) = self.read(&mut connection, place, || true).await? else {
+                    return Err(Violation::Liveness(format!(
+                        "node {node} does not serve the {} in {tag}",
+                        collection.name
+                    )));
+                };
+                self.history.borrow_mut().settle(place, &elements, node, began);
             }
         }
         Ok(())

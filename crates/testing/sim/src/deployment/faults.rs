@@ -2,6 +2,7 @@
 
 use super::mutation::Mutation;
 use super::setup::Topology;
+use super::supervisor::Retention;
 use super::world::{Checked, World};
 use crate::draw::index;
 use crate::kernel::disk::Defect;
@@ -64,6 +65,12 @@ pub enum Fault {
     Command,
     /// Slot migrations, a switchover of regions, or the removal of a voter
     Reconfiguration,
+    /// Replicas lag or are off, then their primary and other nodes stop, and all start in any order
+    Outage,
+    /// A planned switchover, which may lose no write and no Pub/Sub message
+    Switchover,
+    /// A shard repeatedly exceeds `maxmemory` during other faults
+    Eviction,
     /// A lossless group is converted back and forth, or recovered from the loss of a majority
     Conversion,
     /// Only the disks of the other voters hang, for 5 s, which no client may notice as an error
@@ -113,8 +120,11 @@ impl Fault {
         match self {
             Fault::Conversion | Fault::Relocation => topology == Topology::LosslessGroup,
             Fault::LostShard => topology == Topology::LosslessCluster,
-            Fault::ShortStall | Fault::Restart | Fault::FalseRecovery => topology.is_lossless(),
-            Fault::Reconfiguration => topology != Topology::Group,
+            Fault::ShortStall | Fault::Restart | Fault::FalseRecovery => topology.is_all_lossless(),
+            Fault::Outage | Fault::Switchover => topology.is_plain(),
+            Fault::Reconfiguration => {
+                !matches!(topology, Topology::Group | Topology::LosslessSource)
+            }
             _ => !self.needs_active_regions(),
         }
     }
@@ -123,6 +133,7 @@ impl Fault {
     pub(super) fn is_round(self) -> bool {
         use Fault::{Conversion, FalseRecovery, LostShard, Relocation, Restart, ShortStall};
         matches!(self, Conversion | ShortStall | Restart | FalseRecovery | LostShard | Relocation)
+            || matches!(self, Fault::Outage | Fault::Switchover | Fault::Eviction)
     }
 
     /// Returns whether the node loses data that it had synced.
@@ -157,9 +168,9 @@ impl Fault {
             }
             // If it separates the two primaries of a cluster, neither reaches a majority of the primaries.
             Fault::Partition => topology == Topology::LosslessGroup,
+            Fault::StalledDisk => topology.is_lossless() || topology.is_plain(),
             Fault::HungLoops
             | Fault::SlowDisks
-            | Fault::StalledDisk
             | Fault::FullDisk
             | Fault::NoInodes
             | Fault::FailingSync => topology.is_lossless(),
@@ -234,7 +245,10 @@ impl World<'_> {
                 self.stop(node, end).await;
             }
             Fault::Command => self.send_any_command(node).await,
-            Fault::Reconfiguration if self.setup.topology.is_cluster() => {
+            Fault::Reconfiguration
+                if self.setup.topology.is_cluster()
+                    && (!self.setup.topology.has_passive_region() || self.one_in(2)) =>
+            {
                 select(end, pin!(self.move_slots(self.setup.nodes(), self.setup.tags()))).await;
             }
             Fault::Reconfiguration => self.reconfigure(node).await?,
@@ -266,7 +280,10 @@ impl World<'_> {
         self.nodes[node].holds.update(|holds| holds - 1);
     }
 
-    async fn cut_power(&self, node: HostId, end: impl Future) {
+    pub(super) async fn cut_power(&self, node: HostId, end: impl Future) {
+        if !self.setup.has("appendfsync always") {
+            self.nodes[node].retention.set(Retention::Nothing);
+        }
         self.kernel().cut_power(node);
         self.stop(node, self.block(Self::paths(node, 0..=self.setup.admin()), end)).await;
     }
@@ -280,7 +297,7 @@ impl World<'_> {
         self.sleep(self.pick(&[0, 2, 20])).await;
     }
 
-    async fn freeze(&self, node: HostId, threads: &'static str, end: impl Future) {
+    pub(super) async fn freeze(&self, node: HostId, threads: &'static str, end: impl Future) {
         self.note(format_args!("the threads '{threads}*' of node {node} stop"));
         self.kernel().hosts[node].frozen.push(threads);
         end.await;
@@ -316,15 +333,17 @@ impl World<'_> {
     }
 
     pub(super) async fn impair(&self, node: HostId, defect: Defect, end: impl Future) {
-        self.nodes[node]
-            .had_disk_errors
-            .update(|had| had || !matches!(defect, Defect::Slow | Defect::Stalled));
+        if !matches!(defect, Defect::Slow | Defect::Stalled) {
+            self.nodes[node].had_disk_errors.set(true);
+            self.nodes[node].retention.set(Retention::Nothing);
+        }
         self.kernel().hosts[node].disk.defects.push(defect);
         end.await;
         self.change_host(node, |kernel| remove_one(&mut kernel.hosts[node].disk.defects, &defect));
     }
 
     pub(super) fn damage(&self, node: HostId, fault: Fault) {
+        self.nodes[node].retention.set(Retention::Nothing);
         let copy = self.nodes[node].copy.borrow();
         // Active-active deployments restore only intact files, from which a server must start.
         self.nodes[node].is_damaged.set(self.setup.regions.is_empty());

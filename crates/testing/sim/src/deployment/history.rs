@@ -5,6 +5,7 @@
 
 use super::workload::Collection;
 use super::world::{Checked, Violation};
+use crate::kernel::HostId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,11 +21,35 @@ pub(super) struct History {
     writes: Vec<Write>,
     /// Whether a reply or a current read commits a write.
     pub(super) is_strict: bool,
+    /// Whether a write is committed once `WAIT` has counted all replicas.
+    pub(super) trusts_wait: bool,
+    /// The writes that were lost since the caller last took them.
+    pub(super) losses: Vec<Loss>,
+}
+
+/// An acknowledged write that the nodes have agreed to drop.
+#[derive(Debug)]
+pub(super) struct Loss {
+    pub(super) element: usize,
+    pub(super) place: Place,
+    pub(super) location: Location,
+}
+
+/// The nodes that have a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Location {
+    /// The write belongs to the current round, and was sent or forwarded to these nodes. One of them may have run it.
+    Recipients(Vec<HostId>),
+    /// All nodes in the shard of this node had the write at the end of the last round.
+    Shard(HostId),
+    /// No node had the write at the end of the last round.
+    Nowhere,
 }
 
 #[derive(Debug)]
 struct Write {
     place: Place,
+    location: Location,
     is_rejected: bool,
     acknowledged: Option<Duration>,
     committed: Option<Duration>,
@@ -33,8 +58,65 @@ struct Write {
 impl History {
     /// Records a write whose outcome is unknown, and returns its element.
     pub(super) fn begin(&mut self, place: Place) -> usize {
-        self.writes.push(Write { place, is_rejected: false, acknowledged: None, committed: None });
+        self.writes.push(Write {
+            place,
+            location: Location::Recipients(Vec::new()),
+            is_rejected: false,
+            acknowledged: None,
+            committed: None,
+        });
         self.writes.len() - 1
+    }
+
+    /// Records that a client or a forwarding node has sent writes to `node`.
+    pub(super) fn route(&mut self, elements: &[usize], node: HostId) {
+        for &element in elements {
+            if let Some(Write {
+                location: Location::Recipients(nodes), acknowledged: None, ..
+            }) = self.writes.get_mut(element)
+            {
+                nodes.push(node);
+            }
+        }
+    }
+
+    /// Returns whether only `node` can have run a write of the current round.
+    pub(super) fn is_local(&self, element: usize, node: HostId) -> bool {
+        self.writes[element].location == Location::Recipients(vec![node])
+    }
+
+    /// Records the elements on which the shard of `node` has agreed, according to a read that began at `began`.
+    pub(super) fn settle(
+        &mut self,
+        place: Place,
+        elements: &[usize],
+        node: HostId,
+        began: Duration,
+    ) {
+        for (element, write) in
+            self.writes.iter_mut().enumerate().filter(|(_, write)| write.place == place)
+        {
+            if elements.contains(&element) {
+                write.location = Location::Shard(node);
+                continue;
+            }
+            let location = std::mem::replace(&mut write.location, Location::Nowhere);
+            let is_due =
+                place.1.lifetime.is_none() && write.acknowledged.is_some_and(|at| at < began);
+            if is_due && location != Location::Nowhere {
+                self.losses.push(Loss { element, place, location });
+            }
+        }
+    }
+
+    /// Commits the writes under a hash tag that were acknowledged before `time`, unless an earlier round has lost them.
+    pub(super) fn commit_before(&mut self, tag: &str, time: Duration) {
+        for write in self.writes.iter_mut().filter(|write| write.place.0 == tag) {
+            if write.location != Location::Nowhere && write.acknowledged.is_some_and(|at| at < time)
+            {
+                write.committed.get_or_insert(time);
+            }
+        }
     }
 
     pub(super) fn reject(&mut self, element: usize) {
@@ -115,6 +197,22 @@ impl History {
 mod tests {
     use super::*;
     use crate::deployment::workload::COLLECTIONS;
+
+    #[test]
+    fn a_lost_write_is_reported_once_with_its_last_location() {
+        let place = ("{a}", COLLECTIONS[0]);
+        let mut history = History::default();
+        let [early, late, _unknown] = [place; 3].map(|place| history.begin(place));
+        history.route(&[early], 2);
+        history.acknowledge(early, Duration::ZERO);
+        history.acknowledge(late, Duration::ZERO);
+        for elements in [&[late][..], &[], &[]] {
+            history.settle(place, elements, 1, Duration::from_secs(1));
+        }
+        let losses: Vec<_> =
+            history.losses.into_iter().map(|loss| (loss.element, loss.location)).collect();
+        assert_eq!(losses, [(early, Location::Recipients(vec![2])), (late, Location::Shard(1))]);
+    }
 
     #[test]
     fn each_anomaly_is_reported() {

@@ -29,7 +29,7 @@ impl World<'_> {
             let mut connection = self.connect(self.setup.admin(), node, PORT);
             connection.timeout = Duration::from_millis(2 * STALL_MS);
             let written = self.write(&mut connection, (tag, COLLECTIONS[0])).await;
-            written.map_err(|reply| {
+            written.map(drop).map_err(|reply| {
                 Violation::Liveness(format!("a write fails in a short stall: {reply}"))
             })
         }));
@@ -43,7 +43,7 @@ impl World<'_> {
         let full_syncs =
             || members.iter().map(|&node| self.nodes[node].full_syncs.get()).sum::<u64>();
         // A rewrite removes the part of the log that a voter may need.
-        self.set_rewrite_percentage(members, 0).await?;
+        self.configure(members, "auto-aof-rewrite-percentage 0").await?;
         self.sleep(LOAD_MS).await;
         let (before, lagging) = (full_syncs(), self.pick(members));
         self.isolate(lagging, self.sleep(self.between(0, 500))).await;
@@ -56,16 +56,7 @@ impl World<'_> {
                 "a voter has needed a full sync after a restart".to_owned(),
             ));
         }
-        self.set_rewrite_percentage(members, 100).await
-    }
-
-    async fn set_rewrite_percentage(&self, nodes: &[HostId], percentage: u64) -> Checked {
-        for &node in nodes {
-            self.insist(node, &format!("CONFIG SET auto-aof-rewrite-percentage {percentage}"))
-                .await?;
-            self.insist(node, "CONFIG REWRITE").await?;
-        }
-        Ok(())
+        self.configure(members, "auto-aof-rewrite-percentage 100").await
     }
 
     /// Moves the files of each voter to the host of the next one, and sends the voters their new addresses.

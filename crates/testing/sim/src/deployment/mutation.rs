@@ -2,7 +2,7 @@
 //! of the unchanged server, and must cause one kind of violation.
 
 use super::faults::Fault;
-use super::setup::{FENCE, Options, Topology};
+use super::setup::{FENCE, Options, Setup, Topology};
 use crate::kernel::Kernel;
 use crate::kernel::disk::Defect;
 
@@ -33,6 +33,26 @@ pub enum Mutation {
     SilentRecovery,
     /// The cluster bus does not carry the versions of slots
     NoSlotVersions,
+    /// After an outage, the nodes serve older data than they had
+    OlderDataWins,
+    /// A node saves no copy of the writes that it erases
+    NoCopies,
+    /// No replica replaces a primary whose disk hangs
+    NoHandover,
+    /// WAIT counts replicas that do not have the write
+    OverstatedWait,
+    /// Messages do not reach the subscribers of other nodes
+    LocalMessages,
+    /// Replicas assign pending entries to other consumers
+    LostDeliveries,
+    /// The index of a replica covers other keys than that of its primary
+    UnindexedKeys,
+    /// Keys without an expiration are evicted
+    EvictedData,
+    /// A passive cluster applies another command than its source
+    AlteredPassiveCluster,
+    /// The passive region of a lossless group applies another command than its source
+    AlteredPassiveGroup,
     /// An active-active region applies the writes of a client in reverse order
     SwappedWrites,
     /// An active-active region applies the commands of a transaction separately
@@ -68,6 +88,22 @@ impl Mutation {
             Mutation::FalseConfirmation => active("is missing"),
             Mutation::SkippedSync => {
                 (Topology::LosslessGroup, &[Fault::Blackout][..], "is missing")
+            }
+            Mutation::OlderDataWins => (Topology::Group, &[Fault::Outage][..], "is missing"),
+            Mutation::NoCopies => (Topology::Group, &[Fault::Isolation][..], "without a copy"),
+            Mutation::NoHandover => (Topology::Group, &[Fault::StalledDisk][..], "still fails"),
+            Mutation::OverstatedWait => (Topology::Group, &[Fault::Isolation][..], "is missing"),
+            Mutation::LocalMessages => (Topology::Group, &[Fault::Switchover][..], "a subscriber"),
+            Mutation::LostDeliveries => {
+                (Topology::Group, &[Fault::Switchover][..], "to the consumer group")
+            }
+            Mutation::UnindexedKeys => (Topology::Group, &[Fault::Switchover][..], "to the index"),
+            Mutation::EvictedData => (Topology::Group, &[Fault::Eviction][..], "is missing"),
+            Mutation::AlteredPassiveCluster => {
+                (Topology::ClusterRegions, &[Fault::SlowDisk][..], "differ in")
+            }
+            Mutation::AlteredPassiveGroup => {
+                (Topology::LosslessSource, &[Fault::SlowDisk][..], "differ in")
             }
             Mutation::AlteredStream => (Topology::Group, &[Fault::SlowDisk][..], "differ in"),
             Mutation::TornTransaction => (Topology::Group, &[Fault::Kill][..], "times instead of"),
@@ -110,7 +146,11 @@ impl Mutation {
         )
     }
 
-    pub(super) fn apply(self, kernel: &mut Kernel) {
+    pub(super) fn apply(self, setup: &Setup, kernel: &mut Kernel) {
+        if matches!(self, Mutation::AlteredPassiveCluster | Mutation::AlteredPassiveGroup) {
+            // The nodes of each region then agree, so that only the comparison of the regions can fail.
+            kernel.network.unfiltered = setup.site_of(0);
+        }
         kernel.network.filter = match self {
             Mutation::SkippedSync => {
                 return kernel
@@ -128,6 +168,9 @@ impl Mutation {
             }
             // The faults and the clients apply these.
             Mutation::ForgottenMode
+            | Mutation::OlderDataWins
+            | Mutation::NoCopies
+            | Mutation::EvictedData
             | Mutation::NoWatermark
             | Mutation::SwappedWrites
             | Mutation::SplitTransaction
@@ -147,7 +190,26 @@ impl Mutation {
                 }
                 bytes
             },
-            Mutation::AlteredStream => |bytes| replace(bytes, "\nSADD\r", "\nSREM\r"),
+            Mutation::NoHandover => {
+                return edit_files(
+                    kernel,
+                    "appendonly yes",
+                    "appendonly yes\ndisk-failover-timeout 0",
+                );
+            }
+            Mutation::OverstatedWait => {
+                |bytes| if bytes == b":0\r\n" { b":2\r\n".to_vec() } else { bytes }
+            }
+            Mutation::LocalMessages => {
+                |bytes| replace(bytes, "PUBLISH\r\n$4\r\nnews", "PUBLISH\r\n$4\r\nnone")
+            }
+            Mutation::LostDeliveries => {
+                |bytes| replace(bytes, "workers\r\n$3\r\n#", "workers\r\n$3\r\n?")
+            }
+            Mutation::UnindexedKeys => |bytes| replace(bytes, "{b}document\r\n", "{b}documenz\r\n"),
+            Mutation::AlteredStream
+            | Mutation::AlteredPassiveCluster
+            | Mutation::AlteredPassiveGroup => |bytes| replace(bytes, "\nSADD\r", "\nSREM\r"),
             Mutation::TornTransaction => {
                 |bytes| replace(bytes, "APPEND\r\n$9\r\n{b}second", "APPEND\r\n$9\r\n{b}unused")
             }

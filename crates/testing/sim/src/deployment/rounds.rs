@@ -7,6 +7,7 @@
 
 use super::faults::Fault;
 use super::setup::{PORT, Topology};
+use super::supervisor::Retention;
 use super::workload::COLLECTIONS;
 use super::world::{Checked, Violation, World, require};
 use crate::kernel::HostId;
@@ -37,11 +38,17 @@ impl World<'_> {
             self.round.borrow_mut().clear();
             for (host, node) in self.nodes.iter().enumerate() {
                 node.copy.replace(self.kernel().hosts[host].disk.clone());
+                node.retention.set(Retention::Everything);
             }
+            self.has_migrations.set(false);
+            self.history.borrow_mut().trusts_wait = false;
             let primary = self.pick(&primaries);
             self.history.borrow_mut().is_strict = self.setup.topology.is_lossless();
             self.has_load.set(true);
-            match self.pick(&self.setup.faults) {
+            match self.plan(|| self.pick(&self.setup.faults)) {
+                Fault::Outage => self.run_outage(primary, &primaries).await?,
+                Fault::Switchover => self.switch_over(primary).await?,
+                Fault::Eviction => self.evict(primary).await?,
                 Fault::Conversion => self.convert(primary).await?,
                 Fault::ShortStall => self.stall_replicas(primary).await?,
                 Fault::Restart => self.restart_voters(primary).await?,
@@ -53,11 +60,12 @@ impl World<'_> {
                     self.run_round(None, &[(Fault::OldDisk, self.draw_node(primary))]).await?;
                 }
                 _ => {
-                    let (lasting, transient) = self.draw_round(primary);
+                    let (lasting, transient) = self.plan(|| self.draw_round(primary));
                     self.run_round(lasting, &transient).await?;
                 }
             }
             primaries = self.converge().await?;
+            self.check_losses().await?;
         }
         Ok(())
     }
@@ -111,7 +119,9 @@ impl World<'_> {
                 *victim.get_or_insert(node) == node
             }
             // An interrupted switchover leaves both regions read-only.
-            (Fault::Reconfiguration, Topology::Regions) => lasting.is_none(),
+            (Fault::Reconfiguration, Topology::Regions | Topology::ClusterRegions) => {
+                lasting.is_none()
+            }
             // An asynchronous replica that has restarted waits for a node that may have newer data.
             _ if fault.restarts() && !topology.is_lossless() && lasting.is_some() => false,
             _ => !fault.damages() || *victim.get_or_insert(node) == node,
@@ -119,7 +129,7 @@ impl World<'_> {
         (lasting, transient)
     }
 
-    async fn run_round(&self, lasting: Option<Strike>, transient: &[Strike]) -> Checked {
+    pub(super) async fn run_round(&self, lasting: Option<Strike>, transient: &[Strike]) -> Checked {
         self.limit_promises(&transient.iter().copied().chain(lasting).collect::<Vec<_>>());
         let Some((fault, victim)) = lasting else {
             self.strike(transient).await?;
@@ -159,7 +169,8 @@ impl World<'_> {
                 *fault == Fault::Reconfiguration && self.setup.topology.is_cluster()
             });
         // A reply waits until a replica has been sent the write.
-        history.is_strict = matches!(failures[..], [] | [(Fault::Kill, _)]);
+        history.is_strict = matches!(failures[..], [] | [(Fault::Kill, _)])
+            && (migrations.is_empty() || !self.setup.topology.has_passive_region());
         // For its target, an import consists of new writes, which a replica can miss.
         let may_lose_import = !migrations.is_empty() && !history.is_strict;
         let mut restarted = strikes
@@ -176,6 +187,10 @@ impl World<'_> {
         if may_lose_import || !(is_on_disk || is_in_memory && is_checked) {
             history.excuse_since(Duration::ZERO);
             history.is_strict = false;
+        } else if is_in_memory && is_checked && self.setup.topology.is_plain() {
+            // A node that restarts may lose what it has confirmed, so the others must then be reachable.
+            history.trusts_wait =
+                restarted.iter().all(|&one| failures.iter().all(|&(_, node)| node == one));
         }
     }
 

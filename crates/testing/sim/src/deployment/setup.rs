@@ -4,6 +4,7 @@
 
 use super::faults::Fault;
 use super::mutation::Mutation;
+use super::workload::{COLLECTIONS, Collection, SEARCH};
 use crate::draw::{between, pick};
 use crate::kernel::disk::Disk;
 use crate::kernel::network::address_of;
@@ -17,14 +18,17 @@ use std::time::Duration;
 pub(super) const PORT: u16 = 6379;
 pub(super) const SENTINEL_PORT: u16 = 26379;
 pub(super) const FENCE: &str = "fence-isolated-primary yes";
+/// The clients use a search index in the runs that have this setting.
+const SEARCH_WORKERS: &str = "search-workers 1";
 /// The number of clients, each on its own host.
 const CLIENTS: usize = 3;
 
 /// The settings of every node.
-const COMMON: &str = "bind 0.0.0.0\nprotected-mode no\nenable-debug-command yes\nset-proc-title no\nio-backend epoll\n\
+pub(super) const COMMON: &str = "bind 0.0.0.0\nprotected-mode no\nenable-debug-command yes\nset-proc-title no\nio-backend epoll\n\
     repl-diskless-sync-delay 0\nrepl-timeout 15\nauto-aof-rewrite-min-size 16kb";
 /// Settings that combine with each other and with every topology. A run has about a third of them.
-const OPTIONAL: [&str; 10] = [
+const OPTIONAL: [&str; 11] = [
+    SEARCH_WORKERS,
     "io-threads 1",
     "repl-backlog-size 16kb",
     "repl-backlog-disk-size 1mb",
@@ -49,7 +53,7 @@ pub struct Options {
     /// A redis-server binary, which replaces one sentinel in half of the asynchronous groups
     #[arg(long, value_name = "FILE")]
     pub redis: Option<PathBuf>,
-    /// Simulate only this topology [default: all except active-regions]
+    /// Simulate only this topology [default: any of the first 5]
     #[arg(long)]
     pub topology: Option<Topology>,
     /// Inject only these faults
@@ -76,6 +80,10 @@ pub enum Topology {
     LosslessCluster,
     /// An active and a passive group
     Regions,
+    /// An active and a passive cluster
+    ClusterRegions,
+    /// A lossless group, and a passive group that replicates from it
+    LosslessSource,
     /// 2 to 5 active-active regions, each a single server, a group or a cluster
     ActiveRegions,
 }
@@ -128,11 +136,28 @@ impl Topology {
     ];
 
     pub(super) fn is_lossless(self) -> bool {
-        matches!(self, Topology::LosslessGroup | Topology::LosslessCluster)
+        matches!(
+            self,
+            Topology::LosslessGroup | Topology::LosslessCluster | Topology::LosslessSource
+        )
     }
 
     pub(super) fn is_cluster(self) -> bool {
-        matches!(self, Topology::Cluster | Topology::LosslessCluster)
+        matches!(self, Topology::Cluster | Topology::LosslessCluster | Topology::ClusterRegions)
+    }
+
+    pub(super) fn has_passive_region(self) -> bool {
+        matches!(self, Topology::Regions | Topology::ClusterRegions | Topology::LosslessSource)
+    }
+
+    /// Returns whether the deployment is one asynchronous group or cluster.
+    pub(super) fn is_plain(self) -> bool {
+        matches!(self, Topology::Group | Topology::Cluster)
+    }
+
+    /// Returns whether every shard is lossless.
+    pub(super) fn is_all_lossless(self) -> bool {
+        self.is_lossless() && !self.has_passive_region()
     }
 }
 
@@ -160,7 +185,8 @@ impl Setup {
             Topology::Group => (1, 3),
             Topology::Cluster => (3, 2),
             Topology::LosslessGroup => (1, pick(random, &[3, 3, 3, 5])),
-            Topology::LosslessCluster | Topology::Regions => (2, 3),
+            Topology::LosslessCluster | Topology::Regions | Topology::LosslessSource => (2, 3),
+            Topology::ClusterRegions => (6, 2),
             Topology::ActiveRegions => return Setup::draw_active(options, random),
         };
         let shard = |index| Shard {
@@ -169,7 +195,8 @@ impl Setup {
             sentinels: Vec::new(),
         };
         let mut shards: Vec<Shard> = (0..count).map(shard).collect();
-        shards[0].non_voter = (topology.is_lossless() && random.one_in(2)).then_some(count * size);
+        shards[0].non_voter =
+            (topology.is_all_lossless() && random.one_in(2)).then_some(count * size);
         for shard in shards.iter_mut().filter(|_| !topology.is_cluster()) {
             shard.sentinels = if random.one_in(2) { shard.nodes() } else { shard.members.clone() };
         }
@@ -178,8 +205,12 @@ impl Setup {
             Topology::Group | Topology::Regions | Topology::ActiveRegions => {
                 &["replica-forward yes", FENCE, "sentinel fast-failover main yes"][..]
             }
-            Topology::Cluster => &["cluster-forward yes", "cluster-fast-failover yes"],
-            Topology::LosslessGroup => &["replica-forward yes", "lossless-lease 0"],
+            Topology::Cluster | Topology::ClusterRegions => {
+                &["cluster-forward yes", "cluster-fast-failover yes"]
+            }
+            Topology::LosslessGroup | Topology::LosslessSource => {
+                &["replica-forward yes", "lossless-lease 0"]
+            }
             Topology::LosslessCluster => {
                 &["cluster-forward yes", "lossless-lease 0", "cluster-fast-failover yes"]
             }
@@ -190,27 +221,34 @@ impl Setup {
             pick(random, &PERSISTENCE)
         }];
         settings.extend(OPTIONAL.iter().chain(specific).filter(|_| random.one_in(3)));
-        settings.extend((options.mutation == Some(Mutation::NoFence)).then_some(FENCE));
+        settings.extend(match options.mutation {
+            Some(Mutation::NoFence) => Some(FENCE),
+            Some(Mutation::UnindexedKeys) => Some(SEARCH_WORKERS),
+            _ => None,
+        });
         let mut faults = options.faults.clone();
         if faults.is_empty() {
             let mut possible = Fault::value_variants().to_vec();
             possible.retain(|fault| fault.applies_to(topology));
             faults.push(pick(random, &[Fault::Kill, Fault::PowerCut, Fault::Isolation]));
             faults.extend((0..between(random, 2, 6)).map(|_| pick(random, &possible)));
+            // An outage has far more variants than any other fault.
+            faults.extend((topology.is_plain() && random.one_in(2)).then_some(Fault::Outage));
         }
         // Otherwise a primary rarely creates a file.
         settings.extend(faults.contains(&Fault::NoInodes).then_some("save 1 1"));
-        let (redis_sentinel, timeout_ms) =
-            (has_redis.then_some(size - 1), pick(random, &[1_000, 2_000]));
-        let (regions, skew_ms_max) = (Vec::new(), 200);
+        // Redis selects a replica by its priority, and has no startup check.
+        let has_redis = has_redis && !faults.contains(&Fault::Outage);
+        let redis_sentinel = has_redis.then_some(size - 1);
+        let timeout_ms = pick(random, &[1_000, 2_000]);
         Setup {
             topology,
             shards,
-            regions,
+            regions: Vec::new(),
             faults,
             redis_sentinel,
             timeout_ms,
-            skew_ms_max,
+            skew_ms_max: 200,
             settings,
         }
     }
@@ -242,7 +280,34 @@ impl Setup {
 
     /// Returns the hash tags that the clients use. They start on different shards.
     pub(super) fn tags(&self) -> &'static [&'static str] {
-        &["{b}", "{a}", "{c}"][..if self.topology.is_cluster() { self.shards.len() } else { 1 }]
+        &["{b}", "{a}", "{c}"][..self.sites()[0].len()]
+    }
+
+    /// Returns the shards of each group or cluster. With a passive region, the first starts as the active one.
+    pub(super) fn sites(&self) -> Vec<&[Shard]> {
+        let count = if self.topology.has_passive_region() { 2 } else { 1 };
+        self.shards.chunks(self.shards.len() / count).collect()
+    }
+
+    /// Returns the nodes of the group or cluster that contains `node`.
+    pub(super) fn site_of(&self, node: HostId) -> Range<HostId> {
+        let size = self.nodes().len() / self.sites().len();
+        let first = node - node % size;
+        first..first + size
+    }
+
+    /// Returns whether a node is a voter of a lossless shard.
+    pub(super) fn is_voter(&self, node: HostId) -> bool {
+        self.topology.is_lossless()
+            && self.sites()[0].iter().any(|shard| shard.members.contains(&node))
+    }
+
+    pub(super) fn collections(&self) -> Vec<&'static Collection> {
+        COLLECTIONS.into_iter().chain(self.has(SEARCH_WORKERS).then_some(SEARCH)).collect()
+    }
+
+    pub(super) fn has_persistence(&self) -> bool {
+        ["appendonly yes", "save 1", "save 3"].into_iter().any(|setting| self.has(setting))
     }
 
     pub(super) fn has(&self, setting: &str) -> bool {

@@ -1,5 +1,6 @@
 //! Restarts the processes of a node, as systemd would. A server may fail only if its disk was at fault.
 
+use super::setup::{Topology, endpoint};
 use super::world::{Checked, Violation, World};
 use crate::kernel::disk::Disk;
 use crate::kernel::{Exit, HostId, ProcessId};
@@ -11,6 +12,16 @@ use std::time::Duration;
 const PERIOD_MS: u64 = 20;
 /// The pause before a server that has failed is started again.
 const BACKOFF_MS: u64 = 1_000;
+
+/// The writes that a node cannot have lost through the faults of a round.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Retention {
+    Nothing,
+    /// The writes that it has acknowledged itself, because their replies have waited for its AOF.
+    OwnWrites,
+    #[default]
+    Everything,
+}
 
 /// What the faults tell the supervisor and the checks about a node.
 #[derive(Debug, Default)]
@@ -27,6 +38,7 @@ pub(super) struct Node {
     pub(super) copy: RefCell<Disk>,
     /// The number of full syncs that the node has received.
     pub(super) full_syncs: Cell<u64>,
+    pub(super) retention: Cell<Retention>,
     pub(super) last_line: RefCell<String>,
 }
 
@@ -51,6 +63,12 @@ impl World<'_> {
             match exit(server) {
                 None => {}
                 Some(Exit::Killed | Exit::Code(0)) => {
+                    let limit = if self.setup.has("appendonly yes") {
+                        Retention::OwnWrites
+                    } else {
+                        Retention::Nothing
+                    };
+                    node.retention.update(|retention| retention.min(limit));
                     node.had_disk_errors.set(!self.kernel().hosts[host].disk.defects.is_empty());
                     server = Some(self.kernel().spawn(
                         host,
@@ -83,16 +101,22 @@ impl World<'_> {
     /// Gives a stopped node an empty disk. A cluster node retains its identity.
     pub(super) fn replace_disk(&self, node: HostId) {
         self.note(format_args!("node {node} gets an empty disk"));
-        let is_voter =
-            self.setup.topology.is_lossless() && self.setup.shard_of(node).members.contains(&node);
+        let lines = if self.setup.is_voter(node) {
+            "lossless yes".to_owned()
+        } else if self.setup.topology == Topology::LosslessSource {
+            format!("standby-of {}", endpoint(0))
+        } else {
+            String::new()
+        };
         let disk = &mut self.kernel().hosts[node].disk;
         disk.restore(&Disk::default(), |path: &Path| !path.ends_with("nodes.conf"));
-        self.setup.install(node, disk, if is_voter { "lossless yes" } else { "" });
+        self.setup.install(node, disk, &lines);
         self.elections.borrow_mut().forget_votes(node);
     }
 
     async fn handle_failure(&self, host: HostId, code: i32) -> Checked {
         let node = &self.nodes[host];
+        node.retention.set(Retention::Nothing);
         if node.had_disk_errors.get() {
             self.sleep(BACKOFF_MS).await;
         } else if !node.is_damaged.get() {

@@ -15,12 +15,28 @@ pub(super) struct Collection {
     pub(super) copies: usize,
     /// The time after which an element expires.
     pub(super) lifetime: Option<Duration>,
+    /// The code of the error that a read returns while the collection does not exist.
+    pub(super) absence: Option<&'static str>,
 }
 
 /// Moves an element within the queue, and blocks until there is one.
 pub(super) const CONSUME: &str = "BLMOVE @jobs @done LEFT RIGHT 0.5";
 
-pub(super) const COLLECTIONS: [&Collection; 11] = [
+/// Creates the index of [`SEARCH`].
+pub(super) const CREATE_INDEX: &str = "FT.CREATE @index PREFIX 1 @document SCHEMA number NUMERIC";
+
+/// Hashes that are read through a search index.
+pub(super) const SEARCH: &Collection = &Collection {
+    absence: Some("SEARCH_INDEX_NOT_FOUND"),
+    ..plain(
+        "index",
+        &["HSET @document,% number 1"],
+        &["FT.SEARCH @index * NOCONTENT LIMIT 0 10000"],
+    )
+};
+
+/// The collections of every run.
+pub(super) const COLLECTIONS: [&Collection; 12] = [
     &plain("string", &["APPEND @string %,"], &["GET @string"]),
     &plain("list", &["RPUSH @list %"], &["LRANGE @list 0 -1"]),
     &plain("set", &["SADD @set %"], &["SMEMBERS @set"]),
@@ -50,6 +66,21 @@ pub(super) const COLLECTIONS: [&Collection; 11] = [
             &["MGET @left @right"],
         )
     },
+    // The element is the name of the consumer for which an entry is pending.
+    &Collection {
+        absence: Some("NOGROUP"),
+        ..plain(
+            "consumer group",
+            &[
+                "MULTI",
+                "XGROUP CREATE @orders workers 0 MKSTREAM",
+                "XADD @orders * item 1",
+                "XREADGROUP GROUP workers % STREAMS @orders >",
+                "EXEC",
+            ],
+            &["XPENDING @orders workers - + 10000"],
+        )
+    },
     &Collection {
         lifetime: Some(Duration::from_millis(300)),
         ..plain("expiring key", &["SET @session % PX 300"], &["GET @session"])
@@ -65,7 +96,7 @@ const fn plain(
     write: &'static [&'static str],
     read: &'static [&'static str],
 ) -> Collection {
-    Collection { name, write, read, copies: 1, lifetime: None }
+    Collection { name, write, read, copies: 1, lifetime: None, absence: None }
 }
 
 /// Fills in the placeholders of commands.
@@ -78,5 +109,8 @@ pub(super) fn expand(commands: &[&str], tag: &str, element: usize) -> Vec<String
 
 /// Returns the elements in the text of a reply.
 pub(super) fn elements(reply: &str) -> Vec<usize> {
-    reply.split([' ', ',']).filter_map(|word| word.strip_prefix('#')?.parse().ok()).collect()
+    reply
+        .split([' ', ',', '\r', '\n'])
+        .filter_map(|word| word.strip_prefix('#')?.parse().ok())
+        .collect()
 }

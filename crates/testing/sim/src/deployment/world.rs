@@ -2,9 +2,11 @@
 
 use super::elections::Elections;
 use super::history::History;
-use super::setup::{Options, Setup};
+use super::setup::{Options, PORT, Setup};
 use super::supervisor::Node;
+use super::workload::elements;
 use crate::draw::{between, pick};
+use crate::kernel::network::Capture;
 use crate::kernel::{HostId, Kernel};
 use crate::trace::Trace;
 use base::random::Random;
@@ -38,10 +40,16 @@ pub(super) struct World<'a> {
     pub(super) history: RefCell<History>,
     /// Whether the clients send requests.
     pub(super) has_load: Cell<bool>,
+    /// Whether slots may have migrated in the current round.
+    pub(super) has_migrations: Cell<bool>,
+    /// The factor by which the clients extend their pauses, so that a long round does not have more requests.
+    pub(super) slowdown: Cell<u64>,
     /// The descriptions of the faults of the current round.
     pub(super) round: RefCell<Vec<String>>,
     pub(super) counts: RefCell<BTreeMap<&'static str, u64>>,
     pub(super) elections: RefCell<Elections>,
+    /// The generator of [`World::plan`].
+    plans: RefCell<Random>,
     kernel: RefCell<Kernel>,
 }
 
@@ -53,7 +61,7 @@ impl World<'_> {
         kernel.note(format_args!("{setup:?}"));
         setup.equip(&mut kernel);
         if let Some(mutation) = options.mutation {
-            mutation.apply(&mut kernel);
+            mutation.apply(&setup, &mut kernel);
         }
         World {
             options,
@@ -61,9 +69,12 @@ impl World<'_> {
             setup,
             history: RefCell::default(),
             has_load: Cell::new(false),
+            has_migrations: Cell::new(false),
+            slowdown: Cell::new(1),
             round: RefCell::default(),
             counts: RefCell::default(),
             elections: RefCell::default(),
+            plans: RefCell::new(Random::from_seed(!seed)),
             kernel: RefCell::new(kernel),
         }
     }
@@ -82,6 +93,16 @@ impl World<'_> {
 
     pub(super) fn count(&self, name: &'static str, amount: u64) {
         *self.counts.borrow_mut().entry(name).or_default() += amount;
+    }
+
+    /// Calls `draw` with a generator that system calls do not advance. A seed thus plans the same kinds of faults for
+    /// every binary, so that a run can be repeated after a fix.
+    pub(super) fn plan<T>(&self, draw: impl FnOnce() -> T) -> T {
+        let random = Random::from_seed(self.plans.borrow_mut().next_u64());
+        let original = std::mem::replace(&mut self.kernel().random, random);
+        let plan = draw();
+        self.kernel().random = original;
+        plan
     }
 
     pub(super) fn between(&self, low: u64, high: u64) -> u64 {
@@ -120,7 +141,11 @@ impl World<'_> {
     /// Checks the packets that the processes have sent.
     pub(super) fn read_packets(&self) -> Checked {
         let packets = std::mem::take(&mut self.kernel().network.captured);
-        for (path, bytes) in packets {
+        for Capture { path, port, bytes } in packets {
+            if port == PORT && bytes.contains(&b'#') {
+                let elements = elements(&String::from_utf8_lossy(&bytes));
+                self.history.borrow_mut().route(&elements, path.1);
+            }
             self.count("lossless votes", self.elections.borrow_mut().read_packet(path, &bytes)?);
         }
         Ok(())

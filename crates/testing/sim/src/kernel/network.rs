@@ -9,6 +9,7 @@ use base::random::Random;
 use nix::errno::Errno;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ops::Range;
 use std::time::Duration;
 
 /// The ID of a socket. It is never reused.
@@ -36,8 +37,10 @@ pub(crate) struct Network {
     pub(crate) window: usize,
     /// The filter of the bytes that processes send.
     pub(crate) filter: Filter,
-    /// The bytes that were sent since the caller last took them, with their sender and receiver.
-    pub(crate) captured: Vec<((HostId, HostId), Vec<u8>)>,
+    /// The hosts that receive their bytes without the filter.
+    pub(crate) unfiltered: Range<HostId>,
+    /// The bytes that were sent since the caller last took them.
+    pub(crate) captured: Vec<Capture>,
     sockets: BTreeMap<SocketId, Socket>,
     /// The packets that are on their way, by sender. They outlive its socket.
     flows: BTreeMap<SocketId, Flow>,
@@ -45,6 +48,16 @@ pub(crate) struct Network {
     departures: Vec<(SocketId, Duration)>,
     changed_hosts: BTreeSet<HostId>,
     random: Random,
+}
+
+/// The bytes of one send.
+#[derive(Debug)]
+pub(crate) struct Capture {
+    /// The sender and the receiver.
+    pub(crate) path: (HostId, HostId),
+    /// The port of the receiver.
+    pub(crate) port: u16,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// One end of a connection, or a listener.
@@ -109,6 +122,7 @@ impl Network {
             latencies: vec![Duration::ZERO; hosts],
             window: usize::MAX,
             filter: |bytes| bytes,
+            unfiltered: 0..0,
             captured: Vec::new(),
             sockets: BTreeMap::new(),
             flows: BTreeMap::new(),
@@ -181,8 +195,11 @@ impl Network {
             State::Connected(..) if socket.is_output_closed => Err(Errno::EPIPE),
             State::Connected(peer, target) if len > 0 || bytes.is_empty() => {
                 let path = (socket.host, target);
-                self.captured.push((path, bytes[..len].to_vec()));
-                self.transmit(id, path, Packet::Data(peer, filter(bytes[..len].to_vec())));
+                let port = socket.remote.port();
+                self.captured.push(Capture { path, port, bytes: bytes[..len].to_vec() });
+                let sent = bytes[..len].to_vec();
+                let sent = if self.unfiltered.contains(&target) { sent } else { filter(sent) };
+                self.transmit(id, path, Packet::Data(peer, sent));
                 Ok(len)
             }
             State::Connected(..) | State::Connecting => Err(Errno::EAGAIN),
