@@ -127,7 +127,7 @@ impl Cluster {
         };
         let is_news =
             |known: &Node| known.slots != header.slots || header.slots.meets(&self.unclaimed);
-        if known.is_some_and(is_news) {
+        if known.is_some_and(is_news) || !self.inherited_by(peer).is_empty() {
             if peer.is_primary() && !is_stale {
                 self.apply_claims(now, id, &header.slots);
             }
@@ -153,9 +153,13 @@ impl Cluster {
 
     /// Sends an UPDATE with the actual owner of each slot that a node wrongly claims for itself or its primary.
     pub(crate) fn correct(&mut self, id: NodeId, header: &Header) {
+        // A replica repeats the slots that its primary has released until it receives their new owner, whose epoch can be lower.
+        let primary = header.primary.filter(|_| header.marks.has(MessageFlags::MOVES));
+        let primary =
+            primary.and_then(|id| self.node(id)).filter(|node| node.epoch >= header.epoch);
         let is_newer = |owner: &&Node| {
             owner.id != id
-                && owner.epoch > header.epoch
+                && (owner.epoch > header.epoch || primary.is_some_and(|node| node.id != owner.id))
                 && self.claims_of(owner).meets(&header.slots)
         };
         let update = |owner: &Node| {
@@ -198,10 +202,16 @@ impl Cluster {
         let claimed = &claimed.without(&self.defended_against(now, claimant));
         self.reclaim_imported(now, claimant, claimed);
         self.override_stale_claim(now, claimant, claimed);
-        let Some(epoch) = self.node(claimant).map(|node| node.epoch) else { return };
+        let Some(node) = self.node(claimant) else { return };
+        let epoch = node.epoch;
+        let withheld = self.inherited_by(node).without(claimed);
+        let claimed = &claimed.or(&withheld);
         let mine = self.my_primary().map(|primary| primary.id);
         let unclaimed = std::mem::take(&mut self.unclaimed);
-        let yielded = unclaimed.or(&self.granted_up_to(epoch).and(&self.myself.slots));
+        // A claim from before a grant comes from a source that has been replaced.
+        let outdated = self.recorded_slots(|grant| grant.above > epoch && grant.target != claimant);
+        let granted = self.granted_up_to(epoch).and(&self.myself.slots);
+        let yielded = unclaimed.without(&outdated).or(&granted);
         let (mut taken, mut lost) = (claimed.clone(), SlotSet::default());
         for owner in self.nodes_mut().filter(|node| node.id != claimant) {
             if !owner.slots.meets(claimed) {
@@ -220,7 +230,8 @@ impl Cluster {
         let Some(node) = self.node_mut(claimant) else { return };
         node.slots = node.slots.or(&taken);
         let given_up = node.slots.without(claimed);
-        self.unclaimed = unclaimed.without(&taken).or(&given_up);
+        self.unclaimed = unclaimed.without(&taken).or(&given_up).or(&withheld);
+        self.close_grants();
         let reopened = self.reopen_imports(now, claimant, &lost);
         let stranded = self.strand(claimant, &lost.without(&reopened)).or(&reopened);
         self.mark_seized(&lost.without(&stranded));

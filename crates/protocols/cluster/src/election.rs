@@ -321,6 +321,7 @@ impl Cluster {
 
     /// Promotes this replica and takes over the slots of its primary.
     pub(crate) fn promote_self(&mut self, now: Millis, epoch: u64) {
+        self.inherit_grants();
         let former = self.myself.primary().and_then(|id| self.peers.get_mut(&id));
         if let Some(former) = former {
             self.myself.slots = std::mem::take(&mut former.slots);

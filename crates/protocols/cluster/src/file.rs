@@ -3,10 +3,10 @@
 //! It has one line per node in the format of CLUSTER NODES, and one line of variables:
 //!
 //!     <id> <ip>:<port>@<bus port>[,<host name>] <flags> <primary or -> <ping> <pong> <epoch> <link> <slots>...
-//!     vars currentEpoch 6 lastVoteEpoch 6 [left 0-99,7000] [granted <name>:<target>:<epoch>:100-199]...
+//!     vars currentEpoch 6 lastVoteEpoch 6 [left 0-99,7000] [granted <name>:<target>:<epoch>:100-199]... [peerGranted ...]...
 //!
 //! `left` lists slots whose local keys are stale. `granted` lists slots whose migration target has not yet confirmed or
-//! refused the grant. Redis ignores both.
+//! refused the grant. `peerGranted` lists such grants of other nodes, in the same form. Redis ignores all three.
 //!
 //! Since Redis 7.2, more fields can follow the host name: `,shard-id=<id>,nodename=<name>`. They are always read, but
 //! written only if they cannot be derived, so that older versions can still load the file. Redis 7.2 and later put the
@@ -14,13 +14,12 @@
 //! encrypted.
 
 use crate::machine::Cluster;
-use crate::moves::Move;
+use crate::moves::{Grant, Move};
 use crate::node::{Health, Node, Role};
 use crate::slots::{SLOTS, SlotSet};
-use crate::transfers::Phase;
 use crate::wire::Address;
 use base::random::Random;
-use base::{Millis, NodeId, RunId};
+use base::{Millis, NodeId};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -64,15 +63,6 @@ pub enum LineError {
     SecondSelf,
 }
 
-/// The persisted state of a migration whose slots have been granted.
-#[derive(Clone, Debug)]
-pub(crate) struct Grant {
-    name: RunId,
-    target: NodeId,
-    above: u64,
-    slots: SlotSet,
-}
-
 /// The state loaded from the cluster config file.
 #[derive(Clone, Debug)]
 pub struct SavedConfig {
@@ -83,6 +73,7 @@ pub struct SavedConfig {
     pub(crate) voted_epoch: u64,
     pub(crate) left: SlotSet,
     pub(crate) grants: Vec<Grant>,
+    pub(crate) peer_grants: Vec<Grant>,
     /// Whether the port in each address is the TLS port, if the file specifies that.
     is_tls_port_first: Option<bool>,
     /// A `client-ipv4` field held no address. Earlier releases stored the internal secret of Redis 8 there.
@@ -100,6 +91,7 @@ impl SavedConfig {
             voted_epoch: 0,
             left: SlotSet::default(),
             grants: Vec::new(),
+            peer_grants: Vec::new(),
             is_tls_port_first: None,
             had_secret: false,
         }
@@ -136,6 +128,7 @@ impl SavedConfig {
             voted_epoch: parser.voted_epoch,
             left: parser.left,
             grants: parser.grants,
+            peer_grants: parser.peer_grants,
             is_tls_port_first: parser.is_tls_port_first,
             had_secret: parser.had_secret,
             myself,
@@ -156,6 +149,7 @@ struct FileParser {
     voted_epoch: u64,
     left: SlotSet,
     grants: Vec<Grant>,
+    peer_grants: Vec<Grant>,
     is_tls_port_first: Option<bool>,
     had_secret: bool,
 }
@@ -236,6 +230,7 @@ impl FileParser {
                 "lastVoteEpoch" => self.voted_epoch = number(value)?,
                 "left" => self.left = slot_list(value)?,
                 "granted" => self.grants.push(grant(value)?),
+                "peerGranted" => self.peer_grants.push(grant(value)?),
                 // Ignore variables from newer versions.
                 _ => {}
             }
@@ -316,25 +311,6 @@ fn slot_number(word: &str) -> Result<u16, LineError> {
 }
 
 impl Cluster {
-    /// Returns this node's grants whose outcome is still unknown.
-    fn open_grants(&self) -> impl Iterator<Item = Grant> {
-        self.transfers.under_way(false).filter_map(|one| {
-            let (above, slots) = (one.granted_above?, one.slots.clone());
-            Some(Grant { name: one.name, target: one.target, above, slots })
-        })
-    }
-
-    /// Resumes the migrations that were granted before the restart.
-    pub(crate) fn resume_grants(&mut self, grants: Vec<Grant>) {
-        for Grant { name, target, above, slots } in grants {
-            if slots.meets(&self.myself.slots) {
-                let one = self.add_transfer(name, slots, (self.myself.id, target));
-                (one.phase, one.granted_above, one.is_unattended) =
-                    (Phase::Granted, Some(above), true);
-            }
-        }
-    }
-
     /// Formats the contents of the cluster config file.
     pub(crate) fn to_file(&self) -> String {
         let mut text = String::new();
@@ -349,8 +325,10 @@ impl Cluster {
         if !left.is_empty() {
             let _infallible = write!(text, " left {}", list(&left));
         }
-        for Grant { name, target, above, slots } in self.open_grants() {
-            let _infallible = write!(text, " granted {name}:{target}:{above}:{}", list(&slots));
+        let own = self.own_grants().map(|grant| ("granted", grant));
+        let recorded = self.recorded_grants().map(|grant| ("peerGranted", grant));
+        for (variable, Grant { name, target, above, slots }) in own.chain(recorded) {
+            let _infallible = write!(text, " {variable} {name}:{target}:{above}:{}", list(&slots));
         }
         text.push('\n');
         text

@@ -3,8 +3,9 @@
 //! The target claims the slots with an epoch above that of the grant. Meanwhile, the source may get a higher epoch for
 //! an unrelated reason, which would win the slots back while the target is serving them. The source therefore
 //! *withholds* them: it does not claim them with such an epoch, and it accepts the target's claim over its own. The
-//! grant is saved before it is sent, so a restarted source does the same. A promoted replica of the source has no
-//! record of the grant and does claim the slots. The target then *reclaims* them with an even higher epoch.
+//! grant is saved before it is sent, so a restarted source does the same. So does a promoted replica (`open_grants.rs`).
+//! A replica of an earlier release or another product has no record of the grant and does claim the slots. The target then
+//! *reclaims* them with an even higher epoch.
 
 use crate::machine::Cluster;
 use crate::moves::Move;

@@ -28,6 +28,8 @@ pub(crate) struct ClusterHealth {
     /// Whether this node started without slots, has not served yet, and has not been partitioned while it had a
     /// replica.
     is_joining: bool,
+    /// When this node last won an election.
+    pub(crate) elected_at: Option<Millis>,
     /// Whether this node has been promoted and has not saved that yet.
     pub(crate) is_promotion_unsaved: bool,
 }
@@ -39,6 +41,7 @@ impl ClusterHealth {
             is_up: false,
             not_before,
             is_joining: !has_slots,
+            elected_at: None,
             is_promotion_unsaved: false,
         }
     }
@@ -46,6 +49,7 @@ impl ClusterHealth {
     /// Lets the winner of an election serve at once. The delay is for a primary that may have been replaced.
     pub(crate) fn end_delay(&mut self, now: Millis) {
         self.not_before = now;
+        self.elected_at = Some(now);
     }
 
     pub(crate) fn is_up(&self) -> bool {

@@ -53,7 +53,15 @@ impl Cluster {
     /// Sends a PING, PONG or MEET on a connection.
     pub(crate) fn send_heartbeat(&mut self, now: Millis, link: LinkId, kind: Heartbeat) {
         let gossip = self.gossip(now, link);
-        self.send_gossip(now, link, kind, gossip, self.own_summary());
+        self.send_gossip(now, link, kind, gossip, self.own_summary(), MessageFlags::default());
+    }
+
+    /// Replies to a ping. An outbound connection also carries PONGs that reply to nothing, so a reply on it is marked.
+    pub(crate) fn reply_to_ping(&mut self, now: Millis, link: LinkId) {
+        let is_outbound = self.links.get(&link).is_some_and(|link| !link.is_inbound);
+        let marks = MessageFlags::REPLY.when(is_outbound);
+        let gossip = self.gossip(now, link);
+        self.send_gossip(now, link, Heartbeat::Pong, gossip, self.own_summary(), marks);
     }
 
     /// Sends this node's view of the node `about` to the peers that match the predicate.
@@ -62,7 +70,14 @@ impl Cluster {
             return;
         };
         for link in self.links_to(|peer| peer.id != about && to(peer)) {
-            self.send_gossip(now, link, Heartbeat::Pong, vec![entry.clone()], None);
+            self.send_gossip(
+                now,
+                link,
+                Heartbeat::Pong,
+                vec![entry.clone()],
+                None,
+                MessageFlags::default(),
+            );
         }
     }
 
@@ -73,6 +88,7 @@ impl Cluster {
         kind: Heartbeat,
         gossip: Vec<Gossip>,
         summary: Option<Summary>,
+        marks: MessageFlags,
     ) {
         let open = self.links.get(&link).filter(|link| link.is_open && !self.is_silent);
         let Some((end, dialect)) = open.map(|link| (link.end, link.dialect)) else { return };
@@ -96,6 +112,7 @@ impl Cluster {
             extensions.extend(self.client_endpoint());
         }
         extensions.extend(self.moves_for(id));
+        extensions.extend(self.grants_for(id));
         extensions.extend(self.versions_for(link));
         if self.links.get(&link).is_some_and(|link| link.is_redoubt) {
             extensions.extend(self.myself.history.clone().map(Extension::History));
@@ -107,6 +124,7 @@ impl Cluster {
         let denies_lease = id.is_some_and(|id| self.possible_successor(now, id).is_some());
         let confirms_data = id.is_some_and(|id| self.can_confirm_data_of(now, id));
         header.marks = header.marks
+            | marks
             | MessageFlags::NO_LEASE.when(denies_lease)
             | MessageFlags::RECENT_DATA.when(confirms_data);
         let Some(state) = self.links.get_mut(&link) else { return };
@@ -194,7 +212,8 @@ impl Cluster {
                 Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
                 Extension::Zone(zone) => peer.zone = zone,
                 Extension::Secret(secret) => peer.internal_secret = Some(secret),
-                Extension::Moves(_)
+                Extension::Grant(_)
+                | Extension::Moves(_)
                 | Extension::Versions(_)
                 | Extension::History(_)
                 | Extension::Unknown(_) => {}

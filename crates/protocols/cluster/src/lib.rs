@@ -34,6 +34,7 @@ mod machine;
 mod manual_failover;
 mod moves;
 mod node;
+mod open_grants;
 mod orphans;
 mod pings;
 mod publish;
@@ -49,6 +50,7 @@ mod slots;
 mod stale_keys;
 mod standby;
 mod successor;
+mod target_replicas;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -67,7 +69,7 @@ pub use foreign::MigrationProtocol;
 pub use ledger::{Export, Import, Ledger, ShardRole};
 pub use lineage::Position;
 pub use machine::Cluster;
-pub use moves::Move;
+pub use moves::{Grant, Move};
 pub use routes::{
     ClientFlags, CommandAccess, Endpoint, KeyPresence, Kind, NodeIndex, OpenSlot, Owner,
     PendingRoute, Redirect, Route, Routes, SLOT_COUNT,

@@ -2,7 +2,7 @@
 //!
 //! Each pair of nodes has two connections, one opened by each node. A node sends its own messages on its outbound
 //! connection, and only replies on the inbound one. It therefore detects when it can receive from a peer but cannot
-//! reach it.
+//! reach it. A primary then renews its lease on the inbound connection (`pings.rs`).
 
 use crate::action::{Action, Level, LinkId};
 use crate::brief::Baselines;

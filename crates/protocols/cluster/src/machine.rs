@@ -221,7 +221,7 @@ impl Cluster {
         };
         cluster.data_of = cluster.shard_of(&cluster.myself);
         cluster.log_start(is_new, saved.had_secret);
-        cluster.resume_grants(saved.grants);
+        cluster.restore_grants(saved.grants, saved.peer_grants);
         cluster.set_settings(settings);
         cluster
     }
@@ -375,6 +375,7 @@ impl Cluster {
             self.check_peers(now);
             self.watch_primary(now);
             self.expire_unconfirmed(now);
+            self.close_grants();
             self.expire_abandoned(now);
             self.run_repair_timers(now);
             self.advance_manual_failover(now);

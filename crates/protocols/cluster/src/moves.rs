@@ -1,7 +1,7 @@
-//! The state of key-by-key slot migrations.
+//! The state of slot migrations: that of key-by-key migrations, and the grants of atomic ones.
 
 use crate::slots::SlotSet;
-use base::{Millis, NodeId};
+use base::{Millis, NodeId, RunId};
 use std::collections::BTreeMap;
 
 /// The direction of a slot migration, as seen from one of its two nodes.
@@ -28,6 +28,19 @@ impl Move {
             Move::From(_) => Move::From(other),
         }
     }
+}
+
+/// The slots that the source of an atomic migration has granted to its target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The name of the migration.
+    pub name: RunId,
+    /// The node that may claim the slots.
+    pub target: NodeId,
+    /// The lowest epoch with which the target claims the slots.
+    pub above: u64,
+    /// The granted slots.
+    pub slots: SlotSet,
 }
 
 /// A completed import whose source may still claim the slot; see `recent_imports.rs`.

@@ -6,6 +6,7 @@
 //! | The monitor | Any node | The same, for an eighth. Its summary saves the other nodes those pings |
 //! | Every node | A random node | Every `cluster-ping-interval` |
 //! | A primary | A majority of the primaries | To renew its lease (`health.rs`) |
+//! | A primary | A primary, on the inbound connection | To renew its lease, if the outbound connection does not work |
 //! | A replica | Its primary | Every [`REPORT_INTERVAL`] |
 //! | A replica | The other replicas of its shard | Its primary's reply is late, so that their timeouts start with the primary's |
 //! | A replica | Those, and the primaries | Its primary has failed, and they must confirm that its data is recent |
@@ -63,7 +64,7 @@ impl Cluster {
     }
 
     /// Pings the peers that match the predicate and have no pending ping.
-    fn ping_all(&mut self, now: Millis, matches: impl Fn(&Node) -> bool) {
+    pub(crate) fn ping_all(&mut self, now: Millis, matches: impl Fn(&Node) -> bool) {
         let peers = self.peers.values().filter(|peer| matches(peer));
         let links: Vec<LinkId> = peers.filter_map(|peer| self.idle_link(peer)).collect();
         for link in links {
@@ -91,11 +92,29 @@ impl Cluster {
             chosen.extend(sampled.into_iter().min().map(|(_, link)| link));
         }
         chosen.extend(self.due_for_lease_renewal(now));
+        chosen.extend(self.peers.values().filter_map(|peer| self.fallback_link(now, peer)));
         chosen.sort_unstable();
         chosen.dedup();
         for link in chosen {
             self.send_heartbeat(now, link, Heartbeat::Ping);
         }
+    }
+
+    /// Returns the inbound connection of a voter whose lease is due and cannot be renewed on the outbound one. That voter still
+    /// reaches this primary and would never replace it, so the shard would stay down.
+    fn fallback_link(&self, now: Millis, peer: &Node) -> Option<LinkId> {
+        let is_old = |at: Millis| now.since(at).0 >= self.settings.node_timeout.0 / 4;
+        let grants_leases = self.myself.is_voter() && peer.is_voter() && peer.knows_moves;
+        if !grants_leases || !peer.lease_start.is_none_or(is_old) {
+            return None;
+        }
+        let outbound = peer.outbound.and_then(|id| self.links.get(&id));
+        let is_broken = outbound.filter(|link| link.is_open).is_none_or(|link| {
+            link.asked.front().is_some_and(|&at| is_old(at) && peer.last_received > Some(at))
+        });
+        // An earlier release does not mark its reply, and so gets only one ping per connection.
+        let is_idle = |id: &LinkId| self.links.get(id).is_some_and(|link| link.asked.is_empty());
+        peer.inbound.filter(|id| is_broken && is_idle(id))
     }
 
     /// Pings this replica's primary, and reports a late reply to the voters.

@@ -121,6 +121,7 @@ impl Cluster {
                     return;
                 }
                 self.process_versions(id, header, &extensions);
+                self.record_grants(&extensions);
                 self.process_role(now, id, header);
                 self.process_slots(now, id, header);
                 self.process_gossip(now, Some(id), gossip);
@@ -333,7 +334,7 @@ impl Cluster {
             _ => {}
         }
         if kind == Heartbeat::Pong {
-            if !is_inbound {
+            if !is_inbound || header.marks.has(MessageFlags::REPLY) {
                 self.record_pong(now, link, id, !header.marks.has(MessageFlags::NO_LEASE));
             }
         } else {
@@ -343,7 +344,7 @@ impl Cluster {
             }
             self.learn_own_address(link, kind);
             self.update_address(link, id, header);
-            self.send_heartbeat(now, link, Heartbeat::Pong);
+            self.reply_to_ping(now, link);
             if let Some(candidate) = self.possible_successor(now, id) {
                 self.ping_unless_pending(now, candidate);
             }

@@ -10,6 +10,8 @@ mod fast_failover;
 mod files;
 mod net;
 mod newest_data;
+mod one_way;
+mod open_grants;
 mod repair;
 mod stale_epoch;
 mod stale_keys;

@@ -15,15 +15,17 @@
 //! | Failure | Result |
 //! |---|---|
 //! | Either node, before the grant | The source keeps the slots, and the target drops the staged keys. |
-//! | The source, after the grant | The target claims if it received the grant, and its epoch beats that of the source's successor. A source that restarts as primary queries the target. |
+//! | The source, after the grant | The target claims if it received the grant. The restarted source or its successor queries the target (`open_grants.rs`). |
 //! | The target, after the grant | Its successor claims if it received the grant, and otherwise refuses when queried. So does a target that restarts without the slots. |
 
 use crate::action::Level;
 use crate::machine::{Cluster, UnsavedChanges};
+use crate::moves::Grant;
 use crate::node::Node;
 use crate::slots::SlotSet;
 use base::{HostPort, Millis, NodeId, RunId};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 /// The maximum number of grants to its primary that a replica records.
 const GRANTS_MAX: usize = 64;
@@ -133,6 +135,10 @@ pub(crate) struct Transfers {
     dropping: VecDeque<SlotSet>,
     /// The slots granted to this node's primary, with the epoch of each grant, newest last.
     grants: VecDeque<(SlotSet, u64)>,
+    /// The open grants of other nodes; see `open_grants.rs`.
+    pub(crate) recorded: Vec<Grant>,
+    /// When exports first and last found a replica of a target disconnected, by target.
+    pub(crate) replica_waits: BTreeMap<NodeId, Range<Millis>>,
     /// The imports that the source has not confirmed yet.
     pub(crate) unconfirmed: Vec<UnconfirmedImport>,
 }
@@ -300,7 +306,8 @@ impl Cluster {
     }
 
     /// Grants the slots, once their clients are blocked and the target has all data. Returns the epoch above which the
-    /// target must claim them. The driver sends it only after the config file is saved.
+    /// target must claim them. The driver sends it only after the config file is saved and [`Cluster::announce_grant`]
+    /// has succeeded.
     ///
     /// # Errors
     /// Returns the same errors as [`Cluster::advance_migration`].
@@ -463,6 +470,13 @@ impl Cluster {
         }
     }
 
+    /// Records that this node's primary has refused these slots, and is deleting their staged keys.
+    pub fn revoke_grant(&mut self, slots: &SlotSet) {
+        for (granted, _) in &mut self.transfers.grants {
+            *granted = granted.without(slots);
+        }
+    }
+
     /// Drops the recorded grants, whose epochs may be those of another region.
     pub(crate) fn forget_grants(&mut self) {
         self.transfers.grants.clear();
@@ -474,8 +488,8 @@ impl Cluster {
     ///
     /// The former primary may also have claimed slots and made their keys visible without announcing the claim.
     pub fn handle_promoted(&mut self, now: Millis, found: &SlotSet, staged: &SlotSet) {
-        let (granted, void) = self.granted_to_predecessor();
-        let granted = granted.and(&found.or(staged)).without(&self.myself.slots);
+        let (granted, void) = self.granted_to_predecessor(&found.or(staged));
+        let granted = granted.without(&self.myself.slots);
         if !granted.is_empty() {
             self.log(
                 Level::Notice,
@@ -495,14 +509,22 @@ impl Cluster {
 
     /// Returns the slots granted to this node's former primary: those that are still valid, and those that have since
     /// moved to another node.
-    fn granted_to_predecessor(&mut self) -> (SlotSet, SlotSet) {
+    fn granted_to_predecessor(&mut self, with_keys: &SlotSet) -> (SlotSet, SlotSet) {
+        self.close_grants();
         let grants = std::mem::take(&mut self.transfers.grants);
         let (mut granted, mut gone) = (SlotSet::default(), SlotSet::default());
         for (slots, above) in grants {
             let is_void = |node: &&Node| node.epoch > above && node.id != self.myself.id;
             let elsewhere = self.nodes().filter(is_void);
             let void = elsewhere.fold(SlotSet::default(), |all, node| all.or(&node.slots));
-            granted = granted.or(&slots.without(&void));
+            // The source or its successor can have a higher epoch while it withholds the slots.
+            let open = self.recorded_slots(|grant| grant.above == above).and(&slots);
+            let void = void.without(&open);
+            granted = granted.or(&slots.without(&void).and(with_keys));
+            if open.meets(with_keys) {
+                // Refusing the empty slots would make the source claim all slots of the grant again.
+                granted = granted.or(&open);
+            }
             gone = gone.or(&slots.and(&void));
         }
         (granted, gone)

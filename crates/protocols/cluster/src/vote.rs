@@ -85,6 +85,7 @@ impl Cluster {
     }
 
     fn send_vote(&mut self, to: NodeId, epoch: u64) {
+        self.send_grants(to);
         self.send_to(to, Header { current_epoch: epoch, ..self.header() }, Body::Vote);
     }
 

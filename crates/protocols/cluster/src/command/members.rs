@@ -105,6 +105,13 @@ impl Cluster {
             _ => return Err("syntax error".to_owned()),
         };
         if self.myself.is_primary() {
+            // A script sends TAKEOVER to one replica of each failed primary. As soon as that restores the majority, the
+            // remaining replicas are elected, which takes Redis at least 500 ms longer.
+            let is_recent = |at| request.now.since(at) <= self.settings.manual_failover_timeout;
+            if way == FailoverMode::Takeover && self.health_state.elected_at.is_some_and(is_recent)
+            {
+                return Ok(ok());
+            }
             return Err("You should send CLUSTER FAILOVER to a replica".to_owned());
         }
         let Some(primary) = self.myself.primary().and_then(|id| self.node(id)) else {
@@ -142,6 +149,7 @@ impl Cluster {
         }
         (self.unclaimed, self.left) = (crate::SlotSet::default(), crate::SlotSet::default());
         self.moves.clear();
+        self.transfers.recorded.clear();
         self.myself.slots = crate::SlotSet::default();
         self.lead(request.now);
         self.myself.shard = None;

@@ -304,7 +304,8 @@ impl Cluster {
             std::str::from_utf8(request.arg(1)).ok().and_then(|arg| arg.parse::<u64>().ok());
         let known = self.transfers.known.iter().find(|one| one.is_import && one.name == name);
         let is_done = known.is_some_and(|one| one.phase == Phase::Done);
-        if !is_done && self.may_be_replaced(request.now) {
+        // During a switchover, the epoch of the claim could exceed that of the successor.
+        if !is_done && (self.may_be_replaced(request.now) || self.holds_writes()) {
             return Value::Error(b"ERR This node may have been replaced".to_vec());
         }
         let Some((known, epoch)) = known.zip(epoch) else {

@@ -287,3 +287,21 @@ fn reported_timestamps_are_stable() {
     }
     assert!(replies.iter().all(|reply| *reply == replies[0]), "{replies:#?}");
 }
+
+#[test]
+fn takeover_succeeds_on_a_replica_that_an_earlier_takeover_got_elected() {
+    let mut net = Net::cluster(3, 3);
+    net.kill(0);
+    net.kill(1);
+    net.run(3_000);
+    net.ok(3, "failover takeover");
+    net.wait(5_000, |net| net.machine(4).is_primary());
+    let epoch = net.machine(4).myself.epoch;
+    net.ok(4, "failover takeover");
+    assert_eq!(net.machine(4).myself.epoch, epoch);
+    net.run(6_000);
+    assert_eq!(
+        net.answer(4, "failover takeover"),
+        "ERR You should send CLUSTER FAILOVER to a replica"
+    );
+}

@@ -209,6 +209,15 @@ impl Net {
         }
     }
 
+    /// Makes a firewall drop the packets of the connection that `from` has opened to `to`, and reject new ones.
+    pub(super) fn drop_outgoing(&mut self, from: usize, to: usize) {
+        self.rejected.insert((from, to));
+        let id = self.id(to);
+        let link = self.machine(from).peers[&id].outbound.expect("the nodes are connected");
+        let other = self.ends.remove(&End { host: from, link }).expect("the connection is open");
+        self.ends.remove(&other);
+    }
+
     /// Makes a firewall reset the connection that `from` has opened to `to`, and reject new ones.
     pub(super) fn reject(&mut self, from: usize, to: usize) {
         self.rejected.insert((from, to));

@@ -6,15 +6,15 @@ use crate::{MigrationTask, Phase, SlotSet, StagedKeyWork};
 use base::NodeId;
 
 /// The client ID of the source's connection to the target.
-const LINK: u64 = 7;
+pub(super) const LINK: u64 = 7;
 
-fn slots(first: u16, last: u16) -> SlotSet {
+pub(super) fn slots(first: u16, last: u16) -> SlotSet {
     (first..=last).collect()
 }
 
 impl Net {
     /// Starts migrating slots 0 to 9 from the first node to the second.
-    fn begin(&mut self) -> MigrationTask {
+    pub(super) fn begin(&mut self) -> MigrationTask {
         let target = self.id(1);
         self.ok(0, &format!("migrateslots slotsrange 0 9 node {target}"));
         let task = self.machine(0).next_task().expect("a migration task");
@@ -24,7 +24,7 @@ impl Net {
     }
 
     /// Grants the slots, and returns the request for the target.
-    fn grant(&mut self, task: &MigrationTask) -> String {
+    pub(super) fn grant(&mut self, task: &MigrationTask) -> String {
         let machine = self.machine(0);
         for phase in [Phase::Copying, Phase::Following, Phase::Holding] {
             machine.advance_migration(task.name, phase).unwrap();
@@ -36,21 +36,21 @@ impl Net {
     }
 
     /// Aborts the migration on the first node.
-    fn abort(&mut self, task: &MigrationTask, why: &str) {
+    pub(super) fn abort(&mut self, task: &MigrationTask, why: &str) {
         let now = self.now;
         self.machine(0).handle_migration_failed(now, task.name, why);
         self.perform(0);
     }
 
     /// Gives a node a higher epoch than any with which its granted slots can be claimed.
-    fn outbid(&mut self, host: usize) {
+    pub(super) fn outbid(&mut self, host: usize) {
         let now = self.now;
         self.machine(host).current_epoch += 5;
         self.machine(host).raise_epoch(now);
         self.perform(host);
     }
 
-    fn has(&mut self, host: usize, wanted: &SlotSet) -> bool {
+    pub(super) fn has(&mut self, host: usize, wanted: &SlotSet) -> bool {
         wanted.without(&self.machine(host).own_slots()).is_empty()
     }
 }

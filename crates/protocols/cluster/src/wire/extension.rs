@@ -18,9 +18,9 @@
 
 use super::read::Input;
 use super::{Flags, History, NAME_BYTES_MAX};
-use crate::moves::Move;
+use crate::moves::{Grant, Move};
 use crate::secret::InternalSecret;
-use crate::slots::SLOTS;
+use crate::slots::{SET_BYTES, SLOTS, SlotSet};
 use crate::versions::{SlotVersions, VersionRange};
 use base::NodeId;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -31,6 +31,8 @@ const MOVES: u16 = 0x5244;
 const VERSIONS: u16 = 0x5245;
 /// The type of [`Extension::History`].
 const HISTORY: u16 = 0x5246;
+/// The type of [`Extension::Grant`].
+const GRANT: u16 = 0x5250;
 
 /// The size of an extension's header.
 const HEAD_BYTES: usize = 8;
@@ -86,6 +88,8 @@ pub enum Extension {
     Versions(SlotVersions),
     /// The sender's replication history. Sent only to Redoubt nodes.
     History(Box<History>),
+    /// A grant whose outcome is unknown: the name, the target, the epoch (u64) and the slot bitmap. Sent only to Redoubt nodes.
+    Grant(Grant),
     /// An extension that this node does not use. Its data is discarded.
     Unknown(u16),
 }
@@ -120,6 +124,7 @@ impl Extension {
             6 => Extension::ClientPort(data.u16()?),
             7 => Extension::ClientTlsPort(data.u16()?),
             8 => Extension::Zone(data.text()),
+            GRANT => Extension::Grant(read_grant(data)?),
             MOVES => Extension::Moves(read_moves(data)),
             HISTORY => Extension::History(Box::new(History::read(data)?)),
             VERSIONS => Extension::Versions(read_versions(data)?),
@@ -144,6 +149,7 @@ impl Extension {
             Extension::Moves(moves) => (MOVES, moves.iter().flat_map(encode_move).collect()),
             Extension::Versions(all) => (VERSIONS, all.0.iter().flat_map(encode_range).collect()),
             Extension::History(history) => (HISTORY, history.to_bytes()),
+            Extension::Grant(grant) => (GRANT, encode_grant(grant)),
             Extension::Unknown(kind) => (*kind, Vec::new()),
         };
         let len = HEAD_BYTES + data.len().next_multiple_of(HEAD_BYTES);
@@ -193,6 +199,21 @@ fn read_versions(mut data: Input<'_>) -> Option<SlotVersions> {
     let is_valid = ranges.iter().all(|range| range.first <= range.last && range.last < SLOTS)
         && ranges.is_sorted_by(|one, next| one.last < next.first);
     is_valid.then_some(SlotVersions(ranges))
+}
+
+fn encode_grant(grant: &Grant) -> Vec<u8> {
+    let name = grant.name.as_str().as_bytes();
+    let target = grant.target.as_str().as_bytes();
+    [name, target, &grant.above.to_be_bytes(), &grant.slots.to_bytes()].concat()
+}
+
+fn read_grant(mut data: Input<'_>) -> Option<Grant> {
+    Some(Grant {
+        name: data.id()?,
+        target: data.id()?,
+        above: data.u64()?,
+        slots: SlotSet::from_bytes(data.take(SET_BYTES)?.try_into().ok()?),
+    })
 }
 
 fn terminated(name: &str) -> Vec<u8> {

@@ -85,6 +85,8 @@ impl MessageFlags {
     pub const REWOUND: MessageFlags = MessageFlags(1 << 12);
     /// The receiver is a replica whose data is recent enough to replace its failing primary. Specific to Redoubt.
     pub const RECENT_DATA: MessageFlags = MessageFlags(1 << 11);
+    /// This PONG replies to a ping, although its sender has opened the connection. Specific to Redoubt.
+    pub const REPLY: MessageFlags = MessageFlags(1 << 8);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {
