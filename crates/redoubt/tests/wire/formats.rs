@@ -1,6 +1,8 @@
 //! Files that earlier releases wrote must open completely. See docs/internals/file-formats.md.
 
+mod samples;
 mod version_3;
+mod version_4;
 
 use crate::server::{Server, ask, wait_until};
 use resp::value::Value;

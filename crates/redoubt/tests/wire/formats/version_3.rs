@@ -1,71 +1,17 @@
 //! The samples of format version 3. `samples-v3/README.md` lists the commands that wrote them.
 
+use super::samples::{HOST, check_data, copy, reserve, start, start_at, wait_for_primary};
 use crate::backup::backup;
 use crate::lossless::{elected, field};
-use crate::regions::{expect, run, shown, synchronize_fully, wait_for};
-use crate::server::{Server, ask, wait_until};
+use crate::regions::{expect, run, synchronize_fully, wait_for};
+use crate::server::{Server, ask};
 use std::fs;
-use std::net::TcpListener;
-use std::process::Command;
-use tempfile::TempDir;
-
-const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire/samples-v3");
-/// The loopback address that is stored in the samples of several servers.
-const HOST: &str = "127.54.0.1";
-
-fn copy(sample: &str) -> TempDir {
-    let (dir, source) = (tempfile::tempdir().unwrap(), format!("{SAMPLES}/{sample}/."));
-    assert!(Command::new("cp").args(["-r", &source]).arg(dir.path()).status().unwrap().success());
-    dir
-}
-
-fn start(dir: TempDir, options: &str) -> Server {
-    let options: Vec<&str> = options.split(' ').collect();
-    Server::start_in(dir, &options).unwrap_or_else(|(_, output)| panic!("{output}"))
-}
-
-/// Starts a server of `sample` at its original address.
-fn start_at(sample: &str, port: u16, options: &str) -> Server {
-    let address = format!("--bind {HOST} --replica-announce-ip {HOST} --port {port}");
-    let common = "--appendonly yes --repl-diskless-sync-delay 0";
-    start(copy(&format!("{sample}/{port}")), format!("{address} {common} {options}").trim_end())
-}
-
-/// Excludes concurrent test runs from the ports after `port`.
-fn reserve(port: u16) -> TcpListener {
-    let mut listener = None;
-    let is_bound = || {
-        listener = TcpListener::bind((HOST, port)).ok();
-        listener.is_some()
-    };
-    wait_until(is_bound, || format!("{HOST}:{port} is in use"));
-    listener.unwrap()
-}
-
-/// Runs the queries of `commands.txt`.
-fn check_data(server: &Server) {
-    let commands = fs::read_to_string(format!("{SAMPLES}/commands.txt")).unwrap();
-    let commands = commands.replace('%', "base") + &commands.replace('%', "tail");
-    let lines = commands.lines().filter(|line| !line.starts_with('#'));
-    for (query, expected) in lines.filter_map(|line| line.split_once(" => ")) {
-        let arguments: Vec<String> = query.split(' ').map(|one| one.replace('~', " ")).collect();
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let reply = || shown(&server.connect().call(&arguments));
-        let matches = |reply: String| {
-            reply == expected
-                || expected.contains('*') && expected.split('*').all(|part| reply.contains(part))
-        };
-        // Indexes are built in the background.
-        wait_until(|| matches(reply()), || format!("{query}: {}", reply()));
-    }
-    expect(server, "dbsize", "34");
-}
 
 #[test]
 fn data_types_indexes_and_users_load_from_plain_and_encrypted_files() {
     for (sample, more) in [("node", ""), ("encrypted", " --encryption-key-file keys")] {
         for append_only in ["yes", "no"] {
-            let dir = copy(sample);
+            let dir = copy(3, sample);
             fs::write(dir.path().join("keys"), "0123456789abcdef".repeat(4)).unwrap();
             if append_only == "yes" {
                 fs::remove_file(dir.path().join("dump.rdb")).unwrap();
@@ -90,7 +36,8 @@ fn backup_stores_are_restored_and_continued() {
     fs::write(&key, "sample passphrase\n").unwrap();
     let encrypted = ["--key-file", key.path().to_str().unwrap()];
     for (sample, options) in [("backup", &[][..]), ("backup-encrypted", &encrypted[..])] {
-        let (store, server) = (copy(sample), Server::start(&["--repl-diskless-sync-delay", "0"]));
+        let (store, server) =
+            (copy(3, sample), Server::start(&["--repl-diskless-sync-delay", "0"]));
         let address = format!("127.0.0.1:{}", server.port);
         let tool = |arguments: &[&str]| backup(&[arguments, options].concat(), store.path());
         tool(&["restore", &address]);
@@ -104,19 +51,10 @@ fn backup_stores_are_restored_and_continued() {
     }
 }
 
-/// Waits until one of `voters` returns `expected`.
-fn wait_for_primary(voters: &[Server], line: &str, expected: &str) {
-    let replies = || voters.iter().map(|voter| run(voter, line)).collect::<Vec<_>>();
-    wait_until(
-        || replies().iter().any(|reply| reply == expected),
-        || format!("{line}: {:?}", replies()),
-    );
-}
-
 #[test]
 fn a_lossless_group_elects_a_primary() {
     let _ports = reserve(7310);
-    let voters = [7311, 7312, 7313].map(|port| start_at("lossless", port, "--lossless yes"));
+    let voters = [7311, 7312, 7313].map(|port| start_at(3, "lossless", port, "--lossless yes"));
     assert_eq!(field(&voters[elected(voters.iter())], "voters"), "3");
     wait_for_primary(&voters, "lrange list 0 -1", "base tail");
 }
@@ -126,7 +64,7 @@ fn a_lossless_cluster_serves_a_migrated_slot() {
     let _ports = reserve(7320);
     let options = format!("--lossless yes --cluster-enabled yes --cluster-announce-ip {HOST}");
     let start = |port: u16| {
-        start_at("lossless-cluster", port, &format!("{options} --cluster-port {}", port + 100))
+        start_at(3, "lossless-cluster", port, &format!("{options} --cluster-port {}", port + 100))
     };
     let (first, second) = ([7321, 7322, 7323].map(start), [7324, 7325, 7326].map(start));
     wait_for_primary(&first, "get bar", "stayed");
@@ -139,7 +77,7 @@ fn a_lossless_cluster_serves_a_migrated_slot() {
 #[test]
 fn a_passive_region_resumes_replication() {
     let _ports = reserve(7330);
-    let [active, passive] = [7332, 7331].map(|port| start_at("passive", port, ""));
+    let [active, passive] = [7332, 7331].map(|port| start_at(3, "passive", port, ""));
     assert!(run(&passive, "del list").starts_with("READONLY"));
     assert_eq!(passive.info("standby_generation"), 2);
     expect(&active, "rpush list new", "3");
@@ -151,7 +89,7 @@ fn active_regions_exchange_their_unsent_writes() {
     let servers = [("a", "yes"), ("b", "no")].map(|(name, append_only)| {
         let options =
             format!("--region-name {name} --appendonly {append_only} --enable-debug-command yes");
-        start(copy(&format!("active/{name}")), &options)
+        start(copy(3, &format!("active/{name}")), &options)
     });
     synchronize_fully(&servers);
     for server in &servers {
