@@ -30,6 +30,7 @@ x-server: &server
     - --appendonly=yes
     - --min-replicas-to-write=1
     - --sentinel-port=26379
+    - --fence-isolated-primary=yes
     - --sentinel resolve-hostnames yes
     - --sentinel announce-hostnames yes
     - --sentinel monitor mymaster redoubt-1 6379 2

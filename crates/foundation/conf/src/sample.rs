@@ -18,6 +18,11 @@ const HEAD: &str = "\
 # Sizes accept units: 1k is 1000 bytes and 1kb is 1024 bytes, and likewise for m, mb, g and gb.
 # `include PATH` inserts another file. `redoubt server --check-config FILE` validates a file.
 # CONFIG REWRITE saves changes made with CONFIG SET to this file.
+#
+# For a group of 3 servers with automatic failover, add these lines on each, and `replicaof` on two:
+#   sentinel-port 26379
+#   fence-isolated-primary yes
+#   sentinel monitor mymaster PRIMARY_IP 6379 2
 ";
 
 /// Returns the sample file. Runs in O(settings) time.

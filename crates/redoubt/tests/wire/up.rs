@@ -237,6 +237,22 @@ fn a_node_is_restarted_although_the_binary_was_replaced() {
 }
 
 #[test]
+fn only_a_new_group_enables_the_fence() {
+    let mut up = Up::start();
+    up.check_settings(&[("fence-isolated-primary", "yes")]);
+    up.stop();
+    for index in 0..NODES {
+        let path = up.node(index).join("redoubt.conf");
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, text.replace("fence-isolated-primary yes\n", "")).unwrap();
+    }
+    up.restart(&["--nodes", "3"]);
+    up.check_settings(&[("fence-isolated-primary", "no")]);
+    let added = fs::read_to_string(up.node(2).join("redoubt.conf")).unwrap();
+    assert!(!added.contains("fence-isolated-primary"), "{added}");
+}
+
+#[test]
 fn a_roll_restarts_the_nodes_one_at_a_time() {
     let mut up = Up::start();
     let directory = up.dir.path().to_owned();

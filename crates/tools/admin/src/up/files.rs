@@ -329,7 +329,7 @@ impl NodeFiles {
 }
 
 /// Writes the configuration of a new node. `group` is the other nodes' configuration of the group, if it has run
-/// before. The settings in `shared` override the defaults of `up`.
+/// before, and `sibling` is one of them. The settings in `shared` override the defaults of `up`.
 ///
 /// # Errors
 /// Returns an error if the directory or the file cannot be created.
@@ -338,6 +338,7 @@ pub(super) fn create(
     plan: &Plan,
     index: usize,
     group: Option<&GroupConfig>,
+    sibling: Option<&NodeFiles>,
     shared: Option<&SharedConfig>,
 ) -> Result<(), String> {
     let port = plan.ports[index].0;
@@ -374,32 +375,48 @@ pub(super) fn create(
         add(&["repl-diskless-sync-delay", "0"]);
     }
     if plan.is_cluster {
-        add(&["metrics-port", &port.checked_add(CLUSTER_METRICS_OFFSET).unwrap_or(0).to_string()]);
-        if let Some(port) = plan.endpoint_port(index).filter(|port| *port > 0) {
-            add(&[
-                if plan.is_encrypted { "endpoint-tls-port" } else { "endpoint-port" },
-                &port.to_string(),
-            ]);
-        }
-        add(&["cluster-enabled", "yes"]);
-        add(&["cluster-config-file", "nodes.conf"]);
-        if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {
-            add(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
-        }
-        if !is_shared("cluster-fast-failover") {
-            add(&["cluster-fast-failover", "yes"]);
-        }
-        if plan.is_encrypted {
-            add(&["tls-cluster", "yes"]);
-        }
+        add_cluster_directives(&mut add, plan, index, is_shared);
     } else {
         add(&["metrics-port", &metrics_port(port).to_string()]);
         add_group_directives(&mut add, plan, index, group);
+        // A group that an earlier release has created retains its behavior when it grows.
+        let is_fenced = sibling.is_none_or(|node| node.settings().fence_isolated_primary.get());
+        if is_fenced && !is_shared("fence-isolated-primary") {
+            add(&["fence-isolated-primary", "yes"]);
+        }
     }
     fs::create_dir_all(directory).map_err(|error| cannot("create", directory, &error))?;
     let path = directory.join(CONFIG);
     conf::rewrite::file::replace(&path, text.as_bytes())
         .map_err(|error| cannot("write", &path, &error))
+}
+
+/// Adds the directives of a new node of a cluster.
+fn add_cluster_directives(
+    add: &mut impl FnMut(&[&str]),
+    plan: &Plan,
+    index: usize,
+    is_shared: impl Fn(&str) -> bool,
+) {
+    let port = plan.ports[index].0;
+    add(&["metrics-port", &port.checked_add(CLUSTER_METRICS_OFFSET).unwrap_or(0).to_string()]);
+    if let Some(port) = plan.endpoint_port(index).filter(|port| *port > 0) {
+        add(&[
+            if plan.is_encrypted { "endpoint-tls-port" } else { "endpoint-port" },
+            &port.to_string(),
+        ]);
+    }
+    add(&["cluster-enabled", "yes"]);
+    add(&["cluster-config-file", "nodes.conf"]);
+    if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {
+        add(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
+    }
+    if !is_shared("cluster-fast-failover") {
+        add(&["cluster-fast-failover", "yes"]);
+    }
+    if plan.is_encrypted {
+        add(&["tls-cluster", "yes"]);
+    }
 }
 
 /// Adds the replication and Sentinel directives of a new node of a group.

@@ -155,7 +155,14 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
                 files.apply_plan(&plan, index, &moves, is_portable, shared.as_ref())?;
             }
             Some(_) => {}
-            None => files::create(&directory, &plan, index, known.as_ref(), shared.as_ref())?,
+            None => files::create(
+                &directory,
+                &plan,
+                index,
+                known.as_ref(),
+                old.first(),
+                shared.as_ref(),
+            )?,
         }
         let files =
             NodeFiles::load(&directory)?.ok_or_else(|| format!("node-{member} was removed"))?;
