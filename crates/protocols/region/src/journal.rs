@@ -7,6 +7,8 @@
 //! timestamps of a writer therefore ascend within each slot, and the backlog is a serial order of all operations.
 
 mod retention;
+#[cfg(test)]
+mod tests;
 mod update;
 
 pub use update::{Update, Versions};
@@ -41,6 +43,14 @@ impl Transaction {
         self.entries.is_empty()
     }
 
+    /// A receiver skips an operation that is older than one that it has from the same writer.
+    fn assert_order(&self) {
+        let operations =
+            entries(&self.entries).filter(|one| one.header.kind == EntryKind::Operation);
+        let times = self.started.into_iter().chain(operations.map(|one| one.header.stamp.time));
+        base::invariant!(times.is_sorted(), "the operations of a transaction are out of order");
+    }
+
     /// Adds a message for the primary that serves `slot` in each other region.
     pub fn add_message(&mut self, slot: u16, body: &[u8]) {
         let header = Header { continues: !self.is_empty(), ..Header::of(EntryKind::Message, slot) };
@@ -65,6 +75,8 @@ struct State {
     started: Vec<u64>,
     /// There are local operations since the last call of [`Journal::watermark`].
     has_news: bool,
+    /// The time that the last call of [`Journal::watermark`] has returned.
+    reported: u64,
     marks: SlotMap<Marks>,
     /// The stable time of all slots that the primary serves.
     stable: u64,
@@ -199,6 +211,7 @@ impl Journal {
 
     /// Appends `transaction` to the backlog, and empties it. Returns whether the sending thread must be woken.
     pub fn commit(&self, transaction: &mut Transaction) -> bool {
+        transaction.assert_order();
         let mut state = self.state.lock();
         state.append(&transaction.entries);
         state.backlog.close_if_full();
@@ -301,7 +314,11 @@ impl Journal {
         state.clock.time = state.clock.time.max(now_us);
         state.has_news = false;
         let open = state.started.iter().min().map(|time| time - 1);
-        (state.backlog.end(), open.unwrap_or(state.clock.time))
+        let time = open.unwrap_or(state.clock.time);
+        // The other regions confirm the reported time, so no operation may start before it.
+        let reported = std::mem::replace(&mut state.reported, time);
+        base::invariant!(time >= reported, "the reported time decreases from {reported} to {time}");
+        (state.backlog.end(), time)
     }
 
     /// Returns the start and the end of the backlog.

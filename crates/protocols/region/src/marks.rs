@@ -87,6 +87,20 @@ impl Marks {
         marks
     }
 
+    /// Asserts that confirmations may change these marks to `next`. Only a full sync replaces them freely.
+    pub(crate) fn assert_successor(&self, next: &Marks) {
+        base::invariant!(
+            next.stable >= self.stable,
+            "the stable time decreases: {self:?} to {next:?}"
+        );
+        // A file or a full sync can supply marks in any order.
+        let is_ordered = |marks: &Marks| [marks.stable, marks.complete, marks.heard].is_sorted();
+        base::invariant!(
+            is_ordered(next) || !is_ordered(self),
+            "the marks are out of order: {next:?}"
+        );
+    }
+
     /// Returns whether this region has seen all writes whose records `other` has deleted.
     fn includes(&self, other: &Marks) -> bool {
         let mut histories = self.parent.into_iter().chain([(self.lineage, self.complete)]);
@@ -200,6 +214,46 @@ impl Progress {
         let Marks { heard, complete, .. } = self.marks;
         let marks =
             Marks { heard: heard.min(before), complete: complete.min(before), ..self.marks };
+        self.marks.assert_successor(&marks);
         *self = Progress { delivered: self.delivered, ..Progress::new(marks) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "the stable time decreases")]
+    fn a_stable_write_stays_stable() {
+        Marks::new(1).at(20).assert_successor(&Marks::new(1).at(19));
+    }
+
+    #[test]
+    #[should_panic(expected = "the marks are out of order")]
+    fn a_write_is_complete_before_it_is_stable() {
+        let marks = Marks::new(1).at(20);
+        marks.assert_successor(&Marks { stable: 21, ..marks });
+    }
+
+    #[test]
+    fn no_file_or_report_violates_an_invariant() {
+        let times = [0, 10, u64::MAX];
+        let marks = |n: usize| Marks {
+            heard: times[n % 3],
+            complete: times[n / 3 % 3],
+            stable: times[n / 9 % 3],
+            ..Marks::new(1)
+        };
+        for n in 0..27 * 27 {
+            for sent in times {
+                let mut progress = Progress::new(marks(n));
+                progress.reports[0] = Some(PeerReport { sent, wall_us: 0, marks: marks(n / 27) });
+                progress.acknowledged[0] = 20;
+                progress.advance(1, 30, 15);
+                marks(n).assert_successor(&progress.marks);
+                progress.retreat(sent);
+            }
+        }
     }
 }

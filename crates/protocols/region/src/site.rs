@@ -119,10 +119,12 @@ impl Site {
         let (_, committed) = self.journal.watermark(now.wall_us);
         let advanced = self.progress.map(|own| {
             own.map(|mut own| {
+                let before = own.marks;
                 own.advance(self.peers, latest, self.samples.0);
                 if is_alone {
                     own.advance_alone(self.samples.0.min(committed), self.writer);
                 }
+                before.assert_successor(&own.marks);
                 own
             })
         });

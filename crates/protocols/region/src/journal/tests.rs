@@ -1,0 +1,28 @@
+//! Violations of the journal's invariants.
+
+use super::*;
+
+#[test]
+#[should_panic(expected = "the operations of a transaction are out of order")]
+fn operations_are_committed_in_the_order_of_their_timestamps() {
+    let journal = Journal::default();
+    let mut transaction = Transaction::default();
+    let stamps = [10, 20].map(|now_us| journal.begin(&mut transaction, 0, now_us).stamp);
+    for stamp in stamps.into_iter().rev() {
+        let header = Header { stamp, ..Header::of(EntryKind::Operation, 0) };
+        header.put(&mut transaction.entries, |_| {});
+    }
+    journal.commit(&mut transaction);
+}
+
+#[test]
+#[should_panic(expected = "the reported time decreases from 100 to 49")]
+fn no_operation_starts_before_a_reported_time() {
+    let journal = Journal::default();
+    journal.watermark(100);
+    // The system clock may go back, but the journal's must not.
+    journal.watermark(10);
+    journal.state.lock().clock.time = 0;
+    journal.begin(&mut Transaction::default(), 0, 50);
+    journal.watermark(200);
+}
