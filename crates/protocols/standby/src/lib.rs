@@ -5,6 +5,7 @@
 
 mod claims;
 mod decision;
+mod fencing;
 mod fields;
 mod pairing;
 mod progress;
@@ -15,6 +16,7 @@ mod tests;
 
 pub use claims::{Claims, SlotChange};
 pub use decision::{Refusal, SyncPlan, decide};
+pub use fencing::{FenceRequest, FenceStep};
 pub use fields::{ParseError, parse_addresses};
 pub use pairing::counterpart;
 pub use progress::Progress;

@@ -1,7 +1,7 @@
 //! The durable region state of a node: whether its region is active, and in which generation.
 
 use crate::fields::{Fields, ParseError, format_addresses};
-use base::HostPort;
+use base::{HostPort, Millis};
 use std::fmt;
 
 /// The maximum number of addresses of the other region that a node stores.
@@ -20,6 +20,8 @@ pub struct RegionState {
     pub may_discard: bool,
     /// Servers of the other region. A passive region replicates from them, and a promoted region fences them.
     pub peers: Vec<HostPort>,
+    /// The Unix time of the promotion of an active region, if known. It orders two promotions to the same generation.
+    pub promoted_at: Option<Millis>,
 }
 
 impl RegionState {
@@ -54,8 +56,36 @@ impl RegionState {
     pub fn promoted(&self, least: u64) -> RegionState {
         let next =
             if self.is_passive { self.highest.max(1).saturating_add(1) } else { self.generation };
-        let (generation, peers) = (next.max(least), self.peers.clone());
-        RegionState { generation, highest: generation, peers, ..RegionState::default() }
+        let generation = next.max(least);
+        RegionState {
+            generation,
+            highest: self.highest.max(generation),
+            peers: self.peers.clone(),
+            promoted_at: self.promoted_at.filter(|_| !self.is_passive),
+            ..RegionState::default()
+        }
+    }
+
+    /// Asserts that `next` may replace this state. `is_promotion` is set if that makes a standby primary writable.
+    pub fn assert_successor(&self, next: &RegionState, is_promotion: bool) {
+        // A detached region starts again without generations.
+        if !next.is_regional() {
+            return;
+        }
+        let RegionState { generation, highest, .. } = *next;
+        let seen = self.highest;
+        base::invariant!(
+            generation <= highest,
+            "generation {generation} is above the highest, {highest}"
+        );
+        base::invariant!(
+            highest >= seen,
+            "the highest generation decreases from {seen} to {highest}"
+        );
+        base::invariant!(
+            !is_promotion || generation >= seen.saturating_add(1),
+            "a promotion to generation {generation} does not supersede generation {seen}"
+        );
     }
 
     /// Returns the state after another region has reported its promotion to `generation`.
@@ -91,6 +121,7 @@ impl RegionState {
             is_passive: fields.flag("passive")?,
             may_discard: fields.flag("discard")?,
             peers,
+            promoted_at: fields.number("promoted_at").ok().map(Millis),
         })
     }
 }
@@ -100,6 +131,9 @@ impl fmt::Display for RegionState {
         writeln!(out, "generation:{}\nhighest_generation:{}", self.generation, self.highest)?;
         let (passive, discard) = (u8::from(self.is_passive), u8::from(self.may_discard));
         writeln!(out, "passive:{passive}\ndiscard:{discard}")?;
+        if let Some(time) = self.promoted_at {
+            writeln!(out, "promoted_at:{}", time.0)?;
+        }
         writeln!(out, "peers:{}", format_addresses(&self.peers))
     }
 }

@@ -285,3 +285,68 @@ fn slot_records_round_trip() {
     assert_eq!(SlotChange::parse(&words.each_ref().map(String::as_bytes)), Some(change));
     assert_eq!(SlotChange::parse(&[b"REPLCONF", b"GETACK", b"*"]), None);
 }
+
+#[test]
+fn invalid_generations_violate_an_invariant() {
+    let passive = RegionState::default().promoted(3).demoted(Vec::new(), false);
+    for (generation, highest, expected) in
+        [(5, 4, "above the highest"), (2, 2, "decreases"), (3, 3, "does not supersede")]
+    {
+        let next = RegionState { generation, highest, ..RegionState::default() };
+        let panic = std::panic::catch_unwind(|| passive.assert_successor(&next, true)).unwrap_err();
+        assert!(base::invariant::violation(&*panic).unwrap().contains(expected));
+    }
+}
+
+#[test]
+fn no_file_or_request_violates_an_invariant() {
+    let numbers = [0, 1, 2, u64::MAX];
+    for (generation, highest) in
+        numbers.into_iter().flat_map(|one| numbers.map(|other| (one, other)))
+    {
+        for passive in [0, 1] {
+            let text = format!(
+                "generation:{generation}\nhighest_generation:{highest}\npassive:{passive}\ndiscard:0"
+            );
+            let state = RegionState::parse(&text).unwrap();
+            for number in numbers {
+                state.assert_successor(&state.promoted(number), state.is_passive);
+                state.assert_successor(&state.fenced(number), false);
+                state.assert_successor(&state.synced(number), false);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_probe_fences_only_the_primary_of_an_older_active_region() {
+    type Change = fn(&mut Report);
+    let mut local = node(b'2', 100);
+    local.history.shift(Offset(100), id(b'b'));
+    local.state = RegionState { promoted_at: Some(Millis(50)), ..local.state.promoted(2) };
+    let rows: [(&str, Change, FenceStep); 7] = [
+        ("older", |_| {}, FenceStep::Send(FenceRequest::Fence)),
+        ("replica", |other| other.is_primary = false, FenceStep::Send(FenceRequest::Probe)),
+        ("detached", |other| other.state = RegionState::default(), FenceStep::Done),
+        ("other shard", |other| other.identity.group = id(b'9'), FenceStep::Done),
+        ("own region", |other| other.history.shift(Offset(100), id(b'b')), FenceStep::Done),
+        (
+            "newer",
+            |other| other.state = other.state.promoted(3),
+            FenceStep::Change(local.state.fenced(3)),
+        ),
+        (
+            "promoted later",
+            |other| {
+                other.state =
+                    RegionState { promoted_at: Some(Millis(51)), ..other.state.promoted(2) }
+            },
+            FenceStep::Send(FenceRequest::Concede),
+        ),
+    ];
+    for (name, change, expected) in rows {
+        let mut other = node(b'3', 100);
+        change(&mut other);
+        assert_eq!(FenceRequest::Probe.next_step(&local, &other), expected, "{name}");
+    }
+}

@@ -119,6 +119,80 @@ fn an_interrupted_switchover_is_completed_by_the_next() {
     assert_eq!(query(&paris, "incr k"), "Integer(2)");
 }
 
+/// Returns an active server and two passive ones.
+fn three_regions() -> [Server; 3] {
+    let (berlin, paris) = pair();
+    let rome = Server::start(OPTIONS);
+    run("region replicate", &[&rome, &berlin]).unwrap();
+    [berlin, paris, rome]
+}
+
+fn writable<const N: usize>(servers: [&Server; N]) -> [bool; N] {
+    servers.map(|server| query(server, "set probe 1") == "OK")
+}
+
+#[test]
+fn a_switchover_is_refused_unless_its_source_is_the_active_region() {
+    let [berlin, paris, rome] = three_regions();
+    assert_refused("region switchover", &[&rome, &paris], "not the active region");
+    run("region switchover --timeout 60000", &[&paris]).unwrap();
+    assert_refused("region switchover", &[&rome], "not the active region");
+    assert_eq!(writable([&berlin, &paris, &rome]), [false, true, false]);
+    run("region replicate", &[&rome, &paris]).unwrap();
+    run("region promote --force", &[&berlin]).unwrap();
+    paris.wait_for_info("standby_fenced", 1);
+    assert_refused("region switchover", &[&rome], "it is fenced");
+    assert_eq!(writable([&berlin, &paris, &rome]), [true, false, false]);
+}
+
+#[test]
+fn only_one_of_two_concurrent_switchovers_succeeds() {
+    let [berlin, paris, rome] = three_regions();
+    let successes = std::thread::scope(|scope| {
+        let runs = [&paris, &rome]
+            .map(|target| scope.spawn(move || run("region switchover --timeout 60000", &[target])));
+        runs.map(|run| run.join().unwrap().is_ok())
+    });
+    assert_ne!(successes[0], successes[1]);
+    assert_eq!(writable([&paris, &rome]), successes);
+    let loser = address(if successes[0] { &rome } else { &paris });
+    let state = query(&berlin, &format!("standby of {loser} ifactive"));
+    assert!(state.contains("passive:1") && !state.contains(&format!("peers:{loser}")), "{state}");
+}
+
+#[test]
+fn a_forced_promotion_fences_the_region_that_its_source_has_switched_over_to() {
+    for misses_switchover in [false, true] {
+        let [berlin, paris, rome] = three_regions();
+        if misses_switchover {
+            assert_eq!(query(&rome, "config set region-user absent region-auth wrong"), "OK");
+            let is_cut_off = || {
+                query(&berlin, "client kill type normal");
+                query(&rome, "info replication").contains("WRONGPASS")
+            };
+            wait_until(is_cut_off, || query(&rome, "info replication"));
+        }
+        run("region switchover --timeout 60000", &[&paris]).unwrap();
+        run("region promote --force", &[&rome]).unwrap();
+        rome.connect().set("region-auth", "");
+        paris.wait_for_info("standby_fenced", 1);
+        assert_eq!(writable([&berlin, &paris, &rome]), [false, false, true]);
+    }
+}
+
+#[test]
+fn a_region_that_cannot_save_its_state_is_fenced_and_saves_it_later() {
+    let (berlin, paris) = pair();
+    let file = berlin.dir.path().join("redoubt.region");
+    let obstacle = file.with_added_extension("tmp");
+    std::fs::create_dir(&obstacle).unwrap();
+    run("region promote --force", &[&paris]).unwrap();
+    wait(&berlin, "incr k", "READONLY");
+    std::fs::remove_dir(obstacle).unwrap();
+    let saved = || std::fs::read_to_string(&file).unwrap();
+    wait_until(|| saved().contains("passive:1"), saved);
+}
+
 #[test]
 fn the_old_region_is_fenced_and_rejoins_only_with_a_snapshot_of_its_writes() {
     let (berlin, paris) = pair();

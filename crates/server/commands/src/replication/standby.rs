@@ -62,8 +62,12 @@ const STATE: Command = Command {
 const OF: Command = Command {
     spec: CommandSpec {
         name: "of",
-        summary: "Makes the server passive. Its shard replicates from the region with these comma-separated servers.",
-        args: &[Arg::bytes("addresses"), Arg::word("discard", "DISCARD").optional()],
+        summary: "Makes the server passive. Its shard replicates from the region with these comma-separated servers. With IFACTIVE, a passive server retains its source.",
+        args: &[
+            Arg::bytes("addresses"),
+            Arg::word("discard", "DISCARD").optional(),
+            Arg::word("ifactive", "IFACTIVE").optional(),
+        ],
         ..ROW
     },
     run: demote,
@@ -137,13 +141,18 @@ fn demote(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let peers = parse_addresses(&String::from_utf8_lossy(args.bytes()?))
         .map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     let may_discard = args.take_token("DISCARD");
+    let must_be_active = args.take_token("IFACTIVE");
     if args.left() > 0 {
         return Err(CommandError::Syntax);
     }
     if !(1..=PEERS_MAX).contains(&peers.len()) {
         return Err(CommandError::Text(format!("ERR Expected 1 to {PEERS_MAX} addresses")));
     }
-    change(cx, cx.node.role().standby().state().demoted(peers, may_discard))
+    let state = cx.node.role().standby().state();
+    if must_be_active && state.is_passive {
+        return reply_state(cx);
+    }
+    change(cx, state.demoted(peers, may_discard))
 }
 
 fn promote(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -151,7 +160,9 @@ fn promote(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 0 {
         return Err(CommandError::Syntax);
     }
-    change(cx, cx.node.role().standby().state().promoted(least))
+    let state = cx.node.role().standby().state();
+    let promoted_at = if state.is_passive { Some(cx.now) } else { state.promoted_at };
+    change(cx, RegionState { promoted_at, ..state.promoted(least) })
 }
 
 fn enroll(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -70,14 +70,14 @@ impl Node {
     /// Saves and applies a new region state. A primary is demoted or promoted accordingly.
     ///
     /// # Errors
-    /// Returns the reason why the state is unchanged.
+    /// Returns the reason why the state is unchanged, or why a fence is in effect but not saved.
     pub fn change_region(
         &self,
         exclusive: &Exclusive<'_>,
         state: RegionState,
     ) -> Result<(), RegionError> {
         let (role, before) = (self.role(), self.role().standby.state());
-        if before == state {
+        if before == state && !role.standby.status().is_unsaved {
             return Ok(());
         }
         self.check_region(&state)?;
@@ -94,14 +94,18 @@ impl Node {
                 self.data().failure().reason().unwrap_or_default(),
             ));
         }
-        if let Some(service) = self.services().standby() {
-            service.save(&state)?;
+        before.assert_successor(&state, is_promotion);
+        let saved = self.services().standby().map_or(Ok(()), |service| service.save(&state));
+        // A full disk must not leave two regions active. The error makes the promoted region repeat its request.
+        if saved.is_err() && !state.is_fenced() {
+            return saved.map_err(RegionError::Save);
         }
         if before.mode() != state.mode() {
             tracing::warn!("This region is now {} (generation {})", state.mode(), state.highest);
         }
         let changes_source = before.peers != state.peers;
         role.standby.set(state);
+        role.standby.status().is_unsaved = saved.is_err();
         if accepts_damage {
             crate::data::recovery::accept(self, exclusive);
         }
@@ -119,7 +123,7 @@ impl Node {
         if let Some(service) = self.services().standby() {
             service.wake();
         }
-        Ok(())
+        saved.map_err(RegionError::Save)
     }
 
     /// Makes a standby primary replicate from `source`, or stop. Does nothing on other nodes.

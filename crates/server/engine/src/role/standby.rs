@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Status {
     /// The durable state.
     pub state: RegionState,
+    /// The region is fenced, but that could not be saved.
+    pub(super) is_unsaved: bool,
     /// The only replication history that a full sync from the source may install.
     pub approved: Option<RunId>,
     /// The samples of the source's offset.

@@ -4,23 +4,25 @@ use super::calls::Calls;
 use base::{HostPort, Millis, clock};
 use engine::Node;
 use net::peer::Login;
-use standby::{RegionState, Report};
+use standby::{FenceRequest, FenceStep, RegionState, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The interval between attempts until the other region's primary is fenced, and after that.
 const RETRY_PERIOD: Millis = Millis(250);
 const SLOW_RETRY_PERIOD: Millis = Millis(10_000);
+/// The interval while the other region is passive, but does not replicate from this one.
+const WATCH_PERIOD: Millis = Millis(1_000);
 
 /// The progress of fencing in one generation.
 pub(super) struct Fencer {
     node: Arc<Node>,
     state: RegionState,
-    calls: Calls<()>,
-    /// The servers of the other region, and whether each has replied.
-    servers: BTreeMap<HostPort, bool>,
+    calls: Calls<FenceRequest>,
+    /// The servers of the other regions, and the next request to each, if it needs one.
+    servers: BTreeMap<HostPort, Option<FenceRequest>>,
     is_primary_fenced: bool,
-    next_attempt: Millis,
+    last_attempt: Option<Millis>,
 }
 
 impl Fencer {
@@ -29,9 +31,13 @@ impl Fencer {
             node: Arc::clone(node),
             state: state.clone(),
             calls: Calls::new(node, Login::of_region),
-            servers: state.peers.iter().map(|address| (address.clone(), false)).collect(),
+            servers: state
+                .peers
+                .iter()
+                .map(|address| (address.clone(), Some(FenceRequest::Fence)))
+                .collect(),
             is_primary_fenced: false,
-            next_attempt: Millis(0),
+            last_attempt: None,
         }
     }
 
@@ -40,43 +46,105 @@ impl Fencer {
     }
 
     pub(super) fn poll(&mut self) {
-        while let Some((address, (), reply)) = self.calls.receive() {
+        while let Some((address, request, reply)) = self.calls.receive() {
             self.calls.close(&address);
             // The region is expected to be unreachable after a disaster.
             if let Ok(report) = reply {
-                self.handle_report(address, &report);
+                self.handle_report(address, request, &report);
             }
         }
         let now = clock::monotonic();
-        if now < self.next_attempt {
+        if self.last_attempt.is_some_and(|at| now.since(at) < self.period()) {
             return;
         }
-        self.next_attempt =
-            now + if self.is_primary_fenced { SLOW_RETRY_PERIOD } else { RETRY_PERIOD };
-        let (generation, group) = (self.state.generation, self.node.role().identity().group);
-        for (address, _) in self.servers.iter().filter(|(_, has_replied)| !**has_replied) {
-            self.calls.send(address, &["FENCE", &generation.to_string(), group.as_str()], ());
+        self.last_attempt = Some(now);
+        let generation = self.state.generation.to_string();
+        let next_generation = self.state.generation.saturating_add(1).to_string();
+        let group = self.node.role().identity().group;
+        for (address, request) in &self.servers {
+            let Some(request) = *request else { continue };
+            let arguments: &[&str] = match request {
+                FenceRequest::Fence => &["FENCE", &generation, group.as_str()],
+                FenceRequest::Watch | FenceRequest::Probe => &["STATE"],
+                FenceRequest::Concede => &["ENROLL", &next_generation],
+            };
+            self.calls.send(address, arguments, request);
         }
     }
 
-    fn handle_report(&mut self, address: HostPort, report: &Report) {
-        let own = self.node.role().identity();
-        let is_counterpart = report.identity.group == own.group;
-        for member in report.members().filter(|_| report.identity.node != own.node) {
-            self.servers.entry(member.clone()).or_default();
+    fn is_pending(&self, request: FenceRequest) -> bool {
+        self.servers.values().any(|pending| *pending == Some(request))
+    }
+
+    fn period(&self) -> Millis {
+        if !self.is_primary_fenced {
+            RETRY_PERIOD
+        } else if self.is_pending(FenceRequest::Watch) || self.is_pending(FenceRequest::Probe) {
+            WATCH_PERIOD
+        } else {
+            SLOW_RETRY_PERIOD
         }
-        if is_counterpart && report.is_primary && report.state.is_fenced() {
+    }
+
+    /// Schedules `request` for those `addresses` that are new.
+    fn discover<'a>(
+        &mut self,
+        addresses: impl Iterator<Item = &'a HostPort>,
+        request: FenceRequest,
+    ) {
+        for address in addresses {
+            if !self.servers.contains_key(address) {
+                self.servers.insert(address.clone(), Some(request));
+                self.last_attempt = None;
+            }
+        }
+    }
+
+    fn handle_report(&mut self, address: HostPort, request: FenceRequest, report: &Report) {
+        let local = Report { state: self.state.clone(), ..self.node.standby_report() };
+        let is_first_contact = matches!(request, FenceRequest::Fence | FenceRequest::Probe);
+        if is_first_contact && report.identity.node != local.identity.node {
+            self.discover(report.members(), request);
+        }
+        let is_counterpart = report.identity.group == local.identity.group && report.is_primary;
+        if is_counterpart && report.state.is_fenced() {
             tracing::warn!("Fenced {address}, the primary of the formerly active region");
         }
-        self.servers.insert(address, true);
-        self.is_primary_fenced |= is_counterpart && report.is_primary && report.state.is_passive;
-        // The other region may have been promoted while this node was down.
-        if is_counterpart && report.state.highest > self.state.generation {
-            let exclusive = self.node.data().keyspace().global_lock.exclusive();
-            let state = self.node.role().standby().state().fenced(report.state.highest);
-            if let Err(error) = self.node.change_region(&exclusive, state) {
-                tracing::error!("Cannot fence this region, which has been replaced: {error}");
+        self.is_primary_fenced |= is_counterpart && report.state.is_passive;
+        if is_counterpart && report.history.replid == local.history.replid {
+            // The standby primary replicates from this region, so its sources need no probe.
+            self.servers.retain(|address, pending| {
+                *pending != Some(FenceRequest::Probe) || !report.state.peers.contains(address)
+            });
+        }
+        let next = match request.next_step(&local, report) {
+            FenceStep::Done => None,
+            FenceStep::Send(next) => Some(next),
+            FenceStep::ProbeSources => {
+                self.discover(report.state.peers.iter(), FenceRequest::Probe);
+                Some(FenceRequest::Watch)
             }
+            FenceStep::Change(state) => {
+                self.change_state(&address, state);
+                // A new state replaces this fencer. After a failure, the next reply repeats the change.
+                Some(request)
+            }
+        };
+        if next.is_some_and(|next| next != request) {
+            self.last_attempt = None;
+        }
+        self.servers.insert(address, next);
+    }
+
+    fn change_state(&self, other: &HostPort, state: RegionState) {
+        let exclusive = self.node.data().keyspace().global_lock.exclusive();
+        // A command may have changed the state since this fencer was created.
+        if self.node.role().standby().state() == self.state
+            && let Err(error) = self.node.change_region(&exclusive, state)
+        {
+            tracing::error!(
+                "Cannot change the region state after {other} has reported another promotion: {error}"
+            );
         }
     }
 }

@@ -81,7 +81,10 @@ impl Follower {
             self.discovery.replies.insert(address.clone(), reply);
             match self.discovery.select(&local) {
                 Ok((selected, report)) if *selected == address => {
+                    // A source that is fenced or replicates has been replaced by a third region, which is active.
                     let is_drained = report.state.is_passive
+                        && !report.state.is_fenced()
+                        && !report.link.is_up
                         && report.is_prefix_of(&local)
                         && report.slots == local.slots;
                     let report = report.clone();

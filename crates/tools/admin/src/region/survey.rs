@@ -56,6 +56,10 @@ fn call(client: &mut Client, arguments: &[&str]) -> Result<Report, String> {
         Some(text) if text.ends_with("with active-active replication") => {
             Err("it is an active-active region; see REGION STATUS".to_owned())
         }
+        // Redoubt 0.4 does not have this option.
+        Some(text) if text == "ERR syntax error" && arguments.ends_with(&["IFACTIVE"]) => {
+            call(client, &arguments[..arguments.len() - 1])
+        }
         Some(text) => Err(text.into_owned()),
         None => Report::parse(&reply.as_text().unwrap_or_default()).map_err(|e| e.to_string()),
     }
@@ -149,6 +153,16 @@ impl Region {
     pub(super) fn peers(&self) -> String {
         let addresses = self.servers.iter().map(|server| server.address.to_string());
         addresses.take(PEERS_MAX).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns whether `addresses`, which another region stores, lead to this region.
+    pub(super) fn is_at(&self, addresses: &[HostPort], config: &ConnectionConfig) -> bool {
+        let is_alias = |address: &HostPort| {
+            let node = Server::open(config, address).map(|server| server.report.identity.node);
+            self.servers.iter().any(|server| node == Ok(server.report.identity.node))
+        };
+        self.servers.iter().any(|server| addresses.contains(&server.address))
+            || addresses.iter().any(is_alias)
     }
 
     /// Returns the generation of a promotion: that of an earlier, incomplete one, or else a new one.

@@ -2,6 +2,9 @@
 //!
 //! The active region becomes passive first, which ends its replication streams. When the other region has reached
 //! their ends, it is promoted. An interruption in between leaves both regions read-only, and a second run continues.
+//!
+//! A region is promoted only if the old one names it as its source. Only an active region accepts a new source, so at
+//! most one of several switchovers succeeds.
 
 use super::operations::await_sync;
 use super::survey::{Endpoint, Region, Server};
@@ -37,14 +40,20 @@ pub(crate) fn switch_over(
         format!("cannot find the active region ({failure}). Pass its address as ACTIVE or, if it is lost, use redoubt region promote")
     })?;
     old.check_primaries()?;
-    await_readiness(&mut new, &mut old, timeout)
+    check_successor(&new, &old, passive)
+        .and_then(|()| await_readiness(&mut new, &mut old, timeout))
         .map_err(|failure| format!("{failure}. Nothing was changed"))?;
-    let (peers, is_resumed) = (new.peers(), new.primaries().iter().any(|one| is_promoted(one)));
-    old.send_to_replicas(&["OF", &peers], print);
+    let peers = new.peers();
+    old.send_to_replicas(&["OF", &peers, "IFACTIVE"], print);
     let began = clock::monotonic();
-    let drained = old.send_to_primaries(&["OF", &peers]);
-    if let Err(failure) = drained.and_then(|()| drain(&mut new, &old, began + timeout)) {
-        return Err(if is_resumed { failure } else { roll_back(active, &failure, print) });
+    let demoted = old.send_to_primaries(&["OF", &peers, "IFACTIVE"]);
+    // Another switchover may have been faster. A rollback would then activate a second region.
+    check_successor(&new, &old, passive)?;
+    if let Err(failure) = demoted.and_then(|()| drain(&mut new, &old, began + timeout)) {
+        if new.primaries().into_iter().any(is_promoted) {
+            return Err(failure);
+        }
+        return Err(roll_back(active, &failure, |old| check_successor(&new, old, passive), print));
     }
     let generation = new.next_generation().max(old.next_generation()).to_string();
     new.send_to_primaries(&["PROMOTE", &generation])
@@ -62,6 +71,29 @@ pub(crate) fn switch_over(
 
 fn is_promoted(server: &Server) -> bool {
     !server.report.state.is_passive
+}
+
+/// Fails if a shard of `old` has given up the active role to a region other than `new`, which is at `endpoint`.
+fn check_successor(new: &Region, old: &Region, endpoint: &Endpoint) -> Result<(), String> {
+    for Server { address, report, .. } in old.primaries() {
+        let is_finished = new.counterpart(report).is_some_and(is_promoted);
+        if !report.state.is_passive
+            || is_finished
+            || new.is_at(&report.state.peers, &endpoint.config)
+        {
+            continue;
+        }
+        let cause = match report.state.peers.first() {
+            Some(source) => format!("it replicates from {source}"),
+            None => "it is fenced".to_owned(),
+        };
+        return Err(format!(
+            "cannot switch over from {address}, which is not the active region: {cause}. Run \
+             redoubt region replicate {} ACTIVE first or, if no region is active, redoubt region promote",
+            new.name
+        ));
+    }
+    Ok(())
 }
 
 /// Waits until every shard is likely to catch up in time. A link that is reconnecting gets `timeout` to do so.
@@ -127,10 +159,16 @@ fn drain(new: &mut Region, old: &Region, deadline: Millis) -> Result<(), String>
     }
 }
 
-/// Makes the old region active again after `failure`, and returns the message for the user.
-fn roll_back(active: &Endpoint, failure: &str, print: &mut dyn FnMut(String)) -> String {
+/// Makes the old region active again after `failure`, and returns the message for the user. `precondition` checks its current state.
+fn roll_back(
+    active: &Endpoint,
+    failure: &str,
+    precondition: impl Fn(&Region) -> Result<(), String>,
+    print: &mut dyn FnMut(String),
+) -> String {
     // A reply may still be pending on the earlier connections.
     let resumed = Region::survey(active).and_then(|mut old| {
+        precondition(&old)?;
         let generation = old.next_generation().to_string();
         let promoted = old.send_to_primaries(&["PROMOTE", &generation]);
         old.send_to_replicas(&["PROMOTE", &generation], print);
