@@ -229,6 +229,8 @@ pub struct Replica {
     /// The offset that must be reported as soon as it is durable: that of the primary's last GETACK, or for a member of a
     /// lossless group the next one.
     pending_fack: Option<Offset>,
+    /// The highest offset that an ACK may report, if there is a limit.
+    ack_limit: Option<Offset>,
     holds_data: bool,
     /// The identity of the primary that this node last replicated from at the target address, if it reported one.
     followed: Option<PeerIdentity>,
@@ -266,6 +268,7 @@ impl Replica {
             decoder: None,
             durable: None,
             pending_fack: None,
+            ack_limit: None,
             holds_data: false,
             followed: None,
             is_user_request: false,
@@ -442,6 +445,11 @@ impl Replica {
         }
     }
 
+    /// Limits the offset that later ACKs report, for a replication client that must not complete a WAIT by itself.
+    pub fn limit_acks(&mut self, limit: Option<Offset>) {
+        self.ack_limit = limit;
+    }
+
     /// Records the offset up to which the append-only file is durable, or `None` if there is no file. The offset is
     /// reported with the next ACK, or immediately if the primary is waiting for it.
     pub fn handle_durable(&mut self, now: Millis, durable: Option<Offset>) {
@@ -599,7 +607,7 @@ impl Replica {
     fn send_ack(&mut self, now: Millis) {
         let applied = self.resume.map_or(Offset(0), |resume| resume.applied);
         let mut ack = Vec::new();
-        let offset = applied.to_string();
+        let offset = self.ack_limit.map_or(applied, |limit| limit.min(applied)).to_string();
         if let Some(durable) = self.durable {
             // FACK, as in Redis 7.2. Older versions ignore everything after the first offset.
             let durable = durable.min(applied);

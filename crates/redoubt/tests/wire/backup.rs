@@ -24,6 +24,17 @@ pub(crate) fn backup(args: &[&str], directory: &Path) -> String {
     output_text
 }
 
+/// Waits until the only replication client of a server has acknowledged the log. A backup does so once that is stored.
+pub(crate) fn wait_until_stored(client: &mut Client<TcpStream>) {
+    let mut info = || client.call(&["info", "replication"]).as_text().unwrap().into_owned();
+    let end = client::info::number(&info(), "master_repl_offset");
+    let offset = |text: &str| {
+        let row = client::info::field(text, "slave0").filter(|row| row.contains("state=online"))?;
+        client::info::column(row, "offset")?.parse::<i64>().ok()
+    };
+    wait_until(|| offset(&info()) >= end, || "the write is not backed up".to_owned());
+}
+
 fn digest(server: &Server) -> String {
     server.connect().call(&["debug", "digest"]).as_text().unwrap().into_owned()
 }
@@ -74,11 +85,10 @@ fn every_change_is_stored_and_any_second_can_be_restored() {
         Process(command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap())
     };
     let mut client = server.connect();
-    // The backup acknowledges to the server only the data that is in the store.
     let mut write_and_wait = |args: &[&str]| {
         client.call(args);
-        let is_stored = || client.call(&["wait", "1", "1000"]) == Value::Integer(1);
-        wait_until(is_stored, || "the write is not backed up".to_owned());
+        wait_until_stored(&mut client);
+        assert_eq!(client.call(&["wait", "1", "1"]), Value::Integer(0), "a backup is no replica");
     };
     let mut backup_process = run();
     write_and_wait(&["set", "k", "before"]);
@@ -119,7 +129,7 @@ fn a_backup_continues_when_the_password_changes() {
     client.call(&["auth", "one"]);
     let write_and_wait = |client: &mut Client<TcpStream>| {
         client.call(&["incr", "k"]);
-        wait_until(|| client.call(&["wait", "1", "1000"]) == Value::Integer(1), String::new);
+        wait_until_stored(client);
     };
     write_and_wait(&mut client);
     client.set("requirepass", "two");

@@ -1,8 +1,10 @@
 //! Planned role changes as applications see them: blocked workers, scripts, held replies and the `MOVING` push; and
 //! replication clients that cannot be promoted.
 
+mod clients;
+
 use crate::cluster::cluster;
-use crate::failover::{SCALE, number, ok, pair, pose_as_sentinel, role, wait_for_state};
+use crate::failover::{number, ok, pair, pose_as_sentinel, role, wait_for_state};
 use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
 use std::fs;
@@ -161,29 +163,6 @@ fn scripts_that_wait_for_the_script_thread_run_once_on_the_new_primary() {
 }
 
 #[test]
-fn a_client_that_outlives_the_sentinels_kill_gets_no_readonly_for_a_script() {
-    let (primary, replica) = pair(&[]);
-    let _sentinel = pose_as_sentinel(&primary);
-    let mut reader = primary.connect();
-    switch_over(&primary);
-    reader.set(SCALE, "1");
-    reconfigure(&primary, replica.port);
-    // Reads keep the connection open until the server has stopped forwarding for new clients.
-    let mut is_open = true;
-    let has_settled = || {
-        reader.send(b"GET k\r\n");
-        is_open = reader.try_reply().unwrap().is_some();
-        !is_open || ask(&mut primary.connect(), "del probe").starts_with("READONLY")
-    };
-    wait_until(has_settled, || "the server still forwards writes".to_owned());
-    if is_open {
-        reader.send(&request(&["eval", INCREMENT, "1", "n"]));
-        let reply = rest(&mut reader);
-        assert!(matches!(reply.as_str(), ":1\r\n" | ""), "{reply}");
-    }
-}
-
-#[test]
 fn replication_clients_that_cannot_be_promoted_do_not_count_as_replicas() {
     let primary =
         Server::start(&["--repl-diskless-sync-delay", "0", "--min-replicas-to-write", "1"]);
@@ -207,10 +186,20 @@ fn replication_clients_that_cannot_be_promoted_do_not_count_as_replicas() {
     assert_eq!(primary.info("min_slaves_good_slaves"), 0);
     assert_eq!(ask(&mut client, "set k v"), "NOREPLICAS Not enough good replicas to write.");
     assert_eq!(ask(&mut client, "failover"), "ERR FAILOVER requires connected replicas.");
+    assert_eq!(ask(&mut client, "wait 1 1"), "Integer(0)");
 
     let replica = Server::start(&follow);
     wait_until(|| ask(&mut client, "set k v") == "OK", || "the replica is not counted".to_owned());
-    assert_eq!(ask(&mut client, "wait 2 0"), "Integer(2)", "WAIT counts every copy");
+    assert_eq!(ask(&mut client, "wait 2 0"), "Integer(2)");
+    assert_eq!(ask(&mut client, "wait 4 0"), "Integer(4)", "WAIT may include the others");
+    let lagging = Server::start(&follow);
+    assert_eq!(ask(&mut client, "wait 5 0"), "Integer(5)");
+    lagging.freeze();
+    client.call(&["set", "k", "w"]);
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
+    assert_eq!(ask(&mut client, "wait 2 200"), "Integer(1)", "none stands in for a replica");
+    drop(lagging);
+    primary.wait_for_info("connected_slaves", 4);
     let not_a_replica = "ERR FAILOVER target HOST and PORT is not a replica.";
     for target in ["127.0.0.1 0".to_owned(), format!("paris-0.replica.invalid {}", reader.port)] {
         assert_eq!(ask(&mut client, &format!("failover to {target}")), not_a_replica);

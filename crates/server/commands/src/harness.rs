@@ -41,6 +41,7 @@ pub(crate) fn replica_row(port: u16, state: ReplicaState, offset: Offset) -> Rep
         state,
         channel: Channel::Only,
         offset,
+        durable: None,
         acked_at: None,
         lag_bytes: 0,
         is_trusted: true,

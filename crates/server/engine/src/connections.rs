@@ -16,6 +16,7 @@ pub mod maintenance;
 pub mod monitor;
 pub mod pubsub;
 pub mod replicated_users;
+pub mod resubscription;
 pub mod session;
 pub(crate) mod session_cleanup;
 pub mod tracking;

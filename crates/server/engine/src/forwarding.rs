@@ -27,6 +27,7 @@ pub(crate) mod gather;
 mod join;
 mod key_list;
 mod operation;
+mod own_writes;
 mod part;
 pub(crate) mod per_slot;
 mod pipelining;

@@ -8,6 +8,7 @@
 mod catch_up;
 pub(crate) mod endpoint;
 mod lossless;
+pub(crate) mod publishers;
 mod users;
 
 pub(crate) use lossless::needs_primary;
@@ -102,6 +103,9 @@ pub const RECORDING: u32 = 1 << 24;
 /// Some connections may be those of an endpoint, or forward for one.
 pub const ENDPOINT: u32 = 1 << 25;
 
+/// The subscribers of the previous primary are reconnecting, so messages for them wait.
+pub const RESUBSCRIBING: u32 = 1 << 26;
+
 /// This node may not have all writes that other primaries have confirmed, or is merging their data.
 pub const CATCHING_UP: u32 = 1 << 28;
 
@@ -189,8 +193,12 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
     if !spec.keys.is_empty() || flags.has(Flag::RunsQueued) {
         gates |= SLOTS | REDIRECT;
     }
-    if flags.has(Flag::RunsScript) && flags.has(Flag::MayReplicate) {
-        // A replica must decide whether to forward a script before the script writes.
+    if replicates {
+        gates |= RESUBSCRIBING;
+    }
+    let reads_unnamed_keys = flags.has(Flag::ReadOnly) && spec.keys.is_empty();
+    if flags.has(Flag::MayReplicate) || reads_unnamed_keys {
+        // A replica must decide whether to forward these, although none of its other checks may apply.
         gates |= MUTE;
     }
     if write && flags.has(Flag::WholeKeyspace) {
@@ -306,13 +314,12 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     if session.runs_watched_remotely(command) {
         return Verdict::Wait;
     }
-    if node.forwards_writes(session) {
-        if session.queue.is_some() && !command.flags.has(Flag::RunsQueued) {
-            // EXEC is forwarded.
-            active &= !(READ_ONLY | REPLICA_READS);
-        } else if node.is_for_primary(session, command) {
-            return Verdict::Wait;
-        }
+    let queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
+    if queued && node.forwards_writes(session) {
+        // EXEC is forwarded.
+        active &= !(READ_ONLY | REPLICA_READS);
+    } else if node.is_for_primary(&case) {
+        return Verdict::Wait;
     }
     if active & NO_PRIMARY != 0 && lossless::awaits_election(&case, active) {
         return Verdict::Wait;
@@ -324,7 +331,6 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     if subscribes && !command.flags.has(Flag::ForSubscribers) {
         return Verdict::Refuse(CommandError::Subscribed(command.full_name.clone()));
     }
-    let queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
     let may_wait = !session.executing && !queued;
     if active & SLOTS != 0 && may_wait && is_held(&case) {
         return Verdict::Wait;
@@ -337,6 +343,11 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     let is_paused = || active & (PAUSED | PAUSED_WRITES) != 0 && is_held_back(&case);
     let is_fenced = || active & FENCED != 0 && is_fenced(&case);
     if may_wait && (is_fenced() || active & (FULL | SWITCHING) != 0 || is_paused()) {
+        return Verdict::Wait;
+    }
+    let awaits_subscribers =
+        || active & RESUBSCRIBING != 0 && publishers::awaits_subscribers(&case);
+    if may_wait && (awaits_subscribers() || node.awaits_own_write(session, command)) {
         return Verdict::Wait;
     }
     if active & COMMIT != 0 && !queued {

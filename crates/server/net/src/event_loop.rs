@@ -15,6 +15,7 @@ mod forwarding;
 mod handle;
 mod handshakes;
 mod input;
+mod leaving;
 mod mail;
 mod moves;
 mod output;

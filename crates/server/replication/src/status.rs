@@ -46,6 +46,7 @@ pub fn replica(row: primary::ReplicaRow, now: Millis, end: Offset, is_trusted: b
         state: row.state,
         channel: row.channel,
         offset: row.offset,
+        durable: row.durable,
         acked_at: (row.state == primary::ReplicaState::Online).then(|| now.since(row.lag)),
         lag_bytes: end.0.saturating_sub(row.offset.0),
     }

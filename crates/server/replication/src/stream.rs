@@ -226,8 +226,12 @@ impl<'n> Stream<'n> {
             self.window.prefetch(at, self.worker.node().data().keyspace());
             let request = self.window.request(pending, &self.input);
             if request.argument(0).eq_ignore_ascii_case(b"replconf") {
-                if request.argument(1).eq_ignore_ascii_case(b"getack") {
-                    let node = self.worker.node();
+                let node = self.worker.node();
+                let resubscriptions = node.connections().pubsub().resubscriptions();
+                // An ACK for a summary would only delay the next one, which the switchover waits for.
+                if request.argument(1).eq_ignore_ascii_case(b"getack")
+                    && !resubscriptions.accept_summary(request.argument(2), now)
+                {
                     if request.argument(2) == GETACK_SYNC {
                         append_only::request_sync(node, node.role().log().end());
                     } else {

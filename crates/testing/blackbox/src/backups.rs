@@ -185,9 +185,12 @@ impl Drill {
         let mut wire = self.server.wire()?;
         // The snapshot itself may contain the first probe.
         ["a snapshot in the store", "the backup to catch up"].into_iter().try_for_each(|what| {
+            wire.ok(&["SET", "probe", "1"])?;
+            let end = wire.info("replication", "master_repl_offset")?.parse().unwrap_or(u64::MAX);
             wait::until(what, CATCH_UP_MS, || {
-                wire.ok(&["SET", "probe", "1"]).ok()?;
-                (wire.ok(&["WAIT", "1", "1000"]).ok()?.text() == "1").then_some(())
+                let row = wire.info("replication", "slave0").ok()?;
+                let stored = row.split(',').find_map(|column| column.strip_prefix("offset="))?;
+                (stored.parse::<u64>().ok()? >= end).then_some(())
             })
         })
     }

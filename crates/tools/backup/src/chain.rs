@@ -3,6 +3,7 @@
 //! It drives the state machine of any replica ([`psync::Replica`]), so it resumes with a partial sync at any server of the
 //! group, and it acknowledges only what is in the store. A full sync starts another backup.
 
+use crate::ack_limit;
 use crate::archive::{self, Backup, Position, Snapshot};
 use crate::log::Arrival;
 use crate::naming;
@@ -60,6 +61,8 @@ pub(crate) struct Chain {
     connection: Option<(HostPort, Client)>,
     /// Whether the state machine is waiting for a connection.
     needs_connection: bool,
+    /// Whether the connected server needs an [`ack_limit`].
+    limits_acks: bool,
     incoming: Option<Incoming>,
     current: Option<Current>,
     next_upload: Millis,
@@ -122,6 +125,7 @@ impl Chain {
             machine,
             connection: None,
             needs_connection: false,
+            limits_acks: false,
             incoming: None,
             current,
             next_upload: Millis(0),
@@ -203,6 +207,14 @@ impl Chain {
         }
     }
 
+    fn update_ack_limit(&mut self) {
+        if let Some((server, _)) = &self.connection {
+            let limit = ack_limit::query(&self.connector, server);
+            self.limits_acks = limit.is_some();
+            self.machine.limit_acks(limit);
+        }
+    }
+
     /// Collects a finished upload and starts the next one when it is due.
     fn upload(&mut self, now: Millis) -> io::Result<()> {
         let Some(current) = &mut self.current else { return Ok(()) };
@@ -222,6 +234,9 @@ impl Chain {
         }
         if now >= self.next_query {
             self.next_query = now + QUERY_PERIOD;
+            if self.limits_acks {
+                self.update_ack_limit();
+            }
             self.query_offset();
             if self.current.as_ref().is_some_and(|current| current.watermark.is_server_stale()) {
                 self.connection = None;
@@ -303,6 +318,7 @@ impl Chain {
         match self.source.connect_for_stream(&self.connector) {
             Ok(connection) => {
                 self.connection = Some(connection);
+                self.update_ack_limit();
                 self.machine.handle_connected(clock::monotonic());
             }
             Err(reason) => self.machine.handle_closed(clock::monotonic(), &reason),

@@ -10,6 +10,7 @@
 //! Invariants: a backup is listed once its snapshot is complete; the server is acknowledged only what is in the store; exit
 //! code 0 means that the requested state was restored.
 
+mod ack_limit;
 mod archive;
 mod chain;
 mod cluster;

@@ -121,13 +121,16 @@ fn requests_wait_for_a_failover_and_an_unknown_write_is_not_repeated() {
     nodes[0].ask("client kill type replica");
     nodes[0].server.wait_for_info("connected_slaves", 0);
     check(&mut lost, &[("set {hello}lost 1", "OK")]);
+    let mut worker = connect(ports[1]);
+    send(&mut worker, "brpop {hello}jobs 0");
+    nodes[0].server.wait_for_info("blocked_clients", 1);
     nodes[0].ok("client pause 600000 write");
     send(&mut unknown, "incr {hello}n");
-    nodes[0].server.wait_for_parked(1);
+    nodes[0].server.wait_for_parked(2);
     send(&mut reader, "get {hello}n");
     drop(nodes.remove(0));
-    let error = shown(&unknown.reply());
-    assert!(error.starts_with("IOERR") && error.ends_with("may have run"), "{error}");
+    assert_eq!(unknown.rest(), b"");
+    assert_eq!(worker.rest(), b"");
     // This node's timeout determines how long its clients wait.
     detect_failures(&nodes[1..]);
     nodes[0].ok("config set cluster-node-timeout 10000");

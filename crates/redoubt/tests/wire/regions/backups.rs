@@ -1,9 +1,8 @@
 //! A backup of a region restores to a plain RDB file. `cargo xtask regions --only active-backup` loads one into Redis.
 
 use super::{expect, partition, regions, run, synchronize, synchronize_fully, wait_for};
-use crate::backup::{backup, command};
-use crate::server::{Process, Server, wait_until};
-use resp::value::Value;
+use crate::backup::{backup, command, wait_until_stored};
+use crate::server::{Process, Server};
 use std::fs;
 use std::process::Stdio;
 
@@ -20,7 +19,7 @@ fn a_restored_rdb_file_has_no_region_state() {
     let mut client = servers[0].connect();
     let mut wait_for_backup = || {
         client.call(&["set", "text", "v"]);
-        wait_until(|| client.call(&["wait", "1", "1000"]) == Value::Integer(1), String::new);
+        wait_until_stored(&mut client);
     };
     wait_for_backup();
     for line in ["incrby count 3", "linsert list before b between"] {

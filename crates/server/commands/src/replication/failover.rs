@@ -123,7 +123,7 @@ mod tests {
             row(1, ReplicaState::Online, Offset(0)),
             row(2, ReplicaState::SendBulk, Offset(0)),
         ];
-        server.node().publish_replicas(rows, vec![], vec![], 1);
+        server.node().publish_replicas(rows, 1);
         for (line, expected) in [
             ("failover force timeout 100", force),
             ("failover to 127.0.0.1 1 force", force),
@@ -143,7 +143,7 @@ mod tests {
         let mut server = Server::new();
         server.check("append k v", ":1\r\n");
         let rows = vec![row(1, ReplicaState::Online, Offset(0))];
-        server.node().publish_replicas(rows, vec![Offset(0)], vec![], 1);
+        server.node().publish_replicas(rows, 1);
         server.check("FAILOVER TO 127.0.0.1 1 TIMEOUT 60000", "+OK\r\n");
         assert_eq!(state(&mut server), "waiting-for-sync");
         server.check("failover", "-ERR FAILOVER already in progress.\r\n");

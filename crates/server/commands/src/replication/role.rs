@@ -87,7 +87,7 @@ mod tests {
         let mut server = Server::new();
         server.check("role", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
         let rows = vec![row(7001, ReplicaState::Online), row(7002, ReplicaState::WaitBgsave)];
-        server.node().publish_replicas(rows, vec![Offset(7)], vec![], 1);
+        server.node().publish_replicas(rows, 1);
         server.check(
             "role",
             "*3\r\n$6\r\nmaster\r\n:0\r\n*1\r\n*3\r\n$9\r\n127.0.0.1\r\n$4\r\n7001\r\n$1\r\n7\r\n",

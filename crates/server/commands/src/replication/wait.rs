@@ -65,9 +65,10 @@ pub(super) fn wait_for(
     }
     precondition(cx)?;
     let offset = cx.session.last_write;
-    let (replication, file) = (cx.node.role().replication(), cx.node.persistence().append_only());
-    if cx.session.executing || copies.are_there(replication, file, offset) {
-        copies.reply(replication, file, offset, &mut cx.reply);
+    let role = cx.node.role();
+    let file = cx.node.persistence().append_only();
+    if cx.session.executing || copies.are_there(role, file, offset) {
+        copies.reply(role, file, offset, &mut cx.reply);
         return Ok(());
     }
     let deadline = (timeout > 0).then(|| base::clock::monotonic() + Millis(timeout));
@@ -78,11 +79,12 @@ pub(super) fn wait_for(
 
 #[cfg(test)]
 mod tests {
-    use crate::harness::Server;
+    use crate::harness::{Server, replica_row};
     use base::Offset;
     use engine::connections::copies::Copies;
     use engine::connections::session::Blocked;
     use engine::context::Outcome;
+    use psync::primary::ReplicaState;
 
     #[test]
     fn replies_immediately_or_blocks() {
@@ -100,7 +102,8 @@ mod tests {
             panic!("{blocked:?}")
         };
         assert_eq!(offset, end);
-        server.node().publish_replicas(vec![], vec![end, Offset(0)], vec![], 2);
+        let rows = [end, Offset(0)].map(|offset| replica_row(7001, ReplicaState::Online, offset));
+        server.node().publish_replicas(rows.to_vec(), 2);
         server.check("wait 1 100", ":1\r\n");
         server.check("eval \"return redis.call('wait', 2, 0)\" 0", ":1\r\n");
         assert!(matches!(server.run(&[b"wait", b"2", b"100"]).1, Outcome::Blocked));

@@ -63,12 +63,13 @@ fn waitaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 #[cfg(test)]
 mod tests {
-    use crate::harness::Server;
+    use crate::harness::{Server, replica_row};
     use base::Offset;
     use engine::connections::copies::Copies;
     use engine::connections::session::Blocked;
     use engine::context::Outcome;
     use persist::append_only;
+    use psync::primary::ReplicaState;
 
     #[test]
     fn replies_immediately_or_blocks() {
@@ -83,14 +84,17 @@ mod tests {
             panic!("{blocked:?}")
         };
         assert_eq!((copies, offset), (required, end));
-        let (replication, file) =
-            (server.node().role().replication(), server.node().persistence().append_only());
+        let role = server.node().role();
+        let file = server.node().persistence().append_only();
         // One replica has the write but reports no file; the other's file does not contain it yet.
-        server.node().publish_replicas(vec![], vec![end, end], vec![Offset(0)], 2);
-        assert!(!required.are_there(replication, file, end));
+        let mut rows = vec![replica_row(7001, ReplicaState::Online, end); 2];
+        rows[0].durable = Some(Offset(0));
+        server.node().publish_replicas(rows.clone(), 2);
+        assert!(!required.are_there(role, file, end));
         server.check("wait 2 0", ":2\r\n");
-        server.node().publish_replicas(vec![], vec![end, end], vec![end], 2);
-        assert!(required.are_there(replication, file, end));
+        rows[0].durable = Some(end);
+        server.node().publish_replicas(rows, 2);
+        assert!(required.are_there(role, file, end));
         server.check("waitaof 0 1 0", "*2\r\n:0\r\n:1\r\n");
         server.check("multi", "+OK\r\n");
         server.check("waitaof 0 2 0", "+QUEUED\r\n");

@@ -16,6 +16,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use totals::{ClientTotals, Contribution};
 
+/// The connection is being closed.
+const CLOSING: u8 = 1;
+/// The connection is closed after it is next served, because of a switchover.
+const LEAVING: u8 = 1 << 1;
+
 /// The class of a connection, for output limits, CLIENT LIST TYPE and CLIENT KILL TYPE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
@@ -107,9 +112,10 @@ pub struct ClientInfo {
     last_command: AtomicUsize,
     flags: [AtomicBool; ClientFlag::Monitor as usize + 1],
     blocked: AtomicBool,
-    closing: AtomicBool,
-    /// The connection is closed after it is next served (see `forward`).
-    leaves: AtomicBool,
+    /// The bits [`CLOSING`] and [`LEAVING`], so that one load after each request checks both.
+    ending: AtomicU8,
+    /// The monotonic time at which [`LEAVING`] was set, or `u64::MAX`.
+    leaving_since: AtomicU64,
     /// The tenure in which the unsent replies must be committed, or 0 (`role::barrier`).
     commit_tenure: AtomicU64,
     /// The number of those replies that wait for the end of the log. Only the event loop lowers it.
@@ -165,8 +171,8 @@ impl ClientInfo {
             last_command: AtomicUsize::new(usize::MAX),
             flags: Default::default(),
             blocked: AtomicBool::new(false),
-            closing: AtomicBool::new(false),
-            leaves: AtomicBool::new(false),
+            ending: AtomicU8::new(0),
+            leaving_since: AtomicU64::new(u64::MAX),
             commit_tenure: AtomicU64::new(0),
             wide_holds: AtomicU64::new(0),
             narrow_hold: AtomicU64::new(0),
@@ -323,23 +329,35 @@ impl ClientInfo {
     /// Returns whether the connection is being closed.
     #[inline]
     pub fn is_closing(&self) -> bool {
-        self.closing.load(Ordering::Relaxed)
+        self.ending.load(Ordering::Relaxed) & CLOSING != 0
     }
 
     /// Records that the connection is being closed. This cannot be undone.
     pub fn mark_closing(&self) {
-        self.closing.store(true, Ordering::Relaxed);
+        self.ending.fetch_or(CLOSING, Ordering::Relaxed);
     }
 
     /// Returns whether the connection is closed after it is next served.
     #[inline]
     pub fn is_leaving(&self) -> bool {
-        self.leaves.load(Ordering::Relaxed)
+        self.ending.load(Ordering::Relaxed) & LEAVING != 0
     }
 
     /// Has the connection closed after it is next served. This cannot be undone.
     pub fn mark_leaving(&self) {
-        self.leaves.store(true, Ordering::Relaxed);
+        self.leaving_since.fetch_min(base::clock::monotonic().0, Ordering::Relaxed);
+        self.ending.fetch_or(LEAVING, Ordering::Relaxed);
+    }
+
+    /// Returns the time since [`ClientInfo::mark_leaving`] was first called, or 0.
+    pub fn leaving_for(&self, now: Millis) -> Millis {
+        now.since(Millis(self.leaving_since.load(Ordering::Relaxed)))
+    }
+
+    /// Returns whether the connection is closing or leaving.
+    #[inline]
+    pub fn is_ending(&self) -> bool {
+        self.ending.load(Ordering::Relaxed) != 0
     }
 
     /// Returns whether the connection is blocked or postponed.

@@ -6,11 +6,12 @@
 use crate::connections::client::{ClientFlag, ClientInfo};
 use crate::connections::loops::Loops;
 use crate::connections::mailbox::{Message, Push, Via};
+use crate::connections::resubscription::{Resubscriptions, Summary};
 use crate::connections::session::{Session, Subscriptions, name_bytes};
 use crate::event::Event;
 use ahash::AHashMap;
-use base::glob;
 use base::lock::{Mutex, Rank};
+use base::{HELLO_CHANNEL, glob};
 use keyspace::DbId;
 use resp::reply::{Protocol, Writer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,6 +81,7 @@ struct Registry {
 pub struct PubSub {
     registry: Mutex<Registry>,
     subscribers: AtomicUsize,
+    resubscriptions: Resubscriptions,
 }
 
 impl Default for PubSub {
@@ -87,6 +89,7 @@ impl Default for PubSub {
         PubSub {
             registry: Mutex::new(Rank::PubSub, Registry::default()),
             subscribers: AtomicUsize::new(0),
+            resubscriptions: Resubscriptions::default(),
         }
     }
 }
@@ -129,8 +132,29 @@ impl PubSub {
         let subscriber = Subscriber::new(&session.info, session.info.loop_index());
         self.registry.lock().add(kind, name, subscriber);
         self.subscribers.fetch_add(1, Ordering::AcqRel);
+        self.resubscriptions.note(name, kind == Kind::Pattern);
         note(session);
         true
+    }
+
+    /// Returns the subscriptions that this node expects after a switchover.
+    pub fn resubscriptions(&self) -> &Resubscriptions {
+        &self.resubscriptions
+    }
+
+    /// Summarizes the subscriptions that a switchover moves. Those of sentinels stay. O(channels + patterns).
+    pub(crate) fn summary(&self) -> Summary {
+        let registry = self.registry.lock();
+        let mut summary = Summary::default();
+        for (name, list) in registry.channels.iter().chain(&registry.shards) {
+            if &**name != HELLO_CHANNEL.as_bytes() {
+                summary.add(name, false, list.len());
+            }
+        }
+        for (pattern, list) in &registry.patterns {
+            summary.add(pattern, true, list.len());
+        }
+        summary
     }
 
     /// Removes a subscription. Returns false if it did not exist.

@@ -8,12 +8,14 @@ use crate::connections::client::ClientInfo;
 use crate::connections::copies::Copies;
 use crate::connections::login::CachedIdentity;
 use crate::connections::pubsub::Kind;
+use crate::connections::write_marks::WritePosition;
 use crate::data::migration::{Delivery, Migration};
 use crate::scripts::debug_session::DebugRequest;
 use acl::User;
 use base::{Millis, Offset, RunId};
 use keyspace::{DbId, WatchFlag};
 use resp::reply::Protocol;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -188,6 +190,8 @@ pub struct Session {
     pub last_write: Offset,
     /// The generation of the log (`role::barrier`) that `last_write` refers to.
     pub(crate) write_generation: u64,
+    /// The last write that this replica has forwarded, until an admission check finds it in the local log.
+    pub(crate) forwarded_write: Cell<Option<WritePosition>>,
     /// Set by REPLCONF and PSYNC.
     pub replica: Option<Box<ReplicaHandshake>>,
     /// The event that the session is blocked on.
@@ -255,6 +259,7 @@ impl Session {
             subscriptions: Subscriptions::default(),
             last_write: Offset(0),
             write_generation: 0,
+            forwarded_write: Cell::new(None),
             replica: None,
             blocked: None,
             asks_until: 0,

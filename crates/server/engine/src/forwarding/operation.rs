@@ -134,6 +134,7 @@ impl Forward {
             {
                 // A passive region has no primary to wait for.
                 Step::Retry(error) if node.role().is_passive() && !is_read => Step::Done(error),
+                Step::Done(reply) if reply.has_unknown_outcome() => Step::Disconnect,
                 step => step,
             },
         }

@@ -154,6 +154,11 @@ impl Reply {
         self.error_text().is_some_and(|text| text.starts_with(LINK_FAILURE.as_bytes()))
     }
 
+    /// Returns whether a link has failed after a write was sent on it.
+    pub(crate) fn has_unknown_outcome(&self) -> bool {
+        self.is_link_failure() && self.0.trim_ascii_end().ends_with(UNKNOWN_OUTCOME.as_bytes())
+    }
+
     pub(crate) fn is_unsupported(&self) -> bool {
         self.error_text() == Some(UNSUPPORTED.as_bytes())
     }
@@ -162,7 +167,7 @@ impl Reply {
     pub(crate) fn is_transient(&self) -> bool {
         self.error_text().is_some_and(|text| {
             TRANSIENT_CODES.iter().any(|code| text.starts_with(code.as_bytes()))
-                || self.is_link_failure() && !text.ends_with(UNKNOWN_OUTCOME.as_bytes())
+                || self.is_link_failure() && !self.has_unknown_outcome()
         })
     }
 

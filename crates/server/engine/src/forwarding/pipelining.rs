@@ -39,7 +39,12 @@ impl Node {
         let is_in_default_state = session.queue.is_none()
             && session.reply_mode == ReplyMode::On
             && !(session.monitors || session.is_subscriber_only() || session.is_asking());
-        if !(command.is_pipelined && is_in_default_state && command.fits(request.len())) {
+        // A replica sends everything on one link, which also orders its messages.
+        let is_pipelined = command.is_pipelined
+            || command.flags.has(Flag::PubSub)
+                && command.flags.has(Flag::MayReplicate)
+                && !self.data().slots().is_on();
+        if !(is_pipelined && is_in_default_state && command.fits(request.len())) {
             return Pipelining::Later;
         }
         let case = Admission { node: self, session, command, request };
@@ -57,7 +62,7 @@ impl Node {
                 }
                 Owner::Other(_) | Owner::Unassigned => return Pipelining::Later,
             }
-        } else if self.is_for_primary(session, command)
+        } else if self.is_for_primary(&case)
             && self.can_forward_to_primary(session, command)
             && !self.is_switching_over(&session.info)
             && !session.info.tracks(tracking::flag::ON)

@@ -5,7 +5,7 @@ use crate::command::CommandEntry;
 use crate::connections::client::{ClientFlag, ClientInfo};
 use crate::connections::session::Session;
 use crate::connections::tracking;
-use crate::gates;
+use crate::gates::{self, Admission, publishers};
 use crate::node::Node;
 use crate::services::ClusterService;
 use cluster::Member;
@@ -117,21 +117,53 @@ impl Node {
 
     /// Returns whether `command` is held back for the primary. If [`Node::can_forward_to_primary`] is false, the client
     /// is disconnected: during a switchover by Sentinel, and otherwise at once.
-    pub(crate) fn is_for_primary(&self, session: &Session, command: &CommandEntry) -> bool {
+    pub(crate) fn is_for_primary(&self, case: &Admission<'_>) -> bool {
+        let Admission { session, command, .. } = *case;
+        let is_queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
+        if is_queued || session.executing || !self.role().is_local_replica() {
+            return false;
+        }
+        if self.forwards_message(case) {
+            return true;
+        }
+        if !self.forwards_writes(session) {
+            return false;
+        }
         let exec_writes =
             || session.queue.as_ref().is_some_and(|queue| queue.writes && !queue.broken);
         let writes = command.flags.has(Flag::Write)
             || command.flags.has(Flag::RunsScript) && command.flags.has(Flag::MayReplicate)
             || command.flags.has(Flag::RunsQueued) && exec_writes()
-            || self.reads_from_primary(session, command);
-        let is_queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
+            || self.reads_from_primary(session, command)
+            || self.reads_own_write_remotely(case);
         writes
-            && !is_queued
-            && !session.executing
-            && self.forwards_writes(session)
             && (self.is_switching_over(&session.info)
                 || self.disconnects_writers()
                 || self.can_forward_to_primary(session, command))
+    }
+
+    /// Returns whether the request publishes a message, and its client takes this replica for the primary. Unlike a
+    /// write, the message would cause no error on this node, but reach only its own subscribers.
+    fn forwards_message(&self, case: &Admission<'_>) -> bool {
+        let Admission { session, command, .. } = *case;
+        let client = &session.info;
+        let expects_primary = || {
+            self.role().pause().predates_switchover(client.created)
+                || self.is_switching_over(client)
+                || self.is_forwarding_enabled(client)
+                    && self.disconnects_writers()
+                    && self.role().replication().is_link_up()
+        };
+        // A transaction that also writes follows the rules for writes.
+        publishers::publishes(case)
+            && !gates::runs_any(self, session, command, |command| {
+                command.flags.has(Flag::Write) || command.flags.has(Flag::RunsScript)
+            })
+            && !session.runs_locally
+            && !self.data().slots().is_on()
+            && !self.role().pause().is_failing_over()
+            && self.can_forward_to_primary(session, command)
+            && expects_primary()
     }
 
     /// Returns whether the primary can run `command` for the session.

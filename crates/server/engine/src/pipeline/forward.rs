@@ -17,8 +17,10 @@ use crate::forwarding::gather::Gather;
 use crate::forwarding::per_slot::PerSlot;
 use crate::forwarding::scan::Scan;
 use crate::forwarding::streams::Streams;
-use crate::forwarding::{Destination, Fallback, Forward, Operation, Reach, Reply, encoding};
-use crate::gates::{Admission, Verdict, endpoint};
+use crate::forwarding::{
+    Destination, Fallback, Forward, LinkKind, Operation, Reach, Reply, encoding,
+};
+use crate::gates::{Admission, Verdict, endpoint, publishers};
 use crate::node::Node;
 use crate::role::failover::forwarding_grace;
 use cluster::Redirect;
@@ -52,14 +54,19 @@ impl Worker<'_> {
         let case = Admission { node, session, command, request };
         let plan = if matches!(endpoint::check(&case), Some(Verdict::Wait)) {
             plan_without_keys(&case)
-        } else if node.is_for_primary(session, command) {
+        } else if node.is_for_primary(&case) {
             if !node.can_forward_to_primary(session, command) {
                 let leaves = session.info.is_leaving()
                     || node.disconnects_writers() && !node.is_switching_over(&session.info);
                 return if leaves { Outcome::Abort } else { Outcome::Parked };
             }
             note_reads(&case);
-            Plan::Forward(Box::new(encoding::part(&case, Destination::Primary)))
+            let mut part = encoding::part(&case, Destination::Primary);
+            if node.is_switching_over(&session.info) && publishers::may_publish(&case) {
+                // The new primary may delay the message, which must not delay the writes of other clients.
+                part.route.link = LinkKind::Private;
+            }
+            Plan::Forward(Box::new(part))
         } else if !session.runs_watched_remotely(command) {
             return Outcome::Parked;
         } else if node.data().slots().is_on() {
@@ -252,7 +259,7 @@ fn primary_fallback(node: &Node, session: &Session) -> Fallback {
     let is_switchover = node.is_switching_over(&session.info);
     let is_announced =
         !node.role().pause().is_forwarding(base::clock::monotonic() + forwarding_grace(node));
-    if is_announced && !node.is_forwarding_enabled(&session.info) {
+    if is_switchover && is_announced && !node.is_forwarding_enabled(&session.info) {
         // The client connected after Sentinel disconnected the others. It must query Sentinel again, too.
         session.info.mark_leaving();
     }

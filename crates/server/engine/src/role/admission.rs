@@ -1,6 +1,7 @@
 //! The admission checks that follow from the role, and the operations that change their other inputs. Each operation
 //! derives the checks again, and the inputs cannot be changed in any other way.
 
+use super::failover;
 use super::pause::Extent;
 use super::replication::{Link, ReplicaRow};
 use super::state::{Control, Duty, State};
@@ -37,9 +38,13 @@ impl Node {
             settings.stop_writes_on_bgsave_error.get() && !settings.save.get().is_empty();
         let has_few_replicas = settings.min_replicas_max_lag.get() > 0
             && (role.replication.good_replicas() as u64) < settings.min_replicas_to_write.count();
+        let resubscriptions = self.connections().pubsub().resubscriptions();
+        let awaits_subscribers =
+            resubscriptions.advance(now, settings.debug_switchover_scale.count());
         when(must_save && self.persistence().saves().last_failed(), gates::DISK)
             | when(self.persistence().append_only().refuses(), gates::FILE)
             | when(has_few_replicas, gates::FEW_REPLICAS)
+            | when(awaits_subscribers, gates::RESUBSCRIBING)
             | when(
                 failure.has_failed(),
                 gates::FAILED | when(failure.has_resigned(), gates::RESIGNED),
@@ -104,6 +109,9 @@ impl Node {
 
     /// Stops the log from growing until a replica has taken over, or ends that.
     pub fn pause_for_failover(&self, exclusive: &Exclusive<'_>, is_paused: bool) {
+        if is_paused {
+            failover::announce_subscriptions(self, exclusive);
+        }
         self.role().pause.set_failing_over(is_paused);
         if is_paused {
             self.link_standby(exclusive, None);
@@ -120,6 +128,8 @@ impl Node {
     /// Forwards writes until the monotonic time `until`, by which clients can discover the new primary.
     pub fn forward_writes_until(&self, until: Millis) {
         self.role().pause.forward_writes_until(until);
+        // A client that is disconnected just before that time may be sent back to this node.
+        self.role().pause.set_advertised_until(until + failover::forwarding_grace(self));
         self.derive_gates();
     }
 
@@ -136,16 +146,14 @@ impl Node {
         }
     }
 
-    /// Publishes the replicas, their acknowledged and durable offsets, and the number within `min-replicas-max-lag`.
-    pub fn publish_replicas(
-        &self,
-        rows: Vec<ReplicaRow>,
-        acked: Vec<Offset>,
-        durable: Vec<Offset>,
-        good: usize,
-    ) {
+    /// Publishes the replicas, and the number within `min-replicas-max-lag`.
+    pub fn publish_replicas(&self, rows: Vec<ReplicaRow>, good: usize) {
+        let mut acked: Vec<Offset> =
+            rows.iter().filter(|row| row.is_online()).map(|row| row.offset).collect();
+        acked.sort_unstable_by(|a, b| b.cmp(a));
         let mut state = self.role().replication.state();
-        (state.replicas, state.acked, state.durable) = (rows, acked, durable);
+        state.replicas = rows;
+        state.acked = acked;
         drop(state);
         if self.role().replication.set_good_replicas(good) {
             self.derive_gates();

@@ -10,6 +10,7 @@ use crate::role::replication::{ReplicaRow, State};
 use crate::role::state::Actor;
 use base::{HELLO_CHANNEL, Millis};
 use keyspace::Exclusive;
+use oplog::{Batch, Framing};
 use psync::Failover;
 use psync::failover::{Action, Candidate, FailoverError, FailoverRequest, PromotionStatus};
 
@@ -100,10 +101,11 @@ fn perform(node: &Node, exclusive: &Exclusive<'_>) {
             Some(Action::RestorePrimaryRole) => assign(node, exclusive, None),
             Some(Action::Resume) => {
                 let successor = node.role().local_primary();
+                let now = base::clock::monotonic();
                 if successor.is_some() && is_watched(node) {
-                    node.role().pause.forward_writes_until(
-                        base::clock::monotonic() + scaled(node, FORWARDING_MAX),
-                    );
+                    node.forward_writes_until(now + scaled(node, FORWARDING_MAX));
+                } else if successor.is_some() {
+                    node.role().pause.set_advertised_until(now);
                 }
                 node.pause_for_failover(exclusive, false);
                 node.notify_clients(Notice::FailedOver);
@@ -126,6 +128,24 @@ fn assign(node: &Node, exclusive: &Exclusive<'_>, primary: Option<base::HostPort
     }
 }
 
+/// Logs the [subscriptions](crate::connections::resubscription) that the next primary should wait for. Without sentinels or
+/// voters, and in a cluster, subscribers stay connected and continue to receive messages.
+pub(super) fn announce_subscriptions(node: &Node, _exclusive: &Exclusive<'_>) {
+    let disconnects = !node.data().slots().is_on() && (is_watched(node) || node.role().is_voter());
+    if disconnects
+        && node.may_extend_log(false)
+        && let Some(summary) = node.connections().pubsub().summary().encode()
+    {
+        let mut batch = Batch::new();
+        let arguments: [&[u8]; 3] = [b"REPLCONF", b"GETACK", summary.as_bytes()];
+        batch.keyless(&arguments);
+        batch.finish(Framing::Plain);
+        node.role().log.append(&batch);
+        // The event loops flush the log in each iteration.
+        node.connections().loops().wake();
+    }
+}
+
 /// Returns whether sentinels monitor this node. Every sentinel subscribes to the hello channel of every server.
 fn is_watched(node: &Node) -> bool {
     node.connections().pubsub().subscriber_count(Kind::Channel, HELLO_CHANNEL.as_bytes()) > 0
@@ -136,6 +156,6 @@ fn is_watched(node: &Node) -> bool {
 pub fn confirm(node: &Node) {
     let now = base::clock::monotonic();
     if node.role().pause.is_forwarding(now) {
-        node.role().pause.forward_writes_until(now + forwarding_grace(node));
+        node.forward_writes_until(now + forwarding_grace(node));
     }
 }

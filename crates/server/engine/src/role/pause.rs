@@ -39,6 +39,8 @@ pub struct Pause {
     failover: AtomicBool,
     /// The end of write forwarding after a switchover, in monotonic milliseconds.
     forwards_until: AtomicU64,
+    /// The monotonic time until which clients may have connected to this node as the primary, before its last switchover.
+    advertised_until: AtomicU64,
 }
 
 impl Pause {
@@ -96,6 +98,16 @@ impl Pause {
     /// Returns whether writes are forwarded at `now` because of a recent switchover.
     pub fn is_forwarding(&self, now: Millis) -> bool {
         now.0 < self.forwards_until.load(Ordering::Acquire)
+    }
+
+    /// Records that the clients that connect until `until` take this demoted node for the primary.
+    pub(super) fn set_advertised_until(&self, until: Millis) {
+        self.advertised_until.store(until.0 + 1, Ordering::Release);
+    }
+
+    /// Returns whether a client that connected at `created` could not have discovered the last switchover.
+    pub(crate) fn predates_switchover(&self, created: Millis) -> bool {
+        created.0 < self.advertised_until.load(Ordering::Acquire)
     }
 
     /// Returns the commands that are paused at `now`, if any.

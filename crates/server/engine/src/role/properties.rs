@@ -6,6 +6,7 @@
 //! - The node expires and evicts keys on its own ([`Node::removes_keys`]). This also requires that the log may grow.
 
 use crate::connections::client::{Class, ClientInfo};
+use crate::connections::mailbox::Message;
 use crate::connections::maintenance::Notice;
 use crate::gates;
 use crate::node::Node;
@@ -67,6 +68,7 @@ impl Node {
     pub fn is_paused(&self, now: Millis) -> bool {
         let is_fenced = self.active_gates() & gates::FENCED != 0;
         self.role().pause.is_running(now)
+            || self.active_gates() & gates::RESUBSCRIBING != 0
             || self.awaits_election(now)
             || is_fenced && self.role().fence.has_lease_ended(now)
     }
@@ -102,6 +104,16 @@ impl Node {
             && self.disconnects_writers()
             && self.role().is_replica();
         (is_demoted || forwards) && client.class() == Class::Normal && !is_blocked
+    }
+
+    /// Closes the connection of a subscriber. After a switchover, it first receives the messages in its output buffer.
+    pub fn close_subscriber(&self, client: &ClientInfo) {
+        if self.is_switching_over(client) {
+            client.mark_leaving();
+            self.connections().loops().send(client, Message::Close(client.id, true));
+        } else {
+            self.close_client(client);
+        }
     }
 
     /// Connects the fence to this node, so that its changes take effect immediately.

@@ -85,6 +85,8 @@ pub struct ReplicaRow {
     pub channel: Channel,
     /// The acknowledged offset.
     pub offset: Offset,
+    /// The durable offset of the AOF, if the replica reports one.
+    pub durable: Option<Offset>,
     /// The monotonic time of the last acknowledgment, if the replica is online.
     pub acked_at: Option<Millis>,
     /// The bytes not yet acknowledged.
@@ -131,8 +133,6 @@ pub struct State {
     pub standbys: Vec<ReplicaRow>,
     /// Acknowledged offsets of online replicas, highest first.
     pub acked: Vec<Offset>,
-    /// Durable AOF offsets of the online replicas that report one, highest first.
-    pub durable: Vec<Offset>,
     /// Snapshots that are being created or sent for replicas.
     pub snapshots: usize,
     /// Dual-channel replicas that are receiving a snapshot and have not requested the stream yet.
@@ -201,7 +201,6 @@ impl Replication {
             replicas: Vec::new(),
             standbys: Vec::new(),
             acked: Vec::new(),
-            durable: Vec::new(),
             snapshots: 0,
             awaited_replicas: 0,
         };
@@ -261,16 +260,6 @@ impl Replication {
     /// Sets that number. Returns whether it has changed.
     pub(super) fn set_good_replicas(&self, count: usize) -> bool {
         self.good_replicas.swap(count, Ordering::AcqRel) != count
-    }
-
-    /// Returns the number of replicas that have acknowledged `offset`.
-    pub fn acknowledged(&self, offset: Offset) -> usize {
-        self.state.lock().acked.iter().take_while(|&&acked| acked >= offset).count()
-    }
-
-    /// Returns the number of replicas on which the log is durable up to `offset`.
-    pub fn durable(&self, offset: Offset) -> usize {
-        self.state.lock().durable.iter().take_while(|&&durable| durable >= offset).count()
     }
 
     /// Returns the database selected in the replication stream at the end of the log. The stream contains `SELECT` only

@@ -1,6 +1,6 @@
 //! Phases 2 and 3 of an iteration: parses the requests of all ready connections into batches and executes them.
 
-use super::{LoopState, probation};
+use super::{LoopState, leaving, probation};
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
 use crate::pool::Pool;
 use engine::CommandEntry;
@@ -273,7 +273,11 @@ impl LoopState<'_> {
             }
         }
         let info = &connection.session.info;
-        let close = matches!(outcome, Outcome::Close) || info.is_closing();
+        let close = matches!(outcome, Outcome::Close)
+            || info.is_ending()
+                && (info.is_closing()
+                    || matches!(outcome, Outcome::Done)
+                        && leaving::is_served(connection, self.node, self.now));
         let is_output_full = connection.output.len() > ITERATION_OUTPUT_BYTES;
         let is_running = connection.hold == Suspension::None;
         if close {

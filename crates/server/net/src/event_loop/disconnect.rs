@@ -1,10 +1,9 @@
 //! Removes connections from the event loop when the peer disconnects, the server closes them, or they become replicas
 //! or script debugging sessions.
 
-use super::{LoopState, barrier};
+use super::{LoopState, barrier, leaving};
 use crate::connection::{Connection, Suspension};
 use crate::listener::Listeners;
-use base::Millis;
 use engine::Session;
 use engine::connections::client::ClientFlag;
 use engine::connections::session::Blocked;
@@ -16,10 +15,6 @@ use std::os::fd::AsFd;
 /// How long the reply to a write waits while AOF writes fail. The connection is then closed, because it is unknown
 /// whether the write will be durable.
 const REFUSED_MS: u64 = 10_000;
-/// A connection marked for closing is assumed to have no request in flight after it has been idle for this long.
-const LEAVING_MS: u64 = 100;
-/// The same limit between WATCH and EXEC, where client libraries cannot reconnect transparently.
-const LEAVING_WATCHER_MS: u64 = 5_000;
 /// The number of housekeeping rounds within which each connection is visited.
 const SWEEP_ROUNDS: usize = 10;
 /// Up to this many slots are visited in every round.
@@ -137,11 +132,8 @@ impl LoopState<'_> {
                 || session.monitors
                 || !session.subscriptions.is_empty();
             let idle_ms = self.now.since(last).0;
-            let leaving_ms =
-                if session.watched.is_some() { LEAVING_WATCHER_MS } else { LEAVING_MS };
-            let leaves = session.info.is_leaving()
-                && idle_ms > engine::role::failover::scaled(self.node, Millis(leaving_ms)).0;
-            let idle = !exempt && (leaves || timeout_ms > 0 && idle_ms > timeout_ms);
+            let idle = !exempt && timeout_ms > 0 && idle_ms > timeout_ms
+                || leaving::has_expired(connection, self.node, self.now);
             if idle {
                 tracing::debug!("Closing idle client");
             }

@@ -188,13 +188,6 @@ impl LoopState<'_> {
         match progress {
             Progress::Finished(forward, step) => return self.finish_job(slot, &forward, step),
             Progress::Close => connection.closing = true,
-            Progress::Idle
-                if has_output
-                    && session.info.is_leaving()
-                    && connection.consumed == connection.input.len() =>
-            {
-                connection.closing = true;
-            }
             Progress::Idle if connection.hold == Suspension::Forwarding => self.resume(slot),
             Progress::Idle if connection.closing || connection.ended => {}
             Progress::Idle | Progress::Waiting if has_output => {}

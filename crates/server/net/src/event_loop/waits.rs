@@ -159,6 +159,7 @@ impl LoopState<'_> {
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
             let is_pausing = self.node.is_paused(self.now)
+                || self.node.role().is_replica()
                 || self.node.is_full()
                 || self.node.memory().process().is_full()
                 || self.node.memory().cold_store().is_some()
@@ -244,7 +245,7 @@ impl LoopState<'_> {
             } else if copies.need_file() && !self.node.settings().appendonly.get() {
                 self.fail_wait(slot, Some(NO_FILE), false);
             } else if copies.are_there(
-                self.node.role().replication(),
+                self.node.role(),
                 self.node.persistence().append_only(),
                 offset,
             ) {
@@ -322,8 +323,7 @@ impl LoopState<'_> {
             connection.uncounted = Some(Uncounted::new(self.node, 4 * reply.len()));
         }
         super::barrier::hold_late_reply(connection, self.node, !waiting.keys.is_empty());
-        let has_run_all = connection.consumed == connection.input.len();
-        connection.closing |= close || has_run_all && connection.session.info.is_leaving();
+        connection.closing |= close;
         self.resume(slot);
         self.after(slot, &outcome);
     }
@@ -363,12 +363,7 @@ impl LoopState<'_> {
         let node = self.node;
         copies.note_waiting(node.role().replication(), false);
         self.send_deferred_reply(slot, |reply| {
-            copies.reply(
-                node.role().replication(),
-                node.persistence().append_only(),
-                offset,
-                reply,
-            );
+            copies.reply(node.role(), node.persistence().append_only(), offset, reply);
         });
     }
 

@@ -399,8 +399,9 @@ impl Forwarder {
                 position,
                 || Some(link.address.clone()),
             );
-            if let Some(offset) = offset.filter(|_| link.profile.peer == Peer::Primary) {
-                window.note_primary_offset(node, offset, self.now);
+            if link.profile.peer == Peer::Primary {
+                node.note_forwarded_write(client.session, offset, position.map(|at| at.history));
+                window.note_primary_offset(node, offset.unwrap_or_default(), self.now);
             }
             window.in_flight -= 1;
             self.touch(client.slot, client.state);

@@ -181,9 +181,10 @@ impl Window {
         }
     }
 
-    /// Completes a sent call with an error of this node. A client that writes to the primary is disconnected instead.
+    /// Completes a sent call with an error of this node. The client is disconnected instead if it writes to the primary,
+    /// or if the call may have run: client libraries handle that like the crash of a single server.
     pub(super) fn fail(&mut self, index: usize, state: CallState, error: &Reply) {
-        if self.is_for_primary() && !self.is_for_job {
+        if (self.is_for_primary() || state == CallState::Done) && !self.is_for_job {
             self.complete(index, state, &[]);
             self.close_after(index);
         } else {
@@ -245,7 +246,7 @@ impl Window {
         self.replication = (self.replication.0.max(offset), deadline);
     }
 
-    /// Returns whether the replies wait, because the client's next read on this node must see its writes.
+    /// Returns whether the replies wait, so that the next read can run on this node, on any connection of a pool.
     pub(super) fn awaits_replication(&self, node: &Node, now: Millis) -> bool {
         let (offset, deadline) = self.replication;
         now < deadline && node.role().log().end() < offset && node.role().is_replica()

@@ -3,7 +3,6 @@
 use super::{Outbound, SLEEP_MAX};
 use crate::{settings, status};
 use base::{Millis, Offset};
-use psync::primary::ReplicaState;
 
 /// The precision of `min-replicas-max-lag`. It is also added to that limit, because a replica that acknowledges every
 /// second is slightly late each time.
@@ -24,32 +23,21 @@ impl Outbound<'_> {
         }
         (self.changed, self.published) = (false, now);
         let end = self.node.role().log().end();
-        let (mut acked, mut durable) = (Vec::new(), Vec::new());
         let (standbys, rows): (Vec<_>, Vec<_>) =
             self.machine.rows(now).into_iter().partition(|row| row.is_standby);
         self.node.report_acks(self.machine.history().replid, &rows);
         let rows = rows.into_iter().map(|row| {
-            if row.state == ReplicaState::Online {
-                acked.push(row.offset);
-                durable.extend(row.durable);
-            }
             let client = self.node.connections().clients().get(row.id.0);
             let accounts = self.node.connections().accounts();
             let is_trusted = client.is_some_and(|client| accounts.is_node_login(&client));
             status::replica(row, now, end, is_trusted)
         });
         let rows: Vec<_> = rows.collect();
-        for offsets in [&mut acked, &mut durable] {
-            offsets.sort_unstable_by(|a, b| b.cmp(a));
-        }
         let max_lag = self.node.settings().min_replicas_max_lag.get().unsigned_abs() * 1000;
         // Redis would have disconnected a replica with more lag, and users of the replica count rely on that.
         let least = Offset(end.0.saturating_sub(settings::limits(self.node).0));
         let good = self.machine.good_replicas(now, Millis(max_lag) + LAG_STEP, least);
-        let has_new_acks = acked != self.acked || durable != self.durable;
-        self.acked.clone_from(&acked);
-        self.durable.clone_from(&durable);
-        self.node.publish_replicas(rows, acked, durable, good);
+        self.node.publish_replicas(rows, good);
         {
             let mut state = self.node.role().replication().state();
             (state.snapshots, state.awaited_replicas) =
@@ -58,7 +46,8 @@ impl Outbound<'_> {
                 standbys.into_iter().map(|row| status::replica(row, now, end, false)).collect();
         }
         self.count();
-        if has_new_acks && self.node.role().replication().anyone_waits() {
+        // A WAIT also completes when the only replica that lags has disconnected.
+        if self.node.role().replication().anyone_waits() {
             self.node.connections().loops().wake();
         }
     }

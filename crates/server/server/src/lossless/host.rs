@@ -111,7 +111,7 @@ impl ServerHost {
                 Class::Normal => {
                     self.node.connections().loops().send(&client, Message::Close(client.id, true));
                 }
-                Class::PubSub => self.node.close_client(&client),
+                Class::PubSub => self.node.close_subscriber(&client),
                 Class::Replica | Class::Primary => {}
             }
         }

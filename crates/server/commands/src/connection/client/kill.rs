@@ -72,6 +72,8 @@ pub(crate) fn close(cx: &mut Context<'_>, client: &ClientInfo) {
         && cx.node.allows_last_request(client)
     {
         client.mark_leaving();
+    } else if cx.session.executing && client.class() == Class::PubSub {
+        cx.node.close_subscriber(client);
     } else {
         cx.node.close_client(client);
     }

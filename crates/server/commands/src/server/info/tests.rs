@@ -131,7 +131,7 @@ fn the_lag_of_a_silent_replica_grows_without_a_new_status() {
     let acked_at = base::clock::monotonic();
     let row =
         ReplicaRow { acked_at: Some(acked_at), ..replica_row(1, ReplicaState::Online, Offset(14)) };
-    server.node().publish_replicas(vec![row], vec![], vec![], 1);
+    server.node().publish_replicas(vec![row], 1);
     let lag = base::poll::value(|| {
         let text = text(&mut server, "info replication");
         let lag = text.split_once(",lag=")?.1.lines().next()?;
@@ -147,7 +147,7 @@ fn a_primary_lists_its_replicas() {
         host: "10.0.0.2".into(),
         ..replica_row(port, ReplicaState::Online, Offset(14))
     };
-    server.node().publish_replicas(vec![row(1), row(2)], vec![], vec![], 2);
+    server.node().publish_replicas(vec![row(1), row(2)], 2);
     let text = text(&mut server, "info replication");
     let expected = "role:master\r\nconnected_slaves:2\r\n\
          slave0:ip=10.0.0.2,port=1,state=online,offset=14,lag=0\r\n\
