@@ -11,7 +11,7 @@
 
 use crate::action::Level;
 use crate::machine::Cluster;
-use crate::node::Node;
+use crate::node::{Health, Node};
 use crate::wire::{Body, Heartbeat};
 use base::{Millis, NodeId};
 
@@ -85,7 +85,20 @@ impl Cluster {
     /// Requests a manual failover from the most up-to-date replica. Returns the time at which it is aborted, or `None`
     /// if no replica is eligible.
     pub fn request_switchover(&mut self, now: Millis) -> Option<Millis> {
-        let is_eligible = |peer: &&Node| !peer.no_failover && peer.offset > 0;
+        self.request_switchover_among(now, |peer| peer.offset > 0)
+    }
+
+    /// Like [`Cluster::request_switchover`], but only from the replica `id`.
+    pub fn request_switchover_to(&mut self, now: Millis, id: NodeId) -> Option<Millis> {
+        self.request_switchover_among(now, |peer| peer.id == id)
+    }
+
+    fn request_switchover_among(
+        &mut self,
+        now: Millis,
+        is_target: impl Fn(&Node) -> bool,
+    ) -> Option<Millis> {
+        let is_eligible = |peer: &&Node| !peer.no_failover && is_target(peer);
         let replicas = self.connected_replicas().map(|(peer, _)| peer).filter(is_eligible);
         let target = replicas.max_by_key(|peer| peer.offset).map(|peer| peer.id);
         if let Some(id) = target {
@@ -97,6 +110,14 @@ impl Cluster {
         }
         self.finish();
         target.map(|_| now + self.settings.manual_failover_timeout)
+    }
+
+    /// Returns whether this node serves slots, and a replica could win its manual failover. `can_vote` is false if this
+    /// node cannot save its own vote.
+    pub fn is_replaceable(&self, can_vote: bool) -> bool {
+        let votes = |peer: &&Node| peer.is_voter() && peer.health == Health::Fine;
+        let count = self.peers.values().filter(votes).count() + usize::from(can_vote);
+        self.myself.is_voter() && count > self.view().voters / 2
     }
 
     /// Handles MFSTART, from either a replica of this node or its primary.

@@ -15,6 +15,7 @@
 
 mod ancestors;
 mod compression;
+pub mod disk;
 mod encode;
 pub mod failover;
 mod frames;

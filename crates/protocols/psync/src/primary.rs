@@ -201,6 +201,8 @@ struct ReplicaInfo {
     port: u16,
     eof: bool,
     rdb_only: bool,
+    /// The last report of the replica, if it could take over.
+    disk: Option<crate::disk::DiskReport>,
     content: Content,
     psync2: bool,
     /// The replica supports dual-channel replication.

@@ -4,15 +4,16 @@
 //! WaitStart -> SelectReplica -> SendPromotion -> WaitPromotion -> Reconfigure -> UpdateConfig
 //! ```
 //!
-//! A manual failover while the primary is up uses [`Step::Switchover`] instead of the two promotion steps, unless the
-//! switchover fails (`switchover.rs`).
+//! If the primary is up, because the failover is manual or it has returned during the election, [`Step::Switchover`]
+//! replaces the two promotion steps, unless the switchover fails (`switchover.rs`).
 //!
 //! The steps and their timeouts are those of Redis, but two waits are shorter. An election that can no longer be won is
 //! aborted immediately and retried with randomized exponential backoff, whereas Redis waits for twice the failover
 //! timeout. Each step also runs as soon as the reply that enables it arrives, not at the next tick.
 //!
 //! Before the selection, INFO is requested from every healthy replica, so that the compared offsets are from after the
-//! primary's failure. [`INFO_WAIT_MAX_MS`] limits that wait.
+//! primary's failure. A slow replica may be the only one that has confirmed a write, so the wait lasts until it replies
+//! or is down, for at most [`REPLICA_WAIT_MAX`].
 
 use crate::action::{Action, Level};
 use crate::choose::{Candidate, SelectionLimits, choose};
@@ -22,6 +23,7 @@ use crate::machine::Sentinel;
 use crate::scripts::Caller;
 use crate::vote::{DESYNC_MS, Tally, VOTER_MARGIN_MS};
 use base::Millis;
+use lineage::promotion::REPLICA_WAIT_MAX;
 
 /// The maximum random delay between marking the primary as objectively down and starting an election.
 pub const START_SPREAD_MS: u64 = 150;
@@ -33,8 +35,8 @@ pub const RETRY_SPREAD_MS: u64 = 1_000;
 pub const RETRY_DOUBLINGS_MAX: u32 = 5;
 /// The delay of an election if this sentinel reaches no replica, or its last failover has found none to promote.
 pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
-/// How long to wait for fresh INFO from the replicas before the selection.
-pub const INFO_WAIT_MAX_MS: u64 = 300;
+/// How long to wait for fresh INFO if no write depends on it: the primary is up, or the slow replicas have priority 0.
+const INFO_WAIT_SHORT_MS: u64 = 300;
 /// The downtime assumed for a primary when the actual downtime is unknown.
 const UNKNOWN_SPAN: Millis = Millis(u64::MAX);
 /// The maximum number of steps in one call. Each step advances the failover, and there are 7.
@@ -221,12 +223,27 @@ impl Sentinel {
     }
 
     fn select_replica(&mut self, name: &str, failover: Failover, now: Millis) {
+        let Some(group) = self.groups.get(name) else { return };
+        // A restarted primary may not have the writes of its replicas.
+        let may_switch_over = failover.cause == Cause::Manual
+            || self.is_down_by_disk(name, now)
+            || group.reboot.is_none();
+        let primary = group.primary;
+        let can_catch_up = may_switch_over && self.at(primary).is_reachable();
         let mut stale = self.replicas_of(name);
         stale.retain(|&id| {
             let replica = self.at(id);
             replica.is_reachable() && replica.info_at.is_none_or(|at| at < failover.step_since)
         });
-        if !stale.is_empty() && now.since(failover.step_since) < Millis(INFO_WAIT_MAX_MS) {
+        let is_promotable =
+            |&id: &InstanceId| self.at(id).replica().is_some_and(|state| state.priority != 0);
+        let wait_max = if !can_catch_up && stale.iter().any(is_promotable) {
+            // The voters start their own elections after the failover timeout.
+            REPLICA_WAIT_MAX.min(group.settings.failover_timeout)
+        } else {
+            Millis(INFO_WAIT_SHORT_MS)
+        };
+        if !stale.is_empty() && now.since(failover.step_since) < wait_max {
             for id in stale {
                 self.request_info(id, now);
             }
@@ -249,7 +266,9 @@ impl Sentinel {
         {
             failover.promoted = Some(chosen);
         }
-        if failover.cause == Cause::Manual && self.request_switchover(name, chosen) {
+        // The primary may have replied since the last tick.
+        self.check_subjective(primary, now);
+        if may_switch_over && self.request_switchover(name, chosen, now) {
             self.event(Level::Notice, "+failover-state-wait-promotion", chosen);
             self.enter(name, Step::Switchover, now);
         } else {
@@ -288,7 +307,7 @@ impl Sentinel {
                 id,
                 down: replica.down_since.is_some(),
                 connected: replica.command.up,
-                priority: state.priority,
+                priority: self.effective_priority(id, now),
                 unresponsive_for: now.since(replica.last_available),
                 info_age: responded.map(|at| now.since(at)),
                 link_down_for: state.link_down_for,

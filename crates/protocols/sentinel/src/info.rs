@@ -3,10 +3,10 @@
 //! The input is untrusted: unknown lines and malformed values are skipped, and lists are bounded.
 
 use crate::group::MEMBERS_MAX;
-use crate::instance::{LosslessReport, Role};
+use crate::instance::{DiskFault, LosslessReport, Role};
 use crate::setting::text_number;
 use base::host_port::{HostPort, parse_host, parse_port};
-use base::{Offset, RunId};
+use base::{Millis, Offset, RunId};
 use lineage::Position;
 
 /// The parsed fields of an INFO reply.
@@ -37,6 +37,9 @@ pub(crate) struct Report {
     pub(crate) loading: bool,
     pub(crate) keys: u64,
     pub(crate) lossless: LosslessReport,
+    pub(crate) disk_fault: Option<DiskFault>,
+    /// The replica whose disk is better than that of this primary, and the time for which it has been.
+    pub(crate) disk_successor: Option<(HostPort, Millis)>,
 }
 
 impl Report {
@@ -100,6 +103,17 @@ fn read_field(report: &mut Report, field: &[u8], value: &[u8]) {
         b"lossless_term" => {
             report.lossless.term =
                 text_number::<i64>(value).map_or(0, |term| term.max(0).unsigned_abs());
+        }
+        b"disk_status" => {
+            report.disk_fault = match value {
+                b"stalled" => Some(DiskFault::Stalled),
+                b"failing" => Some(DiskFault::Failing),
+                _ => None,
+            };
+        }
+        b"disk_successor" => {
+            let better_for = attribute(value, b"ms").and_then(text_number).map(Millis);
+            report.disk_successor = listed_replica(value).zip(better_for);
         }
         b"loading" => report.loading = value == b"1",
         _ if numbered(field, b"db") => {

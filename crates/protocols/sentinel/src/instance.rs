@@ -194,12 +194,25 @@ pub(crate) struct Instance {
     pub(crate) loading: bool,
     /// The state of lossless mode in the last INFO reply.
     pub(crate) lossless: Option<LosslessReport>,
+    /// The reason why the server cannot save, from the last INFO.
+    pub(crate) disk_fault: Option<DiskFault>,
+    /// The offset in the first INFO with that fault.
+    pub(crate) disk_fault_offset: u64,
     /// The time since which the instance has been loading after a detected restart.
     pub(crate) reloads_since: Option<Millis>,
     pub(crate) role: Role,
     pub(crate) role_since: Millis,
     /// For a primary that reports the replica role, the server that it replicates from.
     pub(crate) successor: Option<HostPort>,
+}
+
+/// The reason why a Redoubt server cannot save.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    /// A disk operation does not complete.
+    Stalled,
+    /// The disk returns errors.
+    Failing,
 }
 
 /// The fields of `INFO lossless` that a sentinel uses.
@@ -249,6 +262,8 @@ impl Instance {
             keys: 0,
             loading: false,
             lossless: None,
+            disk_fault: None,
+            disk_fault_offset: 0,
             reloads_since: None,
             role,
             role_since: now,

@@ -8,6 +8,7 @@ mod action;
 mod choose;
 mod command;
 mod config;
+mod disk;
 mod dispute;
 mod docs;
 mod down;

@@ -228,6 +228,7 @@ impl Sentinel {
 
     fn pong_arrived(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
         let text = reply.as_text().unwrap_or_default().to_owned();
+        let is_tolerated = text.starts_with("MISCONF") && self.is_disk_fault_shared(id);
         let instance = self.at_mut(id);
         instance.last_pong = now;
         let serves = matches!(reply, Reply::Status(status) if status == "PONG");
@@ -235,6 +236,7 @@ impl Sentinel {
             instance.reloads_since = None;
         }
         let valid = serves
+            || is_tolerated
             || matches!(reply, Reply::Error(error)
                 if error.starts_with("LOADING") || error.starts_with("MASTERDOWN"));
         if valid {

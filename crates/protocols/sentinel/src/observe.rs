@@ -48,6 +48,7 @@ impl Sentinel {
         note_replication(self.at_mut(id), &report, now);
         self.note_role(id, &report, now);
         self.note_successor(id, &report, now);
+        self.note_disk(id, &report, now);
         self.observe_election(id, now);
         self.act_on_role(id, now);
         self.check_reboot(&group, now);

@@ -50,10 +50,17 @@ impl Sentinel {
     }
 
     /// Sends `FAILOVER TO` with the address of `failover_target` to a group's primary. Returns false if it cannot be sent.
-    pub(crate) fn request_switchover(&mut self, name: &str, failover_target: InstanceId) -> bool {
+    pub(crate) fn request_switchover(
+        &mut self,
+        name: &str,
+        failover_target: InstanceId,
+        now: Millis,
+    ) -> bool {
         let Some(group) = self.groups.get(name) else { return false };
-        let (id, primary) = (group.primary, self.at(group.primary));
-        if primary.down_since.is_some() || primary.role != Role::Primary {
+        let id = group.primary;
+        let primary = self.at(id);
+        let is_responsive = primary.down_since.is_none() || self.is_down_by_disk(name, now);
+        if !is_responsive || primary.role != Role::Primary {
             return false;
         }
         let failover_target = self.announced_address_of(failover_target);
@@ -100,7 +107,9 @@ impl Sentinel {
             return false;
         };
         let old = group.primary;
-        if self.at(old).down_since.is_some() || !self.at(old).command.up {
+        let is_unresponsive =
+            self.at(old).down_since.is_some() && self.at(old).disk_fault.is_none();
+        if is_unresponsive || !self.at(old).command.up {
             return false;
         }
         let is_unaware = |&id: &InstanceId| {

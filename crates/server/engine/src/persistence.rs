@@ -1,6 +1,7 @@
 //! The state of snapshots and the append-only file. The `persist` crate writes the files and updates this state.
 
 pub mod append_only;
+pub mod disk_health;
 pub mod kept_files;
 pub mod saves;
 pub mod snapshot_queues;
@@ -8,6 +9,7 @@ pub mod snapshot_queues;
 use append_only::AppendOnly;
 use base::disk::Disk;
 use base::lock::{Mutex, MutexGuard, Rank};
+use disk_health::DiskHealth;
 use kept_files::KeptFiles;
 use saves::Saves;
 use snapshot_queues::SnapshotQueues;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Persistence {
     disk: Arc<dyn Disk>,
+    disk_health: Arc<DiskHealth>,
     saves: Saves,
     snapshot_queues: Arc<SnapshotQueues>,
     append_only: AppendOnly,
@@ -42,6 +45,7 @@ impl Persistence {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> Persistence {
         Persistence {
             disk,
+            disk_health: Arc::default(),
             saves: Saves::new(),
             snapshot_queues: Arc::default(),
             append_only: AppendOnly::default(),
@@ -75,6 +79,11 @@ impl Persistence {
     #[inline]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
+    }
+
+    /// Returns the measurements of that storage.
+    pub fn disk_health(&self) -> &Arc<DiskHealth> {
+        &self.disk_health
     }
 
     /// Returns the state of RDB saves.

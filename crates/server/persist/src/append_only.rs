@@ -26,6 +26,7 @@ mod error;
 mod handle;
 mod increment;
 pub mod load;
+mod offsets;
 mod rewrite;
 mod stream;
 mod writer;
@@ -39,6 +40,7 @@ use crate::snapshot::{self, SnapshotPoint};
 use base::{Millis, Offset};
 use engine::Node;
 use engine::memory::cold_store::ColdStore;
+use engine::persistence::disk_health::STALL;
 use handle::{Handle, Request};
 use keyspace::Exclusive;
 
@@ -50,9 +52,6 @@ pub enum RewriteRefusal {
     /// Too many snapshot scans are running, or the AOF writer is unavailable.
     NotNow,
 }
-
-/// How long a disk operation may block before reads stop waiting for it.
-const STALL: Millis = Millis(2_000);
 
 /// Notifies the AOF writer of `node` that its settings have changed.
 pub fn rules_changed(node: &Node) {
@@ -167,8 +166,7 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
 
 /// Stops reads from waiting for the AOF while the disk is stalled, which can last indefinitely. Called every 100 ms.
 pub(crate) fn unblock_reads(node: &Node, now: Millis) {
-    let Some(writer) = Handle::of(node) else { return };
-    let stalls = || writer.is_busy_for(STALL, now);
+    let stalls = || node.persistence().disk_health().busy_for(now) > STALL;
     if !stalls() || !node.role().barrier().set_orders_reads(false) {
         return;
     }

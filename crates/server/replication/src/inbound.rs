@@ -5,6 +5,7 @@
 //! events. Otherwise the thread blocks only briefly on the global keyspace lock and shard locks.
 
 mod connection;
+mod disk_report;
 mod divergence;
 mod install;
 mod loading;
@@ -100,6 +101,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         sync_last_io: None,
         apply_errors: None,
     };
+    let mut disk_reporter = disk_report::DiskReporter::default();
     while !shared.stopping.load(Ordering::Acquire) {
         shared.begin_iteration();
         inbound.take_messages();
@@ -122,6 +124,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         inbound.perform();
         // After the stream is applied: a GETACK in it needs a wake-up from the AOF writer before this thread sleeps.
         inbound.report_durable(base::clock::monotonic());
+        disk_reporter.poll(node, &mut inbound.machine, now);
         inbound.perform();
         inbound.publish();
         inbound.wait();

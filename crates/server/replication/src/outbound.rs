@@ -11,6 +11,7 @@
 
 mod aof_cursor;
 mod catch_up;
+mod disk_failover;
 mod fanout;
 mod full_sync;
 mod link;
@@ -86,14 +87,13 @@ struct Outbound<'n> {
     /// The requests that wait for a search of the AOF, by client ID.
     deferred: BTreeMap<u64, DeferredPsync>,
     throttle: Throttle,
+    disk_failover: disk_failover::DiskFailover,
     reader_slot: ReaderSlot<'n>,
     full_syncs: BTreeMap<SnapshotScanId, FullSync>,
     counted: SyncCounts,
     /// The published status is out of date.
     changed: bool,
     published: Millis,
-    acked: Vec<Offset>,
-    durable: Vec<Offset>,
 }
 
 /// Runs the thread.
@@ -112,13 +112,12 @@ pub(super) fn run(shared: &Arc<Shared>) {
         takeover: PendingTakeovers::default(),
         deferred: BTreeMap::new(),
         throttle: Throttle::default(),
+        disk_failover: disk_failover::DiskFailover::default(),
         reader_slot,
         full_syncs: BTreeMap::new(),
         counted: SyncCounts::default(),
         changed: true,
         published: Millis(0),
-        acked: Vec::new(),
-        durable: Vec::new(),
     };
     outbound.read_settings();
     while !shared.stopping.load(Ordering::Acquire) {
@@ -172,6 +171,7 @@ impl<'n> Outbound<'n> {
         }
         self.finish_searches(now);
         self.note_progress(now);
+        self.disk_failover.poll(self.node, &mut self.machine, now);
         if self.machine.poll_timeout().is_some_and(|at| at <= now) {
             self.machine.handle_timeout(now);
         }
@@ -398,6 +398,9 @@ impl<'n> Outbound<'n> {
         let mut links = self.links();
         if links.is_sending_snapshot() {
             timeout = timeout.min(SENDING_SLEEP_MAX);
+        }
+        if let Some(at) = self.disk_failover.poll_timeout() {
+            timeout = timeout.min(at.since(now));
         }
         if !self.takeover.waiting.is_empty() || self.node.role().pause().is_failing_over() {
             timeout = timeout.min(FAILOVER_SLEEP_MAX);

@@ -9,15 +9,17 @@
 //!
 //! `log-format` selects one of the structured formats of [`logline`] instead.
 
+mod file;
+
+pub(crate) use file::watch_disk;
+
 use crate::syslog;
 use conf::{Loaded, LogFormat, LogLevel, LogTimestampFormat, Settings};
 use logline::{Format, Line};
 use serde_json::Value;
 use std::fmt;
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::panic;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use tracing::field::{Field, Visit};
@@ -39,7 +41,7 @@ pub(crate) fn set_role(role: u8) {
 pub(crate) fn start(settings: &Arc<Settings>) -> io::Result<()> {
     let path = settings.logfile.get();
     if !path.is_empty() {
-        open(&path)?;
+        file::open(&path)?;
     }
     let _first_wins = SETTINGS.set(Arc::clone(settings));
     // A second start keeps the first subscriber.
@@ -109,11 +111,6 @@ pub(crate) fn set_level(word: &str) {
     if let (Some(settings), Some(level)) = (SETTINGS.get(), level) {
         settings.loglevel.set(level);
     }
-}
-
-fn open(path: &[u8]) -> io::Result<File> {
-    let path = PathBuf::from(String::from_utf8_lossy(path).into_owned());
-    OpenOptions::new().append(true).create(true).open(path)
 }
 
 /// Writes each event as a line. Spans are ignored, because the Redis format has no field for them.
@@ -245,7 +242,7 @@ fn write_line(settings: &Settings, level: Level, message: &Message) {
     let result = if path.is_empty() {
         io::stdout().write_all(line.as_bytes())
     } else {
-        open(&path).and_then(|mut file| file.write_all(line.as_bytes()))
+        file::append(path, line)
     };
     // A log that cannot be written must not stop the server.
     let _ = result;

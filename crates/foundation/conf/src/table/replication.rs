@@ -32,6 +32,9 @@ macro_rules! replication_settings {
         /// never promoted.
         replica_priority: Number =
             Row::number("replica-priority", 100, 0, INT).aliases(&["slave-priority"]);
+        /// Milliseconds for which the disk of a primary must be stalled, failing or far slower than that of a replica
+        /// before the primary gives up its role. 0 disables this.
+        disk_failover_timeout: Number = Row::number("disk-failover-timeout", 5000, 0, INT).hidden();
         /// Allows `REPLICAOF NO ONE` on a replica that failed to apply a command from its primary, although later writes are missing.
         replica_allow_incomplete_promotion: Flag =
             Row::flag("replica-allow-incomplete-promotion", false).hidden();

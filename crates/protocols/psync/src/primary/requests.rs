@@ -8,6 +8,7 @@ use super::{
     Action, Content, Dialect, LINKS_MAX, Link, NEWLINE_PERIOD, Primary, ReplicaId, ReplicaInfo,
     SnapshotKind, State,
 };
+use crate::disk::{self, DiskReport};
 use crate::encode::integer;
 use crate::identity::PeerIdentity;
 use crate::stream_checksum::{self, CHECKSUMS_MAX};
@@ -160,6 +161,11 @@ impl Primary {
         if let Some(link) = self.links.get_mut(&id) {
             link.info.has_diverged = true;
         }
+    }
+
+    /// Returns the last report of a replica about its disk, if it could take over.
+    pub fn disk_of(&self, id: ReplicaId) -> Option<DiskReport> {
+        self.links.get(&id)?.info.disk.filter(|_| self.is_promotable(id))
     }
 
     /// Returns the ID that a connection has reported as a member of a lossless group.
@@ -395,6 +401,7 @@ impl ReplicaInfo {
                 // Ignore unknown capabilities, for forward compatibility.
                 _ => {}
             },
+            disk::OPTION => self.disk = DiskReport::parse(value),
             "rdb-only" => self.rdb_only = integer(value) == Some(1),
             "rdb-channel" => self.is_for_snapshot = integer(value) == Some(1),
             "version" => {

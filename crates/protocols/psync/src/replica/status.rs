@@ -2,6 +2,8 @@
 
 use super::{Fault, Phase, Replica, State, printable};
 use crate::PeerIdentity;
+use crate::disk::{DiskReport, OPTION};
+use crate::encode::command;
 use base::{HostPort, Millis, Offset};
 
 /// The state of the link as shown by ROLE.
@@ -67,6 +69,17 @@ pub struct LinkStatus {
 }
 
 impl Replica {
+    /// Sends `report` to a Redoubt primary, or `None` if this replica cannot take over.
+    pub fn report_disk(&mut self, report: Option<DiskReport>) {
+        // Redis would write an error reply into the stream, or close the link.
+        if self.is_link_up() && self.followed.is_some_and(|peer| peer.node.is_some()) {
+            let value = report.map_or_else(|| "-".to_owned(), |report| report.encode());
+            let mut request = Vec::new();
+            command(&[b"REPLCONF", OPTION.as_bytes(), value.as_bytes()], &mut request);
+            self.actions.push_back(super::Action::Send(request));
+        }
+    }
+
     /// Returns the status of the link at `now`, for INFO and ROLE.
     pub fn facts(&self, now: Millis) -> LinkStatus {
         let state = self.link_state();

@@ -55,6 +55,14 @@ fn ping(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.bulk(message.unwrap_or_default());
         return Ok(());
     }
+    let disk = cx.node.persistence().disk_health();
+    // Any sentinel replaces a primary whose PING fails. Other clients can still read, so their health checks must pass.
+    if disk.is_hung()
+        && disk.successor().is_some()
+        && cx.session.info.names().name.starts_with(b"sentinel-")
+    {
+        return Err(CommandError::text("MISCONF The disk is stalled, and a replica can take over"));
+    }
     match message {
         Some(message) => cx.reply.bulk(message),
         None => cx.reply.simple("PONG"),

@@ -69,6 +69,13 @@ impl Node {
         if release == Release::Wait && hold.tenure != 0 {
             self.request_confirmation(hold.at);
         }
+        if release == Release::Wait
+            && self.role().is_replica()
+            && self.persistence().disk_health().is_abandoned()
+        {
+            // The disk may never store the write, and the client must move to the new primary.
+            return Release::Drop;
+        }
         release
     }
 

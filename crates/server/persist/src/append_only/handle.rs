@@ -3,8 +3,8 @@
 use super::WriterError;
 use super::writer::WriterSlot;
 use crate::snapshot::SnapshotPoint;
+use base::Offset;
 use base::lock::{Mutex, Rank};
-use base::{Millis, Offset};
 use engine::Node;
 use oplog::Reader;
 use std::collections::VecDeque;
@@ -42,7 +42,7 @@ pub(super) enum Request {
     Stop(Sender<Result<(), WriterError>>),
 }
 
-/// The marker for an absent offset or time.
+/// The marker for an absent offset.
 const UNSET: u64 = u64::MAX;
 
 /// A handle to the AOF writer thread.
@@ -55,8 +55,6 @@ pub(super) struct Handle {
     /// The offset at which the current incremental file ends, or [`UNSET`]. It is set under exclusive access to the
     /// keyspace, so a thread that sees later log bytes also sees this value.
     rolls_at: AtomicU64,
-    /// The monotonic time in milliseconds at which the current disk operation started, or [`UNSET`].
-    busy_since: AtomicU64,
     /// The offset up to which a sync has been requested since the thread last checked, or 0.
     awaited: AtomicU64,
 }
@@ -68,7 +66,6 @@ impl Default for Handle {
             thread: OnceLock::new(),
             slot: WriterSlot::default(),
             rolls_at: AtomicU64::new(UNSET),
-            busy_since: AtomicU64::new(UNSET),
             awaited: AtomicU64::new(0),
         }
     }
@@ -150,18 +147,5 @@ impl Handle {
     /// Cancels the scheduled end of the current incremental file.
     pub(super) fn cancel_roll(&self) {
         self.rolls_at.store(UNSET, Ordering::Release);
-    }
-
-    /// Runs a disk operation that may block, and records when it started.
-    pub(super) fn while_busy<T>(&self, action: impl FnOnce() -> T) -> T {
-        self.busy_since.store(base::clock::monotonic().0, Ordering::SeqCst);
-        let result = action();
-        self.busy_since.store(UNSET, Ordering::SeqCst);
-        result
-    }
-
-    /// Returns whether the current disk operation has taken longer than `span` at the monotonic time `now`.
-    pub(super) fn is_busy_for(&self, span: Millis, now: Millis) -> bool {
-        self.busy_since.load(Ordering::SeqCst).saturating_add(span.0) < now.0
     }
 }

@@ -5,6 +5,7 @@
 //! replication ID in a checksum applies to every byte that follows it.
 
 use super::handle::Handle;
+use super::offsets::FileOffsets;
 use crate::snapshot::SnapshotPoint;
 use aof::{Annotation, AppendError, Appender, ConcurrentSync};
 use base::{Millis, Offset, RunId};
@@ -75,8 +76,7 @@ pub(super) struct OpenIncrement {
     pub(super) temporary: Option<PathBuf>,
     /// The time of the oldest write that is not yet durable.
     pub(super) unsynced_since: Option<Millis>,
-    pub(super) written: Offset,
-    pub(super) synced: Offset,
+    pub(super) offsets: FileOffsets,
     /// The highest offset whose durability a client has waited for.
     pub(super) awaited: Offset,
 }
@@ -104,8 +104,7 @@ impl OpenIncrement {
             timestamp_s: 0,
             temporary,
             unsynced_since: None,
-            written: at,
-            synced: at,
+            offsets: FileOffsets::at(at),
             awaited: at,
         }
     }
@@ -117,7 +116,8 @@ impl OpenIncrement {
 
     /// Returns the offset of the current log that a restart would reach at least, if the file determines it.
     pub(super) fn recoverable(&self) -> Option<Offset> {
-        (self.is_listed() && !self.has_diverged && self.reader.is_current()).then_some(self.synced)
+        (self.is_listed() && !self.has_diverged && self.reader.is_current())
+            .then_some(self.offsets.synced())
     }
 
     /// Reads the next chunk from the log. Returns false if there is none.
@@ -211,7 +211,7 @@ impl OpenIncrement {
     pub(super) fn end(&mut self) {
         if let Some(recorded_replid) = self.recorded_replid
             && self.is_listed()
-            && self.synced == self.target
+            && self.offsets.synced() == self.target
             && self.appender.begin((recorded_replid, self.target)).is_ok()
         {
             let _ = self.appender.sync();
@@ -220,14 +220,14 @@ impl OpenIncrement {
 
     /// Returns whether a sync would complete the wait of a client.
     pub(super) fn is_sync_awaited(&self) -> bool {
-        self.synced < self.awaited && self.awaited <= self.written
+        self.offsets.synced() < self.awaited && self.awaited <= self.offsets.written()
     }
 
     /// Makes the file durable. Writes a checksum first, periodically or if `needs_checksum` is set.
     pub(super) fn sync(&mut self, needs_checksum: bool) -> io::Result<()> {
         self.seal_if_due(needs_checksum)?;
         self.appender.sync()?;
-        self.synced = self.written;
+        self.offsets.record_sync(self.offsets.written());
         self.unsynced_since = None;
         Ok(())
     }
@@ -246,7 +246,7 @@ impl OpenIncrement {
         offset: Offset,
     ) -> io::Result<()> {
         self.appender.finish_sync(result)?;
-        self.synced = offset;
+        self.offsets.record_sync(offset);
         self.unsynced_since = (self.target != offset).then_some(began);
         Ok(())
     }
@@ -254,7 +254,7 @@ impl OpenIncrement {
     /// Writes the checksum that precedes a sync, but never in the middle of a batch.
     fn seal_if_due(&mut self, needs_checksum: bool) -> io::Result<()> {
         let now = base::clock::monotonic();
-        let due = needs_checksum && self.synced != self.written
+        let due = needs_checksum && self.offsets.synced() != self.offsets.written()
             || now.since(self.checksummed_at) >= CHECKSUM_AGE
             || self.appender.needs_checksum()
             || self.has_diverged;

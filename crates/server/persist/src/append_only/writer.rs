@@ -23,6 +23,7 @@ use conf::AppendFsync;
 use engine::Node;
 use engine::debug_switches::DebugSwitch;
 use engine::persistence::append_only::AppendOnly;
+use engine::persistence::disk_health::{DiskHealth, STALL};
 use engine::process::placement::{Slices, place};
 use engine::services::DataLock;
 use keyspace::SnapshotScan;
@@ -115,6 +116,7 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), StartError> 
             tracing::error!("The AOF writer thread panicked; writes are refused");
             node.set_append_error(Some("the AOF writer thread has exited".to_owned()));
         }
+        node.persistence().disk_health().end_steps();
         thread_handle.close();
     };
     let spawned = base::thread::spawn("aof", OnPanic::ExitProcess, body);
@@ -221,16 +223,33 @@ impl Writer {
         self.node.persistence().append_only()
     }
 
+    fn health(&self) -> &DiskHealth {
+        self.node.persistence().disk_health()
+    }
+
+    /// Records that the thread has made progress, and returns the time.
+    fn begin_step(&self) -> Millis {
+        let now = base::clock::monotonic();
+        let was_stalled = self.health().busy_for(now) > STALL;
+        self.health().begin_step(now);
+        if was_stalled {
+            // Reads have stopped waiting for the AOF.
+            self.publish();
+        }
+        now
+    }
+
     fn run(mut self: Box<Self>) {
         while self.take_requests() {
             if self.policy() == AppendFsync::Always {
                 // Let threads that are about to write share this sync.
                 thread::yield_now();
             }
-            self.write(base::clock::monotonic());
+            let now = self.begin_step();
+            self.write(now);
             self = self.sync_if_due(base::clock::monotonic());
             self.finish_rewrite();
-            let now = base::clock::monotonic();
+            let now = self.begin_step();
             if let Some(until) = self.wakes_at(now).filter(|_| self.handle.is_idle()) {
                 let sleep = || thread::park_timeout(Duration::from_millis(until.since(now).0));
                 (self, ()) = self.lend(until, sleep);
@@ -394,12 +413,11 @@ impl Writer {
     fn write_piece(&mut self, now: Millis, wrote: &mut bool) -> Result<(), AppendError> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let began = base::clock::monotonic();
-        self.handle.while_busy(|| {
-            while self.node.debug().is_on(DebugSwitch::StallAof) {
-                thread::sleep(Duration::from_millis(RETRY.0));
-            }
-            open.appender.write(&open.piece)
-        })?;
+        self.node.persistence().disk_health().begin_step(began);
+        while self.node.debug().is_on(DebugSwitch::StallAof) {
+            thread::sleep(Duration::from_millis(RETRY.0));
+        }
+        open.appender.write(&open.piece)?;
         self.wrote_at = base::clock::monotonic();
         self.slow_until = self.slow_until.max(inline::slow_until(began, self.wrote_at));
         self.node.persistence().append_only().add_size(open.piece.len() as u64);
@@ -410,7 +428,7 @@ impl Writer {
             self.node.connections().loops().wake();
         }
         if open.piece_ends {
-            open.written = open.target;
+            open.offsets.record_write(open.target);
             *wrote = true;
         }
         self.retry_at = None;

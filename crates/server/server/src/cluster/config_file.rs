@@ -95,7 +95,12 @@ impl Shared {
         // The lock is held for the entire write, so that an earlier state never overwrites a later one.
         let mut config_file = self.config_file.lock();
         let Some(text) = self.machine.lock().file() else { return Ok(()) };
-        let written = file::replace(&config_file.path, text.as_bytes());
+        let written = if self.node.persistence().disk_health().is_hung() {
+            // A blocked bus thread would miss the promotion of the replica, and never redirect the clients.
+            Err(std::io::Error::other("the disk is stalled"))
+        } else {
+            file::replace(&config_file.path, text.as_bytes())
+        };
         let mut machine = self.machine.lock();
         match written {
             Ok(()) => {

@@ -206,6 +206,7 @@ fn make_node(
     };
     let node = Arc::new(Node::with_config(table, config));
     node.attach_fence();
+    crate::logging::watch_disk(node.persistence().disk_health());
     node.set_loading(true);
     node
 }

@@ -65,6 +65,10 @@ pub fn rewrite_config(node: &Node, everything: bool) -> CommandResult {
     let Some(path) = node.process().config_path() else {
         return Err(CommandError::text("ERR The server is running without a config file"));
     };
+    if node.persistence().disk_health().is_hung() {
+        // Sentinels send this with exclusive access, and disconnect the clients only afterwards.
+        return Err(CommandError::text("ERR Rewriting config file: the disk is stalled"));
+    }
     let configured = configured_users(node);
     let users = configured.as_ref().map(|users| user_lines(node, users));
     let context = RewriteContext { everything, users, ..RewriteContext::default() };

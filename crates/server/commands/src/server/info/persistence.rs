@@ -4,6 +4,7 @@
 use super::Field::{self, Always, Lines, When};
 use super::context::{InfoContext, flag};
 use engine::data::loading::LoadProgress;
+use engine::persistence::disk_health::{DiskStatus, Successor};
 use engine::persistence::{EncryptionStatus, append_only};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -104,6 +105,16 @@ pub(super) const FIELDS: &[Field] = &[
     }),
     When("aof_pending_bio_fsync", |info| when_open(info, |file| flag(file.synced < file.written))),
     When("aof_delayed_fsync", |info| when_open(info, |file| file.delayed_syncs.to_string())),
+    // Redoubt's own fields, which a node with a healthy disk does not have.
+    When("disk_status", |info| {
+        let status = info.node.disk_status(info.now);
+        (status != DiskStatus::Healthy).then(|| status.as_str().to_owned())
+    }),
+    When("disk_successor", |info| {
+        let Successor { address, better_for } =
+            info.node.persistence().disk_health().successor()?;
+        Some(format!("ip={},port={},ms={}", address.host, address.port, better_for.0))
+    }),
     Lines(
         &[
             "encryption_key_id",

@@ -4,6 +4,7 @@ use super::Field::{self, Always, Lines, When};
 use super::Section;
 use super::context::{InfoContext, flag, ratio};
 use base::{HostPort, Millis, Offset};
+use engine::persistence::disk_health::DiskStatus;
 use engine::role::replication::{ApplyErrors, LinkState};
 use engine::services::ClusterService;
 use standby::{LinkReport, RegionState};
@@ -87,15 +88,14 @@ pub(super) const FIELDS: &[Field] = &[
     When("replicas_repl_buffer_size", |info| of_two_channels(info, |(now, _)| now)),
     When("replicas_repl_buffer_peak", |info| of_two_channels(info, |(_, peak)| peak)),
     When("slave_priority", |info| {
-        // Priority 0 prevents promoting a replica that has no data yet.
-        let is_barred = is_unfit(info) || awaits_data(info);
+        let is_barred = is_unfit(info) || is_last_resort(info);
         let reported = if is_barred { 0 } else { info.node.settings().replica_priority.get() };
         of_replica(info, || reported.to_string())
     }),
-    // Redoubt-specific: sentinels that support it may promote an empty replica if no other has data.
+    // Redoubt-specific: sentinels that support it decide themselves whether another replica is better.
     When("slave_priority_once_synced", |info| {
         let priority = info.node.settings().replica_priority.get();
-        (awaits_data(info) && !is_unfit(info)).then(|| priority.to_string())
+        (is_last_resort(info) && !is_unfit(info)).then(|| priority.to_string())
     }),
     When("slave_read_only", |info| {
         of_replica(info, || flag(info.node.settings().replica_read_only.get()))
@@ -250,6 +250,13 @@ fn is_unfit(info: &InfoContext<'_>) -> bool {
     info.node.is_non_voter()
         || info.node.data().failure().has_failed()
         || !info.node.role().is_promotable()
+        || info.node.persistence().disk_health().prevents_promotion(info.now)
+}
+
+/// Returns whether this is a replica that has no data, or that cannot save while its primary still has all data.
+fn is_last_resort(info: &InfoContext<'_>) -> bool {
+    let cannot_save = info.node.disk_status(info.now) == DiskStatus::Failing;
+    awaits_data(info) || is_replica(info) && is_up(info) && cannot_save
 }
 
 /// Returns whether this is a replica that has not received any data yet. A restarted replica has data and an offset

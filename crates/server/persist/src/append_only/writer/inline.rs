@@ -88,13 +88,16 @@ impl<'n> InlineWrite<'n> {
     /// Writes, and advances the reply barrier. Blocks for as long as the disk does.
     pub fn run(mut self) {
         let Some(writer) = &mut self.writer else { return };
+        writer.health().begin_step(self.now);
         let write = || {
             // The extra chunk is for what other event loops append in the meantime.
             let count = writer.unread_bytes().min(INLINE_BYTES_MAX).div_ceil(PIECE_BYTES_MAX) + 1;
             writer.write_pieces(self.now, count);
             writer.update_overdue();
         };
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(write)) {
+        let result = catch_unwind(AssertUnwindSafe(write));
+        writer.health().end_steps();
+        if let Err(panic) = result {
             self.writer = None;
             self.handle.slot.0.lock().panic = Some(panic);
         }
@@ -122,6 +125,7 @@ impl Writer {
         action: impl FnOnce() -> T,
     ) -> (Box<Self>, T) {
         let handle = Arc::clone(&self.handle);
+        self.health().end_steps();
         *handle.slot.0.lock() =
             SlotState { writer: Some(self), lent_until: Some(until), panic: None };
         let result = action();
@@ -129,7 +133,10 @@ impl Writer {
             let SlotState { writer, panic, .. } = std::mem::take(&mut *handle.slot.0.lock());
             match (writer, panic) {
                 (_, Some(panic)) => resume_unwind(panic),
-                (Some(writer), None) => return (writer, result),
+                (Some(writer), None) => {
+                    writer.begin_step();
+                    return (writer, result);
+                }
                 (None, None) => thread::park(),
             }
         }

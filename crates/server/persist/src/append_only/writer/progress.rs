@@ -1,7 +1,6 @@
 //! Syncs the AOF according to `appendfsync`, and publishes the writer's progress.
 
 use super::{OVERDUE_AGE, SYNC_AGE, Writer};
-use crate::append_only::handle::Handle;
 use crate::append_only::increment::OpenIncrement;
 use aof::ConcurrentSync;
 use base::{Millis, Offset};
@@ -19,13 +18,12 @@ use std::time::Duration;
 const CONCURRENT_AGE_MAX: Millis = Millis(700);
 
 /// Runs the sync in `action`, and counts it if it is slow.
-fn measure_sync<T>(node: &Node, handle: &Handle, action: impl FnOnce() -> T) -> T {
-    let began = base::clock::monotonic();
-    let result = handle.while_busy(|| {
-        thread::sleep(Duration::from_micros(node.debug().fsync_delay_us()));
-        action()
-    });
-    if base::clock::monotonic().since(began) > OVERDUE_AGE {
+fn measure_sync<T>(node: &Node, action: impl FnOnce() -> T) -> T {
+    let health = node.persistence().disk_health();
+    health.begin_sync(base::clock::monotonic());
+    thread::sleep(Duration::from_micros(node.debug().fsync_delay_us()));
+    let result = action();
+    if health.end_sync(base::clock::monotonic()) > OVERDUE_AGE {
         node.persistence().append_only().count_delayed_sync();
     }
     result
@@ -68,7 +66,7 @@ impl Writer {
         if open.unsynced_since.is_some_and(|since| now.since(since) > CONCURRENT_AGE_MAX) {
             return Ok(None);
         }
-        Ok(open.start_sync()?.map(|sync| (sync, open.written)))
+        Ok(open.start_sync()?.map(|sync| (sync, open.offsets.written())))
     }
 
     fn sync_concurrently(
@@ -77,8 +75,8 @@ impl Writer {
         now: Millis,
         offset: Offset,
     ) -> (Box<Self>, io::Result<()>) {
-        let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
-        let (mut writer, result) = self.lend(now, || measure_sync(&node, &handle, || sync.run()));
+        let node = Arc::clone(&self.node);
+        let (mut writer, result) = self.lend(now, || measure_sync(&node, || sync.run()));
         // An event loop may have abandoned the file, but only this thread opens another one.
         let Some(open) = &mut writer.open else { return (writer, Ok(())) };
         let result = open.finish_sync(result, now, offset);
@@ -109,7 +107,8 @@ impl Writer {
     pub(super) fn sync(&mut self) -> io::Result<()> {
         let Some(open) = &mut self.open else { return Ok(()) };
         // After an election, the file becomes the data of its group, so no synced byte may be unverifiable.
-        measure_sync(&self.node, &self.handle, || open.sync(self.node.role().needs_durable_log()))?;
+        measure_sync(&self.node, || open.sync(self.node.role().needs_durable_log()))?;
+        self.health().begin_step(base::clock::monotonic());
         self.publish_sync();
         Ok(())
     }
@@ -156,8 +155,8 @@ impl Writer {
         let listed = open.filter(|open| open.is_listed());
         let file = open.map(|open| FileProgress {
             is_listed: open.is_listed(),
-            written: open.written,
-            synced: open.synced,
+            written: open.offsets.written(),
+            synced: open.offsets.synced(),
         });
         let is_current = || open.is_some_and(|open| open.reader.is_current());
         let Durability { has_advanced, is_lost, refuses } =
@@ -177,7 +176,8 @@ impl Writer {
         if is_lost {
             return;
         }
-        let at = listed.map(|open| if always { open.synced } else { open.written });
+        let at =
+            listed.map(|open| if always { open.offsets.synced() } else { open.offsets.written() });
         if self.node.role().barrier().publish(Watermark::Appended, at) {
             self.node.connections().loops().wake();
         }
