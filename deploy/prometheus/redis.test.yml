@@ -274,6 +274,24 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: often }
             exp_annotations: { summary: "often discards many writes that conflict with other regions" }
+  - name: "discarded writes"
+    interval: 1m
+    input_series:
+      - { series: 'redis_kept_files{instance="a"}', values: '0 1 0' }
+      - { series: 'redis_kept_files_failures_total{instance="a"}', values: '0 0 0' }
+      - { series: 'redis_kept_files{instance="b"}', values: '0 0 0' }
+      - { series: 'redis_kept_files_failures_total{instance="b"}', values: '0 1 0' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RedisWritesDiscarded
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a has discarded writes that the primary may not have; check its kept files" }
+          - exp_labels: { severity: warning, instance: b }
+            exp_annotations: { summary: "b has discarded writes that the primary may not have; check its kept files" }
+      - eval_time: 2m
+        alertname: RedisWritesDiscarded
+        exp_alerts: []
   - name: "tiered storage"
     interval: 1m
     input_series:

@@ -52,7 +52,8 @@ pub fn execute(program: &Program) -> Outcome {
         .into_iter()
         .collect::<Outcome<Vec<_>>>()?;
     let overloaded = Site::start(program, &directory, "worn", 1, &OVERLOADED)?;
-    let pair = Site::start(program, &directory, "pair", 2, &[])?;
+    // With persistence, the stray writes of the replica are saved in kept files.
+    let pair = Site::start(program, &directory, "pair", 2, &["save 3600 1"])?;
     let cluster = Site::start(program, &directory, "cluster", 1, &["cluster-enabled yes"])?;
     let lost = Site::start(program, &directory, "lost", 1, &[])?;
     let tiered = Site::start(program, &directory, "tiered", 1, &TIERED)?;
