@@ -34,14 +34,12 @@ impl Node {
 
     fn primary_gates(&self, now: Millis) -> u32 {
         let (role, settings, failure) = (self.role(), self.settings(), self.data().failure());
-        let must_save =
-            settings.stop_writes_on_bgsave_error.get() && !settings.save.get().is_empty();
         let has_few_replicas = settings.min_replicas_max_lag.get() > 0
             && (role.replication.good_replicas() as u64) < settings.min_replicas_to_write.count();
         let resubscriptions = self.connections().pubsub().resubscriptions();
         let awaits_subscribers =
             resubscriptions.advance(now, settings.debug_switchover_scale.count());
-        when(must_save && self.persistence().saves().last_failed(), gates::DISK)
+        when(self.has_snapshot_error(), gates::DISK)
             | when(self.persistence().append_only().refuses(), gates::FILE)
             | when(has_few_replicas, gates::FEW_REPLICAS)
             | when(awaits_subscribers, gates::RESUBSCRIBING)

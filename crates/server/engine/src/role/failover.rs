@@ -110,7 +110,10 @@ fn perform(node: &Node, exclusive: &Exclusive<'_>) {
                 node.pause_for_failover(exclusive, false);
                 node.notify_clients(Notice::FailedOver);
                 if let Some(successor) = successor {
-                    node.role().fence.report_successor(node.process().run_id(), &successor);
+                    // An elected sentinel announces this switchover. The embedded one could do so only much later.
+                    if !node.persistence().disk_health().is_abandoned() {
+                        node.role().fence.report_successor(node.process().run_id(), &successor);
+                    }
                     node.notify_clients(Notice::Moving(&successor));
                 }
                 node.connections().loops().wake();

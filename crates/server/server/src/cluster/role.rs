@@ -58,7 +58,8 @@ impl Shared {
             position,
             silence: last_contact,
             // A replica that failed to apply the stream must not be elected with its data.
-            is_unfit: node.data().failure().has_failed(),
+            is_unfit: node.persistence().disk_health().prevents_promotion(clock::monotonic())
+                || node.data().failure().has_failed(),
             is_synced: is_replica && is_synced,
             is_linked: is_replica && is_linked,
             has_primary_lost_data: is_replica && link.has_primary_lost_data,

@@ -171,9 +171,7 @@ impl Host for ServerHost {
         let (node, now) = (&self.node, clock::monotonic());
         let loops = node.connections().loops().mailboxes().iter();
         let served_at = loops.filter_map(|mailbox| mailbox.served_at()).min();
-        let rejects_writes = node.persistence().saves().last_failed()
-            && node.settings().stop_writes_on_bgsave_error.get()
-            && !node.settings().save.get().is_empty();
+        let rejects_writes = node.has_snapshot_error();
         let is_disk_full = node.persistence().append_only().refuses();
         let link = &node.role().replication().state().link;
         let is_receiving = match link.state {
