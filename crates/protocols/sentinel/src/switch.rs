@@ -156,13 +156,15 @@ impl Sentinel {
         true
     }
 
-    /// Clears the replicas, sentinels and health state of a group (`SENTINEL RESET`).
+    /// Clears the replicas, sentinels and health state of a group (`SENTINEL RESET`), except for the sentinels that
+    /// the lease depends on.
     pub(crate) fn reset_group(&mut self, name: &str, now: Millis) {
+        let retained = self.sentinels_retained_by_reset(name, now);
         let Some(group) = self.groups.get_mut(name) else { return };
-        let others: Vec<InstanceId> =
-            group.replicas.values().chain(group.sentinels.values()).copied().collect();
+        let others = group.replicas.values().chain(group.sentinels.values()).copied();
+        let others: Vec<InstanceId> = others.filter(|id| !retained.contains(id)).collect();
         group.replicas.clear();
-        group.sentinels.clear();
+        group.sentinels.retain(|_, id| retained.contains(id));
         group.objectively_down = None;
         group.failover = None;
         group.start_at = None;

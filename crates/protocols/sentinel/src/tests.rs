@@ -3,6 +3,7 @@
 mod commands;
 mod disputes;
 mod fast_failover;
+mod fence;
 mod interrupted;
 mod names;
 pub(crate) mod net;

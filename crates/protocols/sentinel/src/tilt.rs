@@ -6,8 +6,8 @@
 //!
 //! During the pause, the other sentinels may have elected another primary, or started to. This sentinel therefore
 //! queries them, and treats the primary as [unconfirmed](Sentinel::is_primary_confirmed) until a majority reports the same
-//! primary, all connected sentinels have replied, and replaced primaries have become replicas. A server with an
-//! embedded sentinel blocks its clients during that time. The wait times out if sentinels do not reply, but not while
+//! primary, all connected sentinels have replied and see it as up, and replaced primaries have become replicas. A server
+//! with an embedded sentinel blocks its clients during that time. The wait times out if sentinels do not reply, but not while
 //! one [reports a newer primary](Sentinel::is_superseded): the new configuration will arrive, however slow a disk is.
 
 use crate::action::{Level, Reply};
@@ -31,9 +31,11 @@ const REPLIES_WAIT_MAX: Millis = Millis(3_000);
 pub(crate) enum PrimaryView {
     /// The same server.
     Same,
+    /// The same server, which the sentinel has marked as down. It can start an election at any moment.
+    Down,
     /// A different server, possibly from an older configuration.
     Other,
-    /// The sentinel has a newer configuration, or has been elected to replace the primary.
+    /// The sentinel has a newer configuration, or has started a failover.
     Later,
 }
 
@@ -64,8 +66,8 @@ impl Sentinel {
             && (is_late || self.groups.values().all(|group| self.agree(group, since)))
     }
 
-    /// Returns whether other sentinels have elected a new primary during a pause, and this sentinel has not adopted
-    /// that configuration yet.
+    /// Returns whether other sentinels have started to replace the primary during a pause, and this sentinel has not
+    /// adopted the result yet.
     pub fn is_superseded(&self, now: Millis) -> bool {
         let Some(since) = self.woke_at else { return false };
         let peers = self.groups.values().flat_map(|group| group.sentinels.values());
@@ -83,6 +85,7 @@ impl Sentinel {
             let word = peer.peer().and_then(|state| state.word);
             match word.filter(|(_, at)| *at >= since + PROPAGATION_MAX) {
                 Some((PrimaryView::Same, _)) => agreeing += 1,
+                Some((PrimaryView::Down, _)) => return false,
                 None if peer.command.up => return false,
                 _ => {}
             }
@@ -113,12 +116,15 @@ impl Sentinel {
         let epoch =
             replies::field(&row, "config-epoch").and_then(|word| text_number(word.as_bytes()));
         let is_later = epoch.is_some_and(|epoch: u64| epoch > group.config_epoch);
-        // A candidate that is still waiting for votes may lose, so it does not count.
-        let replaces = [Step::SelectReplica, Step::SendPromotion, Step::WaitPromotion];
+        // A candidate counts too, because it continues if the primary returns while it waits for votes.
+        let replaces =
+            [Step::WaitStart, Step::SelectReplica, Step::SendPromotion, Step::WaitPromotion];
+        let is_down = replies::field(&row, "flags").is_some_and(|flags| flags.contains("s_down"));
         let is_replaced = replies::field(&row, "failover-state")
             .is_some_and(|word| replaces.iter().any(|step| step.word() == word));
         let word = match is_same {
             _ if is_replaced || is_later => PrimaryView::Later,
+            true if is_down => PrimaryView::Down,
             true => PrimaryView::Same,
             false => PrimaryView::Other,
         };

@@ -49,9 +49,13 @@ fn detect_failures(server: &Server) {
 }
 
 fn configure_sentinel(server: &Server, line: &str) {
+    assert_eq!(query_sentinel(server, line), "OK");
+}
+
+fn query_sentinel(server: &Server, line: &str) -> String {
     let port = server.connect().call(&["config", "get", "sentinel-port"]).field("sentinel-port");
     let mut sentinel = Client::new(TcpStream::connect(format!("127.0.0.1:{port}")).unwrap());
-    assert_eq!(ask(&mut sentinel, line), "OK");
+    ask(&mut sentinel, line)
 }
 
 #[test]
@@ -98,6 +102,26 @@ fn an_isolated_primary_holds_writes_until_it_has_a_lease_again() {
     primary.wait_for_parked(1);
     second.signal("CONT");
     writer.expect(b"+OK\r\n");
+}
+
+#[test]
+fn an_isolated_primary_confirms_no_write_even_after_a_reset() {
+    let [primary, second, third] = group_with(&["--fence-isolated-primary", "yes"]);
+    let mut writer = primary.connect();
+    assert_eq!(ask(&mut writer, "set k 1"), "OK");
+    assert_eq!(ask(&mut writer, "wait 2 0"), "Integer(2)");
+    second.freeze();
+    third.freeze();
+    detect_failures(&primary);
+    primary.wait_for_info("redoubt_lease_ms", 0);
+    assert_eq!(query_sentinel(&primary, "sentinel reset g"), "Integer(1)");
+    assert!(query_sentinel(&primary, "info sentinel").contains("sentinels=3"));
+    assert_eq!(ask(&mut writer, "wait 1 1"), "Integer(0)");
+    writer.send(&request(&["wait", "2", "0"]));
+    primary.wait_for_info("blocked_clients", 1);
+    second.signal("CONT");
+    third.signal("CONT");
+    writer.expect(b":2\r\n");
 }
 
 #[test]

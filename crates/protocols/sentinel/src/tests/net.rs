@@ -93,6 +93,8 @@ pub struct Net {
     /// The number of AUTH commands that sentinels have received.
     pub auth_requests: usize,
     queue: BTreeMap<(Millis, u64), Delivery>,
+    /// The requests that each frozen server has not read yet.
+    frozen: BTreeMap<u16, Vec<Delivery>>,
     callers: BTreeMap<u64, (usize, LinkId)>,
     sequence: u64,
 }
@@ -120,6 +122,7 @@ impl Net {
             authenticated: BTreeSet::new(),
             auth_requests: 0,
             queue: BTreeMap::new(),
+            frozen: BTreeMap::new(),
             callers: BTreeMap::new(),
             sequence: 0,
         };
@@ -198,6 +201,17 @@ impl Net {
             for link in broken {
                 self.deliver(Delivery::Closed(index, link));
             }
+        }
+    }
+
+    /// Stops a server. Unlike a paused one, it serves its requests after [`Net::thaw`].
+    pub fn freeze(&mut self, port: u16) {
+        self.frozen.insert(port, Vec::new());
+    }
+
+    pub fn thaw(&mut self, port: u16) {
+        for request in self.frozen.remove(&port).unwrap() {
+            self.arrive(request);
         }
     }
 
@@ -361,6 +375,9 @@ impl Net {
                     self.nodes[index].machine.handle_reply(self.now, link, &reply);
                     self.perform(index);
                 }
+            }
+            Delivery::ToServer(port, ..) if self.frozen.contains_key(&port) => {
+                self.frozen.entry(port).or_default().push(delivery);
             }
             Delivery::ToServer(port, index, link, command) => {
                 if self.reaches(index, port) {

@@ -9,9 +9,12 @@
 //! when the role was last confirmed. If the confirming thread was paused too, commands that access keys wait for a new
 //! confirmation, for at most [`HELD_MAX`].
 //!
+//! In both cases, `WAIT` counts no replica ([`Role::may_be_replaced`]).
+//!
 //! After a switchover, the old primary also reports its successor to the embedded sentinel through the fence, and
 //! a lossless server reports the elected primary.
 
+use crate::role::Role;
 use crate::role::pause::Extent;
 use crate::waker::Waker;
 use base::lock::{Mutex, Rank};
@@ -216,6 +219,15 @@ impl Fence {
     /// Returns whether clients are blocked at `now` because of a process pause.
     pub fn holds(&self, now: Millis) -> bool {
         now.0 < self.held_until.load(Ordering::Acquire)
+    }
+}
+
+impl Role {
+    /// Returns whether a successor of this primary may have been selected. The other replicas still acknowledge writes
+    /// then, and discard them when they are reconfigured. If this returns false, any later selection sees the offsets
+    /// that were acknowledged before the call.
+    pub(crate) fn may_be_replaced(&self) -> bool {
+        self.needs_fence() && self.fence.extent(base::clock::monotonic()).is_some()
     }
 }
 
