@@ -1,6 +1,7 @@
 //! Scenario tests that run real state machines on a simulated network.
 
 mod commands;
+mod disks;
 mod disputes;
 mod fast_failover;
 mod fence;

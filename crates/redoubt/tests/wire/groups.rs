@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 
 /// Returns whether the server is a primary. A promotion may close the connection.
-fn is_primary(server: &Server) -> bool {
+pub(crate) fn is_primary(server: &Server) -> bool {
     let mut client = server.connect();
     client.send(&request(&["role"]));
     let answer = client.try_reply().unwrap();
@@ -23,7 +23,7 @@ fn group() -> [Server; 3] {
 }
 
 /// Like [`group`], with additional options for every server.
-fn group_with(common: &[&str]) -> [Server; 3] {
+pub(crate) fn group_with(common: &[&str]) -> [Server; 3] {
     let sentinels = [(); 3].map(|()| ports::free(1).unwrap());
     let start = |index: usize, options: &[&str]| {
         let port = sentinels[index].to_string();
@@ -44,7 +44,7 @@ fn group_with(common: &[&str]) -> [Server; 3] {
 }
 
 /// Shortens the timeout of a server's sentinel, which a busy host does not reach until then.
-fn detect_failures(server: &Server) {
+pub(crate) fn detect_failures(server: &Server) {
     configure_sentinel(server, "sentinel set g down-after-milliseconds 1000");
 }
 

@@ -16,6 +16,7 @@ mod credentials;
 mod data_directory;
 mod databases;
 mod debugger;
+mod disk_failover;
 mod doctor;
 mod drill;
 mod durable;

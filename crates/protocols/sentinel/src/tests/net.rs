@@ -47,6 +47,8 @@ pub struct Server {
     pub supports_switchover: bool,
     /// The hostname that the server announces. Its primary also lists it under its IP address, which it used before.
     pub announces: Option<&'static str>,
+    /// The lines of INFO that describe the disk.
+    pub disk: &'static str,
     subscribers: Vec<(usize, LinkId)>,
 }
 
@@ -433,6 +435,9 @@ impl Net {
             name if server.loads && name != b"INFO" => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
             }
+            b"PING" if server.follows.is_none() && server.disk.contains("failing") => {
+                Reply::Error("MISCONF Errors writing to the AOF file".to_owned())
+            }
             b"PING" => Reply::Status("PONG".to_owned()),
             b"INFO" => Reply::bulk(info),
             b"SUBSCRIBE" => {
@@ -479,6 +484,7 @@ impl Net {
         let server = &self.servers[&port];
         let mut text =
             format!("run_id:{}\r\nslave_priority:{}\r\n", server.run_id, server.priority);
+        text += server.disk;
         let _ = write!(text, "loading:{}\r\n", u8::from(server.loads));
         if let Some(primary) = server.follows {
             let leader = self.servers.get(&primary);
@@ -565,6 +571,7 @@ fn server(random: &mut Random, replid: RunId, follows: Option<u16>) -> Server {
         identity: None,
         sync_ms: 0,
         supports_switchover: true,
+        disk: "",
         announces: None,
         subscribers: Vec::new(),
     }

@@ -15,6 +15,14 @@ fn a_primary_that_cannot_save_a_snapshot_switches_over() {
 }
 
 #[test]
+fn a_primary_with_a_slow_disk_switches_over() {
+    let servers = group(3);
+    servers[0].connect().set("lossless-election-timeout", "1000");
+    crate::disk_failover::write_slowly_until_demoted(&servers[0]);
+    elected(servers[1..].iter());
+}
+
+#[test]
 fn a_hung_primary_is_replaced() {
     let servers = group(3);
     let mut client = servers[0].connect();
