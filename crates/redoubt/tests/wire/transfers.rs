@@ -1,13 +1,13 @@
 //! Atomic slot migration under client traffic.
 
-use crate::cluster::{Node, cluster, cluster_with, start_in, start_with};
+use crate::cluster::{Node, cluster, cluster_with, detect_failures, start_in, start_with};
 use crate::server::{Client, ask, request, wait_until};
 use keyspace::Slot;
 use resp::value::Value;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fs;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -285,16 +285,10 @@ fn slots_stay_at_the_source_if_a_replica_of_the_target_stops_acknowledging() {
     let nodes = cluster();
     // Slot 866.
     nodes[0].ok("set hello world");
-    let mut replica = TcpStream::connect(("127.0.0.1", nodes[1].server.port)).unwrap();
-    replica.write_all(b"REPLCONF listening-port 1\r\nPSYNC ? -1\r\n").unwrap();
+    let mut replica = stalled_replica(&nodes[1]);
     let mut acknowledge = |offset: u64| {
         replica.write_all(&request(&["REPLCONF", "ACK", &offset.to_string()])).unwrap();
     };
-    let is_online = || {
-        acknowledge(nodes[1].server.info("master_repl_offset"));
-        nodes[1].ask("info replication").contains(",state=online,")
-    };
-    wait_until(is_online, || nodes[1].ask("info replication"));
     // With keys and without, the replica acknowledges everything except the grant.
     for range in [MOVING, "866 866", "5000 5001"] {
         nodes[0].start_migration(range, &nodes[1].ask("cluster myid"));
@@ -326,4 +320,104 @@ fn values_in_tiered_storage_migrate_under_writes() {
     nodes[1].wait_for_transfer("success");
     writer.round("cold");
     assert_eq!(nodes[1].server.info("tier_keys"), KEYS as u64);
+}
+
+/// Connects a replica that acknowledges the current offset of `primary`, and no later one.
+fn stalled_replica(primary: &Node) -> TcpStream {
+    let mut replica = TcpStream::connect(("127.0.0.1", primary.server.port)).unwrap();
+    replica.write_all(b"REPLCONF listening-port 1\r\nPSYNC ? -1\r\n").unwrap();
+    let is_online = || {
+        let offset = primary.server.info("master_repl_offset").to_string();
+        replica.write_all(&request(&["REPLCONF", "ACK", &offset])).unwrap();
+        primary.ask("info replication").contains(",state=online,")
+    };
+    wait_until(is_online, || primary.ask("info replication"));
+    replica
+}
+
+#[test]
+fn a_target_revokes_the_grant_before_it_deletes_staged_keys() {
+    let nodes = cluster();
+    let replica = stalled_replica(&nodes[1]);
+    let mut source = nodes[1].server.connect();
+    let receive =
+        format!("cluster receiveslots {} {} 866 866", "a".repeat(40), nodes[0].ask("cluster myid"));
+    wait_until(
+        || ask(&mut source, &receive) == "OK",
+        || "the target refuses the import".to_owned(),
+    );
+    assert_eq!(ask(&mut source, "set hello world"), "OK");
+    drop(source);
+    let lines = BufReader::new(replica).split(b'\n').map(Result::unwrap);
+    let mut before_deletion = lines.take_while(|line| line != b"DEL\r" && line != b"UNLINK\r");
+    assert!(before_deletion.any(|line| line == b"GRANTSLOTS\r"));
+    assert!(before_deletion.any(|line| line == b"-1\r"));
+}
+
+#[test]
+fn the_successor_of_a_source_queries_the_outcome_of_its_grant() {
+    let mut nodes = cluster_with(&[
+        "--cluster-slot-migration-write-pause-timeout",
+        "90000",
+        "--enable-debug-command",
+        "yes",
+    ]);
+    let mut client = nodes[0].server.connect();
+    // Slot 866.
+    assert_eq!(ask(&mut client, "set hello world"), "OK");
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
+    // The source cannot send its grant while the other primaries ignore its pings.
+    for node in &nodes[1..3] {
+        node.ok("debug drop-cluster-packet-filter 0");
+    }
+    nodes[0].start_migration(MOVING, &nodes[1].ask("cluster myid"));
+    let path = nodes[3].server.dir.path().join("nodes.conf");
+    let config = || fs::read_to_string(&path).unwrap();
+    wait_until(|| config().contains("peerGranted"), config);
+    assert_eq!(nodes[0].transfer().0, "failover-granted");
+    let _dir = nodes.remove(0).server.kill();
+    for node in &nodes[..2] {
+        node.ok("debug drop-cluster-packet-filter -1");
+    }
+    detect_failures(&nodes);
+    nodes[2].wait_for_transfer("failed");
+    assert!(nodes[2].transfer().1.contains("NOTTAKEN"), "{:?}", nodes[2].transfer());
+    nodes[2].wait("get hello", |text| text == "world");
+}
+
+/// Starts a cluster whose second node has the key `c`, in slot 7365, and regards the replica of the first as electable.
+fn cluster_with_key() -> Vec<Node> {
+    let nodes = cluster();
+    nodes[1].ok("set c 1");
+    nodes[1].wait("cluster nodes", |text| !text.contains("nofailover"));
+    nodes
+}
+
+#[test]
+fn a_migration_waits_for_a_disconnected_replica_of_the_target() {
+    let nodes = cluster_with_key();
+    nodes[3].server.freeze();
+    nodes[0].ask("client kill type replica");
+    nodes[0].wait("info replication", |text| text.contains("connected_slaves:0"));
+    nodes[1].start_migration("7365 7365", &nodes[0].ask("cluster myid"));
+    nodes[1].server.wait_for_log("for a disconnected replica");
+    nodes[1].ok("set c 2");
+    nodes[3].server.signal("CONT");
+    nodes[1].wait_for_transfer("success");
+    assert_eq!(nodes[0].ask("get c"), "2");
+}
+
+#[test]
+fn migrate_retains_a_key_until_the_replica_of_the_target_has_it() {
+    let nodes = cluster_with_key();
+    nodes[0].ok(&format!("cluster setslot 7365 importing {}", nodes[1].ask("cluster myid")));
+    nodes[1].ok(&format!("cluster setslot 7365 migrating {}", nodes[0].ask("cluster myid")));
+    let migrate = format!("migrate 127.0.0.1 {} c 0", nodes[0].server.port);
+    nodes[3].server.freeze();
+    let reply = nodes[1].ask(&format!("{migrate} 1000"));
+    assert!(reply.starts_with("IOERR"), "{reply}");
+    assert_eq!(nodes[1].ask("get c"), "1");
+    nodes[3].server.signal("CONT");
+    nodes[1].ok(&format!("{migrate} 60000 replace"));
+    assert_eq!(nodes[3].dbsize(), "Integer(1)");
 }

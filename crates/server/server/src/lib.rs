@@ -18,6 +18,7 @@ mod standby;
 mod state_file;
 pub mod supervisor;
 mod syslog;
+mod target_replicas;
 pub mod title;
 mod tls;
 

@@ -6,15 +6,21 @@
 //!
 //! The replies to AUTH and SELECT are awaited before any key is sent, so that a key never ends up in the wrong
 //! database. The same applies to INFO, if a key needs a different encoding for Valkey 9.
+//!
+//! The keys of a slot that migrates to a Redoubt node count as delivered only once its replicas have them. A failover of
+//! the target would otherwise lose keys of any age.
 
+use crate::target_replicas;
 use base::lock::{Mutex, Rank};
 use base::thread::{self, OnPanic};
 use base::{HostPort, Millis};
 use engine::Node;
 use engine::data::migration::{Delivery, Migration, SerializedKey};
 use engine::pipeline::Worker;
+use keyspace::Slot;
 use net::peer::{BlockingLink, LinkError, Peer};
 use rdb::payload;
+use resp::Value;
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,10 +32,14 @@ use std::time::Duration;
 const LANES_MAX: usize = 4;
 /// How long an idle connection is cached.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest WAIT on the target, after which its replicas are counted again.
+const WAIT_STEP: Millis = Millis(100);
 
 const CONNECTING: &str = "IOERR error or timeout connecting to the client";
 const WRITING: &str = "IOERR error or timeout writing to target instance";
 const READING: &str = "IOERR error or timeout reading to target instance";
+const UNREPLICATED: &str = "IOERR error or timeout waiting for the replicas of the target instance. \
+                            The keys remain on this node; retry with REPLACE";
 
 /// The MIGRATE threads of a server.
 #[derive(Debug)]
@@ -195,6 +205,7 @@ impl Connections {
         let peer = (named.host, port, target.login.clone());
         // In a cluster, the target does not own the slot yet.
         let verb: &[u8] = if node.data().slots().is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
+        let needs_replicas = importing_replicas(node, migration) > 0;
         let known = self.open.remove(&peer);
         let was_cached = known.is_some();
         let mut result = self.attempt(node, &peer, known, (migration, verb), &mut delivery);
@@ -203,7 +214,17 @@ impl Connections {
         {
             result = self.attempt(node, &peer, None, (migration, verb), &mut delivery);
         }
+        // Only a successful attempt caches its connection.
+        if needs_replicas && let Some(mut cached) = self.open.remove(&peer) {
+            result = await_replicas(node, &mut cached.link, migration);
+            if result.is_ok() {
+                self.open.insert(peer, cached);
+            }
+        }
         if let Err(failure) = result {
+            if needs_replicas {
+                delivery.taken.clear();
+            }
             delivery.error = Some(match failure {
                 Failure::Lost(text) => text.to_owned(),
                 Failure::Final(text) => text,
@@ -283,6 +304,51 @@ fn connect(
         _ => Failure::Final(WRITING.to_owned()),
     })?;
     Ok(CachedConnection { link, db: 0, is_valkey: None, used_at: base::clock::monotonic() })
+}
+
+/// Returns the number of replicas that should have the keys before this node deletes them, according to the cluster bus.
+fn importing_replicas(node: &Node, migration: &Migration) -> usize {
+    let cluster = node.services().cluster().filter(|_| !migration.target.copy);
+    let first = migration.serialized_keys.first();
+    cluster
+        .zip(first)
+        .map_or(0, |(cluster, first)| cluster.importing_replicas(Slot::of(&first.key).0))
+}
+
+/// Waits until the connected replicas of the target have acknowledged the keys or have failed.
+fn await_replicas(
+    node: &Node,
+    link: &mut BlockingLink,
+    migration: &Migration,
+) -> Result<(), Failure> {
+    let timeout = migration.target.timeout;
+    let started = base::clock::monotonic();
+    let step_ms = (timeout.0 / 2).clamp(1, WAIT_STEP.0).to_string();
+    // The login of MIGRATE requires no command other than RESTORE-ASKING.
+    let is_unavailable = |reply: &Value| {
+        reply.as_error().is_some_and(|text| {
+            text.starts_with("NOPERM") || text.starts_with("ERR unknown command")
+        })
+    };
+    loop {
+        let expected = importing_replicas(node, migration);
+        let info = link.call(&target_replicas::QUERY).map_err(|error| reading(&error))?;
+        let required = expected.min(target_replicas::count_online(&info));
+        // WAIT also fails if the target has become a replica since it accepted the keys.
+        let reply = link
+            .call(&["WAIT", &required.to_string(), &step_ms])
+            .map_err(|error| reading(&error))?;
+        match reply {
+            Value::Integer(count)
+                if usize::try_from(count).is_ok_and(|count| count >= required) =>
+            {
+                return Ok(());
+            }
+            Value::Integer(_) if base::clock::monotonic().since(started) < timeout => {}
+            _ if is_unavailable(&reply) => return Ok(()),
+            _ => return Err(Failure::Final(UNREPLICATED.to_owned())),
+        }
+    }
 }
 
 /// Returns whether the server is Valkey 9 or later. A server that reports no Valkey version is treated as Redis.

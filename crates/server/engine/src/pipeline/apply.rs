@@ -293,6 +293,7 @@ impl Worker<'_> {
     }
 
     /// Handles `CLUSTER GRANTSLOTS name epoch first last [first last ...]`: the primary is about to own these slots.
+    /// The epoch -1, which earlier releases ignore, revokes the grant.
     fn handle_grant(&self, request: Request<'_>) {
         let number = |at: usize| {
             let number = values::string::parse_i64(request.argument(at));
@@ -304,8 +305,10 @@ impl Worker<'_> {
         }
         let ranges = (4..request.len()).step_by(2).filter_map(|at| slot(at).zip(slot(at + 1)));
         let slots = ranges.flat_map(|(first, last)| first..=last).collect();
-        if let (Some(cluster), Some(above)) = (self.node.services().cluster(), number(3)) {
-            cluster.granted_to_primary(slots, above);
+        let Some(cluster) = self.node.services().cluster() else { return };
+        match number(3) {
+            Some(above) => cluster.granted_to_primary(slots, above),
+            None => cluster.refused_by_primary(&slots),
         }
     }
 

@@ -10,7 +10,8 @@ use crate::effects::Event;
 use crate::gates::{PAUSED, PAUSED_WRITES};
 use crate::keys::KeyLocation;
 use crate::telemetry::access_flags;
-use cluster::Ledger;
+use base::RunId;
+use cluster::{Ledger, SlotSet};
 use keyspace::{DbId, DbOwner, Shard, Slot};
 use std::thread;
 
@@ -46,8 +47,36 @@ impl Worker<'_> {
     }
 
     /// Deletes the staged keys of slots whose import did not complete.
-    pub fn drop_staged(&mut self, slots: impl IntoIterator<Item = Slot>) -> usize {
-        self.process_slots(Operation::DropStaged, slots)
+    pub fn drop_staged(&mut self, slots: &SlotSet) -> usize {
+        let has_keys = slots.iter().any(|slot| self.node.keys_of_slot(Slot(slot)).staged > 0);
+        if has_keys && !self.node.role().is_voter() {
+            self.revoke_grant(slots);
+        }
+        self.process_slots(Operation::DropStaged, slots.iter().map(Slot))
+    }
+
+    /// Logs that any grant of `slots` is void. A replica that is promoted during the deletion would otherwise claim them with
+    /// a part of their keys.
+    fn revoke_grant(&mut self, slots: &SlotSet) {
+        let node = self.node;
+        let name = RunId::zero();
+        let bounds = slots.ranges().into_iter().flat_map(<[u16; 2]>::from);
+        let bounds: Vec<String> = bounds.map(|slot| slot.to_string()).collect();
+        let mut record: Vec<&[u8]> =
+            vec![b"CLUSTER", b"GRANTSLOTS", name.as_str().as_bytes(), b"-1"];
+        record.extend(bounds.iter().map(String::as_bytes));
+        self.enter();
+        while node.originates() && node.active_gates() & (PAUSED | PAUSED_WRITES) != 0 {
+            self.leave();
+            thread::park_timeout(POLL_INTERVAL);
+            self.enter();
+        }
+        if node.originates() {
+            self.effects.begin(node);
+            self.effects.push(DbId::ZERO, &record);
+            self.effects.perform(node);
+        }
+        self.leave();
     }
 
     /// Moves the staged keys of slots that this node now owns to their final databases.

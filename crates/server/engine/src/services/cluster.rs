@@ -46,6 +46,12 @@ pub trait ClusterService: Send + Sync {
     /// Handles a grant of slots to this node's primary, which is about to claim them with an epoch above `above`.
     fn granted_to_primary(&self, slots: SlotSet, above: u64);
 
+    /// Handles the refusal of granted slots by this node's primary, which is about to delete their keys.
+    fn refused_by_primary(&self, slots: &SlotSet);
+
+    /// Returns the number of replicas that must have the keys of a migrating `slot` before `MIGRATE` deletes them.
+    fn importing_replicas(&self, slot: u16) -> usize;
+
     /// Returns the shards of the cluster.
     fn shards(&self) -> Vec<ShardView>;
 
@@ -84,6 +90,12 @@ pub trait ClusterService: Send + Sync {
 
     /// Returns the slots that this lossless primary does not serve, because another shard claims them too.
     fn contested_slots(&self) -> SlotSet;
+
+    /// Returns whether a replica could win a manual failover against this node, with its vote only if it `can_vote`.
+    fn is_replaceable(&self, can_vote: bool) -> bool;
+
+    /// Requests a manual failover from the replica `id`.
+    fn switch_over_to(&self, id: RunId);
 
     /// Returns whether a slot migration from or to this node is in progress.
     fn is_migrating(&self) -> bool;

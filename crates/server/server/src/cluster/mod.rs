@@ -268,6 +268,14 @@ impl ClusterService for Handle {
         self.shared.machine.lock().note_grant(slots, above);
     }
 
+    fn refused_by_primary(&self, slots: &SlotSet) {
+        self.shared.machine.lock().revoke_grant(slots);
+    }
+
+    fn importing_replicas(&self, slot: u16) -> usize {
+        self.shared.machine.lock().importing_replicas(slot)
+    }
+
     fn shards(&self) -> Vec<ShardView> {
         self.shared.machine.lock().shard_views()
     }
@@ -310,6 +318,18 @@ impl ClusterService for Handle {
 
     fn first_ledger(&self, id: RunId) -> ::cluster::Ledger {
         self.shared.machine.lock().first_ledger(id, base::clock::unix_us())
+    }
+
+    fn is_replaceable(&self, can_vote: bool) -> bool {
+        self.shared.machine.lock().is_replaceable(can_vote)
+    }
+
+    fn switch_over_to(&self, id: RunId) {
+        let mut machine = self.shared.machine.lock();
+        let now = self.shared.learn(&mut machine);
+        machine.request_switchover_to(now, id);
+        drop(machine);
+        self.shared.wake.wake();
     }
 
     fn is_migrating(&self) -> bool {

@@ -34,6 +34,8 @@ use target::{Pipeline, Reply, Sink, Target};
 
 /// Polling interval.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Polling interval while clients are paused for a round trip on the bus.
+const GRANT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Delay before a request to the target is retried.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time allowed for the target to delete its stale keys in these slots.
@@ -118,6 +120,7 @@ fn to_redoubt(shared: &Shared, task: MigrationTask) -> Result<(), MigrationError
     begin(shared, &task, &mut target)?;
     let mut mover = Mover::new(shared, task, target, Dialect::Redis);
     mover.copy()?;
+    mover.await_replicas()?;
     mover.follow()?;
     mover.hold()?;
     mover.send_listener_state()?;
@@ -214,6 +217,21 @@ struct Mover<'s, S> {
 }
 
 impl Mover<'_, Pipeline> {
+    /// Forwards writes until every replica that could replace the target is connected to it.
+    fn await_replicas(&mut self) -> Result<(), MigrationError> {
+        loop {
+            self.carry_on(Phase::Following)?;
+            let online = self.target.sink.online_replicas()?;
+            let now = clock::monotonic();
+            if !self.shared.machine.lock().awaits_target_replicas(now, self.task.name, online) {
+                self.target.sink.replicas_min = online;
+                return Ok(());
+            }
+            self.forward_writes()?;
+            thread::sleep(RETRY_DELAY);
+        }
+    }
+
     /// Sends the change listener's state for the slots, which belongs to their data.
     fn send_listener_state(&mut self) -> Result<(), MigrationError> {
         let Some(listener) = self.shared.node.services().change_listener() else { return Ok(()) };
@@ -333,13 +351,25 @@ impl<'s, S: Sink> Mover<'s, S> {
         self.target.sink.deliver(REPLICAS_LATE_HELD)
     }
 
-    /// Grants the slots, and returns the epoch above which the target must claim them.
+    /// Grants the slots, and waits until the grant survives a restart or a failover of this node. Returns the epoch above
+    /// which the target must claim them.
     fn save_grant(&self) -> Result<u64, MigrationError> {
         self.carry_on(Phase::Holding)?;
         let above =
             self.shared.machine.lock().grant(self.task.name).map_err(MigrationError::Stopped)?;
+        let since = clock::monotonic();
         self.shared.save()?;
-        Ok(above)
+        loop {
+            let now = clock::monotonic();
+            let is_known = self.shared.machine.lock().announce_grant(now, self.task.name, since);
+            // A reply may have reported a successor.
+            self.carry_on(Phase::Granted)?;
+            if is_known {
+                return Ok(above);
+            }
+            self.shared.wake.wake();
+            thread::sleep(GRANT_POLL_INTERVAL);
+        }
     }
 
     /// Checks that the migration has not been cancelled and can continue.

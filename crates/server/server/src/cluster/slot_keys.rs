@@ -81,7 +81,7 @@ fn run(shared: &Shared, tasks: &Receiver<SlotTask>) {
             SlotTask::Delete(slots) => delete(shared, &mut worker, &slots),
             SlotTask::Arrived(StagedKeyWork { publish, drop }) => {
                 if !drop.is_empty() {
-                    worker.drop_staged(drop.iter().map(Slot));
+                    worker.drop_staged(&drop);
                     shared.machine.lock().handle_dropped();
                 }
                 publish_all(shared, &mut worker, &publish);

@@ -2,6 +2,7 @@
 
 use crate::cluster::error::MigrationError;
 use crate::cluster::shared::Shared;
+use crate::target_replicas;
 use base::{Millis, RunId};
 use engine::data::slots::SerializedKey;
 use keyspace::DbId;
@@ -54,6 +55,8 @@ pub(super) struct Pipeline {
     awaited: usize,
     /// The target replies to a write only once it is committed.
     is_lossless: bool,
+    /// The number of replicas that must acknowledge the writes, even if they disconnect.
+    pub(super) replicas_min: usize,
 }
 
 impl<S: Sink> Target<S> {
@@ -139,7 +142,7 @@ impl Pipeline {
         }
         let options = Peer::Cluster.options(node, timeout).with_login(Login::of(node));
         let link = BlockingLink::connect(at, options).map_err(failed)?;
-        Ok(Pipeline { link, awaited: 0, is_lossless: false })
+        Ok(Pipeline { link, awaited: 0, is_lossless: false, replicas_min: 0 })
     }
 
     /// Announces a migration between lossless shards, and returns the ID of the target's ledger.
@@ -182,19 +185,20 @@ impl Pipeline {
         Ok(refusal.unwrap_or(Reply::Done))
     }
 
+    /// Returns the number of replicas that are connected to the target.
+    pub(super) fn online_replicas(&mut self) -> Result<usize, MigrationError> {
+        self.await_replies()?;
+        let info = self.link.call(&target_replicas::QUERY)?;
+        match info.as_error() {
+            Some(text) => Err(MigrationError::ListReplicas(text.into_owned())),
+            None => Ok(target_replicas::count_online(&info)),
+        }
+    }
+
     /// Waits until the target's replicas have acknowledged all writes.
     pub(super) fn wait_for_replicas(&mut self, longest: Duration) -> Result<(), MigrationError> {
-        let info = self.link.call(&["INFO", "replication"])?;
-        if let Some(text) = info.as_error() {
-            return Err(MigrationError::ListReplicas(text.into_owned()));
-        }
-        let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
-        // Replicas in a full sync will also receive these writes. A replica without a listening port, such as a backup,
-        // is never promoted.
-        let is_successor =
-            |line: &&str| line.contains(",state=online,") && !line.contains(",port=0,");
-        let replicas = text.lines().filter(is_successor);
-        let count = i64::try_from(replicas.count()).unwrap_or(0);
+        let count = self.online_replicas()?.max(self.replicas_min);
+        let count = i64::try_from(count).unwrap_or(i64::MAX);
         if count == 0 {
             return Ok(());
         }
