@@ -115,7 +115,10 @@ fn fast_growing_log_does_not_starve_the_writer() {
     assert!(node.persistence().append_only().status().written < node.role().log().end());
     // `write_all` writes the entire log.
     writer.write_all();
-    assert_eq!(writer.open.as_ref().map(|open| open.written), Some(node.role().log().end()));
+    assert_eq!(
+        writer.open.as_ref().map(|open| open.offsets.written()),
+        Some(node.role().log().end())
+    );
     assert!(!writer.write(now), "there is no more");
 }
 
@@ -130,7 +133,7 @@ fn written_data_is_synced_when_the_disk_is_full() {
     let end = node.role().log().end();
     writer.retry_at = Some(now + RETRY);
     writer = writer.sync_if_due(now + SYNC_AGE);
-    assert_eq!(writer.open.as_ref().map(|open| open.synced), Some(end));
+    assert_eq!(writer.open.as_ref().map(|open| open.offsets.synced()), Some(end));
 }
 
 #[test]
