@@ -1,4 +1,4 @@
-//! `cargo xtask workers`: real Celery, RQ and `BullMQ` workers run through switchovers and a rolling restart.
+//! `cargo xtask workers`: real Celery, RQ and `BullMQ` workers, and Socket.IO servers, run through switchovers and a rolling restart.
 //!
 //! No worker may exit, every job that a producer has enqueued must run, and no application may receive `UNBLOCKED` or
 //! `READONLY`. The switchovers alternate between SENTINEL FAILOVER and FAILOVER. After each, every queue has to complete

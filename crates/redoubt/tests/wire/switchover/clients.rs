@@ -52,7 +52,6 @@ fn messages_wait_for_the_subscribers_of_the_old_primary() {
     let mut publishers = [
         (&old, "PUBLISH room a\r\n", ":3\r\n"),
         (&old, "MULTI\r\nPUBLISH room b\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n*1\r\n:3\r\n"),
-        (&old, "EVAL return(redis.call(ARGV[1],ARGV[2],1)) 0 PUBLISH room\r\n", ":3\r\n"),
         (&new, "PUBLISH room c\r\n", ":3\r\n"),
     ]
     .map(|(server, requests, replies)| {
@@ -60,7 +59,9 @@ fn messages_wait_for_the_subscribers_of_the_old_primary() {
         publisher.send(requests.as_bytes());
         (publisher, replies)
     });
-    new.wait_for_parked(publishers.len());
+    let mut script = old.connect();
+    script.send(b"EVAL return(redis.call(ARGV[1],ARGV[2],1)) 0 PUBLISH room\r\n");
+    new.wait_for_parked(publishers.len() + 1);
     assert_eq!(ask(&mut old.connect(), "set k w"), "OK");
     assert_eq!(ask(&mut new.connect(), "publish __sentinel__:hello x"), "Integer(1)");
     let _subscribers =
@@ -70,9 +71,11 @@ fn messages_wait_for_the_subscribers_of_the_old_primary() {
     }
     let mut publisher = new.connect();
     publisher.send(b"PUBLISH abandoned d\r\n");
-    new.wait_for_parked(1);
+    // The channel of a script is unknown, so it waits for all subscribers.
+    new.wait_for_parked(2);
     new.connect().set(SCALE, "1");
     publisher.expect(b":0\r\n");
+    script.expect(b":3\r\n");
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub enum Framework {
     Celery,
     Rq,
     BullMq,
+    /// Its jobs are broadcasts, which are lost unless the worker is subscribed.
+    SocketIo,
 }
 
 /// A worker and a producer of one framework.
@@ -35,13 +37,15 @@ pub struct Application {
 }
 
 impl Framework {
-    pub const ALL: [Framework; 3] = [Framework::Celery, Framework::Rq, Framework::BullMq];
+    pub const ALL: [Framework; 4] =
+        [Framework::Celery, Framework::Rq, Framework::BullMq, Framework::SocketIo];
 
     pub fn name(self) -> &'static str {
         match self {
             Framework::Celery => "Celery",
             Framework::Rq => "RQ",
             Framework::BullMq => "BullMQ",
+            Framework::SocketIo => "Socket.IO",
         }
     }
 
@@ -58,6 +62,13 @@ impl Framework {
             Framework::BullMq => {
                 workers::bullmq()?;
                 ("node".into(), ["bullmq_jobs.js worker", "bullmq_jobs.js producer"])
+            }
+            Framework::SocketIo => {
+                workers::socket_io()?;
+                (
+                    "node".into(),
+                    ["socketio_broadcasts.js worker", "socketio_broadcasts.js producer"],
+                )
             }
         })
     }

@@ -5,9 +5,10 @@
 use super::clients::{install_node, install_python};
 use super::once;
 use crate::failure::Outcome;
-use crate::workspace;
+use crate::{run, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Returns the directory of the worker programs.
 pub fn programs() -> PathBuf {
@@ -26,13 +27,22 @@ pub fn python() -> Outcome<PathBuf> {
     Ok(venv.join("bin/python3"))
 }
 
-/// Installs `BullMQ`.
+/// Installs `BullMQ`, and the other Node.js packages of the lock file.
 ///
 /// # Errors
 /// Returns an error if Node.js is missing or the packages cannot be downloaded.
 pub fn bullmq() -> Outcome {
     let install = || install_node("BullMQ", programs());
     install_if_changed(&programs(), "package-lock.json", &programs().join("node_modules"), install)
+}
+
+/// Installs Socket.IO, and lints its application.
+///
+/// # Errors
+/// Returns an error if the installation fails or the linter has a finding.
+pub fn socket_io() -> Outcome {
+    bullmq()?;
+    run::output(Command::new("npm").args(["run", "lint"]).current_dir(programs())).map(drop)
 }
 
 /// Runs `install` unless `destination` holds a copy of the current `lock_file`.
