@@ -117,6 +117,32 @@ fn every_change_is_stored_and_any_second_can_be_restored() {
 }
 
 #[test]
+fn a_second_run_does_no_harm_and_verify_detects_a_missing_segment() {
+    let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let store = tempfile::tempdir().unwrap();
+    let address = format!("127.0.0.1:{}", server.port);
+    let run = || command(&["run", &address], store.path());
+    let first = Process(run().stdout(Stdio::null()).spawn().unwrap());
+    let mut client = server.connect();
+    for _ in 0..4 {
+        client.call(&["incr", "n"]);
+        wait_until_stored(&mut client);
+        assert!(!run().output().unwrap().status.success(), "the second run is refused");
+    }
+    drop(first);
+    let files = tempfile::tempdir().unwrap();
+    backup(&["restore", files.path().to_str().unwrap()], store.path());
+    assert_eq!(start_in(files).connect().call(&["get", "n"]), Value::Bulk(b"4".to_vec()));
+
+    let list =
+        |path: &Path| fs::read_dir(path).into_iter().flatten().map(|entry| entry.unwrap().path());
+    let objects = list(store.path()).flat_map(|directory| list(&directory));
+    let segments = objects.filter(|path| path.to_str().unwrap().contains("/log-"));
+    fs::remove_file(segments.min().unwrap()).unwrap();
+    assert!(!command(&["verify"], store.path()).output().unwrap().status.success());
+}
+
+#[test]
 fn a_backup_continues_when_the_password_changes() {
     let server = Server::start(&["--repl-diskless-sync-delay", "0", "--requirepass", "one"]);
     let store = tempfile::tempdir().unwrap();
