@@ -195,7 +195,7 @@ impl World<'_> {
             let position = index(&mut self.kernel().random, members.len() + 1);
             members.insert(
                 position,
-                Member { node, part, stop, start_ms: 0, data: self.data_after(part, stop) },
+                Member { node, part, stop, start_ms: 0, data: self.data_after(node, part, stop) },
             );
         }
         let mut start_ms = 0;
@@ -212,8 +212,10 @@ impl World<'_> {
         if self.one_in(12) { VERY_LONG_MS } else { self.pick(&[SHORT_MS, LONG_MS, LONG_MS]) }
     }
 
-    fn data_after(&self, part: Part, stop: Option<Stop>) -> Data {
+    fn data_after(&self, node: HostId, part: Part, stop: Option<Stop>) -> Data {
         let is_durable = stop.is_none_or(|stop| match stop {
+            // The damage of an earlier round may show only at this start.
+            _ if self.nodes[node].is_damaged.get() => false,
             Stop::Shutdown => self.setup.has_persistence(),
             Stop::Kill => self.setup.has("appendonly yes"),
             Stop::PowerCut => self.setup.has("appendfsync always"),
@@ -238,6 +240,7 @@ impl World<'_> {
         let end = async {
             if self.options.mutation == Some(Mutation::OlderDataWins) {
                 self.damage(node, Fault::OldData);
+                self.nodes[node].is_damaged.set(false);
             }
             self.wait(None, start, |_| None::<()>).await
         };

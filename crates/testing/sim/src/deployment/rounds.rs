@@ -169,10 +169,9 @@ impl World<'_> {
                 *fault == Fault::Reconfiguration && self.setup.topology.is_cluster()
             });
         // A reply waits until a replica has been sent the write.
-        history.is_strict = matches!(failures[..], [] | [(Fault::Kill, _)])
-            && (migrations.is_empty() || !self.setup.topology.has_passive_region());
-        // For its target, an import consists of new writes, which a replica can miss.
-        let may_lose_import = !migrations.is_empty() && !history.is_strict;
+        history.is_strict = matches!(failures[..], [] | [(Fault::Kill, _)]);
+        // An interrupted switchover of clusters ends with a forced promotion, whose shards may disagree on a migration.
+        let may_lose_import = !migrations.is_empty() && self.setup.topology.has_passive_region();
         let mut restarted = strikes
             .iter()
             .filter(|(fault, _)| fault.restarts())
