@@ -2,6 +2,7 @@
 
 pub mod append_only;
 pub mod disk_health;
+mod disk_status;
 pub mod kept_files;
 pub mod saves;
 pub mod snapshot_queues;

@@ -1,12 +1,10 @@
 //! The health of the node's disk, in every mode.
 //!
-//! The AOF writer records its operations, and [`Node::disk_status`] classifies them. The replicas thread compares that with
+//! The AOF writer records its operations, and `disk_status.rs` classifies them. The replicas thread compares that with
 //! the reports of the replicas (`psync::disk`), and records the outcome. No function here accesses the disk.
 
-use crate::node::Node;
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis, clock};
-use conf::AppendFsync;
 pub use psync::disk::DiskStatus;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
@@ -14,10 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 pub const STALL: Millis = Millis(2_000);
 /// The duration of a stall after which a replica is not promoted, even with the newest data. Its promotion would hang.
 const PROMOTABLE_STALL_MAX: Millis = Millis(30_000);
-/// The latency from which a disk is slow if every write waits for a sync.
-const SLOW_WITH_ALWAYS: Millis = Millis(100);
-/// The latency from which a disk is slow otherwise. With `everysec`, a faster one delays hardly any reply.
-const SLOW: Millis = Millis(500);
 /// The idle time after which earlier syncs no longer describe the disk.
 const SAMPLE_AGE_MAX: Millis = Millis(2_000);
 /// How long a disk that was too slow for a primary is not trusted. The load of that role may have been the cause.
@@ -146,33 +140,8 @@ impl DiskHealth {
     }
 
     /// Returns whether an operation takes much longer than the previous ones. A slow disk is thus not stalled in every sync.
-    fn is_stalled(&self, now: Millis) -> bool {
+    pub(super) fn is_stalled(&self, now: Millis) -> bool {
         self.busy_for(now) > STALL + self.sync_latency(now).unwrap_or_default()
-    }
-}
-
-impl Node {
-    /// Returns the condition of the disk at the monotonic time `now`, regardless of the role.
-    pub fn disk_status(&self, now: Millis) -> DiskStatus {
-        let health = self.persistence().disk_health();
-        let syncs_always = self.settings().appendfsync.get() == AppendFsync::Always;
-        let slow = if syncs_always { SLOW_WITH_ALWAYS } else { SLOW };
-        if self.has_snapshot_error() || self.persistence().append_only().refuses() {
-            DiskStatus::Failing
-        } else if !self.settings().appendonly.get() || health.latency(now) < slow {
-            DiskStatus::Healthy
-        } else if health.is_stalled(now) {
-            DiskStatus::Stalled
-        } else {
-            DiskStatus::Slow
-        }
-    }
-
-    /// Returns whether the node rejects writes as a primary, because its last snapshot has failed.
-    pub fn has_snapshot_error(&self) -> bool {
-        self.persistence().saves().last_failed()
-            && self.settings().stop_writes_on_bgsave_error.get()
-            && !self.settings().save.get().is_empty()
     }
 }
 
