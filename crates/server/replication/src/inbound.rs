@@ -103,7 +103,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
     };
     let mut disk_reporter = disk_report::DiskReporter::default();
     while !shared.stopping.load(Ordering::Acquire) {
-        shared.begin_iteration();
+        inbound.sleep_if_paused();
         inbound.take_messages();
         let now = base::clock::monotonic();
         if inbound.machine.poll_timeout().is_some_and(|at| at <= now) {
@@ -133,6 +133,19 @@ pub(super) fn run(shared: &Arc<Shared>) {
 }
 
 impl Inbound<'_> {
+    /// Sleeps during `DEBUG SLEEP`. A `CLIENT KILL` in the same transaction takes effect in its order, as on a server with one
+    /// thread: the link is down during the sleep, or the stream that has arrived meanwhile is not read.
+    fn sleep_if_paused(&mut self) {
+        if self.shared.paused_until.load(Ordering::Acquire) == 0 {
+            return;
+        }
+        self.take_messages();
+        self.publish();
+        self.shared.begin_iteration();
+        // The lock is free only after the transaction has ended.
+        drop(self.node.data().keyspace().global_lock.exclusive());
+    }
+
     /// Reports the durable offset of the append-only file to the state machine.
     fn report_durable(&mut self, now: Millis) {
         let file = self.node.persistence().append_only();
