@@ -5,6 +5,7 @@ use super::faults::Fault;
 use super::setup::{FENCE, Options, Setup, Topology};
 use crate::kernel::Kernel;
 use crate::kernel::disk::Defect;
+use crate::kernel::network::Filter;
 
 /// A broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -147,37 +148,36 @@ impl Mutation {
     }
 
     pub(super) fn apply(self, setup: &Setup, kernel: &mut Kernel) {
-        if matches!(self, Mutation::AlteredPassiveCluster | Mutation::AlteredPassiveGroup) {
+        kernel.network.filter = self.filter();
+        match self {
             // The nodes of each region then agree, so that only the comparison of the regions can fail.
-            kernel.network.unfiltered = setup.site_of(0);
-        }
-        kernel.network.filter = match self {
-            Mutation::SkippedSync => {
-                return kernel
-                    .hosts
-                    .iter_mut()
-                    .for_each(|host| host.disk.defects.push(Defect::LyingSync));
+            Mutation::AlteredPassiveCluster | Mutation::AlteredPassiveGroup => {
+                kernel.network.unfiltered = setup.site_of(0);
             }
-            Mutation::NoFence => return edit_files(kernel, FENCE, ""),
+            Mutation::SkippedSync => {
+                for host in &mut kernel.hosts {
+                    host.disk.defects.push(Defect::LyingSync);
+                }
+            }
+            Mutation::NoFence => edit_files(kernel, FENCE, ""),
             Mutation::ShortHold => {
-                return edit_files(
+                edit_files(
                     kernel,
                     "appendonly yes",
                     "appendonly yes\nlossless-election-timeout 200",
                 );
             }
-            // The faults and the clients apply these.
-            Mutation::ForgottenMode
-            | Mutation::OlderDataWins
-            | Mutation::NoCopies
-            | Mutation::EvictedData
-            | Mutation::NoWatermark
-            | Mutation::SwappedWrites
-            | Mutation::SplitTransaction
-            | Mutation::RepeatedIncrement
-            | Mutation::RevertedOverwrite
-            | Mutation::RevertedRemoval
-            | Mutation::FalseConfirmation => return,
+            Mutation::NoHandover => {
+                edit_files(kernel, "appendonly yes", "appendonly yes\ndisk-failover-timeout 0");
+            }
+            // The filter, the faults or the clients apply the others.
+            _ => {}
+        }
+    }
+
+    /// Returns the change of the packets that the servers send.
+    fn filter(self) -> Filter {
+        match self {
             Mutation::NoTermEnds => |bytes| {
                 let is_heartbeat = String::from_utf8_lossy(&bytes).contains(" heartbeat ");
                 if is_heartbeat { replace(bytes, " after ", " later ") } else { bytes }
@@ -190,13 +190,6 @@ impl Mutation {
                 }
                 bytes
             },
-            Mutation::NoHandover => {
-                return edit_files(
-                    kernel,
-                    "appendonly yes",
-                    "appendonly yes\ndisk-failover-timeout 0",
-                );
-            }
             Mutation::OverstatedWait => {
                 |bytes| if bytes == b":0\r\n" { b":2\r\n".to_vec() } else { bytes }
             }
@@ -224,7 +217,8 @@ impl Mutation {
                     replace(bytes, " vote ", " vote 99")
                 }
             },
-        };
+            _ => |bytes| bytes,
+        }
     }
 }
 

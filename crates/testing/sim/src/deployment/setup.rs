@@ -178,6 +178,32 @@ pub(super) fn endpoint(node: HostId) -> String {
     format!("{}:{PORT}", address_of(node))
 }
 
+fn draw_settings(topology: Topology, options: &Options, random: &mut Random) -> Vec<&'static str> {
+    let specific = match topology {
+        Topology::Group | Topology::Regions | Topology::ActiveRegions => {
+            &["replica-forward yes", FENCE, "sentinel fast-failover main yes"][..]
+        }
+        Topology::Cluster | Topology::ClusterRegions => {
+            &["cluster-forward yes", "cluster-fast-failover yes"]
+        }
+        Topology::LosslessGroup | Topology::LosslessSource => {
+            &["replica-forward yes", "lossless-lease 0"]
+        }
+        Topology::LosslessCluster => {
+            &["cluster-forward yes", "lossless-lease 0", "cluster-fast-failover yes"]
+        }
+    };
+    let mut settings =
+        vec![if topology.is_lossless() { "appendonly yes" } else { pick(random, &PERSISTENCE) }];
+    settings.extend(OPTIONAL.iter().chain(specific).filter(|_| random.one_in(3)));
+    settings.extend(match options.mutation {
+        Some(Mutation::NoFence) => Some(FENCE),
+        Some(Mutation::UnindexedKeys) => Some(SEARCH_WORKERS),
+        _ => None,
+    });
+    settings
+}
+
 impl Setup {
     pub(super) fn draw(options: &Options, random: &mut Random) -> Setup {
         let topology = options.topology.unwrap_or(pick(random, &Topology::DEFAULTS));
@@ -201,31 +227,7 @@ impl Setup {
             shard.sentinels = if random.one_in(2) { shard.nodes() } else { shard.members.clone() };
         }
         let has_redis = random.one_in(2) && topology == Topology::Group && options.redis.is_some();
-        let specific = match topology {
-            Topology::Group | Topology::Regions | Topology::ActiveRegions => {
-                &["replica-forward yes", FENCE, "sentinel fast-failover main yes"][..]
-            }
-            Topology::Cluster | Topology::ClusterRegions => {
-                &["cluster-forward yes", "cluster-fast-failover yes"]
-            }
-            Topology::LosslessGroup | Topology::LosslessSource => {
-                &["replica-forward yes", "lossless-lease 0"]
-            }
-            Topology::LosslessCluster => {
-                &["cluster-forward yes", "lossless-lease 0", "cluster-fast-failover yes"]
-            }
-        };
-        let mut settings = vec![if topology.is_lossless() {
-            "appendonly yes"
-        } else {
-            pick(random, &PERSISTENCE)
-        }];
-        settings.extend(OPTIONAL.iter().chain(specific).filter(|_| random.one_in(3)));
-        settings.extend(match options.mutation {
-            Some(Mutation::NoFence) => Some(FENCE),
-            Some(Mutation::UnindexedKeys) => Some(SEARCH_WORKERS),
-            _ => None,
-        });
+        let mut settings = draw_settings(topology, options, random);
         let mut faults = options.faults.clone();
         if faults.is_empty() {
             let mut possible = Fault::value_variants().to_vec();
