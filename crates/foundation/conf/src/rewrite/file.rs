@@ -86,7 +86,10 @@ fn is_irreplaceable(error: &io::Error) -> bool {
 
 /// Overwrites the file at `path` with a single write that covers all of the old contents. Any excess is filled with
 /// blank lines and then truncated. If the write fails, the old contents are restored.
-pub(super) fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let old = fs::read(path)?;
     let file = OpenOptions::new().write(true).open(path)?;
     let put = |text: &[u8], covered: usize| {

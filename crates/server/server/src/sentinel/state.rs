@@ -52,7 +52,14 @@ impl StateFile {
             let notes = notes.iter().map(|line| format!("{CONFIGURED}{line}\n"));
             let lines = lines.iter().map(|line| format!("{line}\n"));
             let text = std::iter::once(HEAD.to_owned()).chain(notes).chain(lines);
-            file::replace(&self.path, text.collect::<String>().as_bytes())
+            let text: String = text.collect();
+            file::replace(&self.path, text.as_bytes()).or_else(|error| match error.kind() {
+                // The server shares this disk, and a failover needs the vote most when its data has filled it.
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                    file::overwrite(&self.path, text.as_bytes()).map_err(|_| error)
+                }
+                _ => Err(error),
+            })
         } else {
             let usual = texts(&state.defaults);
             conf::sentinel_file(&self.path, &SentinelState { lines, usual })
