@@ -94,7 +94,7 @@ impl Sentinel {
     pub(crate) fn never_synced(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
         let Some(state) = replica.replica() else { return false };
-        if replica.info_at.is_none() {
+        if replica.info_at.is_none() || replica.loading {
             return false;
         }
         if replica.role == Role::Primary {
@@ -156,6 +156,11 @@ impl Sentinel {
         // The history of a primary that is being replaced because it lost data is not that of the group.
         let has_lost_data = group.reboot == Some(Reboot::LostData);
         let of_primary = self.at(group.primary).position.replid;
+        let is_linked = replica.replica().is_some_and(|state| state.link_up);
+        if has_lost_data && is_linked && replica.position.replid == of_primary {
+            let loaded = self.at(group.primary).position.branch_offset.unwrap_or_default();
+            return offset.min(loaded.0);
+        }
         let positions = self.members(group).map(|member| member.position);
         let members: Vec<_> =
             positions.filter(|member| !has_lost_data || member.replid != of_primary).collect();

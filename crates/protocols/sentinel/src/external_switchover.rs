@@ -45,7 +45,7 @@ impl Sentinel {
         self.discover_replica(name, &address, now);
         let failover_target = self.replica_at(name, &address);
         let Some(failover_target) = failover_target.filter(|_| !self.is_unsaved()) else { return };
-        self.start_failover(name, Cause::Manual, now);
+        self.start_failover(name, Cause::Switchover, now);
         let failover = self.groups.get_mut(name).and_then(|group| group.failover.as_mut());
         if let Some(failover) = failover {
             failover.promoted = Some(failover_target);

@@ -113,7 +113,7 @@ impl Sentinel {
             self.event(Level::Warning, "+try-failover", primary);
         }
         self.vote(name, epoch, self.my_id, now);
-        if cause != Cause::Manual {
+        if !cause.is_forced() {
             self.request_votes(name, now);
         }
         // Defer the next step to a later iteration. By then the epoch is on disk or the failover is aborted.
@@ -154,7 +154,7 @@ impl Sentinel {
     fn wait_start(&mut self, name: &str, failover: Failover, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let primary = group.primary;
-        if failover.cause != Cause::Manual {
+        if !failover.cause.is_forced() {
             let timeout = self.periods.election_timeout.min(group.settings.failover_timeout);
             let led_by_other = match self.tally(name, failover.epoch) {
                 Tally::Elected(leader) if leader == self.my_id => None,
@@ -196,7 +196,7 @@ impl Sentinel {
         self.abort(name, "-failover-abort-not-elected", now + Millis(wait));
     }
 
-    fn abort(&mut self, name: &str, event: &'static str, not_before: Millis) {
+    pub(crate) fn abort(&mut self, name: &str, event: &'static str, not_before: Millis) {
         let Some(group) = self.groups.get_mut(name) else { return };
         group.failover = None;
         group.start_at = None;
@@ -301,8 +301,10 @@ impl Sentinel {
         let candidate = |&id: &InstanceId| {
             let replica = self.at(id);
             let state = replica.replica()?;
-            // INFO from an earlier connection may describe a process that has exited.
-            let responded = replica.info_at.filter(|&at| at >= replica.command.connected_at);
+            // INFO from an earlier connection may describe a process that has exited, and a loading server has no offset.
+            let responded = replica
+                .info_at
+                .filter(|&at| at >= replica.command.connected_at && !replica.loading);
             Some(Candidate {
                 id,
                 down: replica.down_since.is_some(),

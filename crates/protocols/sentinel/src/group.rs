@@ -46,8 +46,17 @@ pub(crate) enum Cause {
     Down,
     /// A user requested the failover, so no election is needed.
     Manual,
+    /// The primary has reported a switchover that only remains to be announced (`external_switchover.rs`).
+    Switchover,
     /// Another sentinel reports a different primary for the same epoch (`dispute.rs`). The primary is not replaced.
     Dispute,
+}
+
+impl Cause {
+    /// Returns whether the failover needs no election.
+    pub(crate) fn is_forced(self) -> bool {
+        matches!(self, Cause::Manual | Cause::Switchover)
+    }
 }
 
 /// A failover that this sentinel tries to lead.

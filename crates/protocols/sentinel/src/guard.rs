@@ -4,10 +4,10 @@
 //! persistence, or an older snapshot), its replicas sync with it and lose the data too. A primary whose run ID has
 //! changed is therefore checked once fresh INFO from the replicas has arrived, or after [`RESTART_CHECK_WAIT_MS`]. It is marked
 //! as subjectively down if a healthy, promotable replica that does not replicate from it has newer data. Quorum, election
-//! and promotion then proceed as usual.
+//! and promotion then proceed as usual. The check is repeated for a replica that reports late.
 //!
 //! [`replaces_primary`] decides that for a Redoubt replica. Sentinels cannot keep a primary from serving, so it counts as
-//! starting for [`UNREPLICATED_MAX_SECONDS`], unless a replica has synced with it.
+//! starting for [`UNREPLICATED_MAX_SECONDS`], unless a replica has synced with it and it has accepted writes.
 //!
 //! A Redis replica reports no epoch, and PINGs advance its offset. It is ahead of a Redis primary only if it has **both**
 //! a higher offset and more keys, so a primary that reloaded its data remains the primary.
@@ -20,7 +20,7 @@
 //! connections.
 
 use crate::group::{Group, Reboot};
-use crate::instance::{Instance, InstanceId};
+use crate::instance::{Instance, InstanceId, Role};
 use crate::machine::Sentinel;
 use base::{Millis, Offset};
 use lineage::Position;
@@ -64,6 +64,41 @@ impl Sentinel {
         if let Some(group) = self.groups.get_mut(name) {
             group.reboot = verdict;
         }
+        if verdict.is_none() {
+            let since = if let Reboot::Checking(since) = reboot { Some(since) } else { None };
+            for id in self.replicas_of(name) {
+                let replica = self.at_mut(id);
+                let is_missing =
+                    !replica.is_reachable() || replica.loading || replica.info_at < since;
+                if let Some(state) = replica.replica_mut() {
+                    state.missed_check_at = is_missing.then_some(now);
+                }
+            }
+        }
+    }
+
+    /// Starts the check again if `id` is a Redoubt replica that has missed it, and has now reported its data.
+    pub(crate) fn repeat_missed_check(&mut self, id: InstanceId, now: Millis) {
+        let replica = self.at_mut(id);
+        let has_reported = replica.is_reachable()
+            && !replica.loading
+            && replica.role == Role::Replica
+            && replica.position.group.is_some();
+        let state = replica.replica_mut().filter(|_| has_reported);
+        if state.and_then(|state| state.missed_check_at.take()).is_none() {
+            return;
+        }
+        let name = replica.group.clone();
+        let Some(group) = self.groups.get(&name) else { return };
+        // The group IDs differ if the replica has left the group, or if the primary has a new disk.
+        let is_member = self.at(id).position.group == self.at(group.primary).position.group
+            || self.at(group.primary).keys == 0;
+        if is_member
+            && self.is_replica_ahead_of_primary(group, id)
+            && let Some(group) = self.groups.get_mut(&name)
+        {
+            group.reboot.get_or_insert(Reboot::Checking(now));
+        }
     }
 
     fn has_reported_since(&self, id: InstanceId, since: Millis) -> bool {
@@ -98,9 +133,11 @@ impl Sentinel {
             let is_redis = primary.position.group.is_none();
             return is_redis && offset > primary.position.offset && has_more_keys;
         }
+        let is_member = primary.position.group == replica.position.group;
         let has_synced = |&id: &InstanceId| self.at(id).position.replid == primary.position.replid;
-        let is_unreplicated = primary.position.group == replica.position.group
-            && !group.replicas.values().any(has_synced);
+        // Hello messages advance the offset of a primary that has accepted no write.
+        let is_unreplicated =
+            is_member && (primary.changes == Some(0) || !group.replicas.values().any(has_synced));
         let uptime_seconds = primary.uptime_seconds.unwrap_or(UNREPLICATED_MAX_SECONDS);
         let stage = if is_unreplicated && uptime_seconds < UNREPLICATED_MAX_SECONDS {
             Stage::Starting
@@ -113,7 +150,7 @@ impl Sentinel {
         let of_primary = Position {
             // A primary with a new disk reports a new group ID, but is still the primary of the replica's group.
             group: of_replica.group,
-            is_from_scratch: is_unreplicated && has_one_history && replica.keys > 0,
+            is_from_scratch: is_member && has_one_history && replica.keys > 0,
             ..primary.position
         };
         replaces_primary(

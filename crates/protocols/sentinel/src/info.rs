@@ -36,6 +36,8 @@ pub(crate) struct Report {
     pub(crate) epoch: Option<u64>,
     pub(crate) loading: bool,
     pub(crate) keys: u64,
+    pub(crate) saves: Option<u64>,
+    pub(crate) changes_since_save: Option<u64>,
     pub(crate) lossless: LosslessReport,
     pub(crate) disk_fault: Option<DiskFault>,
     /// The replica whose disk is better than that of this primary, and the time for which it has been.
@@ -115,6 +117,8 @@ fn read_field(report: &mut Report, field: &[u8], value: &[u8]) {
             let better_for = attribute(value, b"ms").and_then(text_number).map(Millis);
             report.disk_successor = listed_replica(value).zip(better_for);
         }
+        b"rdb_saves" => report.saves = text_number(value),
+        b"rdb_changes_since_last_save" => report.changes_since_save = text_number(value),
         b"loading" => report.loading = value == b"1",
         _ if numbered(field, b"db") => {
             let keys: u64 = attribute(value, b"keys").and_then(text_number).unwrap_or(0);

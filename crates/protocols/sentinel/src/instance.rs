@@ -110,6 +110,8 @@ pub(crate) struct ReplicaState {
     pub(crate) was_primary: bool,
     /// The time at which the instance was last sent SLAVEOF as a stale primary.
     pub(crate) demoted_at: Option<Millis>,
+    /// The time of a restart check of the primary for which the replica has not reported its data.
+    pub(crate) missed_check_at: Option<Millis>,
 }
 
 /// The state of the lease of this sentinel's server.
@@ -192,6 +194,8 @@ pub(crate) struct Instance {
     /// The total number of keys in all databases, from the last INFO.
     pub(crate) keys: u64,
     pub(crate) loading: bool,
+    /// The number of changes since the start of the process, if the last INFO shows it.
+    pub(crate) changes: Option<u64>,
     /// The state of lossless mode in the last INFO reply.
     pub(crate) lossless: Option<LosslessReport>,
     /// The reason why the server cannot save, from the last INFO.
@@ -261,6 +265,7 @@ impl Instance {
             position: Position::default(),
             keys: 0,
             loading: false,
+            changes: None,
             lossless: None,
             disk_fault: None,
             disk_fault_offset: 0,
@@ -350,6 +355,7 @@ impl ReplicaState {
             conf_changed_at: now,
             was_primary: false,
             demoted_at: None,
+            missed_check_at: None,
         }
     }
 }

@@ -22,11 +22,16 @@ impl Sentinel {
             Reply::Text(text) => text.as_bytes(),
             _ => return,
         };
-        let report = parse(text);
+        let mut report = parse(text);
         let instance = self.at_mut(id);
+        if report.loading && !instance.is_primary() {
+            // A server takes the replica role only after it has loaded its data, which must not look like a promotion.
+            report.role.take_if(|role| *role == Role::Primary);
+        }
         instance.info = text[..text.len().min(INFO_BYTES_MAX)].to_vec();
         instance.info_at = instance.info_sent;
         instance.keys = report.keys;
+        instance.changes = report.changes_since_save.filter(|_| report.saves == Some(0));
         instance.lossless = Some(report.lossless);
         (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
         instance.position = report.position(report.primary_offset.unwrap_or(0));
@@ -51,6 +56,7 @@ impl Sentinel {
         self.note_disk(id, &report, now);
         self.observe_election(id, now);
         self.act_on_role(id, now);
+        self.repeat_missed_check(id, now);
         self.check_reboot(&group, now);
         self.advance_failover(&group, now);
         if self.groups.get(&group).is_some_and(|group| self.awaits_replicas(group)) {

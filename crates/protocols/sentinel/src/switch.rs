@@ -6,7 +6,7 @@
 //! resumes, instead of after the 8 s that apply to other misconfigured servers.
 
 use crate::action::Level;
-use crate::group::{Cause, Failover};
+use crate::group::Failover;
 use crate::instance::{Instance, InstanceId, Kind, LosslessReport, Purpose, ReplicaState, Role};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
@@ -19,7 +19,7 @@ impl Sentinel {
         let old_id = group.primary;
         let (old, new) = (self.at(old_id).address.clone(), self.at(promoted).address.clone());
         // Another sentinel may already have reconfigured a recovered primary and disconnected its clients.
-        let follows = failover.cause != Cause::Manual && self.at(old_id).role == Role::Replica;
+        let follows = !failover.cause.is_forced() && self.at(old_id).role == Role::Replica;
         self.announce_switch(name, &old, &new);
         self.switch_primary(name, &new, now);
         let old_id = self.groups.get(name).and_then(|group| group.replicas.get(&old)).copied();

@@ -3,13 +3,13 @@
 //! Redis promotes the replica immediately, and writes that the old primary accepts until it is reconfigured are lost.
 //! Redoubt sends the primary `FAILOVER TO` (Redis 6.2 and later), which pauses writes until the replica has caught up.
 //! If the primary rejects the command or the replica does not catch up in time, the failover proceeds as in Redis,
-//! because a user requested it.
+//! if a user requested it. Otherwise a primary that serves retains its role.
 //!
 //! The old primary's clients are disconnected once every sentinel that they may query reports the new primary. Redis
 //! does this last, after all replicas are reconfigured.
 
 use crate::action::{Level, Reply};
-use crate::group::{Failover, Step};
+use crate::group::{Cause, Failover, Step};
 use crate::instance::{InstanceId, Purpose, Role};
 use crate::machine::Sentinel;
 use base::{Millis, RunId};
@@ -78,24 +78,40 @@ impl Sentinel {
     /// Handles the primary's reply to `FAILOVER TO`.
     pub(crate) fn handle_switchover_reply(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
         let Reply::Error(error) = reply else { return };
+        if error.contains("already in progress") || error.contains("server is a replica") {
+            // Another sentinel or a user was first. A direct promotion would interrupt that switchover.
+            return;
+        }
         let name = self.at(id).group.clone();
         if self.groups.get(&name).is_some_and(|group| group.step() == Some(Step::Switchover)) {
-            self.log(
-                Level::Warning,
-                format!("The primary of '{name}' rejected FAILOVER; promoting the replica directly: {error}"),
-            );
-            self.enter(&name, Step::SendPromotion, now);
+            self.log(Level::Warning, format!("The primary of '{name}' rejected FAILOVER: {error}"));
+            self.give_up_switchover(&name, now);
             self.advance_failover(&name, now);
         }
     }
 
-    /// Waits for the replica to report the primary role. After the timeout, promotes it directly.
+    /// Waits for the replica to report the primary role.
     pub(crate) fn await_switchover(&mut self, name: &str, failover: Failover, now: Millis) {
         if now.since(failover.step_since) > Millis(WRITE_PAUSE_MAX_MS + MARGIN_MS) {
-            self.enter(name, Step::SendPromotion, now);
+            self.give_up_switchover(name, now);
         } else if let Some(failover_target) = failover.promoted {
             self.request_info(failover_target, now);
             self.next_tick = self.next_tick.min(now + POLL_PERIOD);
+        }
+    }
+
+    /// Promotes the replica directly, unless that would discard the writes of a working primary without a user's request.
+    fn give_up_switchover(&mut self, name: &str, now: Millis) {
+        let Some(group) = self.groups.get(name) else { return };
+        let primary = self.at(group.primary);
+        let is_requested = group.failover.is_some_and(|failover| failover.cause == Cause::Manual);
+        let is_serving = primary.is_reachable() && primary.role == Role::Primary;
+        let has_other_successor =
+            self.failover_target(name).is_some_and(|id| !group.is_promoted(id));
+        if is_serving && !is_requested || has_other_successor {
+            self.abort(name, "-failover-abort-slave-timeout", now);
+        } else {
+            self.enter(name, Step::SendPromotion, now);
         }
     }
 

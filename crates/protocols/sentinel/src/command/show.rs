@@ -5,7 +5,7 @@
 
 use super::{ErrorReply, ServerInfo};
 use crate::action::Reply;
-use crate::group::{Cause, Group};
+use crate::group::Group;
 use crate::instance::{Instance, InstanceId, Reconf};
 use crate::machine::{Sentinel, kind_word};
 use base::Millis;
@@ -141,7 +141,7 @@ impl Sentinel {
             ("reconf_sent", matches!(reconf, Some(Reconf::Sent(_)))),
             ("reconf_inprog", reconf == Some(Reconf::InProgress)),
             ("reconf_done", reconf == Some(Reconf::Done)),
-            ("force_failover", failover.is_some_and(|failover| failover.cause == Cause::Manual)),
+            ("force_failover", failover.is_some_and(|failover| failover.cause.is_forced())),
             ("script_kill_sent", instance.script_kill_sent),
         ];
         let set: Vec<&str> =

@@ -466,6 +466,9 @@ impl Net {
                     self.syncing_max.max(self.servers.values().filter(synced).count());
                 Reply::Status("QUEUED".to_owned())
             }
+            b"FAILOVER" if server.supports_switchover && server.follows.is_some() => {
+                Reply::Error("ERR FAILOVER is not valid when server is a replica.".to_owned())
+            }
             b"FAILOVER" if server.supports_switchover => {
                 let failover_target = std::str::from_utf8(&command[3]).unwrap().parse().unwrap();
                 server.follows = Some(failover_target);

@@ -344,3 +344,69 @@ fn group_member_without_a_shared_replication_id_is_eligible() {
         assert_eq!(net.run_until(20_000, |net| net.moved_from(1)), is_promoted);
     }
 }
+
+#[test]
+fn replica_that_returns_after_the_restart_check_replaces_an_empty_primary() {
+    let mut net = converged(160, 3, 2);
+    let [group, replid] = [(); 2].map(|()| RunId::generate(&mut net.random));
+    net.servers.values_mut().for_each(|server| server.identity = Some((group, 1)));
+    net.kill(3);
+    net.run(10_000);
+    // The other replica has synced with the empty primary, and hello messages have raised their offsets.
+    for port in [1, 2] {
+        net.kill(port);
+        net.restart(port);
+        let server = net.servers.get_mut(&port).unwrap();
+        server.replid = replid;
+        server.offset = 9_999;
+        server.keys = 0;
+    }
+    net.run(5_000);
+    assert_eq!(net.primary_seen_by(0), 1);
+    net.restart(3);
+    net.servers.get_mut(&3).unwrap().never_linked = true;
+    // The replica refuses the full sync for 10 s.
+    assert!(net.run_until(8_000, |net| net.moved_from(1)));
+    assert_eq!(net.primary_seen_by(0), 3);
+}
+
+#[test]
+fn replica_that_is_still_loading_is_not_taken_for_the_new_primary() {
+    let mut net = converged(161, 3, 1);
+    net.kill(1);
+    net.kill(2);
+    net.restart(2);
+    let replica = net.servers.get_mut(&2).unwrap();
+    replica.loads = true;
+    replica.follows = None;
+    net.run(30_000);
+    assert_eq!(net.count("+selected-slave"), 0);
+    let replica = net.servers.get_mut(&2).unwrap();
+    replica.loads = false;
+    replica.follows = Some(1);
+    replica.never_linked = true;
+    assert!(net.run_until(20_000, |net| net.moved_from(1)));
+}
+
+#[test]
+fn switchover_that_is_reverted_before_its_announcement_promotes_no_replica() {
+    let mut net = converged(162, 3, 2);
+    net.switched_over(0, 2);
+    net.servers.get_mut(&1).unwrap().follows = None;
+    net.servers.get_mut(&2).unwrap().follows = Some(1);
+    assert!(!net.run_until(20_000, |net| net.servers[&2].follows.is_none()));
+}
+
+#[test]
+fn manual_failover_does_not_override_a_concurrent_switchover() {
+    let mut net = converged(163, 3, 2);
+    net.servers.get_mut(&2).unwrap().priority = 1;
+    net.order(0, "SENTINEL FAILOVER g");
+    assert!(net.run_until(1_000, |net| net.count("+selected-slave") > 0));
+    let primary = net.servers.get_mut(&1).unwrap();
+    primary.supports_switchover = true;
+    primary.follows = Some(3);
+    net.servers.get_mut(&3).unwrap().follows = None;
+    assert!(!net.run_until(30_000, |net| net.servers[&2].follows.is_none()));
+    assert_eq!(net.primary_seen_by(0), 3);
+}
