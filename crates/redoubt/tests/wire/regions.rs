@@ -359,7 +359,7 @@ fn a_backup_of_one_region_is_restored_into_all() {
     let mut client = servers[0].connect();
     let mut write_and_wait = |value: &str| {
         client.call(&["set", "text", value]);
-        wait_until(|| client.call(&["wait", "1", "1000"]) == Value::Integer(1), String::new);
+        crate::backup::wait_until_stored(&mut client);
     };
     write_and_wait("early");
     // The log has these writes as patches.

@@ -340,20 +340,22 @@ fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
     {
         return verdict;
     }
-    let is_paused = || active & (PAUSED | PAUSED_WRITES) != 0 && is_held_back(&case);
-    let is_fenced = || active & FENCED != 0 && is_fenced(&case);
-    if may_wait && (is_fenced() || active & (FULL | SWITCHING) != 0 || is_paused()) {
-        return Verdict::Wait;
-    }
-    let awaits_subscribers =
-        || active & RESUBSCRIBING != 0 && publishers::awaits_subscribers(&case);
-    if may_wait && (awaits_subscribers() || node.awaits_own_write(session, command)) {
+    if may_wait && is_delayed(&case, active) {
         return Verdict::Wait;
     }
     if active & COMMIT != 0 && !queued {
         lossless::hold_replies(&case);
     }
     Verdict::Pass
+}
+
+/// Returns whether a command that passes all other checks must wait for a temporary condition to end.
+fn is_delayed(case: &Admission<'_>, active: u32) -> bool {
+    active & FENCED != 0 && is_fenced(case)
+        || active & (FULL | SWITCHING) != 0
+        || active & (PAUSED | PAUSED_WRITES) != 0 && is_held_back(case)
+        || active & RESUBSCRIBING != 0 && publishers::awaits_subscribers(case)
+        || case.node.awaits_own_write(case.session, case.command)
 }
 
 /// Evaluates the checks of a write for a running command that is one only with certain settings.

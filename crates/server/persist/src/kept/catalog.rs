@@ -105,7 +105,7 @@ pub(super) fn evict(node: &Node, limit_bytes: u64) {
         total_bytes = total_bytes.saturating_sub(bytes);
         match node.persistence().disk().remove(&path) {
             Ok(()) => {
-                tracing::warn!("Deleted {} to stay within kept-files-max-size", path.display())
+                tracing::warn!("Deleted {} to stay within kept-files-max-size", path.display());
             }
             Err(error) => tracing::warn!("Cannot delete the kept file {}: {error}", path.display()),
         }

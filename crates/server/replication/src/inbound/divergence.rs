@@ -5,6 +5,7 @@
 
 use base::{Offset, RunId};
 use engine::Node;
+use engine::services::ClusterService;
 use persist::kept;
 use persist::snapshot::Dataset;
 use resp::request::{Arguments, Limits, Parser, Progress};
@@ -38,7 +39,7 @@ pub(super) fn keep_own_writes(
         Some(shared) => {
             format!("the primary does not have the writes from offset {shared} to {end}")
         }
-        None if node.services().cluster().is_some_and(|cluster| cluster.has_redundant_keys()) => {
+        None if node.services().cluster().is_some_and(ClusterService::has_redundant_keys) => {
             return;
         }
         None => "the primary reports no replication history in common with this node".to_owned(),

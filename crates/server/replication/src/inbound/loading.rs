@@ -76,7 +76,7 @@ impl Load {
             given_up: Arc::clone(&given_up),
         };
         let spawned = thread::spawn("repl-loader", OnPanic::ExitProcess, move || {
-            load(pipe, number, replid, offset)
+            load(pipe, number, replid, offset);
         })
         .inspect_err(|error| {
             tracing::error!("Cannot start the snapshot loader thread: {error}");

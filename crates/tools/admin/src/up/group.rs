@@ -124,11 +124,7 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     let tls = was_encrypted.then(|| certificates.connector()).transpose()?;
     let is_same = shared.as_ref().is_none_or(|shared| shared.is_in(&dir));
     let mut running = left_behind(&plan, &moves, &old, is_same, tls.as_ref())?;
-    // A node that was removed from a cluster is not created again: it would not be a member. A voter is replaced.
-    let is_member = |index: &u16| {
-        !old.is_cluster() || old.get(*index).is_some() || old.lost_voters.contains(index)
-    };
-    let members: Vec<u16> = (0..).take(plan.ports.len()).filter(is_member).collect();
+    let members = members(&plan, &old);
     for index in members.iter().map(|&index| usize::from(index)) {
         if running[index].is_none() {
             check_ports_free(&plan, index, old.count == 0)?;
@@ -175,6 +171,15 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     let note = note.and_then(|(shared, path)| shared.note(path, options.password.is_some()));
     let notes = note.into_iter().collect();
     Ok((Group { name: plan.name, dir, nodes, notes, certificates, _lock: lock }, left_behind))
+}
+
+/// Returns the indexes of the nodes to run. A node that was removed from a cluster is not created again: it would not be a
+/// member. A voter is replaced.
+fn members(plan: &Plan, old: &ExistingNodes) -> Vec<u16> {
+    let is_member = |index: &u16| {
+        !old.is_cluster() || old.get(*index).is_some() || old.lost_voters.contains(index)
+    };
+    (0..).take(plan.ports.len()).filter(is_member).collect()
 }
 
 /// Returns the process of `old` that is still running, if any, for each node of `plan`. `is_same` is true if the shared
