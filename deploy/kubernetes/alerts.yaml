@@ -163,6 +163,12 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.instance }} rejects writes because another region was promoted"
+        - alert: RedisWritesDiscarded
+          expr: redis_kept_files > 0 or redis_kept_files_failures_total > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.instance }} has discarded writes that the primary may not have; check its kept files"
         - alert: RedisNotSaved
           expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
           for: 1m
