@@ -103,7 +103,7 @@ fn a_backup_restores_the_users_to_an_rdb_file() {
     let mut client = server.connect();
     for line in ["set k v", "acl setuser late on >pw", "acl setuser default -save"] {
         assert_eq!(ask(&mut client, line), "OK");
-        wait_until(|| ask(&mut client, "wait 1 1000") == "Integer(1)", String::new);
+        backup::wait_until_stored(&mut client);
     }
     let files = tempfile::tempdir().unwrap();
     backup::backup(&["restore", files.path().join("dump.rdb").to_str().unwrap()], store.path());

@@ -68,7 +68,7 @@ fn the_fields_match_redis() {
     let cpu = "used_cpu_sys used_cpu_user used_cpu_sys_children used_cpu_user_children \
          used_cpu_sys_main_thread used_cpu_user_main_thread";
     assert_eq!(names(&mut server, "info cpu").join(" "), cpu);
-    let counts = [("server", 29), ("memory", 58), ("persistence", 33), ("stats", 66)];
+    let counts = [("server", 29), ("memory", 58), ("persistence", 36), ("stats", 66)];
     for (section, count) in counts {
         assert_eq!(names(&mut server, &format!("info {section}")).len(), count, "{section}");
     }
