@@ -25,10 +25,12 @@ const fn suite(name: &'static str, arguments: &'static str) -> Suite {
 }
 
 /// The short runs that precede the others, one at a time. Starting a Kubernetes cluster stalls the disk for long enough
-/// to fail the suites that measure time, and the alerts suite needs every scrape to finish within 500 ms.
+/// to fail the suites that measure time, and the alerts suite needs every scrape to finish within 500 ms. Instruction
+/// counts include the server's periodic work, which grows when other suites slow the run down.
 pub const SHORT_SERIAL: &[Suite] = &[
     suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
     suite("alerts", "alerts --program SERVER"),
+    suite("instructions", "bench --instructions --check --program SERVER"),
 ];
 
 /// The other short runs, longest first. `interop` includes those of `crash`, `differential` and `linearizability`.
@@ -61,7 +63,6 @@ pub const SHORT: &[Suite] = &[
     suite("workers", "workers --switchovers 3 --program SERVER"),
     suite("console", "console --program SERVER"),
     suite("losses", "drill --losses --program SERVER"),
-    suite("instructions", "bench --instructions --check --program SERVER"),
     suite("differential-tiered", "differential --tiered --commands 10000 --program SERVER"),
     suite("linearizability-tiered", "linearizability --tiered --rounds 100 --program SERVER"),
     suite("lua-replies", "programs"),
