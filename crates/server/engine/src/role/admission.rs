@@ -7,7 +7,7 @@ use super::replication::{Link, ReplicaRow};
 use super::state::{Control, Duty, State};
 use crate::gates::{self, when};
 use crate::node::Node;
-use base::{Millis, Offset};
+use base::Millis;
 use keyspace::Exclusive;
 
 impl Node {
@@ -146,13 +146,7 @@ impl Node {
 
     /// Publishes the replicas, and the number within `min-replicas-max-lag`.
     pub fn publish_replicas(&self, rows: Vec<ReplicaRow>, good: usize) {
-        let mut acked: Vec<Offset> =
-            rows.iter().filter(|row| row.is_online()).map(|row| row.offset).collect();
-        acked.sort_unstable_by(|a, b| b.cmp(a));
-        let mut state = self.role().replication.state();
-        state.replicas = rows;
-        state.acked = acked;
-        drop(state);
+        self.role().replication.state().replicas = rows;
         if self.role().replication.set_good_replicas(good) {
             self.derive_gates();
         }

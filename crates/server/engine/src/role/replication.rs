@@ -131,8 +131,6 @@ pub struct State {
     pub replicas: Vec<ReplicaRow>,
     /// Standby primaries of other regions that replicate from this node. Sentinels and `WAIT` do not see them.
     pub standbys: Vec<ReplicaRow>,
-    /// Acknowledged offsets of online replicas, highest first.
-    pub acked: Vec<Offset>,
     /// Snapshots that are being created or sent for replicas.
     pub snapshots: usize,
     /// Dual-channel replicas that are receiving a snapshot and have not requested the stream yet.
@@ -157,8 +155,12 @@ impl State {
 
     /// Returns whether an online replica in any region has not acknowledged `offset`.
     pub fn is_any_behind(&self, offset: Offset) -> bool {
-        let remote = self.standbys.iter().filter(|row| row.is_online()).map(|row| &row.offset);
-        self.acked.iter().chain(remote).any(|&acked| acked < offset)
+        self.replicas.iter().chain(&self.standbys).any(|row| row.is_online() && row.offset < offset)
+    }
+
+    /// Returns the highest offset that an online replica has acknowledged.
+    pub fn highest_ack(&self) -> Option<Offset> {
+        self.replicas.iter().filter(|row| row.is_online()).map(|row| row.offset).max()
     }
 
     /// Returns whether a promotable replica is online.
@@ -200,7 +202,6 @@ impl Replication {
             failover: Failover::default(),
             replicas: Vec::new(),
             standbys: Vec::new(),
-            acked: Vec::new(),
             snapshots: 0,
             awaited_replicas: 0,
         };

@@ -241,7 +241,7 @@ impl Follower {
         };
         let due = || {
             // The replica that would succeed this node must have the keys too.
-            let acked = role.replication().state().acked.first().copied();
+            let acked = role.replication().state().highest_ack();
             let offset = acked.unwrap_or_else(|| role.log().end());
             (offset, role.standby().status().claims.due(offset))
         };
