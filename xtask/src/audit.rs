@@ -1,4 +1,6 @@
-//! `cargo xtask audit`: checks the dependencies against `deny.toml`, and lints the workflows and shell scripts.
+//! `cargo xtask audit`: checks the dependencies against `deny.toml`, and lints the code that is not Rust.
+
+mod languages;
 
 use harness::failure::Outcome;
 use harness::verdicts::Verdicts;
@@ -23,5 +25,5 @@ pub fn check(verdicts: &mut Verdicts, advisories: bool) -> Outcome {
         let output = run::output(&mut run::command(tools.join(tool), arguments));
         verdicts.outcome(&format!("audit: {tool}"), output.map(drop));
     }
-    Ok(())
+    languages::check(verdicts)
 }

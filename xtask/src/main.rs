@@ -66,7 +66,7 @@ enum Task {
         #[arg(long)]
         lint: bool,
     },
-    /// Check the licenses, duplicates and sources of dependencies, and lint the workflows
+    /// Check the licenses, duplicates and sources of dependencies, and lint the code that is not Rust
     Audit {
         /// Also check for known vulnerabilities; downloads a database from GitHub
         #[arg(long)]

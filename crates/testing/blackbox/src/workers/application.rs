@@ -64,7 +64,7 @@ impl Framework {
                 ("node".into(), ["bullmq_jobs.js worker", "bullmq_jobs.js producer"])
             }
             Framework::SocketIo => {
-                workers::socket_io()?;
+                workers::bullmq()?;
                 (
                     "node".into(),
                     ["socketio_broadcasts.js worker", "socketio_broadcasts.js producer"],

@@ -1,6 +1,8 @@
-//! The tools that check the repository and build and test a release, from conda-forge.
+//! The tools that check the repository and build and test a release, from conda-forge and npm.
 
+use super::clients::install_node;
 use super::conda;
+use super::workers::install_if_changed;
 use crate::failure::Outcome;
 use crate::workspace;
 use std::path::PathBuf;
@@ -11,6 +13,26 @@ use std::path::PathBuf;
 /// Returns an error if they cannot be fetched.
 pub fn linters() -> Outcome<PathBuf> {
     find("linters", "cargo-deny", &["actionlint=1.7", "cargo-deny=0.19", "shellcheck=0.11"])
+}
+
+/// Returns the directory of `eslint` and `tsc`, fetching them if necessary.
+///
+/// # Errors
+/// Returns an error if Node.js is missing or they cannot be fetched.
+pub fn javascript_linters() -> Outcome<PathBuf> {
+    let directory = workspace::root().join("tests/lint");
+    let modules = directory.join("node_modules");
+    let install = || install_node("ESLint and TypeScript", directory.clone());
+    install_if_changed(&directory, "package-lock.json", &modules, install)?;
+    Ok(modules.join(".bin"))
+}
+
+/// Returns the directory of `ruff` and `mypy`, fetching them if necessary.
+///
+/// # Errors
+/// Returns an error if they cannot be fetched.
+pub fn python_linters() -> Outcome<PathBuf> {
+    find("python-linters", "mypy", &["mypy=2.3.0", "python=3.11", "ruff=0.16.9"])
 }
 
 /// Returns a Python interpreter that has the `CycloneDX` library, fetching it if necessary.

@@ -5,10 +5,9 @@
 use super::clients::{install_node, install_python};
 use super::once;
 use crate::failure::Outcome;
-use crate::{run, workspace};
+use crate::workspace;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// Returns the directory of the worker programs.
 pub fn programs() -> PathBuf {
@@ -34,15 +33,6 @@ pub fn python() -> Outcome<PathBuf> {
 pub fn bullmq() -> Outcome {
     let install = || install_node("BullMQ", programs());
     install_if_changed(&programs(), "package-lock.json", &programs().join("node_modules"), install)
-}
-
-/// Installs Socket.IO, and lints its application.
-///
-/// # Errors
-/// Returns an error if the installation fails or the linter has a finding.
-pub fn socket_io() -> Outcome {
-    bullmq()?;
-    run::output(Command::new("npm").args(["run", "lint"]).current_dir(programs())).map(drop)
 }
 
 /// Runs `install` unless `destination` holds a copy of the current `lock_file`.

@@ -1,9 +1,0 @@
-// The rules of `npm run lint`, which `cargo xtask workers` runs.
-'use strict';
-
-const js = require('@eslint/js');
-
-module.exports = [
-  js.configs.recommended,
-  { languageOptions: { sourceType: 'commonjs', globals: { console: 'readonly', process: 'readonly' } } },
-];
