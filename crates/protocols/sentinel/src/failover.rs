@@ -223,12 +223,14 @@ impl Sentinel {
     }
 
     fn select_replica(&mut self, name: &str, failover: Failover, now: Millis) {
+        let Some(primary) = self.groups.get(name).map(|group| group.primary) else { return };
+        // The primary may have replied since the last tick.
+        self.check_subjective(primary, now);
         let Some(group) = self.groups.get(name) else { return };
         // A restarted primary may not have the writes of its replicas.
         let may_switch_over = failover.cause == Cause::Manual
             || self.is_down_by_disk(name, now)
             || group.reboot.is_none();
-        let primary = group.primary;
         let can_catch_up = may_switch_over && self.at(primary).is_reachable();
         let mut stale = self.replicas_of(name);
         stale.retain(|&id| {
@@ -237,13 +239,18 @@ impl Sentinel {
         });
         let is_promotable =
             |&id: &InstanceId| self.at(id).replica().is_some_and(|state| state.priority != 0);
-        let wait_max = if !can_catch_up && stale.iter().any(is_promotable) {
+        // Until the restart guard has decided, a primary that has returned may have the newest data.
+        let is_primary_unchecked = !may_switch_over
+            && self.at(primary).is_reachable()
+            && group.reboot != Some(Reboot::LostData);
+        let wait_max = if is_primary_unchecked || !can_catch_up && stale.iter().any(is_promotable) {
             // The voters start their own elections after the failover timeout.
             REPLICA_WAIT_MAX.min(group.settings.failover_timeout)
         } else {
             Millis(INFO_WAIT_SHORT_MS)
         };
-        if !stale.is_empty() && now.since(failover.step_since) < wait_max {
+        if (is_primary_unchecked || !stale.is_empty()) && now.since(failover.step_since) < wait_max
+        {
             for id in stale {
                 self.request_info(id, now);
             }
@@ -266,8 +273,6 @@ impl Sentinel {
         {
             failover.promoted = Some(chosen);
         }
-        // The primary may have replied since the last tick.
-        self.check_subjective(primary, now);
         if may_switch_over && self.request_switchover(name, chosen, now) {
             self.event(Level::Notice, "+failover-state-wait-promotion", chosen);
             self.enter(name, Step::Switchover, now);

@@ -8,7 +8,8 @@
 //! immediately, which empties its replicas. This server does the same only if it was restored from a backup.
 //!
 //! If the sentinels have already marked the server as down, it waits for the outcome of their failover, because writes
-//! accepted in the meantime would be lost.
+//! accepted in the meantime would be lost. If it is ahead of all candidates, it starts at once instead: the sentinels then
+//! cancel the failover, or let a replica catch up first.
 //!
 //! The driver calls [`Start::next`] and performs each step until it receives a verdict. Queries are sent sequentially
 //! in rounds, and only if the round depends on their replies: [`Start::conclude`] re-evaluates the replies from the
@@ -268,9 +269,18 @@ impl Start {
                     .position
                     .is_none_or(|local| compare(&held.position, &local) != Relation::Unrelated)
         };
-        let can_be_replaced = peers.iter().any(|(_, held)| held.as_ref().is_some_and(can_replace));
+        let candidates =
+            || peers.iter().filter_map(|(_, held)| held.as_ref()).filter(|held| can_replace(held));
+        let may_be_replaced = is_marked_down && candidates().next().is_some();
+        let is_newest = self
+            .position
+            .is_some_and(|local| candidates().all(|held| local.supersedes(&held.position)));
         match self.weigh(&best, &peers, is_marked_down) {
-            Round::Decided(..) if is_marked_down && can_be_replaced => Ok(Round::ElectionPending),
+            // Any wait would let older data win. The restart guard protects a replica that replies later.
+            Round::NoReply if may_be_replaced && is_newest => {
+                Ok(Round::Decided(Verdict::Primary, None))
+            }
+            Round::Decided(..) if may_be_replaced && !is_newest => Ok(Round::ElectionPending),
             round => Ok(round),
         }
     }

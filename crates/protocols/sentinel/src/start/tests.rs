@@ -211,6 +211,32 @@ fn missing_reply_is_not_an_empty_list() {
     }
 }
 
+#[test]
+fn primary_marked_as_down_starts_if_it_is_ahead_of_all_reachable_replicas() {
+    let replid = RunId::generate(&mut Random::from_seed(2));
+    let head =
+        DatasetHeader { history: Some((replid, Offset(500))), has_keys: true, is_restored: false };
+    for (offsets, starts) in [
+        ([Some(100), Some(499)], true),
+        ([Some(100), None], true),
+        ([Some(100), Some(500)], false),
+        ([Some(100), Some(501)], false),
+        ([None, None], false),
+    ] {
+        let info = |port: u16| {
+            let offset = offsets[usize::from(port - 7001)]?;
+            Some(format!(
+                "role:slave\r\nmaster_replid:{replid}\r\nslave_repl_offset:{offset}\r\n\
+                 db0:keys=1,expires=0\r\n"
+            ))
+        };
+        let views = [named(OWN, 1), named(OWN, 1), missed(OWN, 1)].map(Some);
+        let mut start = Start::new(head.clone(), (RunId::zero(), 0), None);
+        let step = run_steps(&mut start, BEGIN, &mut |query| of_group(query, views.clone(), &info));
+        assert_eq!(step == Step::Begin(Verdict::Primary), starts, "{offsets:?}");
+    }
+}
+
 /// Writes accepted before the sentinels elect another primary would be lost.
 #[test]
 fn primary_marked_as_down_waits_for_the_failover() {

@@ -40,3 +40,20 @@ fn leader_abandons_its_replica_when_a_later_epoch_restores_the_old_primary() {
     let (primary, epoch) = net.nodes[leader].machine.primary_of("g").unwrap();
     assert_eq!((primary.port, epoch), (1, 9));
 }
+
+#[test]
+fn leader_waits_for_a_primary_that_returns_during_the_selection() {
+    let mut net = converged(3, 3, 2);
+    net.kill(1);
+    assert!(net.run_until(20_000, |net| net.count("+try-failover") > 0));
+    // The leader waits for the INFO of this replica, which gives it time to reconnect to the primary.
+    net.freeze(2);
+    net.restart(1);
+    net.servers.get_mut(&1).unwrap().loads = true;
+    assert!(net.run_until(2_000, |net| net.count("+reboot") == 3));
+    net.thaw(2);
+    net.run(1_000);
+    assert_eq!(net.count("+failover-state-select-slave"), 1);
+    assert_eq!(net.count("+selected-slave"), 0);
+    assert!(net.run_until(20_000, |net| net.count("+selected-slave") > 0), "the wait is limited");
+}
