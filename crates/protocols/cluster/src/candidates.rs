@@ -92,6 +92,26 @@ impl Cluster {
         others.filter(|peer| !peer.no_failover && !peer.has_failed())
     }
 
+    /// Returns whether another replica of this node's primary seems to be loading data that may be newer.
+    ///
+    /// A node that is loading accepts connections but does not reply, and may have been marked as failed. Connections without
+    /// a reply are replaced after the node timeout, which renews the evidence.
+    pub(crate) fn is_newer_replica_loading(&self, now: Millis) -> bool {
+        let Some(primary) = self.my_primary() else { return false };
+        let is_loading = |peer: &&Node| {
+            peer.accepted_at.is_some_and(|at| {
+                peer.lease_start < Some(at) && now.since(at) <= self.twice_the_timeout()
+            })
+        };
+        let may_be_ahead = |peer: &Node| {
+            let offset = self.offset_in_shard(&self.myself);
+            peer.last_received.is_none() || self.offset_in_shard(peer) > offset
+        };
+        self.replicas(primary.id)
+            .filter(is_loading)
+            .any(|peer| !peer.no_failover && may_be_ahead(peer))
+    }
+
     /// Returns the number of competitors that have a better rank.
     pub(crate) fn rank(&self) -> u64 {
         self.competitors().filter(|peer| self.goes_first(peer)).count() as u64

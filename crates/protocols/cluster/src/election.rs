@@ -143,7 +143,8 @@ impl Cluster {
         let since = election.since;
         let rank = self.rank();
         let awaited = self.competitors().filter_map(|peer| self.awaited_until(peer, since));
-        let due = awaited.fold(since + Millis(rank * DELAY_PER_RANK), Millis::max);
+        let loading = self.is_newer_replica_loading(now).then_some(since + REPLICA_WAIT_MAX);
+        let due = awaited.chain(loading).fold(since + Millis(rank * DELAY_PER_RANK), Millis::max);
         if rank > election.rank {
             let more = (rank - election.rank) * DELAY_PER_RANK;
             self.log(

@@ -85,6 +85,11 @@ impl Cluster {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.is_open = true;
         own_ip.clone_into(&mut link.own_ip);
+        if let End::Node(node) = link.end
+            && let Some(peer) = self.peers.get_mut(&node)
+        {
+            peer.accepted_at = Some(now);
+        }
         let kind = match link.end {
             End::Handshake(name)
                 if self.handshakes.get(&name).is_some_and(|one| one.sends_meet) =>
@@ -102,6 +107,9 @@ impl Cluster {
     /// Handles a connection that was reset, has timed out or could not be opened.
     pub fn handle_failed(&mut self, now: Millis, id: LinkId) {
         if let Some(Link { end: End::Node(node), is_inbound, dialect, .. }) = self.forget_link(id) {
+            if !is_inbound && let Some(peer) = self.peers.get_mut(&node) {
+                peer.accepted_at = None;
+            }
             self.check_exit(now, node, !is_inbound && dialect.is_some());
         }
         self.finish();

@@ -63,6 +63,8 @@ pub struct Node {
     pub history: Option<Box<History>>,
     /// When the node last confirmed that the data of this replica is recent.
     pub confirmed_data: Option<Millis>,
+    /// When the node's port last accepted a connection, unless one has failed since.
+    pub accepted_at: Option<Millis>,
     /// Whether this node had a replication link when `offset` arrived.
     pub was_linked: bool,
     /// The node's failure detection state.
@@ -157,6 +159,7 @@ impl Node {
             offset: 0,
             history: None,
             confirmed_data: None,
+            accepted_at: None,
             was_linked: false,
             health: Health::Fine,
             no_failover: false,

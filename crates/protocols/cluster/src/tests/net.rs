@@ -73,6 +73,8 @@ pub(super) struct Net {
     pub(super) cut: BTreeSet<(usize, usize)>,
     /// The sources and targets of the connections that a firewall rejects.
     pub(super) rejected: BTreeSet<(usize, usize)>,
+    /// The hosts whose bus port accepts connections, although their node has not started yet.
+    pub(super) loading: BTreeSet<usize>,
 }
 
 impl Host {
@@ -118,6 +120,7 @@ impl Net {
             ends: BTreeMap::new(),
             cut: BTreeSet::new(),
             rejected: BTreeSet::new(),
+            loading: BTreeSet::new(),
         };
         for host in 0..count {
             let mut settings = settings();
@@ -434,6 +437,9 @@ impl Net {
             Event::Open { from, to } => {
                 if self.is_cut(from.host, to) {
                     return;
+                }
+                if self.loading.contains(&to) {
+                    return self.plan(Event::Opened(from));
                 }
                 let (peer_ip, own_ip) = (self.hosts[from.host].local_ip, self.hosts[to].local_ip);
                 let is_rejected = self.rejected.contains(&(from.host, to));

@@ -103,6 +103,27 @@ fn a_replica_waits_a_limited_time_for_a_newer_one_that_cannot_win() {
 }
 
 #[test]
+fn an_election_waits_a_limited_time_for_a_replica_that_is_loading() {
+    for finishes in [true, false] {
+        let mut net = cluster(4);
+        net.configure(|settings| settings.validity_factor = 0);
+        net.kill(3);
+        write(&mut net, 2_000);
+        net.kill(6);
+        net.kill(0);
+        net.loading.insert(6);
+        boot(&mut net, 3, 1_000);
+        net.run(REPLICA_WAIT_MAX.0 / 2);
+        assert!(!serves(&mut net, 3));
+        if finishes {
+            net.loading.clear();
+            boot(&mut net, 6, 2_000);
+        }
+        net.wait(REPLICA_WAIT_MAX.0, |net| serves(net, if finishes { 6 } else { 3 }));
+    }
+}
+
+#[test]
 fn the_discarded_writes_of_an_earlier_primary_do_not_win_an_election() {
     for (stale, current) in [(3, 6), (6, 3)] {
         let mut net = cluster(4);
