@@ -102,8 +102,10 @@ mod tests {
         let settings = Settings::default();
         settings.maxclients.set(100);
         for (groups, links) in [(1, 1_000), (200, 3_200)] {
-            let expected = Shares { clients: 100, sentinel: 100 + links };
-            assert_eq!(of_sentinel(&settings, groups), expected);
+            let shares = of_sentinel(&settings, groups);
+            // Only root can raise the hard limit.
+            let allowed = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX) - RESERVED;
+            assert_eq!(shares, Shares { clients: 100, sentinel: allowed.min(100 + links) });
         }
     }
 }

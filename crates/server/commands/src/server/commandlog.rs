@@ -116,6 +116,8 @@ mod tests {
     #[test]
     fn large_commands_and_replies_are_logged() {
         let mut server = Server::new();
+        // On a busy host, any command can be slow.
+        server.check("config set commandlog-execution-slower-than 90000000", "+OK\r\n");
         server.check("config set commandlog-request-larger-than 1000", "+OK\r\n");
         server.check("config set commandlog-reply-larger-than 1000", "+OK\r\n");
         server.line(&format!("set k {}", "x".repeat(1200)));
