@@ -1,4 +1,4 @@
-//! `cargo xtask test` runs all tests and a short run of every suite; `cargo xtask soak` runs the long suites.
+//! `cargo xtask test` runs all tests and short runs of the main suites; `cargo xtask soak` runs the rest.
 //!
 //! Tests mostly wait, while compilers and the simulator are CPU-bound. So the release build runs at the lowest priority
 //! during the unit and integration tests, and clippy and the simulator run during the suites. A failure does not stop
@@ -23,11 +23,11 @@ pub fn test_concurrency() -> usize {
     parallel::cores() + 1
 }
 
-/// Runs `cargo xtask test`.
+/// Runs `cargo xtask test`. With `skip_quick`, omits the tests of `cargo test --workspace`.
 ///
 /// # Errors
 /// Returns an error if a test fails.
-pub fn test() -> Outcome {
+pub fn test(skip_quick: bool) -> Outcome {
     let mut verdicts = Verdicts::default();
     let xtask = env::current_exe()?;
     verdicts.step("tidy", tidy::check);
@@ -35,6 +35,7 @@ pub fn test() -> Outcome {
     verdicts.step("development build, setup", |verdicts| {
         with_background(vec![Job::new("setup", &xtask, &["setup"])], verdicts, |verdicts| {
             tests = build::tests()?;
+            tests.retain(|test| !(skip_quick && test.is_quick));
             crate::r#gen::check(verdicts);
             Ok(())
         })
@@ -53,12 +54,11 @@ pub fn test() -> Outcome {
     });
     verdicts.step("suites, simulator, clippy", |verdicts| {
         ensure(is_released, || "not run because the release build failed".to_owned())?;
-        let mut background = vec![
-            Job::background("simulator", &xtask, &["simulate", "--short"]),
-            Job::background("model check", &xtask, &["model"]),
-        ];
+        let mut background = vec![Job::background("simulator", &xtask, &["simulate", "--short"])];
         match tidy::component("clippy") {
-            Ok(()) => background.push(Job::background("clippy", "cargo", &build::CLIPPY)),
+            Ok(()) => background.extend(
+                build::CLIPPY.map(|(name, arguments)| Job::background(name, "cargo", &arguments)),
+            ),
             missing => verdicts.outcome("clippy", missing),
         }
         let jobs = suites::SHORT.iter().map(|suite| suite.job()).collect::<Outcome<_>>()?;

@@ -36,10 +36,14 @@ enum Task {
         #[arg(long, default_value = "HEAD")]
         base: String,
     },
-    /// All tests and a short run of every suite
+    /// All tests and short runs of the main suites
     ///
     /// Fetches what they need, and skips what this host cannot run, which is a failure with CI=true.
-    Test,
+    Test {
+        /// Omit the tests that `cargo test --workspace` runs
+        #[arg(long)]
+        skip_quick: bool,
+    },
     /// Long runs of the suites; most take under 10 minutes
     Soak {
         /// The suites to run, instead of all
@@ -153,7 +157,7 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
     let mut verdicts = Verdicts::default();
     match task {
         Task::Check { base } => check::task(&base),
-        Task::Test => everything::test(),
+        Task::Test { skip_quick } => everything::test(skip_quick),
         Task::Soak { suites, list } => everything::soak(&suites, list),
         Task::Simulate(arguments) => simulate::task(arguments),
         Task::Model { deep } => simulate::model(deep),

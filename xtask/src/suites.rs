@@ -25,11 +25,10 @@ const fn suite(name: &'static str, arguments: &'static str) -> Suite {
 }
 
 /// The short runs that precede the others, one at a time. Starting a Kubernetes cluster stalls the disk for long enough
-/// to fail the suites that measure time, and the alerts suite needs every scrape to finish within 500 ms. Instruction
-/// counts include the server's periodic work, which grows when other suites slow the run down.
+/// to fail the suites that measure time. Instruction counts include the server's periodic work, which grows when other
+/// suites slow the run down.
 pub const SHORT_SERIAL: &[Suite] = &[
     suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
-    suite("alerts", "alerts --program SERVER"),
     suite("instructions", "bench --instructions --check --program SERVER"),
 ];
 
@@ -37,38 +36,19 @@ pub const SHORT_SERIAL: &[Suite] = &[
 pub const SHORT: &[Suite] = &[
     suite("interop", "interop --program SERVER"),
     suite("manual", "manual --program SERVER"),
-    suite(
-        "memory",
-        "memory --megabytes 256 --servers 8,2t --program SERVER --only growing-values-lfu,full-sync,second-full-sync,hash-restart,hash-reply,stalled-subscribers,unread-replies,collecting-script",
-    ),
-    suite(
-        "combined",
-        "combined --features lossless,passive,tiering,encryption,tls,users,search,backup --rounds 1 --program SERVER",
-    ),
     suite("backups", "backups --cycles 1 --program SERVER"),
-    suite("backups-mocks", "backups --mocks --program SERVER"),
     suite("kills", "drill --runs 10 --program SERVER"),
-    suite("kills-frozen", "drill --freeze --runs 2 --program SERVER"),
     suite("regions-passive", "regions --only passive-switchovers --rounds 2 --program SERVER"),
     suite(
         "regions-active",
         "regions --only active-three,active-differential --rounds 3 --program SERVER",
     ),
     suite("lossless-histories", "lossless --histories --faults 7 --program SERVER"),
-    suite("lossless-control", "lossless --histories --asynchronous --faults 2 --program SERVER"),
-    suite("kills-mixed", "drill --mixed --runs 2 --program SERVER"),
-    suite("partitions", "drill --partitions --sample 3 --program SERVER"),
     suite("switchovers", "drill --switchovers 6 --program SERVER"),
-    suite("cluster-rejections", "cluster-drill --rejections 1 --program SERVER"),
-    suite("workers", "workers --switchovers 3 --program SERVER"),
     suite("console", "console --program SERVER"),
-    suite("losses", "drill --losses --program SERVER"),
-    suite("differential-tiered", "differential --tiered --commands 10000 --program SERVER"),
-    suite("linearizability-tiered", "linearizability --tiered --rounds 100 --program SERVER"),
-    suite("lua-replies", "programs"),
 ];
 
-/// The long runs.
+/// The long runs, and the suites that `cargo xtask test` omits.
 pub const LONG: &[Suite] = &[
     suite(
         "simulated-deployments",
@@ -89,6 +69,19 @@ pub const LONG: &[Suite] = &[
     suite("documentation", "doc"),
     suite("miri", "miri"),
     suite("model-deep", "model --deep"),
+    suite("model", "model"),
+    suite("alerts", "alerts --program SERVER"),
+    suite(
+        "memory-short",
+        "memory --megabytes 256 --servers 8,2t --program SERVER --only growing-values-lfu,full-sync,second-full-sync,hash-restart,hash-reply,stalled-subscribers,unread-replies,collecting-script",
+    ),
+    suite(
+        "combined-short",
+        "combined --features lossless,passive,tiering,encryption,tls,users,search,backup --rounds 1 --program SERVER",
+    ),
+    suite("backups-mocks", "backups --mocks --program SERVER"),
+    suite("losses", "drill --losses --program SERVER"),
+    suite("lua-replies", "programs"),
     suite("combined", "combined --upgrade --program SERVER"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),

@@ -44,6 +44,7 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     verdicts.findings("tidy: function length", &length::functions(&files));
     verdicts.findings("tidy: file headers", &words::heads(&files));
     verdicts.findings("tidy: words", &words::check(&files));
+    verdicts.findings("tidy: doctests", &words::doctests(&files));
     verdicts.findings("tidy: unsafe", &words::unsafe_code(&files));
     verdicts.findings("tidy: settings", &settings::check(&files));
     verdicts.findings("tidy: dependencies", &dependencies::check()?);
@@ -68,8 +69,10 @@ pub fn component(name: &str) -> Outcome {
 
 /// Runs clippy on all targets, with warnings as errors.
 pub fn lint(verdicts: &mut Verdicts) {
-    let linted = component("clippy").and_then(|()| run::loudly("cargo", &build::CLIPPY));
-    verdicts.outcome("cargo clippy", linted);
+    for (name, arguments) in build::CLIPPY {
+        let linted = component("clippy").and_then(|()| run::loudly("cargo", &arguments));
+        verdicts.outcome(name, linted);
+    }
 }
 
 fn read(paths: &[PathBuf]) -> Outcome<Vec<File>> {

@@ -44,6 +44,21 @@ pub fn heads(files: &[File]) -> Vec<String> {
         .collect()
 }
 
+/// Reports code blocks in doc comments that are not marked as `text`. The crates disable doctests, so none would run.
+pub fn doctests(files: &[File]) -> Vec<String> {
+    let mut findings = Vec::new();
+    for file in files.iter().filter(|file| file.masked.is_some()) {
+        let lines = file.text.lines().map(str::trim).zip(1..);
+        let fences =
+            lines.filter(|(line, _)| line.starts_with("/// ```") || line.starts_with("//! ```"));
+        for (_, number) in fences.step_by(2).filter(|(line, _)| !line.ends_with("text")) {
+            findings
+                .push(format!("{}:{number}: doctests do not run; write a unit test", file.name));
+        }
+    }
+    findings
+}
+
 /// Reports banned words in any file, tests that sleep or spin, and threads without a panic policy.
 pub fn check(files: &[File]) -> Vec<String> {
     let test_modules: Vec<String> = files.iter().flat_map(test_modules).collect();
@@ -156,6 +171,14 @@ mod tests {
 
     fn file(name: &str, text: &str) -> File {
         File { name: name.into(), text: text.into(), masked: Some(source::mask(text)) }
+    }
+
+    #[test]
+    fn a_doc_comment_may_have_diagrams_but_no_doctest() {
+        for (language, count) in [("text", 0), ("rust", 1), ("", 1)] {
+            let text = format!("/// ```{language}\n/// a\n/// ```\n");
+            assert_eq!(doctests(&[file("a.rs", &text)]).len(), count, "{language}");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Closing connections: by the client, by the server, half-closed, and while a command is blocked.
 
-use crate::server::{Server, request};
+use crate::support::server::{Server, request};
 use resp::value::Value;
 
 #[test]

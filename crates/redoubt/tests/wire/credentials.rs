@@ -1,6 +1,6 @@
 //! Protection of credentials and of the embedded sentinel.
 
-use crate::server::{Client, Process, Server, ask, wait_until};
+use crate::support::server::{Client, Process, Server, ask, wait_until};
 use resp::value::Value;
 use std::fs;
 use std::io::Write;

@@ -1,6 +1,6 @@
 //! The data directory at startup: which files are loaded, which server owns them, and leftovers of an earlier server.
 
-use crate::server::{Client, Server, wait_until};
+use crate::support::server::{Client, Server, wait_until};
 use resp::value::Value;
 use std::fs::{self, File};
 use std::net::TcpStream;

@@ -1,6 +1,6 @@
 //! The Lua debugger: the client receives the same output as from Redis, and other clients are still served.
 
-use crate::server::{Client, Server, request, wait_until};
+use crate::support::server::{Client, Server, request, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
 

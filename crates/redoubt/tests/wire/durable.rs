@@ -1,6 +1,6 @@
 //! `WAITAOF`: local and replica durability, over real replication links.
 
-use crate::server::{Client, Server, request};
+use crate::support::server::{Client, Server, request};
 use resp::value::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

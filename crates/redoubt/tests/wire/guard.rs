@@ -1,6 +1,6 @@
 //! Restart protection of servers with an embedded sentinel.
 
-use crate::server::Server;
+use crate::support::server::Server;
 use resp::value::Value;
 use std::net::TcpListener;
 use tempfile::TempDir;

@@ -1,6 +1,6 @@
 //! The output of each tool for `--help` and for unknown options, under all of its names.
 
-use crate::server::Server;
+use crate::support::server::Server;
 use std::collections::HashSet;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};

@@ -1,6 +1,6 @@
 //! Listening sockets: the first connection, binding by host name, and address changes at run time.
 
-use crate::server::{Client, Process, Server, wait_until};
+use crate::support::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,6 +1,6 @@
 //! `MIGRATE` to targets that reply late or never.
 
-use crate::server::{Client, Server, request};
+use crate::support::server::{Client, Server, request};
 use resp::value::Value;
 use std::net::{TcpListener, TcpStream};
 

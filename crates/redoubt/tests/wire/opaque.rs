@@ -1,6 +1,6 @@
 //! Data and configuration of Redis 8 and Valkey 9 in a running server: opaque values and structured logs.
 
-use crate::server::{Server, ask, wait_until};
+use crate::support::server::{Server, ask, wait_until};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;

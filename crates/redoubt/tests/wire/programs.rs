@@ -6,7 +6,7 @@ mod asked;
 #[path = "../../../server/scripting/tests/programs/table.rs"]
 mod table;
 
-use crate::server::{Server, ask, request, wait_until};
+use crate::support::server::{Server, ask, request, wait_until};
 use resp::DecodeError;
 use std::fs;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Pub/Sub across event loops: all subscribers see the same order, and none receives messages after unsubscribing.
 
-use crate::server::{Server, request};
+use crate::support::server::{Server, request};
 use resp::value::Value;
 use std::thread;
 

@@ -1,6 +1,6 @@
 //! Request framing: fragmented, pipelined, inline, large and malformed requests.
 
-use crate::server::{Server, request};
+use crate::support::server::{Server, request};
 use std::fmt::Write as _;
 
 #[test]

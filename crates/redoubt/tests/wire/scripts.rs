@@ -1,6 +1,6 @@
 //! Scripts and functions over real replication links: their writes reach the replica and the append-only file.
 
-use crate::server::{Client, Server, request};
+use crate::support::server::{Client, Server, request};
 use resp::value::Value;
 use std::net::TcpStream;
 

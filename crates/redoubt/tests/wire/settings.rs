@@ -1,6 +1,6 @@
 //! `CONFIG SET` on a running server: changes that depend on the operating system, and their rollback on failure.
 
-use crate::server::{Client, Server, wait_until};
+use crate::support::server::{Client, Server, wait_until};
 use resp::value::Value;
 use std::net::{TcpListener, TcpStream};
 

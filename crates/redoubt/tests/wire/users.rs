@@ -1,6 +1,6 @@
 //! ACL users from configuration and ACL files, across restarts and between servers.
 
-use crate::server::{Client, Server, wait_until};
+use crate::support::server::{Client, Server, wait_until};
 use resp::value::Value;
 use std::fs;
 use std::net::TcpStream;

@@ -1,6 +1,6 @@
 //! Blocking commands: how waits end, and which clients are served or skipped.
 
-use crate::server::{Server, request};
+use crate::support::server::{Server, request};
 use resp::value::Value;
 
 fn bulk(text: &str) -> Value {
@@ -153,5 +153,5 @@ fn a_blocked_claim_is_served_when_its_deadline_moves_earlier() {
         served += waiting.iter_mut().filter(|client| client.stream.peek(&mut [0]).is_ok()).count();
         served > 0
     };
-    crate::server::wait_until(&mut looks, || "no client is served".to_owned());
+    crate::support::server::wait_until(&mut looks, || "no client is served".to_owned());
 }

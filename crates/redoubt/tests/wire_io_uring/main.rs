@@ -1,4 +1,4 @@
-//! Runs the `wire` tests with `io_uring`. The servers fall back to epoll where `io_uring` is not permitted.
+//! Runs the wire tests of connections with `io_uring`. The servers fall back to epoll where `io_uring` is not permitted.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 /// The I/O backend of the servers under test.
@@ -10,33 +10,35 @@ mod closing;
 mod durable;
 #[path = "../wire/failover.rs"]
 mod failover;
-#[path = "../wire/large_values.rs"]
+#[path = "../wire_slow/large_values.rs"]
 mod large_values;
-#[path = "../wire/limits.rs"]
+#[path = "../wire_slow/limits.rs"]
 mod limits;
 #[path = "../wire/listening.rs"]
 mod listening;
 #[path = "../wire/migrate.rs"]
 mod migrate;
-#[path = "../wire/pipelines.rs"]
+#[path = "../wire_slow/pipelines.rs"]
 mod pipelines;
-#[path = "../wire/process.rs"]
+#[path = "../wire_slow/process.rs"]
 mod process;
 #[path = "../wire/pubsub.rs"]
 mod pubsub;
 #[path = "../wire/requests.rs"]
 mod requests;
-#[path = "../wire/server.rs"]
-mod server;
 #[path = "../wire/settings.rs"]
 mod settings;
-#[path = "../wire/starts.rs"]
+#[path = "../wire_slow/starts.rs"]
 mod starts;
+#[path = "../support/mod.rs"]
+mod support;
 #[path = "../wire/tls.rs"]
 mod tls;
-#[path = "../wire/together.rs"]
+#[path = "../wire_slow/tls.rs"]
+mod tls_slow;
+#[path = "../wire_slow/together.rs"]
 mod together;
-#[path = "../wire/unread.rs"]
+#[path = "../wire_slow/unread.rs"]
 mod unread;
 #[path = "../wire/waits.rs"]
 mod waits;

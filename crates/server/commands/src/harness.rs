@@ -1,13 +1,13 @@
 //! A test node with the built-in commands.
 
-use base::Offset;
+use base::{Millis, Offset};
 use engine::role::replication::ReplicaRow;
+use keyspace::{DbId, Keyspace, StoredEntry};
 use psync::primary::Channel;
 use psync::primary::ReplicaState;
 use std::ops::{Deref, DerefMut};
+use structures::ValueRef;
 use testnode::TestNode;
-
-pub(crate) use testnode::Contents;
 
 /// A node with one session.
 pub(crate) struct Server(TestNode);
@@ -45,5 +45,34 @@ pub(crate) fn replica_row(port: u16, state: ReplicaState, offset: Offset) -> Rep
         acked_at: None,
         lag_bytes: 0,
         is_trusted: true,
+    }
+}
+
+/// Runs SCAN once and returns the next cursor and the keys.
+pub(crate) fn scan(server: &mut Server, cursor: u64, options: &str) -> (u64, Vec<String>) {
+    let reply = server.line(&format!("scan {cursor} {options}"));
+    let mut lines = reply.split("\r\n");
+    assert_eq!(lines.next(), Some("*2"), "{reply}");
+    lines.next();
+    let next = lines.next().unwrap().parse().unwrap();
+    let count: usize = lines.next().unwrap()[1..].parse().unwrap();
+    let keys: Vec<String> = lines.skip(1).step_by(2).take(count).map(str::to_owned).collect();
+    assert_eq!(keys.len(), count, "{reply}");
+    (next, keys)
+}
+
+/// Returns the expiring members of a large set or sorted set, with their expiration times.
+pub(crate) fn expiries(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
+    let shard = server.node().data().keyspace().lock(Keyspace::shard_of(key));
+    match shard
+        .find(DbId::client(db), Keyspace::hash(key), key)
+        .and_then(StoredEntry::resident)
+        .expect("the set")
+        .value()
+    {
+        ValueRef::Boxed(object) => {
+            object.expiring_members().map(|(member, at)| (member.to_vec(), at)).collect()
+        }
+        _ => Vec::new(),
     }
 }

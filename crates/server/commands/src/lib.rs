@@ -10,10 +10,6 @@ pub mod array;
 pub mod bitmap;
 pub mod cluster;
 pub mod connection;
-#[cfg(test)]
-mod corpus;
-#[cfg(test)]
-mod costs;
 mod count;
 pub mod database;
 mod docs;
@@ -25,14 +21,10 @@ pub mod geo;
 mod harness;
 pub mod hash;
 mod help;
-#[cfg(test)]
-mod hostile;
 pub mod hyperloglog;
 #[cfg(test)]
 mod libraries;
 pub mod list;
-#[cfg(test)]
-mod malformed;
 mod numkeys;
 #[cfg(test)]
 mod opaque;
@@ -47,8 +39,6 @@ pub mod set;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;
-#[cfg(test)]
-mod threads;
 #[cfg(test)]
 mod traces;
 pub mod transactions;

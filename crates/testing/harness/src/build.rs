@@ -15,13 +15,20 @@ const BINARIES: [&str; 7] =
     ["build", "--workspace", "--examples", "--bin", "redoubt", "--bin", "redoubt-operator"];
 /// Builds the server and the simulator with optimizations.
 pub const RELEASE: [&str; 6] = ["build", "--release", "--package", "redoubt", "--package", "sim"];
-/// Lints all targets.
-pub const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
+/// Builds the tests of all targets, including those with `test = false`, and the binaries that they start.
+const TESTS: [&str; 6] = ["test", "--workspace", "--no-run", "--lib", "--bins", "--test=*"];
+/// Lints all targets. `--all-targets` omits the integration tests with `test = false`, and overrides `--test`.
+pub const CLIPPY: [(&str, [&str; 6]); 2] = [
+    ("clippy", ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+    ("clippy of slow tests", ["clippy", "--workspace", "--test=*", "--", "-D", "warnings"]),
+];
 
 /// A compiled set of unit tests or integration tests.
 pub struct TestBinary {
     /// The directory of the package.
     pub package: PathBuf,
+    /// Whether `cargo test --workspace` runs the binary, which `test = false` in the manifest prevents.
+    pub is_quick: bool,
     target: String,
     path: PathBuf,
 }
@@ -40,8 +47,8 @@ pub fn binaries() -> Outcome<PathBuf> {
 /// # Errors
 /// Returns an error if the build fails.
 pub fn tests() -> Outcome<Vec<TestBinary>> {
-    let mut cargo = run::command("cargo", &BINARIES);
-    cargo.args(["--tests", "--message-format", "json-render-diagnostics"]);
+    let mut cargo = run::command("cargo", &TESTS);
+    cargo.args(["--message-format", "json-render-diagnostics"]);
     let mut binaries = Vec::new();
     let is_built = run::lines(&mut cargo, |line| binaries.extend(TestBinary::parse(line)))?;
     ensure(is_built, || "the tests do not compile".to_owned())?;
@@ -88,6 +95,7 @@ impl TestBinary {
         message["profile"]["test"].as_bool()?.then_some(())?;
         Some(TestBinary {
             package: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
+            is_quick: message["target"]["test"].as_bool()?,
             target: match message["target"]["kind"][0].as_str()? {
                 "test" => message["target"]["name"].as_str()?.to_owned(),
                 kind => kind.to_owned(),
@@ -97,7 +105,7 @@ impl TestBinary {
     }
 
     fn starts_servers(&self) -> bool {
-        self.target == "wire"
+        ["wire", "wire_slow"].contains(&self.target.as_str())
     }
 
     fn name(&self) -> String {

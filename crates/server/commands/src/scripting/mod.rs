@@ -6,8 +6,6 @@ mod eval;
 mod function;
 #[cfg(test)]
 mod long_tests;
-#[cfg(test)]
-mod rollback_tests;
 mod script;
 #[cfg(test)]
 mod tests;

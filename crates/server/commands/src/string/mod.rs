@@ -11,8 +11,6 @@ mod increment;
 mod increx;
 mod lcs;
 mod many;
-#[cfg(test)]
-pub(crate) mod model;
 mod msetex;
 mod range;
 mod set;

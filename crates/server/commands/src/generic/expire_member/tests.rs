@@ -1,10 +1,10 @@
 //! Tests of member expiry with every command that can observe it.
 
-use crate::harness::Server;
+use crate::harness::{Server, expiries};
 use crate::traces::{events, listener};
 use base::{Millis, clock};
-use keyspace::{DbId, Keyspace, StoredEntry};
-use structures::{ValueMut, ValueRef};
+use keyspace::{DbId, Keyspace};
+use structures::ValueMut;
 use values::Object;
 
 fn until_past() {
@@ -181,22 +181,6 @@ const ANY: &str = "any";
 /// A time far in the future.
 const AT: Millis = Millis(99_999_999_999_999);
 
-/// Returns the expiring members of a large set or sorted set, with their expiration times.
-fn expiries(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
-    let shard = server.node().data().keyspace().lock(Keyspace::shard_of(key));
-    match shard
-        .find(DbId::client(db), Keyspace::hash(key), key)
-        .and_then(StoredEntry::resident)
-        .expect("the set")
-        .value()
-    {
-        ValueRef::Boxed(object) => {
-            object.expiring_members().map(|(member, at)| (member.to_vec(), at)).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
 /// Sets the expiration time of a member of a large set or sorted set to the distant past.
 fn force_expiry(server: &Server, key: &[u8], member: &[u8]) {
     let mut shard = server.node().data().keyspace().lock(Keyspace::shard_of(key));
@@ -349,44 +333,6 @@ fn snapshots_preserve_member_expiries() {
     server.check("zrange z 0 -1 withscores", &array("b 0 c inf"));
     server.check("zrange ranks 0 -1 withscores", &array("a 1 b 2"));
     server.check("object encoding ranks", "$8\r\nskiplist\r\n");
-}
-
-/// Expiries survive wherever the file is split among the loader threads.
-#[test]
-fn snapshots_of_many_and_of_large_sets_keep_it_too() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::new();
-    let path = dir.path().to_string_lossy().into_owned();
-    server.node().settings().dir.set(path.as_bytes().into());
-    server.node().settings().enable_debug_command.set(conf::ProtectedAction::Yes);
-    for number in 0..4000 {
-        server.line(&format!("sadd s{number} a b {number}"));
-        server.line(&format!("pexpirememberat s{number} a 99999999999999"));
-        server.line(&format!("sadd plain{number} a {number}x"));
-        server.line(&format!("zadd z{number} 1 a 2 b {number} c"));
-        server.line(&format!("pexpirememberat z{number} a 99999999999999"));
-        server.line(&format!("zadd flat{number} 1 a {number} b"));
-    }
-    let members: Vec<String> = (0..70_000).map(|number| number.to_string()).collect();
-    server.line(&format!("sadd large {}", members.join(" ")));
-    server.line("pexpirememberat large 69999 99999999999999");
-    let scored: Vec<String> = (0..70_000).map(|number| format!("{number} {number}")).collect();
-    server.line(&format!("zadd ranks {}", scored.join(" ")));
-    server.line("pexpirememberat ranks 69999 99999999999999");
-    server.check("debug reload", "+OK\r\n");
-    for number in 0..4000 {
-        server.check(&format!("object encoding s{number}"), "$9\r\nhashtable\r\n");
-        server.check(&format!("object encoding plain{number}"), "$8\r\nlistpack\r\n");
-        server.check(&format!("object encoding z{number}"), "$8\r\nskiplist\r\n");
-        server.check(&format!("object encoding flat{number}"), "$8\r\nlistpack\r\n");
-    }
-    server.check("pexpirememberat ranks 69998 1", ":1\r\n");
-    server.check("zcard ranks", ":69999\r\n");
-    server.check("pexpirememberat large 69998 1", ":1\r\n");
-    server.check("scard large", ":69999\r\n");
-    for key in [&b"large"[..], b"ranks"] {
-        assert_eq!(expiries(&server, 0, key), [(b"69999".to_vec(), AT)]);
-    }
 }
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";

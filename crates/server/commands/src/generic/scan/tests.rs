@@ -1,26 +1,12 @@
-//! Tests of SCAN: errors, options, and its guarantee while keys are added and removed.
+//! Tests of SCAN: errors and options.
 
-use crate::harness::Server;
-use proptest::prelude::*;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// Runs one call and returns the next cursor and the keys.
-fn call(server: &mut Server, cursor: u64, options: &str) -> (u64, Vec<String>) {
-    let reply = server.line(&format!("scan {cursor} {options}"));
-    let mut lines = reply.split("\r\n");
-    assert_eq!(lines.next(), Some("*2"), "{reply}");
-    lines.next();
-    let next = lines.next().unwrap().parse().unwrap();
-    let count: usize = lines.next().unwrap()[1..].parse().unwrap();
-    let keys: Vec<String> = lines.skip(1).step_by(2).take(count).map(str::to_owned).collect();
-    assert_eq!(keys.len(), count, "{reply}");
-    (next, keys)
-}
+use crate::harness::{Server, scan};
+use std::collections::BTreeSet;
 
 fn all(server: &mut Server, options: &str) -> Vec<String> {
     let (mut cursor, mut keys) = (0, Vec::new());
     loop {
-        let (next, more) = call(server, cursor, options);
+        let (next, more) = scan(server, cursor, options);
         keys.extend(more);
         if next == 0 {
             return keys;
@@ -59,9 +45,9 @@ fn cursors_and_options() {
     ] {
         server.check(line, expected);
     }
-    assert_eq!(call(&mut server, 0, "match *").1.len(), 3);
+    assert_eq!(scan(&mut server, 0, "match *").1.len(), 3);
     for cursor in [u64::MAX, u64::MAX - 1, 1 << 40, 1023, 1 << 63, (1 << 50) + 1023] {
-        call(&mut server, cursor, "");
+        scan(&mut server, cursor, "");
     }
 }
 
@@ -77,9 +63,9 @@ fn count_bounds_a_call_and_an_idle_scan_has_no_duplicates() {
         let different: BTreeSet<_> = keys.iter().collect();
         assert_eq!((keys.len(), different.len()), (6000, 6000), "{options}");
     }
-    let (_, keys) = call(&mut server, 0, "count 100");
+    let (_, keys) = scan(&mut server, 0, "count 100");
     assert!((100..200).contains(&keys.len()), "{}", keys.len());
-    assert_eq!(call(&mut server, 0, "count 100000").0, 0);
+    assert_eq!(scan(&mut server, 0, "count 100000").0, 0);
 }
 
 #[test]
@@ -102,73 +88,4 @@ fn in_a_transaction_that_holds_shards() {
     let one = "*1\r\n$1\r\na\r\n";
     let scanned = format!("*2\r\n$1\r\n0\r\n{one}");
     server.check("exec", &format!("*5\r\n:2\r\n{scanned}:1\r\n$1\r\na\r\n{one}"));
-}
-
-#[derive(Clone, Debug)]
-enum Step {
-    Add(u16),
-    Remove(u16),
-    Scan(u8),
-}
-
-fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let step = prop_oneof![
-        4 => (0..600u16).prop_map(Step::Add),
-        3 => (0..600u16).prop_map(Step::Remove),
-        2 => (1..60u8).prop_map(Step::Scan),
-    ];
-    proptest::collection::vec(step, 50..800)
-}
-
-/// Half of the keys share a shard, so that one table grows and shrinks under the cursor.
-fn name(number: u16) -> String {
-    if number.is_multiple_of(2) { format!("{{tag}}{number}") } else { format!("key{number}") }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
-
-    #[test]
-    fn stable_keys_are_returned_and_absent_keys_are_not(steps in steps()) {
-        let mut server = Server::new();
-        let mut live: BTreeSet<u16> = BTreeSet::new();
-        let mut ever: BTreeSet<u16> = BTreeSet::new();
-        // The keys that have existed continuously since the current iteration started.
-        let mut stayed: BTreeSet<u16> = BTreeSet::new();
-        let mut seen: BTreeMap<String, u32> = BTreeMap::new();
-        let mut cursor = 0;
-        let finish = [Step::Scan(255)].into_iter().cycle().take(50);
-        for step in steps.into_iter().chain(finish) {
-            match step {
-                Step::Add(number) => {
-                    server.line(&format!("set {} v", name(number)));
-                    live.insert(number);
-                    ever.insert(number);
-                }
-                Step::Remove(number) => {
-                    server.line(&format!("del {}", name(number)));
-                    live.remove(&number);
-                    stayed.remove(&number);
-                }
-                Step::Scan(count) => {
-                    if cursor == 0 {
-                        stayed = live.clone();
-                        seen.clear();
-                    }
-                    let (next, keys) = call(&mut server, cursor, &format!("count {count}"));
-                    for key in keys {
-                        *seen.entry(key).or_default() += 1;
-                    }
-                    cursor = next;
-                    if cursor == 0 {
-                        for &number in &stayed {
-                            prop_assert!(seen.contains_key(&name(number)), "lost {number}");
-                        }
-                        let known: BTreeSet<String> = ever.iter().map(|&n| name(n)).collect();
-                        prop_assert!(seen.keys().all(|key| known.contains(key)));
-                    }
-                }
-            }
-        }
-    }
 }

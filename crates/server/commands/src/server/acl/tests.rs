@@ -1,7 +1,6 @@
 //! Tests of ACL. The expected messages are those of Redis 7.0.15; log entries and flags are those of 7.2 and later.
 
 mod databases;
-mod keys;
 
 use crate::harness::Server;
 use engine::Session;

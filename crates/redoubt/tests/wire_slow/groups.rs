@@ -1,0 +1,46 @@
+//! Groups with embedded sentinels whose primary is paused, restarted or stopped.
+
+use crate::support::groups::{detect_failures, group, is_primary};
+use crate::support::server::{Client, Server, ask, request, wait_until};
+use resp::value::Value;
+use std::net::TcpStream;
+
+#[test]
+fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offset() {
+    let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let (port, sentinel) = (old.port.to_string(), ports::free(1).unwrap());
+    let watches = ["--sentinel-port", &sentinel.to_string(), "--replicaof", "127.0.0.1", &port];
+    let replica = Server::start(&watches);
+    let mut client = old.connect();
+    old.wait_for_info("connected_slaves", 1);
+    for line in ["set saved 1", "save", "set replicated 1"] {
+        assert_eq!(ask(&mut client, line), "OK");
+    }
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+    let mut sentinel = Client::new(TcpStream::connect(("127.0.0.1", sentinel)).unwrap());
+    assert_eq!(ask(&mut sentinel, &format!("sentinel monitor g 127.0.0.1 {port} 1")), "OK");
+    let knows = || sentinel.call(&["sentinel", "replicas", "g"]) != Value::Array(Vec::new());
+    wait_until(knows, || "no replica is known".to_owned());
+    replica.freeze();
+    let options = ["--port", &port, "--repl-diskless-sync-delay", "0"];
+    let old = Server::start_in(old.kill(), &options).unwrap();
+    old.connect().fill(1_000);
+    replica.signal("CONT");
+    wait_until(|| is_primary(&replica), || "no failover".to_owned());
+    wait_until(|| !is_primary(&old), || "the old primary is not demoted".to_owned());
+    assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
+}
+
+#[test]
+fn a_primary_that_was_not_replaced_serves_the_waiting_clients() {
+    let [primary, ..] = group();
+    let mut client = primary.connect();
+    detect_failures(&primary);
+    primary.freeze();
+    client.send(&request(&["incr", "k"]).repeat(3));
+    // Long enough for the server to detect the pause, but too short for a failover.
+    let began = base::clock::monotonic();
+    wait_until(|| base::clock::monotonic().since(began).0 > 600, String::new);
+    primary.signal("CONT");
+    client.expect(b":1\r\n:2\r\n:3\r\n");
+}

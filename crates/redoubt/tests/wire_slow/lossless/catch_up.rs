@@ -1,0 +1,95 @@
+//! Voters that are behind the primary's backlog, and resync from its AOF.
+
+use crate::support::lossless::{elected, group, restart, say, wait_for};
+use crate::support::server::{Server, ask, request, wait_until};
+use resp::value::Value;
+use tempfile::TempDir;
+
+fn stop(server: Server) -> (u16, TempDir) {
+    (server.port, server.kill())
+}
+
+fn resume((port, dir): (u16, TempDir)) -> Server {
+    let options = "--lossless yes --enable-debug-command yes --lossless-election-timeout 2000";
+    restart(dir, port, &options.split(' ').collect::<Vec<_>>())
+}
+
+/// Writes more than the backlog holds, with commands that are not idempotent.
+fn write(primary: &Server) {
+    let (mut client, value) = (primary.connect(), "v".repeat(100_000));
+    for db in 0..32 {
+        ask(&mut client, &format!("select {}", db % 3));
+        assert_eq!(client.call(&["append", "k", &value]).as_error(), None);
+    }
+}
+
+/// Waits until `voter` has the data of `primary`, and returns the number of full syncs that `primary` has served.
+fn full_syncs(primary: &Server, voter: &Server) -> u64 {
+    let is_equal = || {
+        say(voter, "info replication").contains("master_link_status:up")
+            && voter.info("master_repl_offset") == primary.info("master_repl_offset")
+    };
+    wait_until(is_equal, || say(voter, "info replication"));
+    let digest = |server: &Server| {
+        let mut client = server.connect();
+        ask(&mut client, "readonly");
+        ask(&mut client, "debug digest")
+    };
+    assert_eq!(digest(voter), digest(primary));
+    primary.info("sync_full")
+}
+
+#[test]
+fn a_voter_catches_up_across_restarts_and_terms() {
+    let mut servers = group(3);
+    let stopped = stop(servers.remove(2));
+    for _ in 0..2 {
+        write(&servers[elected(servers.iter())]);
+        let all: Vec<_> = servers.into_iter().map(stop).collect();
+        servers = all.into_iter().map(resume).collect();
+    }
+    assert_eq!(full_syncs(&servers[elected(servers.iter())], &resume(stopped)), 0);
+}
+
+#[test]
+fn a_voter_needs_a_full_sync_only_after_a_rewrite() {
+    let mut servers = group(3);
+    let before = servers[0].info("sync_full");
+    for rewrites in [0, 1] {
+        let stopped = stop(servers.remove(2));
+        write(&servers[0]);
+        if rewrites == 1 {
+            say(&servers[0], "bgrewriteaof");
+            servers[0].wait_for_info("aof_rewrite_in_progress", 0);
+            write(&servers[0]);
+        }
+        servers.push(resume(stopped));
+        assert_eq!(full_syncs(&servers[0], &servers[2]), before + rewrites);
+    }
+}
+
+#[test]
+fn an_uncommitted_tail_of_an_old_term_is_dropped_locally() {
+    let mut servers = group(3);
+    let mut client = servers[0].connect();
+    // Both other voters need the same log. One that lags would receive the rest under the replication ID of the next term.
+    client.set("repl-ping-replica-period", "3600");
+    write(&servers[0]);
+    assert_eq!(ask(&mut client, "set committed v"), "OK");
+    let synced = Value::Array(vec![Value::Integer(1), Value::Integer(2)]);
+    assert_eq!(client.call(&["waitaof", "1", "2", "0"]), synced);
+    let mut others: Vec<_> = servers.drain(1..).map(stop).collect();
+    let size = servers[0].info("aof_current_size");
+    client.send(&request(&["set", "uncommitted", &"v".repeat(10_000)]));
+    servers[0].wait_for_info_that("aof_current_size", |now| now > size + 10_000);
+    let former = stop(servers.remove(0));
+    for _ in 0..2 {
+        others.extend(servers.drain(..).map(stop));
+        servers.extend(others.drain(..).map(resume));
+        write(&servers[elected(servers.iter())]);
+    }
+    let (primary, former) = (&servers[elected(servers.iter())], resume(former));
+    assert_eq!(full_syncs(primary, &former), 0);
+    wait_for(primary, "voters_in_sync", "3");
+    assert_eq!(full_syncs(primary, &resume(stop(former))), 0, "the AOF has lost the tail too");
+}
