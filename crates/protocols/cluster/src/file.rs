@@ -6,7 +6,8 @@
 //!     vars currentEpoch 6 lastVoteEpoch 6 [left 0-99,7000] [granted <name>:<target>:<epoch>:100-199]... [peerGranted ...]...
 //!
 //! `left` lists slots whose local keys are stale. `granted` lists slots whose migration target has not yet confirmed or
-//! refused the grant. `peerGranted` lists such grants of other nodes, in the same form. Redis ignores all three.
+//! refused the grant. `peerGranted` lists such grants of other nodes, in the same form. `openVote <candidate>:<epoch>` is a
+//! vote in an election whose result is unknown. Redis ignores all four.
 //!
 //! Since Redis 7.2, more fields can follow the host name: `,shard-id=<id>,nodename=<name>`. They are always read, but
 //! written only if they cannot be derived, so that older versions can still load the file. Redis 7.2 and later put the
@@ -123,6 +124,13 @@ impl SavedConfig {
         let epochs = std::iter::once(&myself).chain(parser.peers.values()).map(|node| node.epoch);
         let current_epoch = epochs.fold(parser.current_epoch.max(parser.voted_epoch), u64::max);
         parser.peers.values_mut().for_each(|peer| peer.shard_epoch = current_epoch);
+        for (id, epoch) in parser.open_votes {
+            let Some(candidate) = parser.peers.get_mut(&id) else { continue };
+            candidate.may_have_won = true;
+            if let Some(primary) = candidate.primary().and_then(|id| parser.peers.get_mut(&id)) {
+                primary.voted = Some((id, epoch, now));
+            }
+        }
         Ok(Some(SavedConfig {
             current_epoch,
             voted_epoch: parser.voted_epoch,
@@ -147,6 +155,8 @@ struct FileParser {
     moves: BTreeMap<u16, Move>,
     current_epoch: u64,
     voted_epoch: u64,
+    /// The epoch of the vote for each candidate that may have won.
+    open_votes: BTreeMap<NodeId, u64>,
     left: SlotSet,
     grants: Vec<Grant>,
     peer_grants: Vec<Grant>,
@@ -228,6 +238,12 @@ impl FileParser {
             match name {
                 "currentEpoch" => self.current_epoch = number(value)?,
                 "lastVoteEpoch" => self.voted_epoch = number(value)?,
+                "openVote" => {
+                    let invalid = || LineError::Invalid("vote", value.to_owned());
+                    let (candidate, epoch) = value.split_once(':').ok_or_else(invalid)?;
+                    let candidate = NodeId::parse(candidate.as_bytes()).ok_or_else(invalid)?;
+                    self.open_votes.insert(candidate, number(epoch)?);
+                }
                 "left" => self.left = slot_list(value)?,
                 "granted" => self.grants.push(grant(value)?),
                 "peerGranted" => self.peer_grants.push(grant(value)?),
@@ -320,6 +336,13 @@ impl Cluster {
         }
         let (current, voted) = (self.current_epoch, self.voted.highest());
         let _infallible = write!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
+        for primary in self.peers.values() {
+            if let Some((candidate, epoch, _)) = primary.voted
+                && self.possible_successor(self.last_tick, primary.id).is_some()
+            {
+                let _infallible = write!(text, " openVote {candidate}:{epoch}");
+            }
+        }
         let list = |slots: &SlotSet| slots.to_string().replace(' ', ",");
         let left = self.left.without(&self.myself.slots);
         if !left.is_empty() {

@@ -161,7 +161,13 @@ impl Cluster {
         (peer.offset, peer.was_linked) = (header.offset, self.facts.is_linked);
         peer.shard_epoch = peer.shard_epoch.max(header.current_epoch);
         // A winner is known only once a heartbeat has brought its claim.
-        peer.may_have_won &= header.marks.has(MessageFlags::CANDIDATE) || header.primary.is_none();
+        if peer.may_have_won
+            && !header.marks.has(MessageFlags::CANDIDATE)
+            && header.primary.is_some()
+        {
+            peer.may_have_won = false;
+            self.changed(UnsavedChanges::Recoverable);
+        }
         if gains {
             self.role_changed();
         }

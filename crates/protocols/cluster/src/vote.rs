@@ -4,7 +4,8 @@
 //! may still hold a lease, so the vote is deferred until that expires (`health.rs`) or its process has exited (`exits.rs`).
 //!
 //! A candidate can win and be partitioned before its claim reaches anyone. If the old primary served again, the claim would later
-//! discard those writes. After its vote, a primary therefore grants the old one no lease until the candidate reports the result.
+//! discard those writes. After its vote, a primary therefore grants the old one no lease until the candidate reports the result,
+//! even if it restarts in the meantime.
 //!
 //! Redis refuses an epoch once it has seen a higher one, so concurrent elections spoil each other. But a winner only has to
 //! supersede its own shard. An epoch is therefore refused only if the failed primary or one of its replicas has used a higher
@@ -76,9 +77,7 @@ impl Cluster {
         if let Some(candidate) = self.peers.get_mut(&id) {
             candidate.may_have_won = true;
         }
-        if epoch > self.voted.highest() {
-            self.changed(UnsavedChanges::Critical);
-        }
+        self.changed(UnsavedChanges::Critical);
         self.voted.insert(epoch);
         self.log(Level::Notice, format!("Granted a failover vote to {id} for epoch {epoch}"));
         self.send_vote(id, epoch);

@@ -59,6 +59,17 @@ fn a_primary_does_not_serve_while_its_successor_may_be_partitioned() {
 }
 
 #[test]
+fn voters_await_the_result_of_an_election_after_a_restart() {
+    let mut net = with_a_silent_candidate(true);
+    for voter in [1, 2] {
+        net.kill(voter);
+        net.start(voter);
+    }
+    net.run(TIMEOUT);
+    assert!(!serves(&mut net, 0));
+}
+
+#[test]
 fn a_primary_serves_again_when_the_candidate_has_lost_or_is_gone() {
     let remedies: [fn(&mut Net); 3] = [
         |net| {
