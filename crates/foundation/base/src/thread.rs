@@ -3,6 +3,7 @@
 //! An essential thread exits the process itself, as in a crash. An orderly shutdown would serve clients in the meantime,
 //! and could wait forever for the thread that has failed.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -35,7 +36,7 @@ pub fn spawn<T: Send + 'static>(
     policy: OnPanic,
     body: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    Builder::new().name(name.to_owned()).spawn(move || run(policy, body))
+    Builder::new().name(name.to_owned()).spawn(with_policy(policy, Box::new(body)))
 }
 
 /// Starts a thread that exits before `scope` returns.
@@ -48,7 +49,7 @@ pub fn spawn_scoped<'scope, T: Send + 'scope>(
     policy: OnPanic,
     body: impl FnOnce() -> T + Send + 'scope,
 ) -> io::Result<ScopedJoinHandle<'scope, T>> {
-    Builder::new().name(name.to_owned()).spawn_scoped(scope, move || run(policy, body))
+    Builder::new().name(name.to_owned()).spawn_scoped(scope, with_policy(policy, Box::new(body)))
 }
 
 /// Runs `task` for each item on at most `threads_max` threads, including the calling one, and returns the results in order.
@@ -73,35 +74,44 @@ pub fn try_map<I: Send, T: Send, E: Send>(
     items: impl IntoIterator<Item = I>,
     task: impl Fn(I) -> Result<T, E> + Sync,
 ) -> Result<Vec<T>, E> {
-    // This lock needs no rank, because no other lock is taken while it is held.
-    let queue = parking_lot::Mutex::new(items.into_iter().enumerate().collect::<VecDeque<_>>());
+    let items: VecDeque<(usize, I)> = items.into_iter().enumerate().collect();
+    let count = items.len();
+    // These locks need no rank, because no other lock is taken while one is held.
+    let queue = parking_lot::Mutex::new(items);
+    let results = parking_lot::Mutex::new((0..count).map(|_| None).collect::<Vec<_>>());
     let next = || queue.lock().pop_front();
     let work = || {
-        let mut results = Vec::new();
         while let Some((index, item)) = next() {
             let result = task(item);
             if result.is_err() {
                 let skipped = std::mem::take(&mut *queue.lock());
                 drop(skipped);
             }
-            results.push((index, result));
+            results.lock()[index] = Some(result);
         }
-        results
     };
-    let helpers_max = queue.lock().len().min(threads_max).saturating_sub(1);
-    let mut results = std::thread::scope(|scope| {
-        let needed = (0..helpers_max).take_while(|_| !queue.lock().is_empty());
+    share_work(name, count.min(threads_max), &|| !queue.lock().is_empty(), &work);
+    results.into_inner().into_iter().flatten().collect()
+}
+
+/// Runs `work` on the calling thread, and on further threads while `has_work` is true. It is not generic, so that it is
+/// compiled only once.
+fn share_work(
+    name: &str,
+    threads_max: usize,
+    has_work: &dyn Fn() -> bool,
+    work: &(dyn Fn() + Sync),
+) {
+    std::thread::scope(|scope| {
+        let needed = (1..threads_max).take_while(|_| has_work());
         // At a resource limit, the threads that have started do all the work.
         let start = |_| spawn_scoped(scope, name, OnPanic::ExitThread, work).ok();
         let helpers: Vec<_> = needed.map_while(start).collect();
-        let mut results = work();
+        work();
         for helper in helpers {
-            results.extend(helper.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            helper.join().unwrap_or_else(|panic| resume_unwind(panic));
         }
-        results
     });
-    results.sort_unstable_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Returns the handle of a thread that has been started, or else exits the process.
@@ -145,15 +155,24 @@ pub fn panic_if_requested() {
     }
 }
 
-fn run<T>(policy: OnPanic, body: impl FnOnce() -> T) -> T {
-    catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|panic| match policy {
+/// Returns the main function of a thread. `body` is boxed because the standard library's code for starting a thread is
+/// large, and would otherwise be compiled for every closure.
+fn with_policy<'a, T: 'a>(
+    policy: OnPanic,
+    body: Box<dyn FnOnce() -> T + Send + 'a>,
+) -> impl FnOnce() -> T + Send + 'a {
+    move || catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|panic| handle_panic(policy, panic))
+}
+
+fn handle_panic(policy: OnPanic, panic: Box<dyn Any + Send>) -> ! {
+    match policy {
         OnPanic::ExitProcess => {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
             fail(&format!("panicked: {}", text.replace('\n', " ")))
         }
         OnPanic::ExitThread => resume_unwind(panic),
-    })
+    }
 }
 
 #[cfg(test)]
