@@ -10,7 +10,7 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} -v or --version
        {} -h or --help
        {} --check-config /path/to/redis.conf
-       {} ... --allow-empty-start (start empty if the existing data is unreadable)
+       {} ... --allow-empty-start (set aside an append-only file that has no manifest)
        {} ... --restore-to SECONDS (load the append-only file up to that Unix time)
 
 Examples:
