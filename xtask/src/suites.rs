@@ -45,6 +45,7 @@ pub const SHORT: &[Suite] = &[
     ),
     suite("lossless-histories", "lossless --histories --faults 7 --program SERVER"),
     suite("switchovers", "drill --switchovers 6 --program SERVER"),
+    suite("workers", "workers --switchovers 3 --program SERVER"),
     suite("console", "console --program SERVER"),
 ];
 
