@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       # Hosted runners have no cgroup v1, so some suites are skipped, which `CI=true` would make a failure.
-      - run: as-root env CI=false CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo xtask test
+      - run: as-root env CI=false CARGO_INCREMENTAL=0 cargo xtask test
 
   advisories:
     runs-on: ubuntu-24.04

@@ -30,7 +30,6 @@ jobs:
       - shell: bash
         env:
           CARGO_INCREMENTAL: "0"
-          CARGO_PROFILE_DEV_DEBUG: "0"
           PART: ${{ matrix.part }}
           PARTS: ${{ strategy.job-total }}
         run: |

@@ -17,8 +17,8 @@ mod terms;
 use crate::arguments::Bytes;
 use crate::schema::definition::Definition;
 use crate::schema::field::FieldMask;
-use crate::shape::{Relation, Shape};
 use crate::text::pattern::Pattern;
+use geoshape::{Relation, Shape};
 use std::sync::Arc;
 use values::geo::Position;
 

@@ -9,8 +9,8 @@ use super::numbers::Numbers;
 use super::postings::DocId;
 use super::strings::Strings;
 use super::texts::Texts;
-use crate::shape::Shape;
 use fixedbitset::FixedBitSet;
+use geoshape::Shape;
 use keyspace::ObserverLoad;
 use std::sync::{Arc, OnceLock};
 
@@ -68,7 +68,7 @@ pub(super) type Source<'a> = (&'a Segment, &'a [Option<DocId>]);
 
 impl Column {
     pub(super) fn push_shape(&mut self, document: DocId, shape: Arc<Shape>) {
-        self.shape_bytes += size_of::<Shape>() + shape.len() * size_of::<[f64; 2]>();
+        self.shape_bytes += size_of::<Shape>() + shape.corners() * size_of::<[f64; 2]>();
         self.shapes.push((document, shape));
     }
 

@@ -8,8 +8,8 @@ use crate::index::DocId;
 use crate::index::contents::Position;
 use crate::index::numbers::Numbers;
 use crate::index::segment::Column;
-use crate::shape::{Relation, Shape};
 use fixedbitset::FixedBitSet;
+use geoshape::{Relation, Shape};
 use smallvec::SmallVec;
 use values::geo;
 
@@ -133,7 +133,7 @@ impl Matcher<'_> {
         let mut test = |shapes: &[(DocId, std::sync::Arc<Shape>)]| {
             for (document, own) in shapes {
                 self.clock.spend(if own.is_near(shape) {
-                    32 * (own.len() + shape.len())
+                    32 * (own.corners() + shape.corners())
                 } else {
                     1
                 })?;

@@ -7,8 +7,9 @@ use crate::arguments::{is, named, parse, parse_float};
 use crate::error::{Code, Result, show};
 use crate::schema::field::{Field, FieldType, option};
 use crate::schema::vector::{Algorithm, EF_MAX};
-use crate::shape::{RELATIONS, Shape, UNITS};
+use crate::shape::{RELATIONS, UNITS};
 use crate::text::tokenizer::fold;
+use geoshape::Shape;
 use std::sync::Arc;
 use values::geo::Position;
 
@@ -138,7 +139,7 @@ impl<'a> Parser<'a> {
         };
         let text = self.value(parameter)?;
         let shape = Shape::parse(text, field.kind == FieldType::Shape { is_spherical: true })?;
-        self.syntax.clock.spend(16 * shape.len())?;
+        self.syntax.clock.spend(16 * shape.corners())?;
         Ok(Kind::Shape(number, relation, Arc::new(shape), text.to_vec()).into())
     }
 

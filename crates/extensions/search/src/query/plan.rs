@@ -10,8 +10,8 @@ use crate::error::Result;
 use crate::index::contents::Position;
 use crate::schema::definition::flag;
 use crate::schema::field::option;
-use crate::shape::{Relation, Shape};
 use ahash::AHashMap;
+use geoshape::{Relation, Shape};
 use std::sync::Arc;
 use values::geo;
 

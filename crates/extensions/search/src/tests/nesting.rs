@@ -2,8 +2,8 @@
 
 use super::{node_with, run, search};
 use crate::catalog::Catalog;
-use crate::shape::Shape;
 use crate::state::State;
+use geoshape::Shape;
 use testnode::TestNode;
 
 fn numbers() -> TestNode {
