@@ -47,6 +47,7 @@ pub(crate) enum Purpose {
     AskDown,
     Switchover,
     QueryPrimary,
+    QueryReplicas,
     /// Reads the own vote of a sentinel that has requested a vote without authenticating.
     VerifyCandidate,
     /// AUTH with a sentinel that has rejected a hello message.

@@ -18,6 +18,7 @@ mod failover;
 mod group;
 mod guard;
 mod hello;
+mod hidden_replicas;
 mod info;
 mod instance;
 mod invariants;

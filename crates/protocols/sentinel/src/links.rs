@@ -206,6 +206,7 @@ impl Sentinel {
             Some(Purpose::AskDown) => self.down_reply_arrived(id, reply, now),
             Some(Purpose::Switchover) => self.handle_switchover_reply(id, reply, now),
             Some(Purpose::QueryPrimary) => self.primary_reply_arrived(id, reply, now),
+            Some(Purpose::QueryReplicas) => self.replicas_reply_arrived(id, reply, now),
             Some(Purpose::VerifyCandidate) => self.candidate_replied(id, reply, now),
             Some(Purpose::Publish) => match reply {
                 Reply::Error(text) if text.starts_with("NOAUTH") => {

@@ -55,6 +55,7 @@ impl Sentinel {
         let group = self.groups.iter().find(|(_, group)| is_match(group));
         let Some((name, group)) = group else { return Ok(down_reply(false, None, 0)) };
         let (name, primary) = (name.clone(), group.primary);
+        self.query_replicas(&name);
         let down = self.at(primary).down_since.is_some();
         let (leader, leader_epoch) = match RunId::parse(&args[3]) {
             Some(candidate) => vote(self, &name, epoch, candidate),

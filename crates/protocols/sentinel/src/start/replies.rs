@@ -77,7 +77,7 @@ impl DatasetSummary {
 }
 
 /// Parses the rows of a sentinel's reply.
-pub(super) fn rows(response: &Reply) -> Option<Vec<Row>> {
+pub(crate) fn rows(response: &Reply) -> Option<Vec<Row>> {
     let Reply::Array(items) = response else { return None };
     Some(items.iter().filter_map(row).collect())
 }

@@ -33,6 +33,8 @@ pub struct Server {
     pub synced_at: Millis,
     /// The link to the primary has not been up since the server started.
     pub never_linked: bool,
+    /// Its primary does not list it.
+    pub refuses_sync: bool,
     /// The reported downtime of the link in seconds, if it has been up before.
     pub link_down_for: u64,
     /// The replication ID.
@@ -509,6 +511,7 @@ impl Net {
         } else {
             text += "role:master\r\n";
             let replicas = self.servers.iter().filter(|(_, s)| s.follows == Some(port) && s.alive);
+            let replicas = replicas.filter(|(_, replica)| !replica.refuses_sync);
             for (index, (replica, _)) in replicas.enumerate() {
                 let _ = write!(text, "slave{index}:ip=127.0.0.1,port={replica},state=online\r\n");
             }
@@ -568,6 +571,7 @@ fn server(random: &mut Random, replid: RunId, follows: Option<u16>) -> Server {
         priority: 100,
         synced_at: Millis(0),
         never_linked: false,
+        refuses_sync: false,
         link_down_for: 1,
         replid,
         second: None,

@@ -1,7 +1,7 @@
 //! Tests recovery after a power failure or restart: which replica has the data, and which ones a failover waits for.
 
 use super::converged;
-use super::net::Net;
+use super::net::{Net, first_text, lines};
 use crate::choose::RETURN_MAX_MS;
 use crate::guard::UNREPLICATED_MAX_SECONDS;
 use base::{Millis, RunId};
@@ -368,6 +368,26 @@ fn replica_that_returns_after_the_restart_check_replaces_an_empty_primary() {
     // The replica refuses the full sync for 10 s.
     assert!(net.run_until(8_000, |net| net.moved_from(1)));
     assert_eq!(net.primary_seen_by(0), 3);
+}
+
+#[test]
+fn sentinel_that_lost_its_disk_with_the_primary_learns_the_running_replicas() {
+    let mut net = converged(162, 3, 2);
+    net.kill(3);
+    net.kill_sentinel(2);
+    net.run(5_000);
+    net.kill(1);
+    net.restart(1);
+    let replid = RunId::generate(&mut net.random);
+    let empty = net.servers.get_mut(&1).unwrap();
+    empty.replid = replid;
+    empty.offset = 0;
+    empty.keys = 0;
+    net.servers.get_mut(&2).unwrap().refuses_sync = true;
+    net.replace_sentinel(0, &lines(&first_text(3)));
+    // The replica refuses the full sync for 10 s.
+    assert!(net.run_until(8_000, |net| net.primary_seen_by(1) == 2));
+    assert!(!net.has(0, "+slave slave 127.0.0.1:3"));
 }
 
 #[test]
