@@ -2,7 +2,15 @@
 
 use crate::EXTENSION;
 use base::random::Random;
+use std::sync::{MutexGuard, PoisonError};
 use testnode::{Malformed, TestNode};
+
+/// Serializes the tests that allocate up to `maxmemory`, which counts the memory of all tests in the process.
+#[expect(clippy::disallowed_types, reason = "it is held around all locks of a node")]
+fn exclusive_memory() -> MutexGuard<'static, ()> {
+    static MEMORY: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    MEMORY.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A key, the commands that create it, and its payload.
 const SAMPLES: [(&str, &[&str], &[u8]); 5] = [
@@ -118,6 +126,7 @@ fn errors_change_nothing() {
 
 #[test]
 fn growth_beyond_maxmemory_is_refused_on_replicas_too() {
+    let _memory = exclusive_memory();
     let mut node = empty();
     node.table(&[
         ("config set maxmemory 50mb", "OK"),
@@ -155,6 +164,7 @@ fn scandump_copies_a_filter() {
 
 #[test]
 fn corrupted_headers_cause_no_panic() {
+    let _memory = exclusive_memory();
     let mut node = filled();
     node.check("config set maxmemory 20mb", "+OK\r\n");
     for (prefix, key) in [("bf", "bloom"), ("cf", "cuckoo")] {
@@ -274,6 +284,7 @@ fn a_frequent_item_displaces_an_earlier_one() {
 
 #[test]
 fn corrupted_payloads_cause_no_panic() {
+    let _memory = exclusive_memory();
     let mut node = filled();
     node.check("config set maxmemory 20mb", "+OK\r\n");
     node.check_corrupted_with("bloom", &["bf.madd KEY w x y z", "bf.info KEY"]);
@@ -294,6 +305,7 @@ fn corrupted_payloads_cause_no_panic() {
 
 #[test]
 fn malformed_arguments_cause_no_panic() {
+    let _memory = exclusive_memory();
     let mut node = empty();
     // The limit bounds the size of new filters. Other tests count towards it, so it is lifted for the samples.
     let mut filling = vec!["config set maxmemory 0"];
