@@ -78,7 +78,7 @@ impl Shape {
                 *polygon = flatten(polygon, ARC_METERS.max(length / ARCS_MAX))?;
             }
         }
-        let bounds = geometry.bounding_rect().ok_or_else(|| InvalidShape("the shape is empty"))?;
+        let bounds = geometry.bounding_rect().ok_or(InvalidShape("the shape is empty"))?;
         Ok(Shape { geometry, bounds, is_spherical })
     }
 
