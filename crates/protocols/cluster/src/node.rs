@@ -63,7 +63,8 @@ pub struct Node {
     pub history: Option<Box<History>>,
     /// When the node last confirmed that the data of this replica is recent.
     pub confirmed_data: Option<Millis>,
-    /// When the node's port last accepted a connection, unless one has failed since.
+    /// When the node's port last accepted a connection, unless one has failed since. It outlives the connection, so that
+    /// no election starts while one without replies is being replaced.
     pub accepted_at: Option<Millis>,
     /// Whether this node had a replication link when `offset` arrived.
     pub was_linked: bool,

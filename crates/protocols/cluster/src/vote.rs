@@ -77,6 +77,7 @@ impl Cluster {
         if let Some(candidate) = self.peers.get_mut(&id) {
             candidate.may_have_won = true;
         }
+        // Even a vote below the highest epoch adds an `openVote` to the file.
         self.changed(UnsavedChanges::Critical);
         self.voted.insert(epoch);
         self.log(Level::Notice, format!("Granted a failover vote to {id} for epoch {epoch}"));

@@ -4,7 +4,7 @@
 //! older Redoubt sentinels send no password unless they are configured with one, but they need votes.
 //!
 //! ```text
-//! candidate -> voter   is-master-down-by-addr ip port EPOCH candidate   unauthenticated: changes nothing
+//! candidate -> voter   is-master-down-by-addr ip port EPOCH candidate   unauthenticated: casts no vote
 //! voter -> candidate   is-master-down-by-addr ip port 0 candidate       epoch 0 only reads the candidate's own vote
 //! candidate -> voter   [1, candidate, EPOCH]                            the voter votes
 //! candidate -> voter   is-master-down-by-addr ip port EPOCH candidate   the periodic retry returns that vote

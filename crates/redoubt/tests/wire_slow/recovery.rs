@@ -314,7 +314,8 @@ fn a_dropped_search_index_is_imported_into_a_cluster_again() {
     ask(&mut client, "ft.create books schema title text");
     (0..50).for_each(|number| drop(ask(&mut client, &format!("hset {number} title car"))));
     client.call(&["save"]);
-    let (file, nodes) = (source.dir.path().join("dump.rdb"), crate::support::cluster::cluster());
+    let file = source.dir.path().join("dump.rdb");
+    let nodes = crate::support::cluster::cluster();
     let address = format!("127.0.0.1:{}", nodes[0].server.port);
     for options in [&["--flush"][..], &[]] {
         backup(&[&["restore", &address], options].concat(), &file);
