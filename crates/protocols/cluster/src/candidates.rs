@@ -7,10 +7,13 @@
 //! - Another replica does so if its own link was up recently and it is not ahead.
 //! - A voter does so if the replica has all writes that the primary has reported. A primary serves only while it pings a
 //!   majority, so the confirmation of a majority limits the missing writes to those of one node timeout.
+//!
+//! A replica also needs that confirmation if its primary has gained slots since the link failed. Their keys can have any age.
 
 use crate::machine::Cluster;
 use crate::node::{Health, Node};
 use crate::settings::Settings;
+use crate::slots::SlotSet;
 use base::{Millis, NodeId, Offset};
 use lineage::promotion::offset_in_group;
 use lineage::{Position, Relation, compare};
@@ -34,7 +37,7 @@ impl Cluster {
             || self.peers.values().filter(|peer| peer.confirmed_data.is_some_and(is_valid));
         let voters = confirming().filter(|peer| peer.is_voter()).count();
         // As in Redis, a link that is known to be too old prevents the failover even if no write is missing.
-        let is_age_unknown = self.last_contact.is_none();
+        let is_age_unknown = self.last_contact.is_none() || self.has_missed_import;
         is_age_unknown && voters >= self.quorum()
             || confirming().any(|peer| peer.primary() == self.myself.primary())
     }
@@ -45,11 +48,26 @@ impl Cluster {
         if *validity_factor == 0 {
             return true;
         }
-        let Some(since) = self.last_contact else { return false };
+        let Some(since) = self.last_contact.filter(|_| !self.has_missed_import) else {
+            return false;
+        };
         let age = now.since(since);
         let age = if age > *node_timeout { age.since(*node_timeout) } else { age };
         age.0
             <= replica_ping_period.0.saturating_add(node_timeout.0.saturating_mul(*validity_factor))
+    }
+
+    /// Records whether this replica may be missing the keys of `slots`, which are about to be assigned to `owner`.
+    pub(crate) fn note_missed_import(&mut self, owner: NodeId, slots: &SlotSet) {
+        // Voters can confirm the data of a replica only if its primary reports a history.
+        let gains =
+            |primary: &Node| primary.history.is_some() && !slots.without(&primary.slots).is_empty();
+        if self.myself.follows(owner)
+            && !self.facts.is_linked
+            && self.my_primary().is_some_and(gains)
+        {
+            self.has_missed_import = true;
+        }
     }
 
     /// Returns whether `id` is a replica of a failing primary, and this node has evidence that its data is recent.

@@ -133,6 +133,7 @@ impl Cluster {
             }
             self.correct(id, header);
         }
+        self.follow_successor(now);
         self.fix_epoch_collision(now, id);
     }
 
@@ -227,6 +228,7 @@ impl Cluster {
                 lost = contested;
             }
         }
+        self.note_missed_import(claimant, &taken);
         let Some(node) = self.node_mut(claimant) else { return };
         node.slots = node.slots.or(&taken);
         let given_up = node.slots.without(claimed);
@@ -248,6 +250,8 @@ impl Cluster {
         let is_bare = stranded.is_empty()
             && self.my_primary().is_some_and(|primary| primary.slots.is_empty());
         let may_move = self.settings.replicas_may_move || lost.len() == claimed.len();
+        // The voters of a lossless shard stay in it, and their ledger can win the slots back.
+        let may_move = may_move && !self.has_lossless_primary();
         let next = self.primary_of_own_shard().or(may_move.then_some(claimant));
         if let Some(next) =
             next.filter(|_| !lost.is_empty() && is_bare && self.shard_role.is_none())
@@ -270,7 +274,7 @@ impl Cluster {
 
     /// Returns the other node that serves this node's shard. After a failover, its slots can differ from those that
     /// this node last knew.
-    fn primary_of_own_shard(&self) -> Option<NodeId> {
+    pub(crate) fn primary_of_own_shard(&self) -> Option<NodeId> {
         let shard = self.shard_of(&self.myself);
         let serves =
             |node: &&Node| node.id != self.myself.id && node.is_primary() && !node.slots.is_empty();

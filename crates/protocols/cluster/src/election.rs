@@ -78,6 +78,9 @@ impl Cluster {
             }
             let why = if self.is_unfit() {
                 "this replica has no complete copy of the data, or cannot serve it. Restart the primary"
+            } else if self.has_missed_import {
+                "the primary has imported slots while this replica was disconnected. Restart the primary, or run \
+                 CLUSTER FAILOVER FORCE to continue without their keys"
             } else if self.last_contact.is_none() {
                 "this replica has not synced since its start, and may lack recent writes. Restart the primary, or run \
                  CLUSTER FAILOVER FORCE"

@@ -81,6 +81,18 @@ impl Cluster {
         primary.is_some_and(|primary| self.is_lossless_shard(primary))
     }
 
+    /// Makes a non-voter follow the new primary of its shard. The claim may have arrived before that node's shard ID.
+    pub(crate) fn follow_successor(&mut self, now: Millis) {
+        if self.shard_role.is_none()
+            && self.my_primary().is_some_and(|primary| primary.slots.is_empty())
+            && self.has_lossless_primary()
+            && let Some(primary) = self.primary_of_own_shard()
+        {
+            self.log(Level::Notice, format!("Replicating from the elected primary {primary}"));
+            self.follow(now, primary);
+        }
+    }
+
     /// Returns the slots that the ledgers of other reachable shards own, or `None` until every node of those shards has
     /// either responded or timed out. The ledger of a voter that has missed a migration still lists some of them.
     pub fn slots_of_other_ledgers(&self) -> Option<SlotSet> {

@@ -103,6 +103,8 @@ pub struct Cluster {
     pub(crate) data_of: NodeId,
     /// When this node last received the stream of its shard or served as its primary; `None` if not since its start.
     pub(crate) last_contact: Option<Millis>,
+    /// This replica's primary has gained slots while their link was down.
+    pub(crate) has_missed_import: bool,
     pub(crate) restart: RestartProtection,
     /// The highest epoch that this node has seen.
     pub(crate) current_epoch: u64,
@@ -190,6 +192,7 @@ impl Cluster {
             abandoned: (SlotSet::default(), now),
             unknown_voter: None,
             last_contact: None,
+            has_missed_import: false,
             current_epoch: saved.current_epoch,
             voted: VotedEpochs::up_to(saved.voted_epoch),
             checked_epochs: None,
@@ -328,6 +331,9 @@ impl Cluster {
         } else if facts.is_linked || self.last_contact.is_none() {
             // The server can notice the end of a link long after its last byte.
             self.last_contact = self.last_contact.max(facts.silence);
+        }
+        if facts.is_linked || self.myself.is_primary() {
+            self.has_missed_import = false;
         }
         if facts.is_synced {
             let was_incomplete = self.is_incomplete();

@@ -75,6 +75,23 @@ fn a_contest_outlasts_a_restart_of_the_asynchronous_primary() {
 }
 
 #[test]
+fn a_non_voter_stays_in_a_shard_that_loses_all_slots_on_the_bus() {
+    let mut net = Net::new(3);
+    net.ok(0, "addslotsrange 0 16383");
+    net.ok(0, "set-config-epoch 9");
+    set_ledger(&mut net, 1, &SlotSet::all());
+    net.ok(2, "meet 127.0.0.1 7001");
+    run(&mut net, &[1], 3_000);
+    let primary = net.id(1);
+    net.ok(2, &format!("replicate {primary}"));
+    run(&mut net, &[1], 3_000);
+    net.ok(2, "meet 127.0.0.1 7000");
+    run(&mut net, &[1], 8_000);
+    assert_eq!(owner_port(&mut net, 2), Some(7000));
+    assert!(net.machine(2).myself.follows(primary));
+}
+
+#[test]
 fn a_concession_is_confirmed_by_its_commit() {
     let mut net = contest_with_asynchronous(0, 9);
     assert!(net.answer(2, "delslotsrange 7 8").contains("contests (now: 7)"));

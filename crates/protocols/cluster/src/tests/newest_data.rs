@@ -70,6 +70,23 @@ fn an_outdated_replica_that_boots_first_is_not_elected() {
 }
 
 #[test]
+fn a_replica_that_has_missed_an_import_is_elected_only_with_all_reported_writes() {
+    for (offset, is_elected) in [(1_000, true), (2_000, false)] {
+        let mut net = cluster(3);
+        net.hosts[3].is_link_broken = true;
+        write(&mut net, offset);
+        let (target, source) = (net.id(0), net.id(2));
+        net.ok(0, &format!("setslot 16000 importing {source}"));
+        net.ok(0, &format!("setslot 16000 node {target}"));
+        net.run(1_000);
+        net.kill(0);
+        net.run(10_000);
+        assert_eq!(serves(&mut net, 3), is_elected);
+        assert_eq!(has_logged(&net, "has imported slots"), !is_elected);
+    }
+}
+
+#[test]
 fn a_restarted_replica_with_all_reported_writes_is_elected() {
     let mut net = cluster(3);
     net.kill(3);
