@@ -113,6 +113,12 @@ impl<T: ?Sized> Mutex<T> {
         Some(MutexGuard { inner, _held: held::Held::enter(self.rank) })
     }
 
+    /// Acquires the lock if it becomes available within `timeout`.
+    pub fn try_lock_for(&self, timeout: std::time::Duration) -> Option<MutexGuard<'_, T>> {
+        let held = held::Held::enter(self.rank);
+        Some(MutexGuard { inner: self.inner.try_lock_for(timeout)?, _held: held })
+    }
+
     /// Returns the protected value without locking, because the mutable borrow is exclusive.
     pub fn get_mut(&mut self) -> &mut T {
         self.inner.get_mut()

@@ -71,8 +71,9 @@ impl Census {
         }
     }
 
-    /// Updates the stale shards. `count` must lock the shard, store the marker in it and return its counts.
-    pub(crate) fn update(&mut self, mut count: impl FnMut(u16, Counted) -> ShardCounts) {
+    /// Updates the stale shards. `count` must lock the shard, store the marker in it and return its counts. If it
+    /// drops the marker instead, the shard remains stale.
+    pub(crate) fn update(&mut self, mut count: impl FnMut(u16, Counted) -> Option<ShardCounts>) {
         for (at, first) in (0..SHARD_COUNT).step_by(usize::from(WORD_BITS)).enumerate() {
             if self.stale.0[at].load(Ordering::SeqCst) == 0 {
                 continue;
@@ -80,7 +81,9 @@ impl Census {
             let word = self.stale.0[at].swap(0, Ordering::SeqCst);
             for shard in (0..WORD_BITS).filter(|bit| word >> bit & 1 == 1).map(|bit| first + bit) {
                 let counts = count(shard, Counted { stale: Arc::clone(&self.stale), shard });
-                self.replace(shard, counts);
+                if let Some(counts) = counts {
+                    self.replace(shard, counts);
+                }
             }
         }
     }

@@ -14,6 +14,9 @@ use crate::sync::{
     AtomicBool, Mutex, MutexGuard, Ordering, Rank, SPINS_MAX, fence, spin_loop, yield_now,
 };
 
+/// The interval at which a thread that waits for a lock checks whether to stop waiting.
+pub(crate) const RECHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
+
 /// The state of a reader slot. Each has its own cache line, because each is written by a different thread.
 #[derive(Debug, Default)]
 #[repr(align(128))]
@@ -135,15 +138,34 @@ impl ReaderSlot<'_> {
     /// Acquires shared access. While the lock is closed, spins briefly and then sleeps until exclusive access ends.
     #[inline]
     pub fn enter(&self) {
-        loop {
-            self.state.inside.store(true, Ordering::Relaxed);
-            fence(Ordering::SeqCst);
-            if !self.global_lock.closed.load(Ordering::Acquire) {
-                return;
-            }
-            self.state.inside.store(false, Ordering::Release);
+        while !self.try_enter() {
             self.global_lock.await_opening();
         }
+    }
+
+    /// Like [`ReaderSlot::enter`], but returns false if the lock is closed and `stops_waiting` returns true.
+    #[inline]
+    pub fn enter_unless(&self, stops_waiting: impl Fn() -> bool) -> bool {
+        while !self.try_enter() {
+            if stops_waiting() {
+                return false;
+            }
+            if !spin_until(|| !self.global_lock.closed.load(Ordering::Acquire)) {
+                drop(self.global_lock.closing.try_lock_for(RECHECK_INTERVAL));
+            }
+        }
+        true
+    }
+
+    #[inline]
+    fn try_enter(&self) -> bool {
+        self.state.inside.store(true, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
+        let is_open = !self.global_lock.closed.load(Ordering::Acquire);
+        if !is_open {
+            self.leave();
+        }
+        is_open
     }
 
     /// Returns whether the thread has shared access.

@@ -4,7 +4,7 @@ use crate::census::Census;
 use crate::db::Db;
 use crate::db_id::DbId;
 use crate::fragments::{CollectionScan, Visit};
-use crate::global_lock::{Exclusive, GlobalLock};
+use crate::global_lock::{Exclusive, GlobalLock, RECHECK_INTERVAL};
 use crate::observer_load::ObserverLoad;
 use crate::shard::Shard;
 use crate::slot::{SHARD_COUNT, Slot};
@@ -119,29 +119,62 @@ impl Keyspace {
     /// Returns the current key counts. Locks the shards that have changed since the last call, one at a time, so the
     /// caller must not hold a shard lock.
     pub fn census(&self) -> MutexGuard<'_, Census> {
-        let mut census = self.census.lock();
-        census.update(|index, marker| self.lock(index).dbs.count(marker));
-        census
+        self.census_unless(|| false)
+    }
+
+    /// Like [`Keyspace::census`], but uses the previous counts of locked shards once `stops_waiting` returns true.
+    pub fn census_unless(&self, stops_waiting: impl Fn() -> bool) -> MutexGuard<'_, Census> {
+        loop {
+            let mut census = self.census.lock();
+            let mut is_complete = true;
+            census.update(|index, marker| {
+                let shard = if is_complete { self.lock_soon(index) } else { self.try_lock(index) };
+                is_complete &= shard.is_some();
+                Some(shard?.dbs.count(marker))
+            });
+            if is_complete || stops_waiting() {
+                return census;
+            }
+            // A caller that accepts the previous counts must not wait behind this one.
+            drop(census);
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    fn lock_soon(&self, index: u16) -> Option<MutexGuard<'_, Shard>> {
+        self.shards[usize::from(index)].0.try_lock_for(RECHECK_INTERVAL)
     }
 
     /// Returns the number of keys that hold arrays, in all databases.
     pub fn array_keys(&self) -> u64 {
         let mut total = 0;
-        self.each_opaque(|db| total += db.opaque.arrays + db.stubs.arrays);
+        self.each_opaque(|| false, |db| total += db.opaque.arrays + db.stubs.arrays);
         total
     }
 
     /// Returns the number of keys of each opaque type, in all databases.
     pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
+        self.opaque_keys_unless(|| false)
+    }
+
+    /// Like [`Keyspace::opaque_keys`], but omits locked shards once `stops_waiting` returns true.
+    pub fn opaque_keys_unless(
+        &self,
+        stops_waiting: impl Fn() -> bool,
+    ) -> BTreeMap<OpaqueType, u64> {
         let mut totals = BTreeMap::new();
-        self.each_opaque(|db| db.opaque.add_to(&mut totals));
+        self.each_opaque(stops_waiting, |db| db.opaque.add_to(&mut totals));
         totals
     }
 
-    fn each_opaque(&self, mut visit: impl FnMut(&Db)) {
-        let shards = self.census().opaque_shards();
+    fn each_opaque(&self, stops_waiting: impl Fn() -> bool, mut visit: impl FnMut(&Db)) {
+        let shards = self.census_unless(&stops_waiting).opaque_shards();
         for index in shards {
-            self.lock(index).all_dbs().for_each(|(_, db)| visit(db));
+            let mut shard = self.try_lock(index);
+            while shard.is_none() && !stops_waiting() {
+                shard = self.lock_soon(index);
+            }
+            shard.iter().flat_map(|shard| shard.all_dbs()).for_each(|(_, db)| visit(db));
         }
     }
 

@@ -35,6 +35,9 @@ macro_rules! replication_settings {
         /// Milliseconds for which the disk of a primary must be stalled, failing or far slower than that of a replica
         /// before the primary gives up its role. 0 disables this.
         disk_failover_timeout: Number = Row::number("disk-failover-timeout", 5000, 0, INT).hidden();
+        /// Milliseconds for which a command or script may keep a primary from serving its other clients. The primary then
+        /// fails its health checks, and is replaced.
+        hang_timeout: Number = Row::number("hang-timeout", 10_000, 500, INT).unit(Unit::Millis).hidden();
         /// Allows `REPLICAOF NO ONE` on a replica that failed to apply a command from its primary, although later writes are missing.
         replica_allow_incomplete_promotion: Flag =
             Row::flag("replica-allow-incomplete-promotion", false).hidden();
