@@ -19,6 +19,7 @@ pub mod inline;
 pub mod number;
 pub mod reply;
 pub mod request;
+pub mod skipper;
 pub mod value;
 
 mod command;

@@ -70,6 +70,10 @@ pub enum Flag {
     ReportsHealth,
     /// Preserves the effect of CLIENT CACHING for the next command.
     KeepsCaching,
+    /// Only frees memory, although its key specifications do not have the `delete` flag.
+    FreesMemory,
+    /// Can add data, although its key specifications have the `delete` flag.
+    AddsData,
     /// Changes the server's replication role.
     ChangesRole,
     /// Sends its keys to another server.
@@ -157,6 +161,8 @@ impl Flag {
             | Flag::EndsBatch
             | Flag::ReportsHealth
             | Flag::KeepsCaching
+            | Flag::FreesMemory
+            | Flag::AddsData
             | Flag::ChangesRole
             | Flag::SendsKeys
             | Flag::IncludesScript

@@ -54,6 +54,10 @@ size_t redoubt_heap_used (lua_State *L) { return G(L)->totalbytes; }
 
 size_t redoubt_heap_limit (lua_State *L) { return G(L)->limit; }
 
+_Bool redoubt_heap_grant (lua_State *L, size_t more) {
+  return G(L)->totalbytes + more <= G(L)->granted || redoubt_grant(L, more);
+}
+
 TString *redoubt_heap_string (lua_State *L, const char *start, size_t len) {
   return luaS_newlstr(L, start, len);
 }

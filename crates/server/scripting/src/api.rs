@@ -108,7 +108,7 @@ impl RequestHandler for Session<'_> {
         let (heap, Buffers { arguments, reply }) = (frame.heap, &mut *self.buffers);
         let fail =
             if request == CommandRequest::ProtectedCall { Exit::Return } else { Exit::Error };
-        let arguments = match arguments.fill(frame) {
+        let arguments = match arguments.fill(frame, self.host) {
             Ok(arguments) => arguments,
             Err(fault) => {
                 if let Some(debugger) = self.debugger

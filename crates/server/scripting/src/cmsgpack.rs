@@ -5,10 +5,11 @@
 //!
 //! Source: the `MessagePack` specification; behavior observed with Redis 7.0.15.
 
+use crate::allowance::Allowance;
 use crate::direct::{self, new_table};
-use crate::heap::{Exit, Frame, Heap, Table, Value};
+use crate::heap::{ELEMENT_BYTES, Exit, FIELD_BYTES, Frame, Heap, Table, Value};
 use crate::native::truncate_to_integer;
-use crate::raise::{FULL, Outcome, Raise};
+use crate::raise::{Outcome, Raise};
 use crate::structs::RESULTS_MAX;
 use mlua::Lua;
 
@@ -45,8 +46,10 @@ fn pack<'h>(frame: &Frame<'h>) -> Outcome<Exit<'h>> {
     if frame.args().len() == 0 {
         return Err(Raise::Argument(0, "MessagePack pack needs input.".to_owned()));
     }
-    let mut packer =
-        Packer { limit: frame.heap.bytes_max(), out: Vec::with_capacity(INITIAL_BYTES) };
+    let mut packer = Packer {
+        allowance: Allowance::new(frame.heap.bytes_max()),
+        out: Vec::with_capacity(INITIAL_BYTES),
+    };
     for value in frame.args() {
         packer.value(value, 0)?;
     }
@@ -54,7 +57,7 @@ fn pack<'h>(frame: &Frame<'h>) -> Outcome<Exit<'h>> {
 }
 
 struct Packer {
-    limit: usize,
+    allowance: Allowance,
     out: Vec<u8>,
 }
 
@@ -65,13 +68,12 @@ impl Packer {
         reason = "an integer only if it is exactly one"
     )]
     fn value(&mut self, value: Value<'_>, depth: usize) -> Outcome<()> {
-        if self.out.len() > self.limit {
-            return Err(Raise::text(FULL));
-        }
+        self.allowance.check(&self.out, 0)?;
         let out = &mut self.out;
         match value {
             Value::String(text) => {
                 let text = text.bytes();
+                self.allowance.check(out, text.len())?;
                 head(out, text.len(), (0xa0, 32), Some(0xd9), (0xda, 0xdb));
                 out.extend_from_slice(text);
             }
@@ -267,12 +269,14 @@ impl<'a> Reader<'a> {
 
     fn text(&mut self, len: u64) -> Outcome<Value<'a>> {
         let bytes = self.take(usize::try_from(len).unwrap_or(usize::MAX))?;
+        self.heap.reserve(bytes.len())?;
         Ok(self.heap.string(bytes))
     }
 
     fn array(&mut self, len: u64, depth: usize) -> Outcome<Value<'a>> {
         let mut table = new_table(self.heap)?;
         for _ in 0..len {
+            table.reserve(ELEMENT_BYTES)?;
             table.push(self.value(depth + 1)?)?;
         }
         Ok(table.finish())
@@ -281,6 +285,7 @@ impl<'a> Reader<'a> {
     fn map(&mut self, len: u64, depth: usize) -> Outcome<Value<'a>> {
         let mut table = new_table(self.heap)?;
         for _ in 0..len {
+            table.reserve(FIELD_BYTES)?;
             table.set(self.value(depth + 1)?, self.value(depth + 1)?)?;
         }
         Ok(table.finish())

@@ -3,8 +3,8 @@
 use crate::dialect::Dialect;
 use crate::error_text::{COUNTED, with_code};
 use crate::heap::{Frame, Heap, Value};
-use crate::host::CommandArgs;
-use crate::raise::{Outcome, Raise};
+use crate::host::{CommandArgs, Host};
+use crate::raise::{FULL, Outcome, Raise};
 
 /// The maximum nesting depth of a reply, which no command reaches.
 const DEPTH_MAX: usize = 100;
@@ -40,7 +40,11 @@ pub struct ArgumentBuffer {
 
 impl ArgumentBuffer {
     /// Copies the arguments of `frame`, or returns the message for invalid ones.
-    pub fn fill(&mut self, frame: &Frame<'_>) -> Result<CommandArgs<'_>, &'static str> {
+    pub fn fill(
+        &mut self,
+        frame: &Frame<'_>,
+        host: &mut dyn Host,
+    ) -> Result<CommandArgs<'_>, &'static str> {
         self.bytes.clear();
         self.ranges.clear();
         let (mut start, mut is_measured) = (0, false);
@@ -49,7 +53,11 @@ impl ArgumentBuffer {
                 Value::String(text) => {
                     // Many references to one string could otherwise take gigabytes before they are rejected.
                     if self.bytes.len() + text.bytes().len() > RETAINED_BYTES_MAX && !is_measured {
-                        self.bytes.reserve(measure(frame)? - self.bytes.len());
+                        let bytes = measure(frame)?;
+                        if !host.reserve(0, bytes) {
+                            return Err(FULL);
+                        }
+                        self.bytes.reserve(bytes - self.bytes.len());
                         is_measured = true;
                     }
                     self.bytes.extend_from_slice(text.bytes());

@@ -37,7 +37,8 @@ pub fn step() -> Outcome<()> {
 /// Creates a table for a decoder, unless the memory limit is exceeded.
 pub fn new_table(heap: Heap<'_>) -> Outcome<TableBuilder<'_>> {
     step()?;
-    if heap.is_full() { Err(Raise::Full) } else { Ok(heap.table(0, 0)) }
+    heap.reserve(0)?;
+    Ok(heap.table(0, 0))
 }
 
 impl Value<'_> {

@@ -26,12 +26,17 @@ use std::rc::Rc;
 /// The number of entries beyond which Lua raises "table overflow".
 const ENTRIES_MAX: c_int = 1 << 26;
 
+/// The memory of an array element and of a field in a table.
+pub const ELEMENT_BYTES: usize = 16;
+pub const FIELD_BYTES: usize = 40;
+
 type State = *mut lua_State;
 type Brand<'h> = PhantomData<fn(&'h ()) -> &'h ()>;
 
 unsafe extern "C" {
     fn redoubt_heap_used(state: State) -> usize;
     fn redoubt_heap_limit(state: State) -> usize;
+    fn redoubt_heap_grant(state: State, more: usize) -> bool;
     fn redoubt_heap_string(state: State, start: *const u8, len: usize) -> *const StringHeader;
     fn redoubt_heap_table(state: State, elements: c_int, fields: c_int) -> *mut c_void;
     fn redoubt_heap_set(state: State, table: Table<'_>, key: &Value<'_>, value: &Value<'_>);
@@ -145,10 +150,10 @@ impl<'h> Heap<'h> {
         unsafe { redoubt_heap_limit(self.0) }
     }
 
-    /// Returns whether the state exceeds its memory limit.
-    pub fn is_full(self) -> bool {
-        // SAFETY: Rule 1.
-        self.bytes_max() < unsafe { redoubt_heap_used(self.0) }
+    /// Checks that the memory limit and the host allow the state to grow by `bytes`.
+    pub fn reserve(self, bytes: usize) -> Outcome<()> {
+        // SAFETY: Rules 1 and 3. The host's callback does not access the state.
+        if unsafe { redoubt_heap_grant(self.0, bytes) } { Ok(()) } else { Err(Raise::Full) }
     }
 
     /// Creates a string.
@@ -205,6 +210,18 @@ impl<'h> TableBuilder<'h> {
         // SAFETY: Rules 1, 2 and 4. The key and the size have been checked.
         unsafe { redoubt_heap_set(self.heap.0, self.table, &key, &value) };
         Ok(())
+    }
+
+    /// Occasionally checks that the state may grow by the next entries, which take `entry_bytes` each.
+    #[inline]
+    pub fn reserve(&self, entry_bytes: usize) -> Outcome<()> {
+        const UNCHECKED_ENTRIES: usize = 64;
+        match self.len.unsigned_abs() as usize {
+            len if len == 0 || !len.is_multiple_of(UNCHECKED_ENTRIES) => Ok(()),
+            // A full table moves into one of twice the size.
+            len if len.is_power_of_two() => self.heap.reserve(2 * len * entry_bytes),
+            _ => self.heap.reserve(0),
+        }
     }
 
     /// Appends `value` to an array.

@@ -62,7 +62,7 @@ pub trait Host {
         true
     }
 
-    /// Returns whether a script that has allocated `grown_bytes` may allocate `bytes` more. The first megabyte needs no
+    /// Returns whether a script that has allocated at least `grown_bytes` may allocate `bytes` more. The first megabyte needs no
     /// permission.
     fn reserve(&mut self, _grown_bytes: usize, _bytes: usize) -> bool {
         true

@@ -9,6 +9,7 @@
 //! Source: Redis documentation, "Scripting with Lua", "Redis functions" and "Lua API reference"; behavior observed with
 //! Redis 7.0.15; the Lua 5.1 reference manual.
 
+mod allowance;
 mod api;
 mod bit;
 mod cjson;

@@ -7,6 +7,7 @@
 //! Source: Roberto Ierusalimschy, "Library for Converting Data to and from C Structs"; behavior observed with Redis
 //! 7.0.15.
 
+use crate::allowance::Allowance;
 use crate::error_text::c_string;
 use crate::native::{Args, Natives, truncate_to_integer};
 use crate::raise::{Outcome, Raise};
@@ -131,7 +132,9 @@ fn pack(lua: &Lua, mut args: Args) -> Outcome<Value> {
     let format = format.as_bytes();
     let mut format = Format::new(&format);
     let (mut out, mut at) = (Vec::new(), 2);
+    let mut allowance = Allowance::new(usize::MAX);
     while let Some(item) = format.next()? {
+        allowance.check(&out, 0)?;
         out.resize(out.len() + format.padding(out.len(), item), 0);
         match item.option {
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' => {
@@ -151,7 +154,9 @@ fn pack(lua: &Lua, mut args: Args) -> Outcome<Value> {
                 let text = text.as_bytes();
                 let size = if item.size == 0 { text.len() } else { item.size };
                 let short = || Raise::Argument(at + 1, "string too short".to_owned());
-                out.extend_from_slice(text.get(..size).ok_or_else(short)?);
+                let text = text.get(..size).ok_or_else(short)?;
+                allowance.check(&out, size)?;
+                out.extend_from_slice(text);
                 if item.option == b's' {
                     out.push(0);
                 }

@@ -3,7 +3,7 @@
 use super::number;
 use super::{DEPTH_MAX, Settings};
 use crate::direct::new_table;
-use crate::heap::{Heap, TableBuilder, Value};
+use crate::heap::{ELEMENT_BYTES, FIELD_BYTES, Heap, TableBuilder, Value};
 use crate::raise::{Outcome, Raise};
 
 /// Decodes `text`.
@@ -11,6 +11,8 @@ pub fn value<'h>(heap: Heap<'h>, settings: &Settings, text: &[u8]) -> Outcome<Va
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
         return Err(Raise::text("JSON parser does not support UTF-16 or UTF-32"));
     }
+    // The strings take at most as much as the text.
+    heap.reserve(text.len())?;
     let mut decoder = Decoder { heap, settings, text, at: 0, depth: 0 };
     let (first, position) = decoder.token();
     let value = decoder.value(first, position)?;
@@ -244,6 +246,7 @@ impl<'h> Decoder<'_, 'h> {
             }
             let (first, position) = self.token();
             let value = self.value(first, position)?;
+            table.reserve(FIELD_BYTES)?;
             table.set(name, value)?;
             match self.token() {
                 (Token::ObjectEnd, _) => return Ok(()),
@@ -262,6 +265,7 @@ impl<'h> Decoder<'_, 'h> {
         }
         loop {
             let value = self.value(token.0, token.1)?;
+            table.reserve(ELEMENT_BYTES)?;
             table.push(value)?;
             match self.token() {
                 (Token::ArrayEnd, _) => break,

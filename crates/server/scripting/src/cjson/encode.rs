@@ -1,9 +1,10 @@
 //! Encodes Lua values as JSON.
 
 use super::{DEPTH_MAX, NonFinitePolicy, Settings};
+use crate::allowance::Allowance;
 use crate::direct;
 use crate::heap::{Table, Value};
-use crate::raise::{FULL, Outcome, Raise};
+use crate::raise::{Outcome, Raise};
 
 /// The initial capacity of the output, which fits most documents.
 const INITIAL_BYTES: usize = 256;
@@ -11,24 +12,22 @@ const INITIAL_BYTES: usize = 256;
 /// Encodes `value` in about `limit` bytes at most.
 pub fn text(settings: &Settings, value: Value<'_>, limit: usize) -> Outcome<Vec<u8>> {
     let out = Vec::with_capacity(INITIAL_BYTES);
-    let mut encoder = Encoder { settings, limit, out };
+    let mut encoder = Encoder { settings, allowance: Allowance::new(limit), out };
     encoder.value(value, 0)?;
     Ok(encoder.out)
 }
 
 struct Encoder<'a> {
     settings: &'a Settings,
-    limit: usize,
+    allowance: Allowance,
     out: Vec<u8>,
 }
 
 impl Encoder<'_> {
     fn value(&mut self, value: Value<'_>, depth: i64) -> Outcome<()> {
-        if self.out.len() > self.limit {
-            return Err(Raise::text(FULL));
-        }
+        self.allowance.check(&self.out, 0)?;
         match value {
-            Value::String(text) => self.string(text.bytes()),
+            Value::String(text) => self.string(text.bytes())?,
             Value::Number(number) => self.number(number)?,
             Value::Boolean(holds) => {
                 self.out.extend_from_slice(if holds { b"true" } else { b"false" });
@@ -40,11 +39,12 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn string(&mut self, text: &[u8]) {
+    fn string(&mut self, text: &[u8]) -> Outcome<()> {
         self.out.push(b'"');
         let mut rest = text;
         let is_escaped = |byte: &u8| matches!(byte, 0..=31 | 127 | b'"' | b'/' | b'\\');
         while let Some(at) = rest.iter().position(is_escaped) {
+            self.allowance.check(&self.out, rest.len())?;
             self.out.extend_from_slice(&rest[..at]);
             let byte = rest[at];
             rest = &rest[at + 1..];
@@ -62,8 +62,10 @@ impl Encoder<'_> {
             };
             self.out.extend([b'\\', short]);
         }
+        self.allowance.check(&self.out, rest.len())?;
         self.out.extend_from_slice(rest);
         self.out.push(b'"');
+        Ok(())
     }
 
     fn number(&mut self, number: f64) -> Outcome<()> {
@@ -136,7 +138,7 @@ impl Encoder<'_> {
                 self.out.push(b',');
             }
             match key {
-                Value::String(name) => self.string(name.bytes()),
+                Value::String(name) => self.string(name.bytes())?,
                 Value::Number(number) => {
                     self.out.push(b'"');
                     self.number(number)?;
