@@ -79,8 +79,8 @@ impl Cluster {
         let has_changed =
             self.my_primary().is_some_and(|mine| mine.id == former && mine.slots != *claimed);
         let shard = self.node(former).map(|former| self.shard_of(former));
-        if (has_changed || self.settings.is_regional)
-            && let Some(peer) = self.peers.get_mut(&successor)
+        if let Some(peer) = self.peers.get_mut(&successor)
+            && (has_changed || self.settings.is_regional || peer.is_lossless)
         {
             peer.shard = peer.shard.or(shard);
         }

@@ -7,7 +7,8 @@
 //!
 //! `left` lists slots whose local keys are stale. `granted` lists slots whose migration target has not yet confirmed or
 //! refused the grant. `peerGranted` lists such grants of other nodes, in the same form. `openVote <candidate>:<epoch>` is a
-//! vote in an election whose result is unknown. Redis ignores all four.
+//! vote in an election whose result is unknown. `onceLossless` lists slots that have belonged to another lossless shard.
+//! Redis ignores all five.
 //!
 //! Since Redis 7.2, more fields can follow the host name: `,shard-id=<id>,nodename=<name>`. They are always read, but
 //! written only if they cannot be derived, so that older versions can still load the file. Redis 7.2 and later put the
@@ -73,6 +74,7 @@ pub struct SavedConfig {
     pub(crate) current_epoch: u64,
     pub(crate) voted_epoch: u64,
     pub(crate) left: SlotSet,
+    pub(crate) once_lossless: SlotSet,
     pub(crate) grants: Vec<Grant>,
     pub(crate) peer_grants: Vec<Grant>,
     /// Whether the port in each address is the TLS port, if the file specifies that.
@@ -91,6 +93,7 @@ impl SavedConfig {
             current_epoch: 0,
             voted_epoch: 0,
             left: SlotSet::default(),
+            once_lossless: SlotSet::default(),
             grants: Vec::new(),
             peer_grants: Vec::new(),
             is_tls_port_first: None,
@@ -135,6 +138,7 @@ impl SavedConfig {
             current_epoch,
             voted_epoch: parser.voted_epoch,
             left: parser.left,
+            once_lossless: parser.once_lossless,
             grants: parser.grants,
             peer_grants: parser.peer_grants,
             is_tls_port_first: parser.is_tls_port_first,
@@ -158,6 +162,7 @@ struct FileParser {
     /// The epoch of the vote for each candidate that may have won.
     open_votes: BTreeMap<NodeId, u64>,
     left: SlotSet,
+    once_lossless: SlotSet,
     grants: Vec<Grant>,
     peer_grants: Vec<Grant>,
     is_tls_port_first: Option<bool>,
@@ -245,6 +250,7 @@ impl FileParser {
                     self.open_votes.insert(candidate, number(epoch)?);
                 }
                 "left" => self.left = slot_list(value)?,
+                "onceLossless" => self.once_lossless = slot_list(value)?,
                 "granted" => self.grants.push(grant(value)?),
                 "peerGranted" => self.peer_grants.push(grant(value)?),
                 // Ignore variables from newer versions.
@@ -347,6 +353,9 @@ impl Cluster {
         let left = self.left.without(&self.myself.slots);
         if !left.is_empty() {
             let _infallible = write!(text, " left {}", list(&left));
+        }
+        if !self.once_lossless.is_empty() {
+            let _infallible = write!(text, " onceLossless {}", list(&self.once_lossless));
         }
         let own = self.own_grants().map(|grant| ("granted", grant));
         let recorded = self.recorded_grants().map(|grant| ("peerGranted", grant));

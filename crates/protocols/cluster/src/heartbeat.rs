@@ -40,8 +40,7 @@ impl Cluster {
                 | MessageFlags::BRIEF
                 | MessageFlags::CANDIDATE.when(self.can_win(self.learned))
                 | MessageFlags::FAST_FAILOVER.when(self.settings.fast_failover)
-                | MessageFlags::LEDGER_OWNS
-                    .when(self.ledger().is_some() && self.disputed_slots().is_empty())
+                | MessageFlags::LEDGER_OWNS.when(self.is_ledger_settled())
                 | MessageFlags::LOSSLESS.when(self.shard_role.is_some())
                 | MessageFlags::DATABASES.when(self.settings.has_databases)
                 | MessageFlags::PAUSED.when(self.is_write_paused())

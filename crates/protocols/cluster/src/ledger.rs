@@ -14,17 +14,30 @@
 //! redoubt-slots ID SEQUENCE SLOTS [export NAME SEQUENCE TARGET NODE SLOTS]... [import NAME SEQUENCE SOURCE]...
 //! ```
 //!
-//! The [version](crate::versions) of a range of slots is written as an import from the source 0, whose name is the first and the
-//! last slot with 20 digits each. Older releases refuse a record with another keyword, but retain these.
+//! Older releases refuse a record with another keyword, but retain all imports. Later additions are therefore written as
+//! imports from reserved sources:
+//!
+//! | Source | Meaning | Name | Sequence |
+//! |---|---|---|---|
+//! | 0 | The [version](crate::versions) of a range | The first and the last slot, with 20 digits each | The version |
+//! | 1 | A [contested](crate::disputes) range | The node that claims it | The first slot × 16,384 + the last |
+//! | 2 | A [recovery](crate::recovery) is incomplete | 0 | 0 |
 
 use crate::slots::{SLOTS, SlotSet};
 use crate::versions::{SlotVersions, VersionRange};
 use base::{NodeId, RunId};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 /// The first word of a record.
 const NAME: &str = "redoubt-slots";
+/// The reserved sources other than 0.
+const CONTEST: &str = "0000000000000000000000000000000000000001";
+const RECOVERY: &str = "0000000000000000000000000000000000000002";
+
+/// The contested slots, by the node of another shard that has claimed them.
+pub(crate) type Contests = BTreeMap<NodeId, SlotSet>;
 
 /// Slots that a shard has released, and whose new owner is not known yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +79,10 @@ pub struct Ledger {
     imports: Vec<Import>,
     /// The versions of the slots in `owned`.
     pub(crate) versions: SlotVersions,
+    /// The contests that the next primary continues.
+    pub(crate) contests: Contests,
+    /// The ledger comes from `LOSSLESS RECOVER`, and has not been compared with those of all other shards.
+    pub(crate) is_recovering: bool,
 }
 
 /// The role of a node in its lossless shard.
@@ -80,8 +97,16 @@ pub enum ShardRole {
 impl Ledger {
     /// Creates the ledger of a shard that becomes lossless.
     pub fn new(id: RunId, owned: SlotSet) -> Ledger {
-        let (exports, imports, versions) = Default::default();
-        Ledger { id, sequence: 0, owned, exports, imports, versions }
+        Ledger {
+            id,
+            sequence: 0,
+            owned,
+            exports: Vec::new(),
+            imports: Vec::new(),
+            versions: SlotVersions::default(),
+            contests: Contests::new(),
+            is_recovering: false,
+        }
     }
 
     /// Returns the export with this name.
@@ -150,6 +175,12 @@ impl Ledger {
         Ledger { versions: self.versions.of(&owned), owned, ..self.clone() }
     }
 
+    /// Returns the first ledger of a recovered shard, whose `migrated` slots belong to other shards.
+    #[must_use]
+    pub fn recovered(&self, migrated: &SlotSet) -> Ledger {
+        Ledger { is_recovering: true, ..self.yielded(migrated) }
+    }
+
     /// Returns the ledger after the target has acquired or refused the slots of the export `name`.
     #[must_use]
     pub fn concluded(&self, name: RunId, is_acquired: bool) -> Ledger {
@@ -177,6 +208,14 @@ impl Ledger {
                     let (first, last) = (first.parse().ok()?, last.parse().ok()?);
                     ledger.versions.0.push(VersionRange { first, last, version: sequence });
                 }
+                "import" if other.as_str() == CONTEST => {
+                    let first = u16::try_from(sequence / u64::from(SLOTS)).ok()?;
+                    let last = u16::try_from(sequence % u64::from(SLOTS))
+                        .ok()
+                        .filter(|&last| first <= last)?;
+                    ledger.contests.entry(name).or_default().insert_range(first, last);
+                }
+                "import" if other.as_str() == RECOVERY => ledger.is_recovering = true,
                 "import" => ledger.imports.push(Import { name, sequence, source: other }),
                 "export" if ledger.exports.len() < usize::from(SLOTS) => {
                     let (node, slots) = (id(words.next())?, parse_slots(words.next()?)?);
@@ -210,6 +249,15 @@ impl fmt::Display for Ledger {
         }
         for VersionRange { first, last, version } in &self.versions.0 {
             write!(out, " import {first:020}{last:020} {version} {}", RunId::zero())?;
+        }
+        for (node, slots) in &self.contests {
+            for (first, last) in slots.ranges() {
+                let range = u64::from(first) * u64::from(SLOTS) + u64::from(last);
+                write!(out, " import {node} {range} {CONTEST}")?;
+            }
+        }
+        if self.is_recovering {
+            write!(out, " import {} 0 {RECOVERY}", RunId::zero())?;
         }
         let mut imports = self.imports.iter();
         imports.try_for_each(|Import { name, sequence, source }| {
@@ -254,8 +302,9 @@ mod tests {
         let first = Ledger::new(id(b'a'), all.clone()).assigned(&all, 70);
         let (emptied, second) = migrate(&first, &Ledger::new(id(b'b'), SlotSet::default()));
         let (_, third) = migrate(&second, &emptied);
-        let lost =
-            |own: &Ledger, other: &Ledger| own.versions.superseded(&own.owned, &other.versions);
+        let lost = |own: &Ledger, other: &Ledger| {
+            own.versions.compare(&own.owned, &other.versions, |own, theirs| own < theirs)
+        };
         assert_eq!([lost(&first, &second), lost(&second, &third)], [some.clone(), some]);
         assert!(lost(&second, &first).is_empty() && lost(&third, &second).is_empty());
         assert_eq!(Ledger::parse(third.to_string().as_bytes()), Some(third));

@@ -40,6 +40,7 @@ mod pings;
 mod publish;
 mod receive;
 mod recent_imports;
+mod recovery;
 mod repair;
 mod restart;
 mod routes;

@@ -31,11 +31,14 @@ impl Cluster {
         let was_primary = self.ledger().is_some();
         let changes_mode = self.shard_role.is_some() != role.is_some();
         (self.shard_role, self.is_ledger_current) = (role, false);
-        let contested = self.contested.clone();
+        let contested = self.contested_slots();
+        if let Some(ledger) = self.ledger().filter(|_| !was_primary) {
+            self.contests.clone_from(&ledger.contests);
+        }
         self.find_superseded();
         self.find_contested();
         // The other side of a contest must not concede too.
-        if changes_mode || !contested.without(&self.contested).is_empty() {
+        if changes_mode || !contested.without(&self.contested_slots()).is_empty() {
             self.broadcast_state(now);
         }
         (self.election, self.order, self.failover_pause, self.restart.suspension) =
@@ -93,20 +96,15 @@ impl Cluster {
         }
     }
 
-    /// Returns the slots that the ledgers of other reachable shards own, or `None` until every node of those shards has
-    /// either responded or timed out. The ledger of a voter that has missed a migration still lists some of them.
-    pub fn slots_of_other_ledgers(&self) -> Option<SlotSet> {
-        let shard = self.shard_of(&self.myself);
-        let mut slots = SlotSet::default();
-        for peer in self.peers.values() {
-            if matches!(peer.health, Health::Fine) && self.shard_of(peer) != shard {
-                peer.last_received?;
-                if peer.ledger_owns {
-                    slots = slots.or(&self.claims_of(peer));
-                }
-            }
+    /// Returns the ledger that this primary must log, because its contests have changed or its recovery is complete.
+    pub fn revised_ledger(&self) -> Option<Ledger> {
+        let ledger = self.ledger()?;
+        if ledger.contests == self.contests {
+            return self.completed_recovery(&ledger);
         }
-        Some(slots)
+        let mut next = Ledger::clone(&ledger);
+        next.contests.clone_from(&self.contests);
+        Some(next)
     }
 
     /// Returns the ledger of an elected primary.
@@ -145,11 +143,10 @@ impl Cluster {
     fn claim_ledger(&mut self, now: Millis, ledger: &Ledger, may_claim: bool) {
         let (is_promotion, before) = (!self.myself.is_primary(), self.myself.slots.clone());
         let mut owned = ledger.owned.without(&self.superseded);
-        if !self.contested.is_empty() {
-            // The other shard may have failed or been forgotten. Two ledgers would outbid each other forever.
+        if !self.contests.is_empty() || ledger.is_recovering {
+            // The other shard may have been forgotten, or a third one may have reported its claim.
             self.find_contested();
-            self.withdraw_contested();
-            owned = owned.without(&self.contested);
+            owned = owned.without(&self.withdraw_contested());
         }
         let gains = may_claim && (is_promotion || !owned.without(&before).is_empty());
         if gains {
@@ -201,11 +198,12 @@ impl Cluster {
         }
     }
 
-    /// Returns the ledger of this node's shard, which is becoming lossless. If other shards exist, they have agreed to its slots,
-    /// which then supersede those of any shard that was abandoned before the Unix time `now_us`.
+    /// Returns the ledger of this node's shard, which is becoming lossless. If the cluster has or had other shards, its
+    /// slots supersede those of any shard that was abandoned before the Unix time `now_us`.
     pub fn first_ledger(&self, id: RunId, now_us: u64) -> Ledger {
         let ledger = Ledger::new(id, self.own_slots());
-        let has_others = self.peers.values().any(|peer| !peer.slots.is_empty());
+        let has_others = !self.once_lossless.is_empty()
+            || self.peers.values().any(|peer| !peer.slots.is_empty());
         if has_others { ledger.assigned(&ledger.owned, now_us) } else { ledger }
     }
 

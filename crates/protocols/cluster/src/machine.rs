@@ -13,7 +13,7 @@ use crate::action::{Action, Level, LinkId};
 use crate::election::Election;
 use crate::file::SavedConfig;
 use crate::health::ClusterHealth;
-use crate::ledger::ShardRole;
+use crate::ledger::{Contests, ShardRole};
 use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
@@ -94,7 +94,11 @@ pub struct Cluster {
     /// The slots of its ledger that another shard owns with a higher version.
     pub(crate) superseded: SlotSet,
     /// The slots of its ledger that another shard serves too, without a version that decides between them.
-    pub(crate) contested: SlotSet,
+    pub(crate) contests: Contests,
+    /// The slots that have ever belonged to another lossless shard.
+    pub(crate) once_lossless: SlotSet,
+    /// During a recovery, the slots that no shard reports, and since when.
+    pub(crate) unreported: Option<(SlotSet, Millis)>,
     /// The slots that lossless shards have released and that no node has claimed, and since when.
     pub(crate) abandoned: (SlotSet, Millis),
     /// The last lossless primary with slots that has sent a heartbeat without being known, and when.
@@ -188,7 +192,9 @@ impl Cluster {
             shard_role: None,
             is_ledger_current: false,
             superseded: SlotSet::default(),
-            contested: SlotSet::default(),
+            contests: Contests::new(),
+            once_lossless: saved.once_lossless,
+            unreported: None,
             abandoned: (SlotSet::default(), now),
             unknown_voter: None,
             last_contact: None,
@@ -383,6 +389,7 @@ impl Cluster {
             self.expire_unconfirmed(now);
             self.close_grants();
             self.expire_abandoned(now);
+            self.survey_shards(now);
             self.run_repair_timers(now);
             self.advance_manual_failover(now);
             self.end_suspension(now);

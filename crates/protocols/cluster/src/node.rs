@@ -86,12 +86,12 @@ pub struct Node {
     pub knows_brief: bool,
     /// The node has reported that it is a member of a lossless shard.
     pub is_lossless: bool,
-    /// The node has reported that its ledger owns all its slots, so none of them is being handed over.
+    /// The node has reported that it claims exactly the slots of its ledger, and none is disputed or being handed over.
     pub ledger_owns: bool,
     /// The versions of the slots that its lossless shard has last reported.
     pub versions: crate::SlotVersions,
-    /// The slots that it has last claimed without a version, if this node is in a lossless shard.
-    pub unversioned: SlotSet,
+    /// All slots of its shard, if its last heartbeat has listed them as the primary and this node is in a lossless shard.
+    pub reported_slots: Option<SlotSet>,
     /// The internal secret that a Redis 8 node has announced.
     pub internal_secret: Option<InternalSecret>,
     /// When the node was added, unless it comes from the config file.
@@ -172,7 +172,7 @@ impl Node {
             knows_brief: false,
             is_lossless: false,
             ledger_owns: false,
-            unversioned: SlotSet::default(),
+            reported_slots: None,
             versions: crate::SlotVersions::default(),
             internal_secret: None,
             added: None,

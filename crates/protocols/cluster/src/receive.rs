@@ -120,13 +120,20 @@ impl Cluster {
                 if !self.process_heartbeat(now, link, id, header, kind) {
                     return;
                 }
-                self.process_versions(id, header, &extensions);
+                // The ping that opens a connection has no versions yet.
+                if !(is_first
+                    && kind != Heartbeat::Pong
+                    && header.marks.has(MessageFlags::LOSSLESS))
+                {
+                    self.process_versions(id, header, &extensions);
+                }
                 self.record_grants(&extensions);
                 self.process_role(now, id, header);
                 self.process_slots(now, id, header);
                 self.process_gossip(now, Some(id), gossip);
                 self.process_moves(id, header, &extensions);
                 self.process_extensions(now, id, extensions, is_first);
+                self.note_lossless_slots(id);
                 // The ping that opened this connection could not include the client endpoint.
                 if is_first && kind == Heartbeat::Pong && !self.client_endpoint().is_empty() {
                     self.send_heartbeat(now, link, Heartbeat::Pong);

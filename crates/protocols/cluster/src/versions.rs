@@ -65,16 +65,20 @@ impl SlotVersions {
         }));
     }
 
-    /// Returns the slots among `slots` that have a higher version in `other`.
-    pub(crate) fn superseded(&self, slots: &SlotSet, other: &SlotVersions) -> SlotSet {
-        if !other.slots(|version| version > 0).meets(slots) {
-            return SlotSet::default();
+    /// Returns the slots among `slots` that `other` lists, and whose versions here and there pass `accepts`.
+    pub(crate) fn compare(
+        &self,
+        slots: &SlotSet,
+        other: &SlotVersions,
+        accepts: impl Fn(u64, u64) -> bool,
+    ) -> SlotSet {
+        let shared = other.slots(|_| true).and(slots);
+        if shared.is_empty() {
+            return shared;
         }
-        let (own, other) = (self.by_slot(), other.by_slot());
-        slots
-            .iter()
-            .filter(|&slot| other.get(usize::from(slot)) > own.get(usize::from(slot)))
-            .collect()
+        let pairs = (0..).zip(self.by_slot().into_iter().zip(other.by_slot()));
+        let accepted = pairs.filter(|&(_, (own, theirs))| accepts(own, theirs));
+        shared.and(&accepted.map(|(slot, _)| slot).collect())
     }
 
     /// Returns the version of every slot. The last range that contains a slot applies.

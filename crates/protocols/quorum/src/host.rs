@@ -82,6 +82,9 @@ pub trait Host {
     /// Returns the monotonic time.
     fn now(&self) -> Millis;
 
+    /// Returns the Unix time, which only orders recoveries.
+    fn unix_time(&self) -> Millis;
+
     /// Returns a random number.
     fn random(&mut self) -> u64;
 

@@ -95,8 +95,9 @@ impl Quorum {
     }
 
     /// Appends a marker, whose voters apply immediately.
-    pub(crate) fn append_marker(&mut self, host: &mut impl Host, marker: Marker) {
+    pub(crate) fn append_marker(&mut self, host: &mut impl Host, mut marker: Marker) {
         let Role::Leader(leader) = &mut self.role else { return };
+        marker.absent.retain(|address| marker.voters.iter().all(|one| one.address != *address));
         // A majority of the old voters need not overlap with the majorities after the next change.
         host.confirm(Millis(0));
         leader.replicas.retain(|&id, _| marker.voter(id).is_some());

@@ -103,6 +103,10 @@ pub struct Quorum {
     pub(crate) departure: Option<Departure>,
     /// The last marker with the addresses from `LOSSLESS RELOCATE`, which apply until the next one.
     pub(crate) relocated: Option<Arc<Marker>>,
+    /// The group that this server has left because a recovery has replaced it, and the log that was recovered.
+    pub(crate) replaced: Option<(RunId, Position)>,
+    /// When the primary of a recovered group next announces it.
+    pub(crate) announce_at: Millis,
     pub(crate) disk: Progress,
     /// The duration of the last save of the vote file.
     pub(crate) save_time: Millis,
@@ -136,6 +140,8 @@ impl Quorum {
             disabled: None,
             departure: None,
             relocated: None,
+            replaced: None,
+            announce_at: Millis(0),
             disk: Progress::starting(now),
             save_time: Millis(0),
             checked_at: now,
@@ -199,6 +205,11 @@ impl Quorum {
     /// Handles a request from another server.
     pub fn handle_request(&mut self, host: &mut impl Host, request: &Request) -> Response {
         let respond = |from, term, body| Response { group: request.group, from, term, body };
+        if let RequestBody::Recovered(theirs) = &request.body
+            && let Some(body) = self.compare_recoveries(host, theirs)
+        {
+            return respond(request.to, 0, body);
+        }
         let invitation = match &request.body {
             RequestBody::Heartbeat(heartbeat) => heartbeat
                 .invitation
@@ -231,6 +242,7 @@ impl Quorum {
             RequestBody::Heartbeat(heartbeat) => self.handle_heartbeat(host, request, heartbeat),
             RequestBody::TakeOver => self.handle_take_over(host, request.term),
             RequestBody::Switchover => self.handle_switchover_request(host, request.from),
+            RequestBody::Recovered(_) => ResponseBody::Nothing,
             RequestBody::Leave => self.handle_leave(host, request.term),
             RequestBody::Disable(primary) => self.handle_disable(host, primary),
         };
@@ -286,6 +298,7 @@ impl Quorum {
         self.checked_at = now;
         self.disk.update(now, facts.durable.unwrap_or_default(), facts.end);
         if matches!(self.role, Role::Leader(_)) {
+            self.announce_recovery(host, &facts);
             self.lead(host, &facts);
         } else if self.vote.is_some() {
             self.follow(host, &facts);

@@ -5,17 +5,18 @@
 //!
 //! ```text
 //! redoubt-quorum GROUP TERM OFFSET IS_FINAL COUNT [VOTER_ID HOST:PORT ...] [after TERM END ...] [replaces GROUP TERM END ...]
+//!     [recovered UNIX_MS [absent HOST:PORT ...]]
 //! ```
 //!
 //! Older releases ignore the words after the voters.
 
 use crate::words::Words;
-use base::{HostPort, Offset, RunId};
+use base::{HostPort, Millis, Offset, RunId};
 use std::fmt;
 
 /// The maximum number of voters. A group has an even number only while it changes.
 pub const VOTERS_MAX: usize = 6;
-/// The number of earlier terms, and of replaced groups, that a marker lists.
+/// The number of earlier terms, of replaced groups and of absent voters that a marker lists.
 pub(crate) const HISTORY_MAX: usize = 8;
 
 /// A member of the group.
@@ -44,6 +45,10 @@ pub struct Marker {
     pub earlier: Vec<Position>,
     /// The groups that `LOSSLESS RECOVER` has replaced, newest first, each with the log that was recovered.
     pub replaced: Vec<(RunId, Position)>,
+    /// The Unix time of the last recovery, or 0 if it is unknown.
+    pub recovered_at: Millis,
+    /// The addresses of the voters of those groups that have not been added to this one.
+    pub absent: Vec<HostPort>,
 }
 
 /// The end of a log. Of two logs, the one with the greater position is more up to date.
@@ -83,8 +88,17 @@ impl Marker {
 
     /// Creates the first marker of a group. The host fills in its offset.
     pub fn new(group: RunId, term: u64, voters: Vec<Voter>) -> Marker {
-        let (earlier, replaced) = (Vec::new(), Vec::new());
-        Marker { group, term, at: Offset(0), is_final: false, voters, earlier, replaced }
+        Marker {
+            group,
+            term,
+            at: Offset(0),
+            is_final: false,
+            voters,
+            earlier: Vec::new(),
+            replaced: Vec::new(),
+            recovered_at: Millis(0),
+            absent: Vec::new(),
+        }
     }
 
     /// Returns the first marker of `term`, for a log that has this marker as its last and ends at `end`.
@@ -122,7 +136,19 @@ impl Marker {
         let (voters, earlier) = (voters.collect::<Option<_>>()?, Position::read_ends(words)?);
         let next = || words.take("replaces").then(|| words.id().zip(Position::read(words)));
         let replaced = std::iter::from_fn(next).take(HISTORY_MAX).collect::<Option<_>>()?;
-        Some(Marker { group, term, at, is_final, voters, earlier, replaced })
+        let recovered_at = if words.take("recovered") { words.millis()? } else { Millis(0) };
+        let next = || words.take("absent").then(|| words.address());
+        let absent = std::iter::from_fn(next).take(HISTORY_MAX).collect::<Option<_>>()?;
+        Some(Marker { group, term, at, is_final, voters, earlier, replaced, recovered_at, absent })
+    }
+
+    /// Returns whether both groups were recovered from the same group, and neither from the other.
+    pub(crate) fn is_sibling_of(&self, other: &Marker) -> bool {
+        let replaces = |one: &Marker, group| one.replaced.iter().any(|(old, _)| *old == group);
+        self.group != other.group
+            && !replaces(self, other.group)
+            && !replaces(other, self.group)
+            && self.replaced.iter().any(|(old, _)| replaces(other, *old))
     }
 
     /// Returns the voter with this ID.
@@ -167,12 +193,17 @@ impl Marker {
 
 impl fmt::Display for Marker {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Marker { group, term, at, is_final, voters, earlier, replaced } = self;
+        let Marker { group, term, at, is_final, voters, earlier, replaced, recovered_at, absent } =
+            self;
         write!(out, "{} {group} {term} {at} {is_final} {}", Marker::NAME, voters.len())?;
         voters.iter().try_for_each(|Voter { id, address }| write!(out, " {id} {address}"))?;
         Position::write_ends(earlier, out)?;
         replaced.iter().try_for_each(|(group, Position { term, end })| {
             write!(out, " replaces {group} {term} {end}")
-        })
+        })?;
+        if *recovered_at > Millis(0) {
+            write!(out, " recovered {}", recovered_at.0)?;
+        }
+        absent.iter().try_for_each(|address| write!(out, " absent {address}"))
     }
 }

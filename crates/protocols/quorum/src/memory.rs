@@ -129,6 +129,10 @@ impl Host for MemoryHost {
         self.now
     }
 
+    fn unix_time(&self) -> Millis {
+        self.now
+    }
+
     fn random(&mut self) -> u64 {
         0
     }

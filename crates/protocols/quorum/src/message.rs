@@ -7,11 +7,13 @@
 //!
 //! The protocol tolerates lost, delayed and duplicated messages. Older releases read `nothing abstains` as `nothing`,
 //! `unknown replaced` as `unknown`, and `+idle` and `+full` as a part of the fault, which they use only for learners.
+//! They read the announcement of a recovery as a pre-vote for another group.
 
-use crate::marker::Position;
+use crate::marker::{Marker, Position};
 use crate::words::{Words, one_line};
 use base::{HostPort, Millis, Offset, RunId};
 use std::fmt;
+use std::sync::Arc;
 
 /// The version of the protocol, which a connection announces.
 pub const VERSION: i64 = 1;
@@ -66,6 +68,8 @@ pub enum RequestBody {
     Leave,
     /// The group has returned to asynchronous replication, with this primary.
     Disable(Primary),
+    /// Announces a recovered group, which has this marker, to an absent voter of the group that it has replaced.
+    Recovered(Arc<Marker>),
 }
 
 /// The contents of a heartbeat.
@@ -135,7 +139,7 @@ pub enum ResponseBody {
     },
     /// The responder is not the voter that the request was for.
     Unknown,
-    /// The responder belongs to a group that `LOSSLESS RECOVER` has created from this log of the requester's group.
+    /// `LOSSLESS RECOVER` has replaced the requester's group by one that has this part of its log.
     Replaced(Position),
     /// The responder has left the group, because it has returned to asynchronous replication with this primary.
     Disabled(Primary),
@@ -162,7 +166,11 @@ impl Request {
         let mut words = Words::new(line)?;
         let (group, from, to, term) = (words.id()?, words.id()?, words.id()?, words.number()?);
         let body = match words.word()? {
-            "pre-vote" => RequestBody::PreVote(Position::read(&mut words)?),
+            "pre-vote" => {
+                let position = Position::read(&mut words)?;
+                let marker = Marker::read(&mut words).map(Arc::new);
+                marker.map_or(RequestBody::PreVote(position), RequestBody::Recovered)
+            }
             "vote" => RequestBody::Vote {
                 position: Position::read(&mut words)?,
                 is_switchover: words.flag()?,
@@ -204,6 +212,7 @@ impl fmt::Display for Request {
                 Position::write_ends(&heartbeat.earlier, out)?;
                 out.write_str(if heartbeat.is_read_only { " +read-only" } else { "" })
             }
+            RequestBody::Recovered(marker) => write!(out, "pre-vote 0 0 {marker}"),
             RequestBody::TakeOver => write!(out, "take-over"),
             RequestBody::Switchover => write!(out, "switchover"),
             RequestBody::Leave => write!(out, "leave"),

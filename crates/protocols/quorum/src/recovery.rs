@@ -2,16 +2,23 @@
 //!
 //! A recovery creates a new group with a new ID, so the voters of the old one never count in it. Its markers name the old
 //! group, whose voters leave that group when they reach a member of the new one.
+//!
+//! A group can be recovered twice, from different voters. Each new group therefore announces itself to the absent voters of
+//! the old one. Of two groups that meet in this way, the later recovery replaces the earlier one.
 
 use crate::change::ChangeError;
 use crate::election::PeerLog;
 use crate::host::{Facts, Host};
 use crate::machine::{Quorum, Role};
 use crate::marker::{HISTORY_MAX, Marker, Position, Voter};
+use crate::message::{Request, RequestBody, ResponseBody};
 use crate::status::{VoterState, VoterStatus};
 use crate::vote::Vote;
 use base::{HostPort, Millis, RunId};
 use std::sync::Arc;
+
+/// How long a recovery is announced. The connections carry credentials, and the addresses may be reassigned.
+const ANNOUNCEMENT_MAX: Millis = Millis(7 * 24 * 3_600_000);
 
 impl Quorum {
     /// Returns a description of the writes that a recovery from this server may lose. With `is_forced`, also makes the
@@ -94,21 +101,69 @@ impl Quorum {
         let term = self.term().max(facts.epoch) + 1;
         let replaced =
             [(old.group, self.position(&facts))].into_iter().chain(old.replaced.iter().copied());
+        let absent = old.voters.iter().map(|voter| &voter.address).chain(&old.absent);
         let marker = Marker {
             replaced: replaced.take(HISTORY_MAX).collect(),
+            recovered_at: host.unix_time(),
+            absent: absent.take(HISTORY_MAX).cloned().collect(),
             ..Marker::new(group, term, vec![Voter { id, address }])
         };
         let vote = Vote { term, voted_for: Some(id), ..Vote::new(group, id) };
         Ok(self.begin_group(host, vote, marker)?)
     }
 
-    /// Returns the log from which this server's group was recovered, if it has durably replaced `group`.
-    pub(crate) fn recovered_log(&self, facts: &Facts, group: RunId) -> Option<Position> {
-        let marker = self.marker(facts).filter(|marker| facts.durable > Some(marker.at))?;
-        marker.replaced.iter().find(|(old, _)| *old == group).map(|(_, log)| *log)
+    /// Returns the last marker of this server's group, once it is on disk.
+    fn durable_marker(&self, facts: &Facts) -> Option<Arc<Marker>> {
+        self.marker(facts).filter(|marker| facts.durable > Some(marker.at))
     }
 
-    /// Leaves a group that was replaced by that of the server at `address`, starting from the log `recovered`.
+    /// Announces a recovered group to the absent voters, once per election timeout.
+    pub(crate) fn announce_recovery(&mut self, host: &mut impl Host, facts: &Facts) {
+        let is_due = |marker: &Arc<Marker>| {
+            !marker.absent.is_empty()
+                && host.now() >= self.announce_at
+                && host.unix_time().since(marker.recovered_at) < ANNOUNCEMENT_MAX
+        };
+        let Some(marker) = self.durable_marker(facts).filter(is_due) else { return };
+        self.announce_at = host.now() + self.settings.election_timeout;
+        // Without IDs, the request has no effect on a voter of this group that has two addresses.
+        let request = Request {
+            group: marker.group,
+            from: RunId::zero(),
+            to: RunId::zero(),
+            term: 0,
+            body: RequestBody::Recovered(Arc::clone(&marker)),
+        };
+        for address in &marker.absent {
+            host.send(address, request.clone());
+        }
+    }
+
+    /// Ends the earlier of two recoveries of one group. Returns `None` if the group of `theirs` is not such a recovery.
+    pub(crate) fn compare_recoveries(
+        &mut self,
+        host: &mut impl Host,
+        theirs: &Marker,
+    ) -> Option<ResponseBody> {
+        let own = self.durable_marker(&host.facts()).filter(|own| own.is_sibling_of(theirs))?;
+        // Neither group has any of the other's writes.
+        let shared = Position::default();
+        if (own.recovered_at, own.group) > (theirs.recovered_at, theirs.group) {
+            return Some(ResponseBody::Replaced(shared));
+        }
+        self.handle_replaced(host, &theirs.voters.first()?.address, shared);
+        Some(ResponseBody::Unknown)
+    }
+
+    /// Returns the log that was recovered, if `group` has been replaced. A server that has left the group reports that too,
+    /// because the other voters may not reach the new one.
+    pub(crate) fn recovered_log(&self, facts: &Facts, group: RunId) -> Option<Position> {
+        let marker = self.durable_marker(facts);
+        let mut replaced = marker.iter().flat_map(|marker| &marker.replaced).chain(&self.replaced);
+        replaced.find(|(old, _)| *old == group).map(|(_, log)| *log)
+    }
+
+    /// Leaves a group that was replaced according to the server at `address`, starting from the log `recovered`.
     pub(crate) fn handle_replaced(
         &mut self,
         host: &mut impl Host,
@@ -117,10 +172,11 @@ impl Quorum {
     ) {
         self.fence(host, "LOSSLESS RECOVER has replaced its group");
         let is_ahead = self.position(&host.facts()) > recovered;
+        self.replaced = self.vote.map(|vote| (vote.group, recovered));
         // After a failed save, the server has no role, and the next response repeats this.
         if self.reset(host).is_ok() {
             host.log(format!(
-                "Leaving the lossless group, because LOSSLESS RECOVER has replaced it by that of {address}. This server \
+                "Leaving the lossless group, because LOSSLESS RECOVER has replaced it, as {address} reports. This server \
                  rejects commands until LOSSLESS ADD on the new primary adds it"
             ));
             if is_ahead {

@@ -67,7 +67,7 @@ impl MessageFlags {
     pub const DATABASES: MessageFlags = MessageFlags(1 << 21);
     /// The sender is a member of a lossless shard, in which the bus elects no primary. Specific to Redoubt.
     pub const LOSSLESS: MessageFlags = MessageFlags(1 << 20);
-    /// The sender is a lossless primary whose ledger owns all its slots. Specific to Redoubt.
+    /// The sender is a lossless primary that serves exactly the slots of its ledger. Specific to Redoubt.
     pub const LEDGER_OWNS: MessageFlags = MessageFlags(1 << 19);
     /// The node that an UPDATE message describes is a member of a lossless shard. Specific to Redoubt.
     pub const LOSSLESS_OWNER: MessageFlags = MessageFlags(1 << 18);

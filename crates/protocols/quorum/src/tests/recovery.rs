@@ -2,7 +2,7 @@
 
 use super::{FAILOVER, group};
 use crate::memory::address;
-use crate::{Marker, Membership, Position, Voter};
+use crate::{Change, Marker, Membership, Position, Voter};
 use base::{Millis, Offset, RunId};
 
 #[test]
@@ -15,6 +15,8 @@ fn logs_diverge_at_the_end_of_their_last_common_term() {
     let own = Marker {
         earlier: ends(&[(3, 40), (1, 20)]),
         replaced,
+        recovered_at: Millis(7),
+        absent: vec![address(1), address(2)],
         ..Marker::new(RunId::zero(), 5, voters)
     };
     assert_eq!(Marker::parse(own.to_string().as_bytes()).as_ref(), Some(&own));
@@ -82,4 +84,30 @@ fn voters_that_have_all_moved_elect_a_primary_after_a_relocation() {
     group.run(FAILOVER);
     assert!(group.commits(4));
     assert_eq!(group.voters(5), [3, 4, 5]);
+}
+
+#[test]
+fn the_later_of_two_recoveries_replaces_the_earlier_one() {
+    for (earlier, later) in [(1, 2), (2, 1)] {
+        let mut group = group(3, 5);
+        (0..3).for_each(|index| group.host(index).is_isolated = true);
+        for index in [earlier, later] {
+            group.run(Millis(3_300));
+            let server = group.server(index);
+            server.machine.recover(&mut server.host, true).unwrap();
+        }
+        // The later group has no address of these voters.
+        group.host(earlier).is_isolated = false;
+        for index in [3, 4] {
+            group.change(earlier, Change::Add(address(index))).unwrap();
+        }
+        assert!(group.commits(earlier) && group.commits(later));
+        group.host(later).is_isolated = false;
+        group.run(FAILOVER + FAILOVER);
+        assert_eq!(group.primaries(), [later]);
+        for index in [earlier, 3, 4] {
+            let host = group.host(index);
+            assert_eq!((host.membership, &host.preserved), (Membership::New, &host.log));
+        }
+    }
 }

@@ -85,8 +85,8 @@ pub trait ClusterService: Send + Sync {
     /// Returns the ledger with which this node's shard becomes lossless.
     fn first_ledger(&self, id: base::RunId) -> cluster::Ledger;
 
-    /// Returns the slots that other lossless shards own, or `None` while this node is still contacting them.
-    fn slots_of_other_ledgers(&self) -> Option<SlotSet>;
+    /// Returns the slots of `ledger` that other lossless shards own, or `None` while this node is still contacting them.
+    fn migrated_slots(&self, ledger: &cluster::Ledger) -> Option<SlotSet>;
 
     /// Returns the slots that this lossless primary does not serve, because another shard claims them too.
     fn contested_slots(&self) -> SlotSet;

@@ -59,7 +59,11 @@ impl Driver<'_> {
         }
         let (lease_end, is_up) = (machine.lease_end(), machine.is_up());
         let must_yield = machine.superseded_slots().is_some();
+        let must_revise = machine.revised_ledger().is_some();
         drop(machine);
+        if must_revise {
+            super::lossless::revise_ledger(self.shared);
+        }
         if must_yield {
             self.movers.yield_slots(now);
         }

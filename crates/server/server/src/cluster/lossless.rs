@@ -28,6 +28,26 @@ pub(super) fn reconcile(shared: &Shared, machine: &mut Cluster, now: Millis) {
     machine.reconcile(now, may_claim(node, now));
 }
 
+/// Logs a change of the contests, or the end of a recovery. The bus thread calls this again while that is not possible.
+pub(super) fn revise_ledger(shared: &Shared) {
+    let node = &shared.node;
+    let may_append = || node.is_serving_voter() && !node.role().pause().is_stopping();
+    let exclusive =
+        may_append().then(|| node.data().keyspace().global_lock.try_exclusive()).flatten();
+    let Some(exclusive) = exclusive.filter(|_| may_append()) else { return };
+    let revised = shared.machine.lock().revised_ledger();
+    let Some((ledger, revised)) = node.own_ledger().zip(revised) else { return };
+    node.append_ledger(&exclusive, &revised);
+    drop(exclusive);
+    node.flush_log();
+    let adopted = revised.owned.without(&ledger.owned);
+    if !adopted.is_empty() {
+        tracing::warn!(
+            "Serving the slots {adopted}, which no shard owns after the recovery. Restore their keys from a backup"
+        );
+    }
+}
+
 /// Returns the ledger after taking `slots` from a shard that is lost. The time exceeds any clock that migrations have advanced.
 pub(super) fn seized(ledger: &Ledger, slots: &SlotSet) -> Ledger {
     ledger.assigned(slots, clock::unix_us())

@@ -308,12 +308,12 @@ impl ClusterService for Handle {
         self.shared.machine.lock().is_shard_primary(id)
     }
 
-    fn slots_of_other_ledgers(&self) -> Option<SlotSet> {
-        self.shared.machine.lock().slots_of_other_ledgers()
+    fn migrated_slots(&self, ledger: &::cluster::Ledger) -> Option<SlotSet> {
+        self.shared.machine.lock().migrated_slots(ledger)
     }
 
     fn contested_slots(&self) -> SlotSet {
-        self.shared.machine.lock().contested_slots().clone()
+        self.shared.machine.lock().contested_slots()
     }
 
     fn first_ledger(&self, id: RunId) -> ::cluster::Ledger {

@@ -186,7 +186,7 @@ fn recover(
     let shard = host.node.services().cluster().zip(host.node.role().lossless().ledger());
     let Some((cluster, ledger)) = shard else { return machine.recover(host, is_forced) };
     let unsettled = ChangeError::Unsettled("this server is still querying the other shards");
-    let migrated = cluster.slots_of_other_ledgers().ok_or(unsettled)?.and(&ledger.owned);
+    let migrated = cluster.migrated_slots(&ledger).ok_or(unsettled)?;
     host.migrated_slots = Some(migrated.clone());
     let report = machine.recover(host, is_forced);
     host.migrated_slots = None;

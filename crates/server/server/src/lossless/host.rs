@@ -154,6 +154,10 @@ impl Host for ServerHost {
         clock::monotonic()
     }
 
+    fn unix_time(&self) -> Millis {
+        clock::unix()
+    }
+
     fn random(&mut self) -> u64 {
         self.random.next_u64()
     }
@@ -295,10 +299,13 @@ impl Host for ServerHost {
 
     fn lead(&mut self, marker: Marker) {
         (self.disconnect_at, self.has_stepped_down) = (None, false);
+        if self.migrated_slots.as_ref().is_some_and(|slots| !slots.is_empty()) {
+            self.preserve_log();
+        }
         let (lossless, exclusive) = (self.node.role().lossless(), self.exclusive());
         let mut records = lossless.records();
         if let (Some(migrated), Some(ledger)) = (&self.migrated_slots, &mut records.ledger) {
-            *ledger = Arc::new(ledger.yielded(migrated));
+            *ledger = Arc::new(ledger.recovered(migrated));
             lossless.set_records(records);
         }
         self.node.append_marker(&exclusive, marker);
