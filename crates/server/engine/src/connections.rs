@@ -21,6 +21,7 @@ pub mod session;
 pub(crate) mod session_cleanup;
 pub mod tracking;
 pub mod transaction;
+mod uncommitted_users;
 pub mod user_definitions;
 pub mod user_exchange;
 pub mod user_readiness;
@@ -66,8 +67,8 @@ impl Connections {
     }
 
     /// Tells every client with tracking that all of its cached keys are invalid.
-    pub fn invalidate_caches(&self) {
-        self.tracking.flush(&self.clients, &self.loops);
+    pub fn invalidate_caches(&self, urgency: mailbox::Urgency) {
+        self.tracking.flush(&self.clients, &self.loops, urgency);
     }
 
     /// Returns the registry of connections.

@@ -14,6 +14,7 @@ use self::propagation::Propagation;
 use crate::args::Request;
 use crate::changes::Removal;
 use crate::connections::blocking::DbKey;
+use crate::connections::mailbox::Urgency;
 use crate::connections::tracking::Invalidation;
 pub use crate::event::Event;
 use crate::journal::transaction::Transaction;
@@ -402,7 +403,7 @@ impl Effects {
             self.cached.clear();
         }
         if std::mem::take(&mut self.all_cached) {
-            node.connections().invalidate_caches();
+            node.connections().invalidate_caches(Urgency::AfterCommit);
         }
     }
 

@@ -3,6 +3,7 @@
 use crate::settings;
 use base::{HostPort, Millis, Offset, RunId};
 use engine::Node;
+use engine::connections::mailbox::Urgency;
 use engine::connections::user_readiness::Stage;
 use keyspace::{Exclusive, Shard};
 use persist::snapshot::Dataset;
@@ -67,7 +68,7 @@ pub fn replace(
     let old = dataset.install(node, exclusive);
     node.advance_users(Stage::Ready);
     node.end_failure(exclusive);
-    node.connections().invalidate_caches();
+    node.connections().invalidate_caches(Urgency::Immediate);
     node.data().add_changes(keys.max(1));
     node.reset_stream_positions(exclusive, offset);
     role.replace_history(exclusive, replid, offset, primary, || {

@@ -176,6 +176,7 @@ impl<'n> Outbound<'n> {
             self.machine.handle_timeout(now);
         }
         self.perform();
+        self.mark_members();
         self.pump(now);
         self.throttle(now);
         self.perform();
@@ -355,6 +356,15 @@ impl<'n> Outbound<'n> {
             link.end();
             self.node.connections().clients().remove(client);
             self.changed = true;
+        }
+    }
+
+    /// Marks the links of the members of a lossless group.
+    fn mark_members(&self) {
+        for (&client, link) in &mut self.links().by_client {
+            if self.machine.voter_of(ReplicaId(client)).is_some() {
+                link.mark_member();
+            }
         }
     }
 

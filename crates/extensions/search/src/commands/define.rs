@@ -197,6 +197,7 @@ pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
 /// Runs `FT._CATALOG digest`, which returns null if the catalog has that digest.
 pub(super) fn catalog(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     check_internal(cx, args.request())?;
+    engine::connections::catalog_exchange::hold_copy(cx.node, &cx.session.info)?;
     let catalog = State::of(cx.node)?.catalog.lock().clone();
     let encoded = catalog.encode();
     if cluster::digest(&encoded) == args.bytes()? {

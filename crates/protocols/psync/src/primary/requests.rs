@@ -168,9 +168,11 @@ impl Primary {
         self.links.get(&id)?.info.disk.filter(|_| self.is_promotable(id))
     }
 
-    /// Returns the ID that a connection has reported as a member of a lossless group.
+    /// Returns the ID that a connection has reported as a member of a lossless group. A snapshot channel has that of its
+    /// main channel, once the two are joined.
     pub fn voter_of(&self, id: ReplicaId) -> Option<RunId> {
-        self.links.get(&id)?.info.peer.voter
+        let main = self.links.get(&id)?.main.unwrap_or(id);
+        self.links.get(&main)?.info.peer.voter
     }
 
     /// Records that the position in the connection's next PSYNC is part of this node's history, and that the driver can

@@ -52,6 +52,8 @@ fn auth(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let cluster = cx.node.services().cluster().filter(|_| user == InternalSecret::USER);
     if cluster.is_some_and(|cluster| cluster.is_internal_secret(password)) {
         accept_redis_node(cx)?;
+    } else if awaits_commit(cx, user, password) {
+        return Ok(());
     } else {
         log_in(cx, args, user, password)?;
     }
@@ -73,6 +75,15 @@ fn accept_redis_node(cx: &mut Context<'_>) -> CommandResult {
     cx.session.migration_link = Some(Box::new(MigrationLink::Redis));
     *cx.outcome = Outcome::Detach;
     Ok(())
+}
+
+/// Parks the request if a lossless group has not committed the password yet, and returns whether it did.
+pub(super) fn awaits_commit(cx: &mut Context<'_>, user: &[u8], password: &[u8]) -> bool {
+    let waits = cx.may_block() && cx.node.is_login_uncommitted(user, password);
+    if waits {
+        cx.postpone();
+    }
+    waits
 }
 
 /// Authenticates the connection as `user` if the password is correct.

@@ -72,6 +72,9 @@ fn hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     if let Some((user, password)) = credentials {
+        if auth::awaits_commit(cx, user, password) {
+            return Ok(());
+        }
         auth::log_in(cx, args, user, password)?;
     }
     if !cx.session.info.login.is_authenticated() {

@@ -3,13 +3,18 @@
 //! To *reconcile* shards, a node fetches the copies that differ from its own, joins them, and updates each shard that differs
 //! from the result. Each catalog has a thread that does so after a change, and with one shard per second, which repairs
 //! primaries that are new or were unreachable. Replicas receive the catalog through replication.
+//!
+//! A lossless shard sends only committed copies, because the other shards would restore a change that a failover has undone.
 
+use super::client::ClientInfo;
+use crate::error::CommandError;
 use crate::node::Node;
 use crate::pipeline::InternalClient;
 use crate::services::OwnerError;
 use base::thread::{self, OnPanic};
 use keyspace::DbId;
 use resp::Value;
+use std::cell::LazyCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
@@ -65,6 +70,9 @@ pub enum Cause {
     /// This node does not accept writes.
     #[error("writes are paused")]
     Paused,
+    /// This node is a lossless voter whose copy may not be committed.
+    #[error("the lossless shard has not committed the change")]
+    Uncommitted,
     /// The primary has sent this error reply.
     #[error("{0}")]
     Refused(String),
@@ -86,6 +94,8 @@ pub struct Exchange<'a> {
     /// The local node.
     pub node: &'a Node,
     client: &'a InternalClient,
+    /// The tenure of a lossless primary at the start of the task.
+    tenure: u64,
 }
 
 /// Starts the thread of a catalog, which calls `run` for each task, and returns its queue.
@@ -111,7 +121,8 @@ pub fn start<J: Send + 'static>(
                     Task::Repair(peers.get(repairs % peers.len().max(1)).copied())
                 }
             };
-            run(&Exchange { node: &node, client: &client }, task);
+            let tenure = node.role().barrier().tenure();
+            run(&Exchange { node: &node, client: &client, tenure }, task);
         }
     };
     thread::spawn(name, OnPanic::ExitProcess, body).map(|_| sender)
@@ -128,7 +139,31 @@ pub fn peers(node: &Node) -> Vec<Primary> {
     owners(node).into_iter().filter(|owner| *owner != Primary::Local).collect()
 }
 
+/// Makes the reply to a fetch command wait until this node's copy is committed.
+///
+/// # Errors
+/// Returns an error on a voter that is not the primary of its shard.
+pub fn hold_copy(node: &Node, client: &ClientInfo) -> Result<(), CommandError> {
+    if node.data().slots().is_on() && node.role().is_voter() && !node.commits_replies() {
+        return Err(CommandError::text(
+            "TRYAGAIN This node is not the primary of its lossless shard",
+        ));
+    }
+    node.hold_replies(client);
+    Ok(())
+}
+
 impl Exchange<'_> {
+    /// Waits until the copies that this task has read are committed, and returns whether they are.
+    fn await_commit(&self) -> bool {
+        if !self.node.role().is_voter() {
+            return true;
+        }
+        // A command changes the catalog before it is logged.
+        drop(self.node.data().keyspace().global_lock.exclusive());
+        self.tenure != 0 && self.node.commits_replies() && self.node.await_commit(self.tenure)
+    }
+
     /// Runs a command on a primary, and returns its reply, which may be an error reply.
     ///
     /// # Errors
@@ -178,8 +213,13 @@ impl Exchange<'_> {
         }
         let joined =
             copies.iter().filter_map(|(_, copy)| copy.as_ref()).fold(own.clone(), C::joined);
+        let is_committed = LazyCell::new(|| self.await_commit());
         for (primary, copy) in copies {
             if let Some(mut command) = joined.update_command(copy.as_ref().unwrap_or(own)) {
+                if primary != Primary::Local && !*is_committed {
+                    result = result.and(Err(ExchangeError { primary, cause: Cause::Uncommitted }));
+                    continue;
+                }
                 command.extend(option.map(Vec::from));
                 result = result.and(self.call_checked(primary, &command).map(drop));
             }

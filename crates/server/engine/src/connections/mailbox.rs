@@ -25,9 +25,18 @@ pub enum Via {
     /// The connection is a monitor.
     Monitor,
     /// Tracked keys have changed. With `true`, another connection tracks them and redirects to this one.
-    Tracking(bool),
+    Tracking(bool, Urgency),
     /// The connection has requested maintenance notifications.
     Maintenance,
+}
+
+/// When a lossless voter sends an invalidation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// It may announce a write in this node's log, and waits for its commit.
+    AfterCommit,
+    /// It announces no such write.
+    Immediate,
 }
 
 /// A push for several connections of one event loop, encoded for both protocols.

@@ -11,7 +11,8 @@
 
 use super::blocking::Waiter;
 use super::user_definitions::{define_all, is_role, rules_of};
-use acl::{RuleContext, Users};
+use crate::role::barrier::Hold;
+use acl::{RuleContext, User, Users};
 use base::lock::{Mutex, Rank};
 use std::collections::BTreeMap;
 use std::sync::mpsc::SyncSender;
@@ -134,6 +135,16 @@ struct State {
     overridden: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
+/// A change of a user on a lossless voter.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    pub(super) name: Vec<u8>,
+    /// The definition before the change.
+    pub(super) previous: Option<Arc<User>>,
+    /// The commit of the change.
+    pub(super) hold: Hold,
+}
+
 /// The client of a change, and the encoded reply that it receives once all shards have the change.
 pub type PendingReply = (Arc<Waiter>, Vec<u8>);
 
@@ -141,6 +152,8 @@ pub type PendingReply = (Arc<Waiter>, Vec<u8>);
 #[derive(Debug)]
 pub struct ReplicatedUsers {
     state: Mutex<State>,
+    /// On a voter, the recent changes, oldest first. Some may be committed by now.
+    pub(super) uncommitted: Mutex<Vec<Change>>,
     /// The queue of the thread that sends changes to the other shards of a cluster.
     pub(super) exchange: OnceLock<SyncSender<Box<Option<PendingReply>>>>,
 }
@@ -149,6 +162,7 @@ impl Default for ReplicatedUsers {
     fn default() -> ReplicatedUsers {
         ReplicatedUsers {
             state: Mutex::new(Rank::Leaf, State::default()),
+            uncommitted: Mutex::new(Rank::Leaf, Vec::new()),
             exchange: OnceLock::new(),
         }
     }

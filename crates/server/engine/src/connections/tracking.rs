@@ -17,7 +17,7 @@
 use crate::connections::client::ClientInfo;
 use crate::connections::client::registry::Clients;
 use crate::connections::loops::Loops;
-use crate::connections::mailbox::{Message, Push, Via};
+use crate::connections::mailbox::{Message, Push, Urgency, Via};
 use crate::connections::session::{Session, name_bytes};
 use crate::data::key_location::KeyLocation;
 use crate::telemetry::access_flags::{self, AccessFlags};
@@ -343,7 +343,7 @@ impl Tracking {
                 let keys: Vec<&[u8]> =
                     relevant.map(|one| &*one.key).filter(|&key| seen.insert(key)).collect();
                 if !keys.is_empty() {
-                    send(clients, loops, &target, Some(&keys));
+                    send(clients, loops, &target, Some(&keys), Urgency::AfterCommit);
                 }
             }
         }
@@ -360,21 +360,21 @@ impl Tracking {
     }
 
     /// Sends an invalidation of all keys to every tracking client.
-    pub(crate) fn invalidate_all(&self, clients: &Clients, loops: &Loops) {
+    pub(crate) fn invalidate_all(&self, clients: &Clients, loops: &Loops, urgency: Urgency) {
         if self.clients() == 0 {
             return;
         }
         for client in clients.all() {
             if client.tracks(flag::ON) {
-                send(clients, loops, &client, None);
+                send(clients, loops, &client, None, urgency);
             }
         }
     }
 
     /// Invalidates all keys because the dataset was replaced.
-    pub fn flush(&self, clients: &Clients, loops: &Loops) {
+    pub fn flush(&self, clients: &Clients, loops: &Loops, urgency: Urgency) {
         self.clear();
-        self.invalidate_all(clients, loops);
+        self.invalidate_all(clients, loops, urgency);
     }
 
     /// Invalidates the keys that have moved to another node. Requires the exclusive keyspace lock.
@@ -437,22 +437,30 @@ fn invalidate_reader(clients: &Clients, loops: &Loops, id: u64, by: u64, key: &[
     let Some(target) = clients.get(id) else { return };
     let own = by == id && target.tracks(flag::NOLOOP);
     if target.tracks(flag::ON) && !target.tracks(flag::BCAST) && !own {
-        send(clients, loops, &target, Some(&[key]));
+        send(clients, loops, &target, Some(&[key]), Urgency::AfterCommit);
     }
 }
 
 /// Sends an invalidation of `keys`, or of all keys with `None`, to `target` or its redirection target.
-pub fn send(clients: &Clients, loops: &Loops, target: &ClientInfo, keys: Option<&[&[u8]]>) {
+pub fn send(
+    clients: &Clients,
+    loops: &Loops,
+    target: &ClientInfo,
+    keys: Option<&[&[u8]]>,
+    urgency: Urgency,
+) {
     let redirect = target.redirect();
     if redirect == 0 {
-        return post(loops, target, false, |protocol| message(protocol, keys));
+        return post(loops, target, Via::Tracking(false, urgency), |protocol| {
+            message(protocol, keys)
+        });
     }
     let open = |client: &Arc<ClientInfo>| !client.is_closing();
     if let Some(to) = clients.get(redirect).filter(open) {
-        return post(loops, &to, true, |protocol| message(protocol, keys));
+        return post(loops, &to, Via::Tracking(true, urgency), |protocol| message(protocol, keys));
     }
     target.add_tracking(flag::BROKEN);
-    post(loops, target, false, |protocol| {
+    post(loops, target, Via::Tracking(false, urgency), |protocol| {
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out, protocol);
         writer.push(2);
@@ -484,9 +492,9 @@ fn message(protocol: Protocol, keys: Option<&[&[u8]]>) -> Vec<u8> {
     out
 }
 
-fn post(loops: &Loops, to: &ClientInfo, redirected: bool, encode: impl Fn(Protocol) -> Vec<u8>) {
+fn post(loops: &Loops, to: &ClientInfo, via: Via, encode: impl Fn(Protocol) -> Vec<u8>) {
     let (resp2, resp3) = (encode(Protocol::Resp2).into(), encode(Protocol::Resp3).into());
-    let (clients, via) = (vec![to.id], Via::Tracking(redirected));
+    let clients = vec![to.id];
     loops.send(to, Message::Push(Push { clients, via, resp2, resp3 }));
 }
 

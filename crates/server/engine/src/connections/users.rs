@@ -50,6 +50,7 @@ pub fn change<T>(
 pub fn apply_records(node: &Node, changes: &Records, is_remote: bool) -> Vec<Arc<ClientInfo>> {
     let accounts = node.connections().accounts();
     let context = accounts.rule_context();
+    node.note_user_changes(changes.triples().map(|[name, ..]| name));
     accounts.change_users(|users| accounts.replicated.apply(changes, users, &context));
     let mut to_close = update_connections(node, |name| changes.may_affect(name));
     if is_remote {

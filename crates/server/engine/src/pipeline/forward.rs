@@ -5,6 +5,7 @@ use crate::args::Request;
 use crate::command::CommandEntry;
 use crate::connections::blocking::Wait;
 use crate::connections::client::ClientFlag;
+use crate::connections::mailbox::Urgency;
 use crate::connections::session::{Blocked, Session};
 use crate::connections::{tracking, transaction};
 use crate::context::{Context, Outcome};
@@ -61,6 +62,7 @@ impl Worker<'_> {
                 return if leaves { Outcome::Abort } else { Outcome::Parked };
             }
             note_reads(&case);
+            invalidate_own_writes(&case);
             let mut part = encoding::part(&case, Destination::Primary);
             if node.is_switching_over(&session.info) && publishers::may_publish(&case) {
                 // The new primary may delay the message, which must not delay the writes of other clients.
@@ -272,6 +274,31 @@ fn note_reads(case: &Admission<'_>) {
     if info.tracks(tracking::flag::ON) && !case.command.flags.has(Flag::Write) {
         let keys = all_named(case).map(|(key, _)| key);
         connections.tracking().note_reads(connections.clients(), info, keys);
+    }
+}
+
+/// Invalidates the keys of a write in its client's cache. A voter receives the commit offset only after it has relayed the reply.
+fn invalidate_own_writes(case: &Admission<'_>) {
+    let Admission { node, session, command, .. } = *case;
+    let may_write = |command: &CommandEntry| {
+        command.flags.has(Flag::Write)
+            || command.flags.has(Flag::RunsScript) && !command.flags.has(Flag::ReadOnly)
+    };
+    if session.info.tracks(tracking::flag::ON)
+        && !session.info.tracks(tracking::flag::NOLOOP)
+        && node.holds_messages()
+        && crate::gates::runs_any(node, session, command, may_write)
+    {
+        let keys: Vec<&[u8]> = all_named(case).map(|(key, _)| key).collect();
+        let keys = Some(&keys[..]).filter(|keys| !keys.is_empty());
+        let connections = node.connections();
+        tracking::send(
+            connections.clients(),
+            connections.loops(),
+            &session.info,
+            keys,
+            Urgency::Immediate,
+        );
     }
 }
 

@@ -171,9 +171,7 @@ impl Barrier {
 
     /// Like `check`, for a message of a voter.
     pub(super) fn check_message(&self, hold: Hold) -> Release {
-        let waits = self
-            .stable
-            .wait_while(hold.offset.0, || self.stable.offset.load(SeqCst) < hold.offset.0);
+        let waits = self.stable.wait_while(hold.offset.0, || self.stable() < hold.offset);
         if self.generation.load(SeqCst) != hold.generation {
             Release::Drop
         } else if waits {
@@ -181,6 +179,11 @@ impl Barrier {
         } else {
             Release::Send
         }
+    }
+
+    /// Returns the offset up to which no failover can change the log of this voter.
+    pub(super) fn stable(&self) -> Offset {
+        Offset(self.stable.offset.load(SeqCst))
     }
 
     /// Raises the offset that releases messages.

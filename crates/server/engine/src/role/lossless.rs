@@ -6,7 +6,7 @@ use base::{Millis, Offset, RunId};
 use cluster::Ledger;
 use quorum::{Marker, Membership, Position, Status};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The last records of lossless mode in the log. They are part of the dataset.
 #[derive(Clone, Debug, Default)]
@@ -78,6 +78,8 @@ pub struct Lossless {
     pub(super) inputs: Mutex<CommitInputs>,
     /// The latest time for which a reply awaits a confirmation of the lease.
     pub(super) wanted: AtomicU64,
+    /// The replicas thread must be woken when more of the log is committed.
+    pub(super) is_commit_awaited: AtomicBool,
     pub(super) last_writes: LastWrites,
     /// The position of a log with an uncommitted tail, and the offset at which that starts.
     pub(super) truncation: Mutex<Option<(Position, Offset)>>,
@@ -90,6 +92,7 @@ impl Default for Lossless {
             status: Mutex::new(Rank::Leaf, Status::default()),
             inputs: Mutex::new(Rank::Leaf, CommitInputs::default()),
             wanted: AtomicU64::new(0),
+            is_commit_awaited: AtomicBool::new(false),
             last_writes: LastWrites::default(),
             truncation: Mutex::new(Rank::Leaf, None),
         }

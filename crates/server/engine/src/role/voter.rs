@@ -8,6 +8,7 @@ use super::last_writes::Written;
 use super::lossless::{Records, Tenure};
 use super::replication::LinkState;
 use super::state::{Control, Event};
+use crate::connections::mailbox::Urgency;
 use crate::data::aux_data::AuxData;
 use crate::node::Node;
 use crate::services::LosslessRequest;
@@ -71,6 +72,23 @@ impl Node {
         inputs.tenure.as_ref().map_or(Offset(0), |_| self.role().barrier.committed())
     }
 
+    /// Returns the offset up to which the log may leave the lossless group, or `None` if there is no limit. The replicas
+    /// thread is woken when it may have advanced.
+    pub fn export_limit(&self) -> Option<Offset> {
+        let role = self.role();
+        // A server that has left its group may have an uncommitted tail until it replicates again.
+        (role.is_voter() || role.is_lossless() && !self.serves_syncs()).then(|| {
+            role.lossless.is_commit_awaited.store(true, Ordering::SeqCst);
+            role.barrier.stable()
+        })
+    }
+
+    fn wake_exports(&self) {
+        if self.role().lossless.is_commit_awaited.swap(false, Ordering::SeqCst) {
+            self.role().replication.wake();
+        }
+    }
+
     /// Returns whether the node is a primary that accepts commands with data.
     pub fn is_serving_voter(&self) -> bool {
         use crate::gates::{COMMIT, NO_PRIMARY, SWITCHING};
@@ -129,6 +147,10 @@ impl Node {
         self.apply_event(Some(exclusive), &Event::Control(control));
         if !self.is_non_voter() {
             self.detach_non_voter(exclusive);
+        }
+        if was_member && membership == Membership::New {
+            // The invalidations that wait for a commit are dropped.
+            self.connections().invalidate_caches(Urgency::Immediate);
         }
         let primary = self.role().local_primary();
         if was_member && let Some(primary) = primary {
@@ -305,6 +327,7 @@ impl Node {
         {
             self.connections().loops().wake();
         }
+        self.wake_exports();
         *self.role().lossless.status.lock() = status;
         self.in_tenure(|barrier, _| barrier.set_stalled(is_stalled));
         if matches!(self.role().state().control, Control::Voters { is_available, .. } if is_available != has_primary)
@@ -353,9 +376,10 @@ impl Node {
                 "committed {offset:?}, but the log ends at {end}"
             );
             offset.is_some_and(|offset| {
-                barrier.publish_commit(offset) | barrier.publish_stable(offset)
+                barrier.publish_stable(offset) | barrier.publish_commit(offset)
             })
         });
+        self.wake_exports();
     }
 
     /// Returns the offset after which the log must be dropped before the node replicates, if there is one. Each request is

@@ -4,7 +4,7 @@ use super::LoopState;
 use crate::connection::Connection;
 use base::{HELLO_CHANNEL, Millis};
 use engine::Node;
-use engine::connections::mailbox::{Push, Via};
+use engine::connections::mailbox::{Push, Urgency, Via};
 use engine::role::barrier::{Hold, Release};
 
 /// The size of the messages that one event loop holds. Subscribers are disconnected instead of exceeding it.
@@ -110,7 +110,8 @@ impl LoopState<'_> {
         match &push.via {
             Via::Subscription(_, name) if **name != *HELLO_CHANNEL.as_bytes() => {}
             Via::Monitor => {}
-            Via::Subscription(..) | Via::Tracking(_) | Via::Maintenance => return Some(push),
+            Via::Tracking(_, Urgency::AfterCommit) if !self.hold_as_reply(&push) => {}
+            Via::Subscription(..) | Via::Tracking(..) | Via::Maintenance => return Some(push),
         }
         if self.held_push_bytes < HELD_PUSH_BYTES_MAX {
             self.held_push_bytes += held_bytes(&push);
@@ -125,6 +126,23 @@ impl LoopState<'_> {
             }
         }
         None
+    }
+
+    /// Makes the output of an invalidation's receiver wait for the commit, so that no later reply overtakes it. Returns false
+    /// on a replica, and if the output already waits: moving its offset for each invalidation would hold it forever.
+    fn hold_as_reply(&self, push: &Push) -> bool {
+        let slot = push.clients.first().and_then(|&id| self.slot_of(id));
+        let Some(connection) = slot.and_then(|slot| self.slots[slot].as_ref()) else {
+            return false;
+        };
+        if connection.is_stalled
+            || connection.session.blocked.is_some()
+            || !self.node.commits_replies()
+        {
+            return false;
+        }
+        self.node.hold_replies(&connection.session.info);
+        connection.session.info.held_tenure() != 0
     }
 
     /// Delivers the messages that pass the barrier, and discards those that never will.

@@ -112,7 +112,7 @@ impl LoopState<'_> {
         let wanted = match &push.via {
             Via::Subscription(kind, name) => session.subscriptions.holds(*kind, name),
             Via::Monitor => session.monitors,
-            Via::Tracking(redirected) => {
+            Via::Tracking(redirected, _) => {
                 is_resp3 || (*redirected && !session.subscriptions.is_empty())
             }
             Via::Maintenance => is_resp3,
@@ -133,7 +133,7 @@ impl LoopState<'_> {
             Some((of, at))
                 if *of == slot
                     && number < connection.session.mail_mark
-                    && matches!(push.via, Via::Tracking(_)) =>
+                    && matches!(push.via, Via::Tracking(..)) =>
             {
                 connection.output.splice(*at..*at, bytes.iter().copied());
                 *at += bytes.len();

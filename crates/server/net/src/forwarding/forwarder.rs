@@ -9,6 +9,7 @@ use crate::watch_set::WatchSet;
 use base::{HostPort, Millis};
 use cluster::Routes;
 use engine::Node;
+use engine::connections::mailbox::Urgency;
 use engine::connections::tracking::{self, flag};
 use engine::forwarding::LinkKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -315,6 +316,7 @@ pub(super) fn invalidate(node: &Node, client: &Client<'_>, keys: Option<&[&[u8]]
             node.connections().loops(),
             &client.session.info,
             keys,
+            Urgency::Immediate,
         );
     }
 }

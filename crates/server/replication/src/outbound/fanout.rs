@@ -7,11 +7,13 @@ use crate::Shared;
 use crate::outbound::Message;
 use base::Millis;
 use base::lock::{Mutex, Rank};
+use engine::role::barrier::{Hold, Release};
 use net::wake::{Watch, wait};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use transport::Socket;
 
 /// Time beyond `repl-timeout` after which this writer drops a replica that reads nothing. The replicas thread detects
@@ -20,6 +22,11 @@ const TIMEOUT_MARGIN: Millis = Millis(1000);
 
 /// How often a writer that is waiting for replicas checks for cancellation.
 const POLL_INTERVAL_MS: Millis = Millis(100);
+
+/// How long a snapshot waits for the commit of its point. The commit may depend on a voter that needs this scan or the next.
+const COMMIT_WAIT_MAX: Millis = Millis(3_000);
+/// How often it checks for that commit.
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A replica that is receiving a snapshot.
 pub(super) struct Target {
@@ -30,6 +37,8 @@ pub(super) struct Target {
     sent: AtomicU64,
     /// The replica's socket has not accepted all of the current chunk.
     is_behind: AtomicBool,
+    /// The replica is a member of a lossless group.
+    is_member: AtomicBool,
     aborted: AtomicBool,
 }
 
@@ -41,6 +50,7 @@ impl Target {
             before: Mutex::new(Rank::Leaf, before),
             sent: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
+            is_member: AtomicBool::new(false),
             aborted: AtomicBool::new(false),
         }
     }
@@ -55,6 +65,11 @@ impl Target {
         self.is_behind.load(Ordering::Acquire)
     }
 
+    /// Lets the replica receive a snapshot that is not committed.
+    pub(super) fn mark_member(&self) {
+        self.is_member.store(true, Ordering::Release);
+    }
+
     /// Aborts the transfer because another thread is closing the connection.
     pub(super) fn abort(&self) {
         self.aborted.store(true, Ordering::Release);
@@ -67,6 +82,8 @@ pub(super) struct Fanout {
     targets: Vec<Arc<Target>>,
     cancelled: Arc<AtomicBool>,
     timeout: Millis,
+    /// On a voter, the commit of the snapshot point.
+    hold: Option<Hold>,
 }
 
 impl Fanout {
@@ -75,18 +92,42 @@ impl Fanout {
         shared: &Arc<Shared>,
         targets: Vec<Arc<Target>>,
         cancelled: Arc<AtomicBool>,
+        hold: Option<Hold>,
     ) -> Fanout {
         let timeout = Millis(shared.node.settings().repl_timeout.get().unsigned_abs() * 1000);
         let timeout = timeout + TIMEOUT_MARGIN;
-        Fanout { shared: Arc::clone(shared), targets, cancelled, timeout }
+        Fanout { shared: Arc::clone(shared), targets, cancelled, timeout, hold }
     }
 
-    /// Sends each replica the bytes that precede the snapshot.
+    /// Sends each replica the bytes that precede the snapshot, and waits until the snapshot may follow.
     pub(super) fn begin(&mut self) -> io::Result<()> {
         let pieces: Vec<Vec<u8>> =
             self.targets.iter().map(|target| std::mem::take(&mut *target.before.lock())).collect();
         let pieces: Vec<&[u8]> = pieces.iter().map(Vec::as_slice).collect();
-        self.send(&pieces)
+        self.send(&pieces)?;
+        if let Some(hold) = self.hold {
+            self.await_commit(hold);
+        }
+        Ok(())
+    }
+
+    /// Drops the replicas outside the lossless group, unless the snapshot point is committed in time.
+    fn await_commit(&mut self, hold: Hold) {
+        let deadline = base::clock::monotonic() + COMMIT_WAIT_MAX;
+        let is_outsider = |target: &Arc<Target>| !target.is_member.load(Ordering::Acquire);
+        while self.targets.iter().any(is_outsider) && base::clock::monotonic() < deadline {
+            match self.shared.node.check_message(hold) {
+                Release::Send => return,
+                Release::Wait => std::thread::sleep(COMMIT_POLL_INTERVAL),
+                Release::Drop => break,
+            }
+        }
+        for target in self.targets.clone().into_iter().filter(is_outsider) {
+            self.leave_out(
+                target.client,
+                "the lossless group has not committed its data. Check the voters",
+            );
+        }
     }
 
     /// Reports that the remaining replicas have been sent the complete snapshot.

@@ -11,6 +11,7 @@ use base::disk::Scratch;
 use base::thread::{self, OnPanic};
 use base::{Millis, RunId};
 use engine::Node;
+use engine::role::barrier::Hold;
 use persist::snapshot::{SnapshotPoint, catch};
 use psync::primary::{Content, Dialect, Format, ReplicaId, SnapshotKind, SnapshotScanId};
 use std::io::{self, BufWriter, Write};
@@ -28,6 +29,8 @@ pub(super) struct FullSync {
     cut: Option<SnapshotPoint>,
     /// The content that the snapshot includes.
     content: Content,
+    /// On a voter, the commit of the snapshot point.
+    hold: Option<Hold>,
     /// The snapshot file, until a sender thread takes it.
     pub(super) file: Option<Box<dyn Scratch>>,
     cancelled: Arc<AtomicBool>,
@@ -82,6 +85,7 @@ impl Outbound<'_> {
             return self.machine.handle_snapshot_started(now, id, Err(text.into()), RunId::zero());
         };
         let offset = cut.offset;
+        let hold = self.node.hold_for_message();
         for replica in replicas {
             if let Some(link) = self.links().by_client.get_mut(&replica.0) {
                 link.held = self.node.role().log().reader(offset).ok().map(Source::from);
@@ -91,7 +95,7 @@ impl Outbound<'_> {
         let scan = Arc::clone(cut.scan());
         let cancelled = Arc::new(AtomicBool::new(false));
         let content = kind.content;
-        let mut running = FullSync { scan, cut: Some(cut), content, file: None, cancelled };
+        let mut running = FullSync { scan, cut: Some(cut), content, hold, file: None, cancelled };
         if format == Format::Length {
             self.write_file(id, &mut running);
         }
@@ -114,7 +118,8 @@ impl Outbound<'_> {
             .filter_map(|replica| links.by_client.get_mut(&replica.0).map(super::ReplicaLink::lend))
             .collect();
         drop(links);
-        let fanout = Fanout::new(self.shared, targets, Arc::clone(&running.cancelled));
+        let fanout =
+            Fanout::new(self.shared, targets, Arc::clone(&running.cancelled), running.hold);
         let (shared, cut, file) =
             (Arc::clone(self.shared), running.cut.take(), running.file.take());
         let (content, scan) = (running.content, Arc::clone(&running.scan));

@@ -34,11 +34,16 @@ const READ_BYTES: usize = 16 << 10;
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
 /// A connected replica.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct ReplicaLink {
     pub(super) info: Arc<ClientInfo>,
     pub(super) ip: String,
     /// The replica can become the primary. Set when its stream starts.
     pub(super) is_promotable: bool,
+    /// The replica is a voter or a learner of a lossless group, and so receives writes before their commit.
+    is_member: bool,
+    /// The offset up to which any other replica could be sent the log at the last refill.
+    limit: Option<Offset>,
     /// Compresses the stream for another region.
     pub(super) frames: Option<FrameEncoder>,
     link: Link,
@@ -76,6 +81,8 @@ impl ReplicaLink {
             info,
             ip,
             is_promotable: false,
+            is_member: false,
+            limit: None,
             frames: None,
             link: Link::new(socket),
             parser: Parser::new(),
@@ -89,6 +96,14 @@ impl ReplicaLink {
             soft_since: None,
             pace: Pace::default(),
             is_watched: false,
+        }
+    }
+
+    /// Records that the replica is a member of a lossless group.
+    pub(super) fn mark_member(&mut self) {
+        self.is_member = true;
+        if let Some(target) = &self.snapshot_target {
+            target.mark_member();
         }
     }
 
@@ -128,7 +143,8 @@ impl ReplicaLink {
     }
 
     /// Refills the output buffer from the log.
-    pub(super) fn fill(&mut self) -> Result<(), ReadError> {
+    pub(super) fn fill(&mut self, node: &Node) -> Result<(), ReadError> {
+        self.limit = if self.is_member { None } else { node.export_limit() };
         if self.snapshot_target.is_some() || self.closing || self.unsent() >= LOW_BYTES {
             return Ok(());
         }
@@ -138,15 +154,21 @@ impl ReplicaLink {
             self.closing = true;
             return Ok(());
         }
+        let allowed =
+            self.limit.map_or(u64::MAX, |limit| limit.0.saturating_sub(stream.position().0));
+        let max = usize::try_from(allowed).unwrap_or(usize::MAX).min(FILL_BYTES);
+        if max == 0 {
+            return Ok(());
+        }
         let out = self.link.output();
         if let Some(frames) = &mut self.frames {
             let mut bytes = Vec::new();
-            stream.read(FILL_BYTES, &mut bytes)?;
+            stream.read(max, &mut bytes)?;
             frames.encode(&bytes, out);
             return Ok(());
         }
         out.reserve_exact(FILL_BYTES + LOW_BYTES - out.len());
-        stream.read(FILL_BYTES, out).map(drop)
+        stream.read(max, out).map(drop)
     }
 
     /// Writes as much as the socket accepts. Returns the number of bytes written.
@@ -220,7 +242,8 @@ impl ReplicaLink {
     /// Returns the offset up to which the log has been written to the socket, if the replica is promotable and is
     /// keeping up: its output buffer is empty and its lag is small.
     pub(super) fn handed(&self) -> Option<Offset> {
-        let stream = self.stream.as_ref().filter(|_| self.is_promotable && self.wants_log())?;
+        let counts = self.is_promotable && self.limit.is_none() && self.wants_log();
+        let stream = self.stream.as_ref().filter(|_| counts)?;
         (stream.lag() <= KEEPS_UP_BYTES).then(|| stream.position())
     }
 
@@ -234,6 +257,7 @@ impl ReplicaLink {
 
     /// Returns whether the replica is ready for more data and has not reached offset `seen`.
     pub(super) fn is_ready_for(&self, seen: Offset) -> bool {
+        let seen = self.limit.map_or(seen, |limit| limit.min(seen));
         self.wants_log()
             && self.stream.as_ref().is_some_and(|stream| {
                 stream.position() < seen && stream.availability() != Availability::Pending

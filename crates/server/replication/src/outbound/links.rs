@@ -5,7 +5,7 @@
 //! not accept, and all data while another thread is sending.
 //!
 //! Invariant: data read from the log is sent only after checking, after the read, that the replication history is still
-//! the one announced to the replicas.
+//! the one announced to the replicas. In lossless mode, only members of the group are sent data that is not committed.
 
 use super::link::{INLINE_ROUNDS_MAX, ReplicaLink};
 use crate::disk_backlog::DiskBacklog;
@@ -161,7 +161,7 @@ impl Links {
         let buffers = self.by_client.values().map(ReplicaLink::output_buffer_bytes).sum();
         node.role().replication().set_output_buffer_bytes(buffers);
         let failed = |(&client, link): (&u64, &mut ReplicaLink)| {
-            let error = link.fill().err()?;
+            let error = link.fill(node).err()?;
             Some((client, error == ReadError::Lagged))
         };
         self.by_client.iter_mut().filter_map(failed).collect()

@@ -296,7 +296,7 @@ pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
 /// the shutdown was aborted.
 fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> bool) -> bool {
     let lagging = || {
-        let end = node.role().log().end();
+        let end = node.export_limit().unwrap_or_else(|| node.role().log().end());
         let has_unsent_writes =
             node.services().change_listener().is_some_and(ChangeListener::is_delivering);
         has_unsent_writes || node.role().replication().state().is_any_behind(end)

@@ -142,7 +142,7 @@ mod tests {
             words.collect::<Vec<_>>().join(" ")
         };
         let row = |push: engine::connections::mailbox::Push| match push.via {
-            Via::Tracking(redirected) => (push.clients[0], redirected, text(&push.resp3)),
+            Via::Tracking(redirected, _) => (push.clients[0], redirected, text(&push.resp3)),
             other => panic!("{other:?}"),
         };
         pushes.map(row).collect()

@@ -5,7 +5,7 @@ use crate::connection::client;
 use acl::Users;
 use engine::connections::replicated_users::Records;
 use engine::connections::user_definitions::rules_of;
-use engine::connections::user_exchange;
+use engine::connections::{catalog_exchange, user_exchange};
 use engine::context::Outcome;
 use engine::gates::{self, Admission, Verdict};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -181,6 +181,7 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn records(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     authorize(cx, "list")?;
+    catalog_exchange::hold_copy(cx.node, &cx.session.info)?;
     let records = cx.node.connections().accounts().replicated.records();
     if args.bytes()? == records.digest() {
         cx.reply.null();

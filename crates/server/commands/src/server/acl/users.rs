@@ -143,16 +143,19 @@ pub(super) fn replace(cx: &mut Context<'_>, users: Users) {
 
 fn get_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let user = cx.node.connections().accounts().user(args.bytes()?);
+    cx.node.hold_for_users(&cx.session.info);
     replies::user(&mut cx.reply, user.as_deref());
     Ok(())
 }
 
 fn list(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
+    cx.node.hold_for_users(&cx.session.info);
     replies::lines(&mut cx.reply, &cx.node.connections().accounts().users());
     Ok(())
 }
 
 fn users(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
+    cx.node.hold_for_users(&cx.session.info);
     replies::names(&mut cx.reply, &cx.node.connections().accounts().users());
     Ok(())
 }

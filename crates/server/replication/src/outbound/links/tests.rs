@@ -103,7 +103,7 @@ fn a_backup_neither_holds_nor_releases_replies() {
     write_under_contention(&shared);
     let mut links = shared.replicas.links();
     let link = links.by_client.values_mut().find(|link| !link.is_promotable).unwrap();
-    link.fill().unwrap();
+    link.fill(&shared.node).unwrap();
     link.write().unwrap();
     links.publish(&shared.node, &[]);
     drop(links);
