@@ -2,7 +2,8 @@
 //!
 //! The `tier` thread [offloads](offload) values and [compacts](compact) the files. A command whose keys are cold is parked
 //! while the [reader threads](readers) load them. Any other access to a cold value reads it under the shard lock.
-//! Large lists and streams move in [chunks] instead.
+//! Large lists and streams move in [chunks] instead, and other large values in [parts]. A request whose [demand] for memory is
+//! high takes a [lease].
 //!
 //! This file holds the state that these threads share. The node knows it only as a [cold store](attachment).
 
@@ -10,24 +11,34 @@ mod attachment;
 mod chunks;
 mod codec;
 mod compact;
+pub(crate) mod demand;
+mod in_use;
+pub(crate) mod lease;
 mod load;
 mod offload;
+mod part_codec;
+mod parts;
 mod readers;
 mod start;
+mod volume;
 pub(crate) mod worker_reads;
 
 pub use codec::stub_bytes;
 pub use offload::Offloader;
+pub use part_codec::decode_part;
 
 use crate::data::key_location::KeyLocation;
 use base::Millis;
 use base::lock::{Mutex, Rank};
-use keyspace::{DbId, Stub};
+use keyspace::{DbId, Shard, StoredEntry, Stub};
+use lease::LeaseJob;
+use parts::{Copies, CopyId};
 use std::any::Any;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::hash::RandomState;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize};
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use tier::Store;
@@ -83,11 +94,21 @@ pub struct Counters {
 }
 
 /// A key in a database.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TierKey {
     pub(crate) db: DbId,
     pub(crate) location: KeyLocation,
     pub(crate) name: Box<[u8]>,
+}
+
+impl TierKey {
+    pub(crate) fn new(db: DbId, name: &[u8]) -> TierKey {
+        TierKey { db, location: KeyLocation::of(name), name: name.into() }
+    }
+
+    fn find<'s>(&self, shard: &'s Shard) -> Option<StoredEntry<'s>> {
+        shard.find(self.db, self.location.hash, &self.name)
+    }
 }
 
 /// A value that was recently moved into memory. If it is offloaded unchanged, its old record is used again.
@@ -147,13 +168,22 @@ pub struct Tier {
     loaded_bytes: AtomicU64,
     /// The monotonic time of the last load, by the hash of the key.
     recent_loads: Box<[AtomicU64]>,
+    copies: Copies,
+    /// The number of parts that have been encoded, which shows the progress within a large value.
+    encoded_parts: AtomicU64,
+    /// The monotonic time before which a load does not search all its shards for values again.
+    next_staged_pass: AtomicU64,
+    leases: Sender<LeaseJob>,
+    /// The keys whose values must stay in memory, and how often they have been replaced.
+    pinned: Mutex<BTreeSet<CopyId>>,
+    pin_changes: AtomicU64,
     /// The secret key of the fingerprints.
     fingerprints: RandomState,
     types: rdb::DataTypes,
 }
 
 impl Tier {
-    fn new(store: Store, types: rdb::DataTypes) -> Tier {
+    fn new(store: Store, types: rdb::DataTypes, leases: Sender<LeaseJob>) -> Tier {
         Tier {
             store,
             counters: Counters::default(),
@@ -167,6 +197,12 @@ impl Tier {
             loaded: Mutex::new(Rank::Leaf, VecDeque::new()),
             loaded_bytes: AtomicU64::new(0),
             recent_loads: (0..RECENT_LOADS).map(|_| AtomicU64::new(0)).collect(),
+            copies: Copies::new(),
+            encoded_parts: AtomicU64::new(0),
+            next_staged_pass: AtomicU64::new(0),
+            leases,
+            pinned: Mutex::new(Rank::Leaf, BTreeSet::new()),
+            pin_changes: AtomicU64::new(0),
             fingerprints: RandomState::new(),
             types,
         }
@@ -191,7 +227,7 @@ impl Tier {
 
     /// Returns the size of the recently loaded values, which can be offloaded even if the disk is full.
     fn loaded_bytes(&self) -> u64 {
-        self.loaded_bytes.load(Relaxed)
+        self.loaded_bytes.load(Relaxed) + self.copies.memory_bytes.load(Relaxed)
     }
 
     fn wake(&self) {
@@ -200,6 +236,12 @@ impl Tier {
 
     fn recent_load(&self, hash: u64) -> &AtomicU64 {
         &self.recent_loads[usize::try_from(hash % RECENT_LOADS as u64).unwrap_or(0)]
+    }
+
+    /// Retains the `parts` from which the value of `key` has been loaded. The caller holds the lock of its shard.
+    fn remember_parts(&self, key: TierKey, parts: &Arc<values::parts::Parts>) {
+        self.counters.loaded_values.fetch_add(1, Relaxed);
+        self.copies.insert(key, Arc::clone(parts));
     }
 
     fn remember(&self, value: LoadedValue) {

@@ -379,6 +379,9 @@ impl<W: io::Write> Sink<'_, W> {
         let records = &self.cut.records;
         let Some(batch) = records.cold.lock().next_batch(has_ended) else { return Ok(false) };
         records.spool.release(batch.queued_bytes);
+        for value in &batch.large {
+            value.write(records.form, |bytes| self.write(value.db, bytes))?;
+        }
         for key in batch.encode(records.form.types, || records.form.compressor())? {
             self.reduced_streams += key.reduced_streams;
             self.write(key.db, &key.bytes)?;

@@ -2,12 +2,14 @@
 
 use crate::Entry;
 use crate::db_id::DbId;
+use crate::stored::ColdEntry;
 use crate::stub::Stub;
 use base::thread::OnPanic;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{io, thread};
 use tier::{Blocks, ReadError, TierFile};
+use values::parts::Parts;
 
 /// The number of threads of a bulk read. It is a quarter of those that serve clients, which leaves them most of the
 /// disk's bandwidth.
@@ -23,12 +25,17 @@ const RUN_BYTES_MAX: u64 = 256 << 10;
 pub trait ValueDecoder: Send + Sync {
     /// Builds an entry from the value of a record, or returns `None` if it is malformed.
     fn decode(&self, key: &[u8], value: &[u8]) -> Option<Entry>;
+    /// Reads `parts`, and builds an entry from them. Waits for free memory, unless their shard `is_locked`.
+    ///
+    /// # Errors
+    /// Returns the error of a read, which has been reported, or `OutOfMemory` if a wait was in vain.
+    fn assemble(&self, key: &[u8], parts: &Parts, is_locked: bool) -> Result<Entry, ReadError>;
     /// Reports that a value has been lost. May be called with shards locked.
     fn report(&self, error: &ReadError);
     /// Reports that the calling thread is about to wait for `count` values, and whether their shard `is_locked`.
     fn reading(&self, count: usize, is_locked: bool);
-    /// Reports that `entry` was read under a lock, and is about to replace `stub` in database `db`.
-    fn loaded(&self, db: DbId, stub: Stub, entry: &Entry);
+    /// Reports that `entry` was read under a lock, and is about to replace `cold` in database `db`.
+    fn loaded(&self, db: DbId, cold: &ColdValue, entry: &Entry);
 }
 
 /// A copy of a stub that keeps its file open.
@@ -54,17 +61,22 @@ impl ColdValue {
         self.stub
     }
 
-    /// Returns the entry with its value, expiry and access clock. Blocks for one disk read.
+    /// Returns the entry from which this was detached.
+    pub fn entry(&self) -> ColdEntry<'_> {
+        ColdEntry { entry: &self.entry, stub: self.stub }
+    }
+
+    /// Returns the entry with its value, expiry and access clock. Blocks for the disk reads.
     ///
     /// # Errors
-    /// Returns the error that it has reported to the decoder.
+    /// Returns the error that it has reported to the decoder, or that of [`ValueDecoder::assemble`].
     pub fn read(&self) -> Result<Entry, ReadError> {
         self.read_counted(false)
     }
 
     pub(crate) fn read_counted(&self, is_locked: bool) -> Result<Entry, ReadError> {
         self.decoder().inspect(|decoder| decoder.reading(1, is_locked));
-        self.decode(&self.read_until(self.stub.address.end())?)
+        self.decode(&self.read_until(self.stub.address.end())?, is_locked)
     }
 
     /// Reads `values` in disk order and in parallel, and passes each to `convert` with its position. Returns the
@@ -89,7 +101,7 @@ impl ColdValue {
                 let end = values[run[run.len() - 1]].stub.address.end();
                 let blocks = values[run[0]].read_until(end)?;
                 for &at in run {
-                    results.push((at, convert(at, values[at].decode(&blocks)?)));
+                    results.push((at, convert(at, values[at].decode(&blocks, false)?)));
                 }
             }
             Ok::<_, ReadError>(results)
@@ -122,9 +134,15 @@ impl ColdValue {
         file.read(self.stub.address.offset..end).map_err(|error| self.report(error.into()))
     }
 
-    fn decode(&self, blocks: &Blocks) -> Result<Entry, ReadError> {
+    fn decode(&self, blocks: &Blocks, is_locked: bool) -> Result<Entry, ReadError> {
         let record = blocks.record(self.stub.address).ok().filter(|one| one.key == self.key());
-        let entry = record.and_then(|record| self.decoder()?.decode(record.key, record.value));
+        let entry = match (record.zip(self.decoder()), self.entry().parts()) {
+            (Some((record, decoder)), None) => decoder.decode(record.key, record.value),
+            (Some((record, decoder)), Some(parts)) => {
+                Some(decoder.assemble(record.key, parts, is_locked)?)
+            }
+            (None, _) => None,
+        };
         let mut entry = entry.ok_or_else(|| self.report(ReadError::Corrupt))?;
         entry.set_expire_at(self.entry.expire_at());
         entry.set_access(self.entry.access());

@@ -47,7 +47,7 @@ impl Shard {
         if let Some(cold) = self.find(db, hash, key).and_then(StoredEntry::cold) {
             let cold = cold.detach();
             let entry = cold.read_counted(true)?;
-            cold.decoder().inspect(|decoder| decoder.loaded(db, cold.stub(), &entry));
+            cold.decoder().inspect(|decoder| decoder.loaded(db, &cold, &entry));
             self.exchange(db, hash, entry);
         }
         Ok(())

@@ -7,8 +7,16 @@ use crate::Entry;
 use crate::cold::ColdValue;
 use crate::stub::Stub;
 use base::Millis;
+use std::sync::Arc;
+use structures::ValueRef;
 use tier::ReadError;
-use values::Kind;
+use values::parts::Parts;
+use values::{Kind, Object};
+
+/// The approximate memory that a member of a collection needs in addition to its bytes.
+const MEMBER_BYTES: u64 = 32;
+/// The approximate size of an array or a JSON document in memory, relative to its record.
+const TREE_BYTES_PER_BYTE: u64 = 4;
 
 /// An entry of a locked shard, whose value is either resident or cold.
 #[derive(Clone, Copy, Debug)]
@@ -26,8 +34,8 @@ pub enum Residence<'a> {
 /// An entry of a locked shard whose value is on disk.
 #[derive(Clone, Copy, Debug)]
 pub struct ColdEntry<'a> {
-    entry: &'a Entry,
-    stub: Stub,
+    pub(crate) entry: &'a Entry,
+    pub(crate) stub: Stub,
 }
 
 impl<'a> StoredEntry<'a> {
@@ -104,7 +112,35 @@ impl<'a> StoredEntry<'a> {
     }
 }
 
-impl ColdEntry<'_> {
+impl<'a> ColdEntry<'a> {
+    /// Returns the parts of the value, unless it is one record.
+    pub fn parts(self) -> Option<&'a Arc<Parts>> {
+        match self.entry.value() {
+            ValueRef::Boxed(Object::Stub(stub)) => Some(&stub.parts),
+            _ => None,
+        }
+    }
+
+    /// Returns the size of the value on disk.
+    pub fn disk_bytes(self) -> u64 {
+        self.parts().map_or(self.stub.address.len.into(), |parts| parts.disk_bytes)
+    }
+
+    /// Estimates the memory that the value needs when it is loaded.
+    pub fn memory_bytes(self) -> u64 {
+        if let Some(parts) = self.parts() {
+            return parts.memory_bytes;
+        }
+        let bytes = self.disk_bytes();
+        match self.stub.kind {
+            Kind::String | Kind::List | Kind::Stream => bytes,
+            Kind::Hash | Kind::Set | Kind::SortedSet => {
+                bytes + (MEMBER_BYTES << self.stub.size_class)
+            }
+            Kind::Array | Kind::Module => bytes * TREE_BYTES_PER_BYTE,
+        }
+    }
+
     /// Returns the description of the value.
     pub fn stub(self) -> Stub {
         self.stub

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The upper 4 bits of the type tag identify the type of an extension. Only a hash with expiring fields has the last part,
-//! which [`next_field_expiry`] reads.
+//! which [`next_field_expiry`] reads. The stub of a value in [parts](values::parts) is boxed, and its record has only the key.
 //!
 //! Invariant: a database retains the address of each of its stubs, which keeps the file open. A stub outside a database
 //! is valid only while its shard stays locked, or as a [`crate::ColdValue`].
@@ -16,10 +16,12 @@
 use crate::Entry;
 use base::Millis;
 use smallvec::SmallVec;
+use std::sync::Arc;
 use structures::{NewValue, ValueRef};
 use tier::Address;
-use values::Kind;
 use values::expiry_index::next_field_expiry;
+use values::parts::{BoxedStub, Parts};
+use values::{Kind, Object};
 
 /// The description of a value that is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +56,11 @@ impl Stub {
 
     #[cold]
     fn parse(entry: &Entry) -> Option<Stub> {
-        let ValueRef::Bytes(bytes) = entry.value() else { return None };
+        let bytes = match entry.value() {
+            ValueRef::Bytes(bytes) => bytes,
+            ValueRef::Boxed(Object::Stub(stub)) => &stub.encoded,
+            _ => return None,
+        };
         let (address, &[tag, size_class, ..]) = bytes.split_first_chunk()? else { return None };
         Some(Stub {
             address: Address::from_bytes(*address),
@@ -67,10 +73,18 @@ impl Stub {
 
     /// Returns an entry that holds the stub.
     pub fn entry(self, key: &[u8]) -> Entry {
+        self.entry_with(key, None)
+    }
+
+    /// Like [`Stub::entry`], for a value that may be in `parts`.
+    pub fn entry_with(self, key: &[u8], parts: Option<Arc<Parts>>) -> Entry {
         let mut bytes = SmallVec::<[u8; 24]>::from_slice(&self.address.to_bytes());
         bytes.extend([(self.type_index << 4) | self.kind.tag(0), self.size_class]);
         bytes.extend(self.field_expiry.into_iter().flat_map(|at| at.0.to_le_bytes()));
-        let mut entry = Entry::new(key, NewValue::Bytes(&bytes), None);
+        let value = parts.map_or(NewValue::Bytes(&bytes), |parts| {
+            NewValue::Boxed(Object::Stub(Box::new(BoxedStub { encoded: bytes[..].into(), parts })))
+        });
+        let mut entry = Entry::new(key, value, None);
         entry.set_tag(Kind::TIERED_TAG);
         entry
     }

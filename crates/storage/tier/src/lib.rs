@@ -13,7 +13,7 @@ mod writer;
 pub use compaction::{Compaction, RecordBatch};
 pub use file::{Address, Blocks, ReadError, TierFile};
 pub use record::Record;
-pub use segment::{Segment, SegmentObserver};
+pub use segment::{Segment, SegmentKind, SegmentObserver};
 pub use stats::Stats;
 pub use store::{FILES_MAX, Store, Urgency};
 pub use writer::{Full, Purpose, Writer};

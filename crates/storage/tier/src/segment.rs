@@ -7,16 +7,25 @@ use crate::file::{Address, ReadError, TierFile};
 use base::lock::{Mutex, Rank};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 
 /// Learns about the reads of segments, on the thread that waits for them.
 pub trait SegmentObserver: fmt::Debug + Send + Sync {
-    /// Reports that a read is about to start.
+    /// Reports that a read of chunks is about to start.
     fn reading(&self);
     /// Reports that a segment has been lost.
     fn failed(&self, error: &ReadError);
+}
+
+/// The use of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SegmentKind {
+    /// Pieces of a value that is otherwise in memory. They are read repeatedly, so the segment is cached.
+    Chunks,
+    /// A part of a value that is read as a whole.
+    Part,
 }
 
 /// Bytes on disk, which stay live until this is dropped.
@@ -25,6 +34,7 @@ pub struct Segment(Mutex<Place>);
 
 #[derive(Clone, Debug)]
 struct Place {
+    kind: SegmentKind,
     address: Address,
     file: Arc<TierFile>,
     /// The bytes, while the cache or a reader holds them.
@@ -79,25 +89,32 @@ impl Segments {
 }
 
 impl Place {
+    fn counter(&self) -> &AtomicU64 {
+        match self.kind {
+            SegmentKind::Chunks => &self.file.owner.stats.segments,
+            SegmentKind::Part => &self.file.owner.stats.parts,
+        }
+    }
+
     fn occupy(&self, segment: &Arc<Segment>) {
         let owner = &self.file.owner;
         self.address.retain();
-        owner.stats.segments.fetch_add(1, Relaxed);
+        self.counter().fetch_add(1, Relaxed);
         owner.segments.by_address.lock().insert(self.address, Arc::downgrade(segment));
     }
 
     fn vacate(&self) {
         let owner = &self.file.owner;
         owner.segments.by_address.lock().remove(&self.address);
-        owner.stats.segments.fetch_sub(1, Relaxed);
+        self.counter().fetch_sub(1, Relaxed);
         self.address.release();
     }
 }
 
 impl Segment {
     /// Takes ownership of the record at `address` in `file`.
-    pub(crate) fn new(address: Address, file: Arc<TierFile>) -> Arc<Segment> {
-        let place = Place { address, file, cached: Weak::new() };
+    pub(crate) fn new(kind: SegmentKind, address: Address, file: Arc<TierFile>) -> Arc<Segment> {
+        let place = Place { kind, address, file, cached: Weak::new() };
         let segment = Arc::new(Segment(Mutex::new(Rank::Leaf, place.clone())));
         place.occupy(&segment);
         segment
@@ -105,7 +122,8 @@ impl Segment {
 
     /// Switches to a copy of the record. Only the writer calls this.
     pub(crate) fn move_to(self: &Arc<Segment>, address: Address, file: Arc<TierFile>) {
-        let place = Place { address, file, cached: Weak::new() };
+        let kind = self.0.lock().kind;
+        let place = Place { kind, address, file, cached: Weak::new() };
         place.occupy(self);
         let old = std::mem::replace(&mut *self.0.lock(), place);
         old.vacate();
@@ -116,19 +134,23 @@ impl Segment {
     /// # Errors
     /// Returns the error that it has reported to the observer.
     pub fn read(&self) -> Result<Arc<Vec<u8>>, ReadError> {
-        let Place { address, file, cached } = self.0.lock().clone();
+        let Place { kind, address, file, cached } = self.0.lock().clone();
         if let Some(contents) = cached.upgrade() {
             return Ok(contents);
         }
         let segments = &file.owner.segments;
         let observer = segments.observer.get();
-        observer.inspect(|observer| observer.reading());
+        if kind == SegmentKind::Chunks {
+            observer.inspect(|observer| observer.reading());
+        }
         let read = || Ok(file.read(address.offset..address.end())?.record(address)?.value.to_vec());
         let contents = Arc::new(read().inspect_err(|error| {
             observer.inspect(|observer| observer.failed(error));
         })?);
-        self.0.lock().cached = Arc::downgrade(&contents);
-        segments.cache(&contents);
+        if kind == SegmentKind::Chunks {
+            self.0.lock().cached = Arc::downgrade(&contents);
+            segments.cache(&contents);
+        }
         Ok(contents)
     }
 }

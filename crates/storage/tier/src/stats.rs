@@ -10,8 +10,10 @@ pub struct Stats {
     pub live_records: AtomicU64,
     /// The size of the retained records.
     pub live_bytes: AtomicU64,
-    /// The number of retained records that are segments.
+    /// The number of retained segments of [`crate::SegmentKind::Chunks`].
     pub segments: AtomicU64,
+    /// The number of retained segments of [`crate::SegmentKind::Part`].
+    pub parts: AtomicU64,
     /// The number of open files.
     pub files: AtomicU64,
     /// The size of the open files, including their buffers.
@@ -31,6 +33,7 @@ pub struct Stats {
 impl Stats {
     /// Returns the number of retained records that are not segments.
     pub fn keyed_records(&self) -> u64 {
-        self.live_records.load(Relaxed).saturating_sub(self.segments.load(Relaxed))
+        let segments = self.segments.load(Relaxed) + self.parts.load(Relaxed);
+        self.live_records.load(Relaxed).saturating_sub(segments)
     }
 }

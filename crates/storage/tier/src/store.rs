@@ -83,13 +83,18 @@ impl Store {
             files: Mutex::new(Rank::Leaf, Vec::new()),
             active: Mutex::new(Rank::TierWriter, None),
         };
-        store.measure_capacity();
+        store.measure_capacity(u64::MAX);
         store
     }
 
     /// Returns the directory.
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Returns the configured size limit.
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes
     }
 
     /// Returns the counters.
@@ -112,13 +117,16 @@ impl Store {
         self.capacity_bytes.load(Relaxed)
     }
 
-    /// Updates the capacity from the file system's free space.
-    pub fn measure_capacity(&self) {
+    /// Updates the capacity from the file system's free space, of which the caller grants at most `share_bytes`.
+    pub fn measure_capacity(&self, share_bytes: u64) {
         // A file system in memory reports no free space. If the disk is really full, writes fail.
         let free = self.disk.free_bytes(&self.directory).ok().filter(|&free| free > 0);
         let used = self.stats().file_bytes.load(Relaxed);
         let usable = free.map(|free| used.saturating_add(free) / 100 * FREE_SPACE_PERCENT);
-        self.capacity_bytes.store(usable.unwrap_or(u64::MAX).min(self.limit_bytes), Relaxed);
+        // Files that exceed a reduced share still need the reserve, or compaction could not shrink them.
+        let share_bytes = share_bytes.max(self.capacity_bytes().min(used + used / 8));
+        let capacity = usable.unwrap_or(u64::MAX).min(self.limit_bytes).min(share_bytes);
+        self.capacity_bytes.store(capacity, Relaxed);
     }
 
     /// Returns the size at which a file is sealed.

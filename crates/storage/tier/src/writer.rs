@@ -2,7 +2,7 @@
 
 use crate::file::{Address, TierFile};
 use crate::record::Record;
-use crate::segment::Segment;
+use crate::segment::{Segment, SegmentKind};
 use crate::store::Store;
 use base::disk::BLOCK_BYTES;
 use base::lock::MutexGuard;
@@ -61,20 +61,24 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Returns whether records of `bytes` fit into the capacity.
+    pub fn has_room(&self, bytes: u64, purpose: Purpose) -> bool {
+        let reserve = if purpose == Purpose::Offload { self.store.reserve_bytes() } else { 0 };
+        let used = self.store.stats().file_bytes.load(Relaxed);
+        used + bytes + PADDING_BYTES_MAX + reserve <= self.store.capacity_bytes()
+    }
+
     /// Appends a record to the buffer. The caller retains the address before it releases the writer.
     ///
     /// # Errors
     /// Returns [`Full`] if the record would exceed the capacity, or [`Writer::prepare`] has not succeeded.
     pub fn append(&mut self, record: Record<'_>, purpose: Purpose) -> Result<Address, Full> {
         let (file, len) = self.active.as_ref().zip(record.encoded_len()).ok_or(Full)?;
-        let reserve = if purpose == Purpose::Offload { self.store.reserve_bytes() } else { 0 };
-        let stats = self.store.stats();
-        let needed = stats.file_bytes.load(Relaxed) + u64::from(len) + PADDING_BYTES_MAX + reserve;
-        if needed > self.store.capacity_bytes() {
+        if !self.has_room(len.into(), purpose) {
             return Err(Full);
         }
         if purpose == Purpose::Compaction {
-            stats.compacted_bytes.fetch_add(len.into(), Relaxed);
+            self.store.stats().compacted_bytes.fetch_add(len.into(), Relaxed);
         }
         Ok(file.append(record, len))
     }
@@ -83,9 +87,13 @@ impl Writer<'_> {
     ///
     /// # Errors
     /// Same as [`Writer::append`].
-    pub fn append_segment(&mut self, bytes: &[u8]) -> Result<Arc<Segment>, Full> {
+    pub fn append_segment(
+        &mut self,
+        kind: SegmentKind,
+        bytes: &[u8],
+    ) -> Result<Arc<Segment>, Full> {
         let address = self.append(Record { key: b"", value: bytes }, Purpose::Offload)?;
-        Ok(Segment::new(address, self.active.clone().ok_or(Full)?))
+        Ok(Segment::new(kind, address, self.active.clone().ok_or(Full)?))
     }
 
     /// Copies `record`, which a compaction has found at `address`, if it is a live segment. Returns whether it is one.

@@ -136,7 +136,7 @@ fn segments_follow_a_compaction_and_free_their_space_when_dropped() {
     let append = |fill: u8| {
         let mut writer = store.writer();
         writer.prepare().unwrap();
-        (fill, writer.append_segment(&[fill; 5000]).unwrap())
+        (fill, writer.append_segment(tier::SegmentKind::Chunks, &[fill; 5000]).unwrap())
     };
     let mut segments: Vec<_> = (0..250).map(append).collect();
     segments.retain(|(fill, _)| fill % 5 == 0);

@@ -23,6 +23,7 @@ pub mod list;
 mod murmur;
 pub mod object;
 pub mod opaque;
+pub mod parts;
 mod relocate;
 pub mod set;
 mod shared;

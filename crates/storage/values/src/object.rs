@@ -4,6 +4,7 @@
 //! `Object`. The core types have their own variants. All types that extensions define share one.
 
 use crate::fragment::{FRAGMENTED_BYTES_MIN, FRAGMENTED_TEXT_BYTES_MIN};
+use crate::parts::BoxedStub;
 use crate::string::RawString;
 use crate::{Array, Collection, ExtensionRef, Hash, List, Opaque, Set, SortedSet, Stream, Value};
 use std::ops::{Deref, DerefMut};
@@ -30,6 +31,8 @@ pub enum Object {
     Module(Arc<Opaque>),
     /// A value of a type that an extension defines.
     Extension(ExtensionRef),
+    /// The stub of a large value on disk. Commands never see it.
+    Stub(Box<BoxedStub>),
 }
 
 impl Object {
@@ -63,6 +66,7 @@ impl Deref for Object {
             Object::Array(value) => value,
             Object::Module(value) => value,
             Object::Extension(value) => value,
+            Object::Stub(value) => value,
         }
     }
 }
@@ -80,6 +84,7 @@ impl DerefMut for Object {
             Object::Array(value) => value,
             Object::Module(value) => value,
             Object::Extension(value) => value,
+            Object::Stub(value) => value,
         }
     }
 }

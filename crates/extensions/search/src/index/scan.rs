@@ -80,7 +80,10 @@ impl Scanner<'_> {
                         match loaded.iter().find(|(known, _)| *known == value.stub()) {
                             None => return cold.push(value.detach()),
                             Some((_, document)) => document.as_ref().map(|document| {
-                                // The expiry may have changed since the read.
+                                if document.expire_at() == entry.expire_at() {
+                                    return document;
+                                }
+                                // The expiry has changed since the read.
                                 let copy = copy.insert(document.copied(entry.key()));
                                 copy.set_expire_at(entry.expire_at());
                                 &*copy

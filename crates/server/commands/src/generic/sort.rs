@@ -222,6 +222,12 @@ fn lookup_pattern(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Optio
     };
     let key = [head, element, tail].concat();
     let cold = cx.keys.cold_value(&key);
+    if let Some(cold) = &cold {
+        // The command fails once its budget is exceeded.
+        cx.budget
+            .reserve_if_large(usize::try_from(cold.entry().memory_bytes()).unwrap_or(usize::MAX))
+            .ok()?;
+    }
     let value = lookup(cx, &key, field);
     cx.keys.unload(cold);
     value
@@ -381,6 +387,7 @@ fn store(
             push(&lookup_pattern(cx, pattern, element).unwrap_or_default());
         }
     }
+    cx.budget.status()?;
     if len > 0 {
         cx.keys.put_collection(to, list, None);
         cx.effects.changed_by(db, to, Event::SortStore, len);

@@ -222,6 +222,8 @@ pub struct Session {
     pub postponed: bool,
     /// How often the current request has been parked for values on disk.
     pub(crate) cold_parks: u8,
+    /// The lease on those values, if they have to displace others.
+    pub(crate) cold_lease: Option<Box<crate::tiering::lease::Lease>>,
     /// The primary could not run the current request with the user's rights, so it is not forwarded again.
     pub runs_locally: bool,
     /// Inside EXEC.
@@ -274,6 +276,7 @@ impl Session {
             no_touch: false,
             postponed: false,
             cold_parks: 0,
+            cold_lease: None,
             runs_locally: false,
             executing: false,
             served: false,

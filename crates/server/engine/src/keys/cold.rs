@@ -9,7 +9,8 @@ use keyspace::{ColdValue, DbId, Entry, StoredEntry};
 pub(crate) fn restore_stub(locks: &mut dyn LockedShards, db: DbId, value: &ColdValue) {
     let location = KeyLocation::of(value.key());
     if let Some(shard) = locks.shard(location.shard()) {
-        shard.exchange(db, location.hash, value.stub().entry(value.key()));
+        let stub = value.stub().entry_with(value.key(), value.entry().parts().cloned());
+        shard.exchange(db, location.hash, stub);
     }
 }
 

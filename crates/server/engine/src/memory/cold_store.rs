@@ -54,6 +54,9 @@ pub trait ColdStore: Any + fmt::Debug + Send + Sync {
     /// Reports that a load has extended a list or stream. `cursor` belongs to that value, and is initially zero.
     fn chunks_loaded(&self, chunks: &mut dyn Chunked, cursor: &mut u128);
 
+    /// Reports that a load has extended any other large value, which is not in `shards` yet.
+    fn members_loaded(&self, shards: &[Mutex<Shard>]);
+
     /// Reports that a load has inserted `key` into one of `shards`, which do not belong to a node yet. Returns when there
     /// is memory for more keys.
     fn key_loaded(&self, shards: &[Mutex<Shard>], db: DbId, key: &[u8], random: &mut Random);

@@ -239,7 +239,9 @@ impl Worker<'_> {
         let keyspace = self.node.data().keyspace();
         let (all, mut shards) = shards_of(requests);
         // Under reservations, shards are unlocked between the commands, so that modified values can move to disk.
-        let may_fill_memory = requests.len() > LOCKED_COMMANDS_MAX && self.node.tier().is_some();
+        let may_fill_memory = self.node.tier().is_some()
+            && (requests.len() > LOCKED_COMMANDS_MAX
+                || !self.may_read_under_locks(session.db, requests));
         if may_fill_memory || requests.iter().any(|(_, prepared)| runs_script(prepared)) {
             let reservation = self.reserve();
             if !current() {

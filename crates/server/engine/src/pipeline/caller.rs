@@ -125,7 +125,9 @@ impl Caller<'_, '_> {
         if self.end.is_none() {
             self.end = match self.call.prepare_keys(path, command, request) {
                 Ok(()) => None,
-                Err(Obstacle::Pending | Obstacle::Reserved(_)) => Some(AbortReason::Blocked),
+                Err(Obstacle::Pending | Obstacle::Oversized | Obstacle::Reserved(_)) => {
+                    Some(AbortReason::Blocked)
+                }
                 Err(Obstacle::Linked) => Some(AbortReason::Irreversible),
                 Err(Obstacle::Refused(error)) => return Err(error_for_script(&error)),
             };

@@ -6,11 +6,20 @@
 //!
 //! Only a part of `maxmemory` is loaded in advance. A transaction reads further values as it runs, and drops those
 //! that it has not changed.
+//!
+//! If that would take too much memory or time, the request gets the first of these that is possible:
+//!
+//! 1. A [lease](crate::tiering::lease) loads all its values in advance, and they displace others.
+//! 2. A transaction runs on the script thread, where values can move to disk between its commands. So does a script.
+//! 3. It reads the values itself if the process has room for them, and otherwise fails before it has changed anything.
 
+use super::PreparedRequest;
 use super::batch::RequestBatch;
 use super::call::Call;
+use super::key_checks::{ExecutionPath, Obstacle};
 use super::worker::Worker;
 use crate::args::Request;
+use crate::budget::Exceeded;
 use crate::command::CommandEntry;
 use crate::connections::mailbox::{Mailbox, Message};
 use crate::connections::session::Session;
@@ -19,8 +28,11 @@ use crate::error::CommandError;
 use crate::keys::{KeyLocation, restore_stub};
 use crate::memory::cold_store::MemoryUse;
 use crate::node::Node;
-use crate::tiering::TierKey;
-use keyspace::{DbId, ReadError, Shard, StoredEntry, Stub};
+use crate::tiering::demand::{ColdSize, Demand, needed_keys};
+use crate::tiering::lease::Lease;
+use crate::tiering::{Status, TierKey};
+use keyspace::{DbId, StoredEntry};
+use spec::Flag;
 use std::sync::{Arc, mpsc};
 
 /// How often a command is parked for its values.
@@ -40,15 +52,6 @@ impl Drop for Resumption {
     fn drop(&mut self) {
         self.mailbox.send(Message::Loaded(self.client));
     }
-}
-
-/// Returns the keys whose values `request` accesses.
-fn needed_keys<'a>(
-    command: &'static CommandEntry,
-    request: Request<'a>,
-) -> impl Iterator<Item = &'a [u8]> {
-    let keys = command.keys(request);
-    keys.filter_map(move |(spec, key)| command.accesses_values(spec, request).then_some(key))
 }
 
 /// Returns the database that is selected after `request`, if `db` was selected before.
@@ -83,12 +86,12 @@ impl Worker<'_> {
             for key in needed_keys(command, request) {
                 let location = KeyLocation::known(key, pending.prepared.first(request));
                 let shard = self.node.data().keyspace().try_lock(location.shard());
-                let Some(stub) =
-                    shard.and_then(|shard| stub_of(&shard, db, location, key, self.now))
+                let Some(size) =
+                    shard.and_then(|shard| ColdSize::of(&shard, db, location, key, self.now))
                 else {
                     continue;
                 };
-                bytes += u64::from(stub.address.len);
+                bytes += size.disk_bytes;
                 if bytes > READ_AHEAD_BYTES_MAX {
                     return;
                 }
@@ -110,14 +113,19 @@ impl Worker<'_> {
         input: &[u8],
     ) -> bool {
         let mailbox = self.node.connections().loops().mailboxes().get(session.info.loop_index());
-        let tier = self.node.tier().filter(|_| !self.reads.keys.is_empty());
+        let lease = self.reads.lease.take();
+        let tier = self.node.tier().filter(|_| lease.is_some() || !self.reads.keys.is_empty());
         let (Some(tier), Some(mailbox), Some(parked)) = (tier, mailbox, batch.pending.get(at))
         else {
             return false;
         };
-        self.read_ahead(batch, at + 1, (parked.slot, input), session.db);
         let resumption = Resumption { mailbox: Arc::clone(mailbox), client: session.info.id };
-        tier.load(std::mem::take(&mut self.reads.keys).into_iter(), resumption);
+        if let Some(lease) = lease {
+            tier.lease(lease, resumption);
+        } else {
+            self.read_ahead(batch, at + 1, (parked.slot, input), session.db);
+            tier.load(std::mem::take(&mut self.reads.keys).into_iter(), resumption);
+        }
         true
     }
 
@@ -130,67 +138,170 @@ impl Worker<'_> {
         self.node.memory().await_free(MemoryUse::Writes);
         self.read_ahead(batch, 0, (0, input), db);
         if !self.reads.keys.is_empty() {
-            let (sender, completion) = mpsc::channel::<()>();
-            tier.load(self.reads.keys.drain(..), sender);
-            let _disconnected = completion.recv();
+            tier.load_and_wait(self.reads.keys.drain(..));
         }
+    }
+
+    /// Returns whether replicated `requests`, which start in `db`, may read their cold values under their locks.
+    pub(super) fn may_read_under_locks(
+        &self,
+        mut db: DbId,
+        requests: &[(Request<'_>, PreparedRequest)],
+    ) -> bool {
+        let mut demand = Demand::default();
+        for (request, prepared) in requests {
+            if let Some(command) = prepared.command.filter(|command| command.fits(request.len())) {
+                demand.add_unlocked(self.node, db, command, *request);
+                db = db_after(self.node, command, *request, db);
+            }
+        }
+        demand.is_small(self.node)
     }
 }
 
 impl Call<'_, '_> {
-    /// Returns whether a command or transaction can run. If not, the worker holds the keys whose values it waits for.
+    /// Checks that the values of a command or transaction are in memory, or that it may read them itself.
     ///
     /// # Errors
-    /// Returns the error for the client if a value cannot be read.
+    /// Returns `Pending` if the worker holds the keys or the lease that the request waits for, and otherwise why it cannot run here.
     pub(super) fn request_values(
         &mut self,
+        path: ExecutionPath,
         command: &'static CommandEntry,
         request: Request<'_>,
-    ) -> Result<bool, CommandError> {
-        if self.worker.node.tier().is_none() {
-            return Ok(true);
+    ) -> Result<(), Obstacle> {
+        let node = self.worker.node;
+        let Some(tier) = node.tier() else { return Ok(()) };
+        let demand = self.demand(command, request);
+        if path == ExecutionPath::SpeculativeCall {
+            // The script then restarts on the script thread.
+            return if demand.is_small(node) { Ok(()) } else { Err(Obstacle::Pending) };
         }
         let parks = std::mem::take(&mut self.session.cold_parks);
-        let keys = self.find_cold_keys(command, request, parks);
-        self.worker.reads.keys = keys.map_err(|error| CommandError::unreadable(&error))?;
-        let can_run = self.worker.reads.keys.is_empty();
-        if !can_run {
-            self.session.cold_parks = parks + 1;
-            self.worker.reads.has_parked = true;
+        let had_lease = self.session.cold_lease.take().is_some_and(|lease| lease.end());
+        self.worker.reads.keys.clear();
+        if demand.is_small(node) {
+            return self.preload(demand, parks);
         }
-        Ok(can_run)
+        // A script may not use all its keys, and makes room for each of its commands.
+        if path == ExecutionPath::Handoff || command.flags.has(Flag::RunsScript) {
+            return Ok(());
+        }
+        if !had_lease && demand.fits_together(node) {
+            let (lease, pending) =
+                Lease::new(self.all_needed_keys(command, request), demand.total_bytes);
+            self.session.cold_lease = Some(Box::new(lease));
+            self.worker.reads.lease = Some(pending);
+            return Err(self.park(parks));
+        }
+        let is_transaction = matches!(path, ExecutionPath::Transaction { .. });
+        if is_transaction && tier.status() == Status::Ok && !had_lease && demand.fits_in_turn(node)
+        {
+            return Err(Obstacle::Oversized);
+        }
+        if node.has_room_for(demand.peak_bytes()) {
+            Ok(())
+        } else {
+            Err(Obstacle::Refused(Exceeded::ProcessMemory.into()))
+        }
     }
 
-    /// Returns the cold keys of a command that has been parked `parks` times or, at the last attempt, loads their values.
-    fn find_cold_keys(
+    /// Makes room for the cold values of a command whose shards are locked and reserved. May unlock them while it waits.
+    ///
+    /// # Errors
+    /// Returns an error if the process has no room, unless the command is replayed.
+    pub(super) fn await_values(
         &mut self,
         command: &'static CommandEntry,
         request: Request<'_>,
-        parks: u8,
-    ) -> Result<Vec<TierKey>, ReadError> {
-        let (node, now, mut db) = (self.worker.node, self.worker.now, self.session.db);
-        let (mut bytes, bytes_max) = (0, node.settings().maxmemory.count() / PRELOAD_SHARE);
-        let mut keys = Vec::new();
+    ) -> Result<(), Exceeded> {
+        let node = self.worker.node;
+        let Some(tier) = node.tier() else { return Ok(()) };
+        let mut demand = self.demand(command, request);
+        if !demand.is_small(node) && (demand.fits_together(node) || self.session.is_replaying) {
+            self.unlock_shards();
+            let (_lease, pending) =
+                Lease::new(self.all_needed_keys(command, request), demand.total_bytes);
+            let (sender, completion) = mpsc::channel::<()>();
+            tier.lease(pending, sender);
+            let _disconnected = completion.recv();
+            self.reserve_key_shards(command, request);
+            demand = self.demand(command, request);
+        }
+        let may_run = self.session.is_replaying
+            || demand.is_small(node)
+            || node.has_room_for(demand.peak_bytes());
+        if may_run { Ok(()) } else { Err(Exceeded::ProcessMemory) }
+    }
+
+    /// Returns the cold values of a command or transaction.
+    fn demand(&mut self, command: &'static CommandEntry, request: Request<'_>) -> Demand {
+        let node = self.worker.node;
+        // A replayed command also accesses expired keys.
+        let now = if self.session.is_replaying { base::Millis(0) } else { self.worker.now };
+        let mut db = self.session.db;
+        let mut demand = Demand::default();
         for (command, request) in node.commands_of(self.session, command, request) {
-            for key in needed_keys(command, request) {
-                let location = KeyLocation::of(key);
-                // Only a malformed request names a key that is not locked.
-                let Some(shard) = self.locks.shard(location.shard()) else { continue };
-                let Some(stub) = stub_of(shard, db, location, key, now) else { continue };
-                if bytes > bytes_max && bytes_max > 0 {
-                    // Another round of reads would only displace the values of the first.
-                    return Ok(if parks > 0 { Vec::new() } else { keys });
-                }
-                bytes += u64::from(stub.address.len);
-                if parks >= PARKS_MAX {
-                    shard.load(db, location.hash, key)?;
-                } else {
-                    keys.push(TierKey { db, location, name: key.into() });
-                }
-            }
+            // Only a malformed request names a key that is not locked.
+            demand.add(db, command, request, |location, key| {
+                ColdSize::of(self.locks.shard(location.shard())?, db, location, key, now)
+            });
             db = db_after(node, command, request, db);
         }
-        Ok(keys)
+        demand
+    }
+
+    /// Returns the keys whose values a command or transaction accesses, including those in memory.
+    fn all_needed_keys(
+        &self,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+    ) -> Vec<TierKey> {
+        let node = self.worker.node;
+        let mut db = self.session.db;
+        let mut keys = Vec::new();
+        for (command, request) in node.commands_of(self.session, command, request) {
+            keys.extend(needed_keys(command, request).map(|key| (db, key)));
+            db = db_after(node, command, request, db);
+        }
+        // Several readers would otherwise load the same value.
+        keys.sort_unstable();
+        keys.dedup();
+        keys.into_iter().map(|(db, key)| TierKey::new(db, key)).collect()
+    }
+
+    /// Requests the first values of a command that has been parked `parks` times or, at the last attempt, loads them.
+    fn preload(&mut self, demand: Demand, parks: u8) -> Result<(), Obstacle> {
+        let bytes_max = self.worker.node.settings().maxmemory.count() / PRELOAD_SHARE;
+        let mut bytes = 0;
+        let mut keys = Vec::new();
+        for (key, size) in demand.values {
+            if bytes > bytes_max && bytes_max > 0 {
+                // Another round of reads would only displace the values of the first.
+                if parks > 0 {
+                    return Ok(());
+                }
+                break;
+            }
+            bytes += size.disk_bytes;
+            if parks < PARKS_MAX {
+                keys.push(key);
+            } else if let Some(shard) = self.locks.shard(key.location.shard()) {
+                let loaded = shard.load(key.db, key.location.hash, &key.name);
+                loaded.map_err(|error| Obstacle::Refused(CommandError::unreadable(&error)))?;
+            }
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        self.worker.reads.keys = keys;
+        Err(self.park(parks))
+    }
+
+    fn park(&mut self, parks: u8) -> Obstacle {
+        self.session.cold_parks = parks.saturating_add(1);
+        self.worker.reads.has_parked = true;
+        Obstacle::Pending
     }
 
     /// Runs a command of a transaction. The `tier` thread cannot offload from locked shards, so if memory is scarce, the
@@ -223,16 +334,4 @@ impl Call<'_, '_> {
         }
         outcome
     }
-}
-
-/// Returns the stub of `key`, unless it has expired by `now`.
-fn stub_of(
-    shard: &Shard,
-    db: DbId,
-    location: KeyLocation,
-    key: &[u8],
-    now: base::Millis,
-) -> Option<Stub> {
-    let entry = shard.find(db, location.hash, key)?;
-    Some(entry.cold()?.stub()).filter(|_| entry.is_live(now))
 }

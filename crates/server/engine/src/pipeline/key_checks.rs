@@ -5,7 +5,7 @@
 //! | The slot is not changing owner | At admission | At admission | Yes | Waits instead | Yes |
 //! | No key is reserved | Yes | With open slots | Yes | Waits instead | Yes |
 //! | The keys of an open slot are on this node | Yes | Yes | Yes | Yes | When the routes change |
-//! | The values are in memory | Yes | Yes | Reads them | Reads them | Reads them |
+//! | The values are in memory | Yes | Yes | Reads small ones | Waits for room | Reads them |
 //! | Linked keys are locked | Yes | Later | There are none | Waits instead | Yes |
 //!
 //! Without reservations, open slots and cold values, a single command pays one load and one flag test.
@@ -50,6 +50,8 @@ pub(super) enum Obstacle {
     Reserved(ReservedBy),
     /// The command accesses keys that it does not name, which the undo log does not cover.
     Linked,
+    /// The cold values of a transaction do not fit into memory together.
+    Oversized,
     /// A key is on another node, or its value cannot be read.
     Refused(CommandError),
 }
@@ -96,6 +98,7 @@ impl Call<'_, '_> {
         let Call { worker, session, reply, program, .. } = self;
         match obstacle {
             Obstacle::Pending | Obstacle::Linked => Outcome::Parked,
+            Obstacle::Oversized => worker.send_to_script_thread(session, command, request, reply),
             Obstacle::Reserved(holder) => worker.hold_back(holder, session, command, reply),
             // Only an event loop can forward a request.
             Obstacle::Refused(error) if program.is_some() => {
@@ -117,12 +120,11 @@ impl Call<'_, '_> {
         let data = self.worker.node.data();
         let has_open_slots = data.reservations().has_open_slots() && !self.session.is_replaying;
         let (checks_reservations, checks_presence, preloads) = match path {
-            ExecutionPath::Single | ExecutionPath::Transaction { .. } => {
-                (true, has_open_slots, true)
-            }
+            ExecutionPath::Single
+            | ExecutionPath::Transaction { .. }
+            | ExecutionPath::SpeculativeCall => (true, has_open_slots, true),
             // The presence of a reserved key is not final.
             ExecutionPath::Handoff => (has_open_slots, has_open_slots, true),
-            ExecutionPath::SpeculativeCall => (true, has_open_slots, false),
             ExecutionPath::ScriptThread => (false, has_open_slots, false),
             ExecutionPath::Waiter => (true, false, false),
         };
@@ -145,8 +147,8 @@ impl Call<'_, '_> {
         if checks_presence {
             self.check_key_presence(command, request).map_err(Obstacle::Refused)?;
         }
-        if preloads && !self.request_values(command, request).map_err(Obstacle::Refused)? {
-            return Err(Obstacle::Pending);
+        if preloads {
+            self.request_values(path, command, request)?;
         }
         // A command with exclusive access locks shards itself.
         self.locks.release();

@@ -369,7 +369,12 @@ impl Call<'_, '_> {
             self.reserve_all_shards(program);
         }
         self.reserve_key_shards(command, request);
-        let outcome = self.run(command, request, first);
+        let outcome = match self.await_values(command, request) {
+            Ok(()) => self.run(command, request, first),
+            Err(limit) => {
+                self.worker.refuse(self.session, Some(command), &limit.into(), self.reply)
+            }
+        };
         self.unlock_shards();
         // A script can load or create values faster than they are offloaded.
         self.worker.node.memory().await_free(MemoryUse::Reads);

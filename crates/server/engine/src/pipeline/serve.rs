@@ -177,7 +177,7 @@ impl<'n> Worker<'n> {
         let mut call = self.call(&mut session, locks, exclusive, &mut reply);
         match call.prepare_keys(ExecutionPath::Waiter, command, request) {
             Ok(()) => {}
-            Err(Obstacle::Pending) => return ServeResult::Deferred,
+            Err(Obstacle::Pending | Obstacle::Oversized) => return ServeResult::Deferred,
             // The end of the reservation serves the waiter, or the new routes redirect it.
             Err(Obstacle::Reserved(_) | Obstacle::Linked | Obstacle::Refused(_)) => {
                 return ServeResult::Done;

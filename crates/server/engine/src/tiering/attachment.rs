@@ -54,7 +54,14 @@ impl ColdStore for Attachment {
 
     fn needs_eviction(&self) -> bool {
         let store = &self.tier.store;
-        store.stats().live_bytes.load(Relaxed) > store.capacity_bytes() / 100 * CACHED_PERCENT_MAX
+        let copied_bytes = self.tier.copies.disk_bytes.load(Relaxed);
+        let cold_bytes = store.stats().live_bytes.load(Relaxed).saturating_sub(copied_bytes);
+        // The parts of an evicted value stay on disk until a running snapshot has saved them.
+        let is_unknown = || {
+            store.stats().parts.load(Relaxed) > 0
+                && self.node.upgrade().is_some_and(|node| node.data().keyspace().scans() > 0)
+        };
+        cold_bytes > store.capacity_bytes() / 100 * CACHED_PERCENT_MAX && !is_unknown()
     }
 
     fn has_chunks(&self) -> bool {
@@ -89,6 +96,10 @@ impl ColdStore for Attachment {
 
     fn chunks_loaded(&self, chunks: &mut dyn Chunked, cursor: &mut u128) {
         self.node.upgrade().inspect(|node| self.tier.offload_staged_chunks(node, chunks, cursor));
+    }
+
+    fn members_loaded(&self, shards: &[Mutex<Shard>]) {
+        self.node.upgrade().inspect(|node| self.tier.make_room_in_staged(node, shards));
     }
 
     fn key_loaded(&self, shards: &[Mutex<Shard>], db: DbId, key: &[u8], random: &mut Random) {

@@ -103,7 +103,10 @@ impl ValueWriter<'_> {
     ) -> Result<usize, WriteError> {
         let (before, mut result) = (chunks.movable_bytes(), Ok(()));
         *cursor = chunks.offload(*cursor, &mut |bytes| {
-            self.writer.append_segment(bytes).map_err(|full| result = Err(full)).ok()
+            self.writer
+                .append_segment(tier::SegmentKind::Chunks, bytes)
+                .map_err(|full| result = Err(full))
+                .ok()
         });
         result?;
         Ok(before - chunks.movable_bytes())

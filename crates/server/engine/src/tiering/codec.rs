@@ -8,6 +8,7 @@
 //! A value that is already a byte string in memory is copied as it is. Any other is a `DUMP` payload. A loaded value has
 //! the encoding that it had before, whatever the size limits are by then.
 
+use super::Tier;
 use crate::data::image::{self, Limits};
 use crate::keys::{has_type, kind_of};
 use crate::node::Node;
@@ -36,32 +37,112 @@ const PAYLOAD: u8 = 3;
 /// The number of nodes or blocks from which a list or stream moves in chunks, even if it is small enough to move as a whole. Its
 /// two ends then remain in memory.
 const CHUNKS_MIN: usize = 32;
+/// The memory from which a hash, set or sorted set moves in parts, and the same for a string.
+const PARTS_BYTES_MIN: usize = 256 << 10;
+const TEXT_PARTS_BYTES_MIN: usize = 1 << 20;
+/// A collection moves only if it fits into `maxmemory` this often, so that there can be room to load it again.
+const MEMORY_DIVISOR: u64 = 2;
+/// The same for a string, which the loader of a snapshot allocates before it can offload other values.
+const TEXT_MEMORY_DIVISOR: u64 = 8;
+/// The same for the capacity of the disk. A full cache leaves only that much free.
+const DISK_DIVISOR: u64 = 6;
+/// The default of `tier-max-size`, which does not apply to values that move in parts.
+const DEFAULT_BYTES_MAX: usize = 8 << 20;
+
+/// Limits under which no collection is packed.
+pub(super) const UNPACKED_SET: SetLimits =
+    SetLimits { intset_entries: 0, listpack_entries: 0, listpack_value: 0 };
+pub(super) const UNPACKED_HASH: HashLimits = HashLimits { entries: 0, value: 0 };
+pub(super) const UNPACKED_SORTED_SET: SortedSetLimits = SortedSetLimits { entries: 0, value: 0 };
 
 /// The conditions under which a value is offloaded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Eligibility {
     bytes_min: usize,
-    pub(super) bytes_max: usize,
+    /// The largest value that moves as a whole, and the largest collection and string that move in parts.
+    bytes_max: usize,
+    collection_bytes_max: usize,
+    text_bytes_max: usize,
+    /// The most that may be encoded at once. It exists several times on its way to the disk.
+    pub(super) buffer_bytes_max: usize,
     chunks_min: usize,
     pub(super) types: DataTypes,
 }
 
 impl Eligibility {
-    pub(super) fn of(settings: &Settings, types: DataTypes) -> Eligibility {
+    /// Returns the conditions for the current memory and disk of `node`.
+    pub(super) fn current(tier: &Tier, node: &Node) -> Eligibility {
+        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let configured = Eligibility::of(node.settings(), node.data_types());
+        let buffer_bytes_max = size(node.levels().unit());
+        let bytes_max = configured.bytes_max.min(buffer_bytes_max);
+        let parts_bytes_max = |divisor: u64| {
+            let of_memory = node.memory().process().data_limit_bytes() / divisor;
+            let bytes =
+                size(of_memory.min(tier.store.capacity_bytes() / DISK_DIVISOR)).max(bytes_max);
+            if configured.bytes_max == DEFAULT_BYTES_MAX {
+                bytes
+            } else {
+                bytes.min(configured.bytes_max)
+            }
+        };
+        Eligibility {
+            bytes_max,
+            collection_bytes_max: parts_bytes_max(MEMORY_DIVISOR),
+            text_bytes_max: parts_bytes_max(TEXT_MEMORY_DIVISOR),
+            buffer_bytes_max,
+            ..configured
+        }
+    }
+
+    fn of(settings: &Settings, types: DataTypes) -> Eligibility {
         let (bytes_min, chunks_min) = if settings.tier_offload_all.get() {
             (0, 3)
         } else {
             (settings.tier_min_size.size(), CHUNKS_MIN)
         };
-        Eligibility { bytes_min, bytes_max: settings.tier_max_size.size(), chunks_min, types }
+        let bytes_max = settings.tier_max_size.size();
+        Eligibility {
+            bytes_min,
+            bytes_max,
+            collection_bytes_max: bytes_max,
+            text_bytes_max: bytes_max,
+            buffer_bytes_max: bytes_max,
+            chunks_min,
+            types,
+        }
     }
 
-    /// Returns the memory that offloading the value of `entry` frees, as a whole or in chunks. O(1).
+    /// Returns the memory that offloading the value of `entry` frees, as a whole, in chunks or in parts. O(1).
     pub(super) fn bytes(self, entry: StoredEntry<'_>) -> Option<usize> {
         match self.chunks(entry) {
             Some(chunks) => Some(chunks.movable_bytes()).filter(|&bytes| bytes > self.bytes_min),
-            None => self.whole_bytes(entry),
+            None => self.whole_bytes(entry).or_else(|| Some(self.parts(entry)?.heap_bytes())),
         }
+    }
+
+    /// Returns whether `entry` has so many movable chunks that they move before any other value.
+    pub(super) fn is_growing(self, entry: StoredEntry<'_>) -> bool {
+        self.chunks(entry).is_some_and(|chunks| chunks.movable_bytes() > self.bytes_max)
+    }
+
+    /// Returns the value of `entry` if it moves in parts. One with expiring members does not, because expiry loads it under a lock.
+    pub(super) fn parts(self, entry: StoredEntry<'_>) -> Option<&Object> {
+        let ValueRef::Boxed(object) = entry.resident()?.value() else { return None };
+        let sizes = match object {
+            Object::Text(text) if text.len() >= TEXT_PARTS_BYTES_MIN => {
+                self.bytes_min..=self.text_bytes_max
+            }
+            Object::Hash(_) | Object::Set(_) | Object::SortedSet(_) => {
+                self.bytes_min.max(PARTS_BYTES_MIN)..=self.collection_bytes_max
+            }
+            _ => return None,
+        };
+        let is_eligible = sizes.contains(&object.heap_bytes())
+            && object.soonest().is_none()
+            && object.fragmented()?.sinks().is_empty()
+            && entry.key().len() <= self.bytes_max;
+        is_eligible.then_some(object)
     }
 
     /// Returns the value of `entry` if it moves in chunks.
@@ -74,9 +155,11 @@ impl Eligibility {
         })
     }
 
-    /// Returns the memory that the value of `entry` uses, if it can be replaced by a stub. O(1).
+    /// Returns the memory that the value of `entry` uses, if it moves as one record. O(1).
     pub(super) fn whole_bytes(self, entry: StoredEntry<'_>) -> Option<usize> {
-        let entry = entry.resident().filter(|_| self.chunks(entry).is_none())?;
+        let entry = entry
+            .resident()
+            .filter(|_| self.chunks(entry).is_none() && self.parts(entry).is_none())?;
         let bytes = match entry.value() {
             _ if kind_of(entry) == Kind::Module && type_index(entry, self.types).is_none() => {
                 return None;
@@ -195,9 +278,9 @@ fn unpack(kind: Kind, form: u8, bytes: &[u8]) -> Option<Object> {
 /// Builds a value that was not packed, without packing it.
 fn restore(node: &Node, key: &[u8], kind: Kind, bytes: &[u8]) -> Option<Entry> {
     let limits = Limits {
-        set: SetLimits { intset_entries: 0, listpack_entries: 0, listpack_value: 0 },
-        hash: HashLimits { entries: 0, value: 0 },
-        sorted_set: SortedSetLimits { entries: 0, value: 0 },
+        set: UNPACKED_SET,
+        hash: UNPACKED_HASH,
+        sorted_set: UNPACKED_SORTED_SET,
         ..Limits::with_types(node.settings(), node.data_types())
     };
     let value = payload::restore(bytes, false, node.module_policy()).ok()?;

@@ -57,14 +57,16 @@ impl<'a> Compactor<'a> {
             let location = KeyLocation::of(record.key);
             let mut shard = self.node.data().keyspace().lock(location.shard());
             let stub_in = |db| {
-                let stub = shard.find(db, location.hash, record.key)?.cold()?.stub();
-                (stub.address == address).then_some((db, stub))
+                let cold = shard.find(db, location.hash, record.key)?.cold()?;
+                (cold.stub().address == address).then_some((db, cold))
             };
-            let Some((db, stub)) = shard.all_dbs().find_map(|(db, _)| stub_in(db)) else {
+            let Some((db, cold)) = shard.all_dbs().find_map(|(db, _)| stub_in(db)) else {
                 continue;
             };
             let address = writer.append(record, Purpose::Compaction).ok()?;
-            shard.exchange(db, location.hash, Stub { address, ..stub }.entry(record.key));
+            let moved =
+                Stub { address, ..cold.stub() }.entry_with(record.key, cold.parts().cloned());
+            shard.exchange(db, location.hash, moved);
         }
         Some(())
     }

@@ -4,6 +4,7 @@ use super::compact::Compactor;
 use super::offload::{START_PERCENT, ValueWriter, bytes_above};
 use super::{Tier, TierKey};
 use crate::node::Node;
+use base::clock;
 use base::lock::Mutex;
 use base::random::Random;
 use keyspace::{DbId, SHARD_COUNT, Shard};
@@ -16,6 +17,8 @@ const DIRECT_PERCENT: u64 = 70;
 const RESIDENT_BYTES_MIN: usize = 256 << 10;
 /// The number of buckets that are searched for earlier values, for each new key.
 const BUCKETS_PER_KEY: usize = 8;
+/// After a search of all shards has freed too little, the next one waits for this many times its duration.
+const PASS_BACKOFF: u64 = 10;
 
 impl Tier {
     /// Offloads the values of one shard of a dataset that is being replaced. Returns whether there was such a shard.
@@ -59,6 +62,34 @@ impl Tier {
             if writer.writer.prepare().is_err() || writer.write_segment(chunks, cursor).is_err() {
                 return;
             }
+        }
+    }
+
+    /// Offloads earlier values from `shards` if memory is full, because a large value is growing that cannot move before it is complete.
+    pub(super) fn make_room_in_staged(&self, node: &Node, shards: &[Mutex<Shard>]) {
+        let began = clock::monotonic();
+        if bytes_above(node, START_PERCENT) == 0 || began.0 < self.next_staged_pass.load(Relaxed) {
+            return;
+        }
+        let mut writer = ValueWriter::new(self, node);
+        let mut freed = 0;
+        // Offloading only some values would leave their pages in use.
+        for shard in shards {
+            let mut keys = Vec::new();
+            writer.list_eligible(&shard.lock(), &mut keys);
+            freed += keys
+                .iter()
+                .map_while(|key| writer.offload(key, || shard.lock()).ok())
+                .sum::<usize>();
+        }
+        drop(writer);
+        if freed > 0 {
+            crate::memory::usage::purge();
+        }
+        let duration = clock::monotonic().since(began);
+        self.await_memory(node, 100);
+        if bytes_above(node, START_PERCENT) > 0 {
+            self.next_staged_pass.store(clock::monotonic().0 + PASS_BACKOFF * duration.0, Relaxed);
         }
     }
 

@@ -13,10 +13,12 @@
 use super::chunks::GrowingValues;
 use super::codec::{self, Eligibility};
 use super::compact::Compactor;
+use super::demand::{Demand, needed_keys};
+use super::in_use::{Activity, ValuesInUse};
 use super::readers::READ_PERCENT_MAX;
 use super::{GRACE, LoadedValue, Status, Tier, TierKey};
+use crate::args::Request;
 use crate::data::access::AccessClock;
-use crate::data::key_location::KeyLocation;
 use crate::memory::evict::not_counted;
 use crate::memory::sampler::{Population, Residency, Sampler};
 use crate::memory::tinylfu::Observations;
@@ -61,7 +63,12 @@ pub(super) enum WriteError {
 
 /// Returns the memory in use above `percent` of `maxmemory`, or by which the process is too full, if that is more.
 pub(super) fn bytes_above(node: &Node, percent: u64) -> u64 {
-    let used = u64::try_from(node.memory().usage().publish()).unwrap_or(0);
+    bytes_above_with(node, percent, 0)
+}
+
+/// Like [`bytes_above`], after `more_bytes` have been allocated.
+fn bytes_above_with(node: &Node, percent: u64, more_bytes: u64) -> u64 {
+    let used = u64::try_from(node.memory().usage().publish()).unwrap_or(0) + more_bytes;
     match node.memory().process().data_limit_bytes() {
         0 => 0,
         limit => used.saturating_sub(limit / 100 * percent).max(node.shortage_bytes()),
@@ -70,7 +77,7 @@ pub(super) fn bytes_above(node: &Node, percent: u64) -> u64 {
 
 /// Replaces values by stubs. It holds the writer, so it is created before a shard is locked.
 pub(super) struct ValueWriter<'a> {
-    tier: &'a Tier,
+    pub(super) tier: &'a Tier,
     pub(super) writer: Writer<'a>,
     pub(super) eligibility: Eligibility,
     buffer: Vec<u8>,
@@ -78,7 +85,7 @@ pub(super) struct ValueWriter<'a> {
 
 impl<'a> ValueWriter<'a> {
     pub(super) fn new(tier: &'a Tier, node: &Node) -> ValueWriter<'a> {
-        let eligibility = Eligibility::of(node.settings(), node.data_types());
+        let eligibility = Eligibility::current(tier, node);
         ValueWriter { tier, writer: tier.store.writer(), eligibility, buffer: Vec::new() }
     }
 
@@ -93,6 +100,7 @@ impl<'a> ValueWriter<'a> {
             let record = Record { key: entry.key(), value: &this.buffer };
             Ok(Some(this.writer.append(record, Purpose::Offload)?))
         })?;
+        let freed = if freed > 0 { freed } else { self.offload_parts(key, &lock)? };
         if freed > 0 { Ok(freed) } else { self.offload_chunks(key, lock) }
     }
 
@@ -156,34 +164,57 @@ impl<'a> ValueWriter<'a> {
     }
 }
 
-impl TierKey {
-    pub(crate) fn new(db: DbId, name: &[u8]) -> TierKey {
-        TierKey { db, location: KeyLocation::of(name), name: name.into() }
-    }
-}
-
-/// Returns the rank of an entry with the access clock `access`. The highest is offloaded first.
+/// Returns the rank of an entry with the access clock `access`. The highest is offloaded first, and 0 is reserved.
 fn rank(node: &Node, clock: AccessClock, access: u32) -> u64 {
-    if let Some(ticks) = clock.ticks() {
+    let score = if let Some(ticks) = clock.ticks() {
         node.memory().tinylfu().score(ticks.usage(access))
     } else if clock.is_lfu() {
         255 - u64::from(clock.frequency(access).min(255))
     } else {
         clock.idle_s(access)
-    }
+    };
+    score.saturating_add(1)
 }
 
-/// Returns the rank and the key of an entry. A value that a command may still be waiting for has the lowest rank.
-fn candidate(
-    (tier, node): (&Tier, &Node),
+/// Collects the candidates among the entries of one sample.
+struct Selection<'a> {
+    tier: &'a Tier,
+    node: &'a Node,
+    eligibility: Eligibility,
     clock: AccessClock,
     now: Millis,
-    db: DbId,
-    entry: StoredEntry<'_>,
-) -> (u64, TierKey) {
-    let key = TierKey::new(db, entry.key());
-    let loaded_at = Millis(tier.recent_load(key.location.hash).load(Relaxed));
-    (if loaded_at + GRACE > now { 0 } else { rank(node, clock, entry.access()) }, key)
+    /// The keys with their ranks.
+    candidates: Vec<(u64, TierKey)>,
+}
+
+impl Selection<'_> {
+    /// Adds an eligible entry, unless its value should stay in memory. Returns whether waiting writers can count on its memory.
+    fn offer(&mut self, in_use: &mut ValuesInUse, db: DbId, entry: StoredEntry<'_>) -> bool {
+        let key = TierKey::new(db, entry.key());
+        let activity = match self.eligibility.parts(entry) {
+            Some(_) => in_use.activity(self.tier, &key, self.clock, entry.access()),
+            None => Activity::Idle,
+        };
+        if activity == Activity::Immovable || self.tier.is_pinned(&key) {
+            return false;
+        }
+        if activity != Activity::Idle && !in_use.must_move {
+            in_use.has_skipped = true;
+            return true;
+        }
+        // A command may still be waiting for a value that has just been loaded.
+        let loaded_at = Millis(self.tier.recent_load(key.location.hash).load(Relaxed));
+        let is_last = activity == Activity::Busy || loaded_at + GRACE > self.now;
+        let rank = if is_last { 0 } else { rank(self.node, self.clock, entry.access()) };
+        self.candidates.push((rank, key));
+        true
+    }
+
+    /// Returns the candidates, highest rank first.
+    fn finish(mut self) -> Vec<(u64, TierKey)> {
+        self.candidates.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
+        self.candidates
+    }
 }
 
 /// The position of the sweep, and what it has seen since memory became scarce or its last pass ended.
@@ -194,6 +225,8 @@ struct Sweep {
     cursor: u64,
     shards_seen: u16,
     bytes_seen: u64,
+    /// [`Tier::pin_changes`] at the end of the last pass.
+    pin_changes: u64,
 }
 
 /// Frees the memory and the disk space of one dataset, in short steps.
@@ -204,6 +237,9 @@ pub struct Offloader<'a> {
     pub(super) compactor: Compactor<'a>,
     sweep: Sweep,
     growing: GrowingValues,
+    in_use: ValuesInUse,
+    /// The memory that the owner of this offloader is about to allocate.
+    demand_bytes: u64,
     observations: Observations,
     sampler: Sampler,
     is_active: bool,
@@ -227,6 +263,8 @@ impl<'a> Offloader<'a> {
             compactor: Compactor::new(tier, node),
             sweep: Sweep::default(),
             growing: GrowingValues::default(),
+            in_use: ValuesInUse::default(),
+            demand_bytes: 0,
             observations: Observations::default(),
             sampler: Sampler::default(),
             is_active: false,
@@ -241,10 +279,38 @@ impl<'a> Offloader<'a> {
 
     /// Works until enough memory is free, or no more can be freed. The caller must not hold a shard lock.
     pub fn free_memory(&mut self) {
-        while (self.is_active || bytes_above(self.node, START_PERCENT) > 0)
+        while (self.is_active || self.bytes_above(START_PERCENT) > 0)
             && self.step()
             && self.tier.status() == Status::Ok
         {}
+    }
+
+    /// Frees the memory for the cold values of `request`, which is about to run in `db`. The caller must not hold a shard lock.
+    pub fn make_room(&mut self, db: DbId, request: Request<'_>) {
+        let command = self.node.table().resolve(request);
+        // The caller rejects an invalid request.
+        let Some(command) = command.filter(|command| command.fits(request.len())) else { return };
+        let mut demand = Demand::default();
+        demand.add_unlocked(self.node, db, command, request);
+        if !demand.is_small(self.node) {
+            let keys: Vec<_> =
+                needed_keys(command, request).map(|key| TierKey::new(db, key)).collect();
+            self.tier.pin(&keys);
+            self.demand_bytes = demand.total_bytes;
+            self.free_memory();
+            self.demand_bytes = 0;
+            self.tier.pin(&[]);
+            crate::memory::usage::purge();
+        }
+    }
+
+    fn bytes_above(&self, percent: u64) -> u64 {
+        bytes_above_with(self.node, percent, self.demand_bytes)
+    }
+
+    /// Returns whether writers must wait for memory.
+    fn is_full(&self) -> bool {
+        self.tier.has_waiters.load(Relaxed) || self.bytes_above(100) > 0
     }
 
     /// Does a limited amount of work. Returns whether there is more to do at once.
@@ -256,10 +322,10 @@ impl<'a> Offloader<'a> {
             self.set_status(Status::Ok);
             return true;
         }
-        let wanted =
-            bytes_above(self.node, if self.is_active { STOP_PERCENT } else { START_PERCENT });
+        let wanted = self.bytes_above(if self.is_active { STOP_PERCENT } else { START_PERCENT });
         self.is_active = wanted > 0;
         if !self.is_active {
+            self.in_use.relax();
             (self.sweep.shards_seen, self.sweep.bytes_seen) = (0, 0);
             self.set_status(Status::Ok);
             return has_compacted || has_more_chunks;
@@ -269,21 +335,40 @@ impl<'a> Offloader<'a> {
             (self.sweep.shards_seen, self.sweep.bytes_seen, self.is_drained) = (0, 0, false);
         }
         let (freed, result) = self.offload(wanted);
+        self.in_use.has_freed |= freed > 0;
+        if self.in_use.block_sweep() {
+            self.in_use.must_move = self.is_full();
+        }
         match result.and(chunks) {
             Ok(_) => {
-                freed > 0 || has_compacted || has_more_chunks || self.tier.status() == Status::Ok
+                let may_find_more = self.tier.status() == Status::Ok && !self.in_use.block_sweep();
+                freed > 0 || has_compacted || has_more_chunks || may_find_more
             }
             Err(WriteError::Full(_)) if self.reclaim_space() => true,
             Err(error) => {
                 self.report(&error);
-                freed > 0 || has_compacted
+                freed > 0 || self.return_to_copy() || has_compacted
             }
         }
     }
 
+    /// Offloads one value to its copy, which needs no space, or drops that copy if it is outdated. Returns whether there was one.
+    fn return_to_copy(&self) -> bool {
+        let mut cursor = None;
+        let now = base::clock::monotonic();
+        let copy = std::iter::from_fn(|| self.tier.copies.next(&mut cursor))
+            .find(|copy| copy.loaded_at + GRACE <= now && !self.tier.is_pinned(&copy.key));
+        let Some(key) = copy.map(|copy| copy.key) else { return false };
+        let lock = || self.node.data().keyspace().lock(key.location.shard());
+        if !matches!(ValueWriter::new(self.tier, self.node).offload_parts(&key, lock), Ok(1..)) {
+            self.tier.copies.remove(&key);
+        }
+        true
+    }
+
     /// Compacts a full store, and returns whether that makes progress. Clients then wait for memory instead of exceeding it.
     fn reclaim_space(&mut self) -> bool {
-        let is_overflowing = bytes_above(self.node, READ_PERCENT_MAX) > 0;
+        let is_overflowing = self.bytes_above(READ_PERCENT_MAX) > 0;
         let urgency = if is_overflowing { Urgency::Overflowing } else { Urgency::Full };
         let has_progressed = self.compactor.step(urgency);
         if has_progressed {
@@ -304,7 +389,6 @@ impl<'a> Offloader<'a> {
         }
         self.steps_since_sample = 0;
         let mut sample = self.sample(writer.eligibility, clock);
-        sample.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
         let is_scarce = matches!(self.tier.status(), Status::NoCandidates | Status::Drained);
         if !is_scarce && self.is_hotter_than_average(&sample, writer.eligibility, clock) {
             sample = self.random_sample(SAMPLE_VALUES, writer.eligibility, clock);
@@ -315,8 +399,16 @@ impl<'a> Offloader<'a> {
             if freed >= wanted {
                 break;
             }
+            // Earlier values of the sample may have taken long.
+            if self.tier.is_pinned(key) {
+                continue;
+            }
+            let was_full = self.in_use.must_move && self.is_full();
             match writer.offload(key, || node.data().keyspace().lock(key.location.shard())) {
-                Ok(0) => continue,
+                Ok(0) => {
+                    self.in_use.note_failure(key, was_full);
+                    continue;
+                }
                 Ok(bytes) => freed += bytes as u64,
                 Err(error) => return (freed, Err(error)),
             }
@@ -342,7 +434,8 @@ impl<'a> Offloader<'a> {
         let (mut freed, mut count) = (0, 0);
         for _ in 0..SAMPLE_VALUES {
             let Some(loaded) = self.tier.next_loaded(now) else { break };
-            if !is_forced && rank(self.node, clock, loaded.access) <= self.median_rank {
+            let is_hot = !is_forced && rank(self.node, clock, loaded.access) <= self.median_rank;
+            if is_hot || self.tier.is_pinned(&loaded.key) {
                 continue;
             }
             // The command that requested the value has accessed it once. The clock counts whole seconds.
@@ -388,21 +481,33 @@ impl<'a> Offloader<'a> {
         eligibility: Eligibility,
         clock: AccessClock,
     ) -> Vec<(u64, TierKey)> {
-        let (mut sample, now) = (Vec::new(), base::clock::monotonic());
+        let mut selection = self.selection(eligibility, clock);
         let population = Population { is_volatile: false, residency: Residency::Memory };
         self.sampler.sample(self.node, population, size, |db, entry| {
-            if eligibility.bytes(entry).is_some_and(|bytes| bytes <= eligibility.bytes_max) {
-                sample.push(candidate((self.tier, self.node), clock, now, db, entry));
+            if eligibility.bytes(entry).is_some() && !eligibility.is_growing(entry) {
+                selection.offer(&mut self.in_use, db, entry);
             }
         });
-        sample.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
-        sample
+        selection.finish()
     }
 
-    /// Advances the sweep, and returns the eligible keys that it has passed with their ranks.
+    fn selection(&self, eligibility: Eligibility, clock: AccessClock) -> Selection<'a> {
+        let now = base::clock::monotonic();
+        Selection {
+            tier: self.tier,
+            node: self.node,
+            eligibility,
+            clock,
+            now,
+            candidates: Vec::new(),
+        }
+    }
+
+    /// Advances the sweep, and returns the eligible keys that it has passed, highest rank first.
     fn sample(&mut self, eligibility: Eligibility, clock: AccessClock) -> Vec<(u64, TierKey)> {
-        let (mut sample, mut buckets, now) = (Vec::new(), 0, base::clock::monotonic());
-        while sample.len() < SAMPLE_VALUES && buckets < SAMPLE_BUCKETS_MAX {
+        let mut selection = self.selection(eligibility, clock);
+        let mut buckets = 0;
+        while selection.candidates.len() < SAMPLE_VALUES && buckets < SAMPLE_BUCKETS_MAX {
             let Sweep { shard: index, db, cursor, bytes_seen, .. } = &mut self.sweep;
             let shard = self.node.data().keyspace().lock(*index);
             let next = shard.all_dbs_from(*db).find(|(_, keys)| keys.resident() > 0);
@@ -419,11 +524,12 @@ impl<'a> Offloader<'a> {
                 buckets += 1;
                 *cursor = shard.scan(number, *cursor, |entry| {
                     let Some(bytes) = eligibility.bytes(entry) else { return };
-                    *bytes_seen += bytes as u64;
-                    if bytes > eligibility.bytes_max {
-                        return self.growing.add(TierKey::new(number, entry.key()));
+                    if eligibility.is_growing(entry) {
+                        self.growing.add(TierKey::new(number, entry.key()));
+                    } else if !selection.offer(&mut self.in_use, number, entry) {
+                        return;
                     }
-                    sample.push(candidate((self.tier, self.node), clock, now, number, entry));
+                    *bytes_seen += bytes as u64;
                 });
                 if *cursor == 0 {
                     *db = db.successor();
@@ -431,7 +537,7 @@ impl<'a> Offloader<'a> {
                 }
             }
         }
-        sample
+        selection.finish()
     }
 
     /// Moves the sweep to the next shard, and updates the status. Returns whether that ends a pass.
@@ -441,15 +547,20 @@ impl<'a> Offloader<'a> {
         sweep.shards_seen += 1;
         // The first shard may have been seen only in part.
         let (ends_pass, seen) = (sweep.shards_seen > SHARD_COUNT, sweep.bytes_seen);
+        // A pass has missed the values that were pinned at the time.
+        let pin_changes = self.tier.pin_changes.load(Relaxed);
+        let has_seen_all =
+            ends_pass && std::mem::replace(&mut sweep.pin_changes, pin_changes) == pin_changes;
         if ends_pass {
+            self.in_use.end_pass();
             (sweep.shards_seen, sweep.bytes_seen) = (0, 0);
         }
         let least =
             (self.node.memory().process().data_limit_bytes() / 100 * CANDIDATES_PERCENT_MIN).max(1);
         match self.tier.status() {
             Status::DiskFull | Status::WriteError => {}
-            _ if ends_pass && seen < least => {
-                let is_full = bytes_above(self.node, STOP_PERCENT) > not_counted(self.node);
+            _ if has_seen_all && seen < least => {
+                let is_full = self.bytes_above(STOP_PERCENT) > not_counted(self.node);
                 self.set_status(if is_full { Status::NoCandidates } else { Status::Drained });
             }
             _ if seen >= 2 * least => self.set_status(Status::Ok),

@@ -2,17 +2,20 @@
 
 use super::codec;
 use super::offload::bytes_above;
+use super::part_codec::{ValueBuilder, decode_part};
 use super::{LoadedValue, ReadGroup, ReadJob, Status, Tier, TierKey};
+use crate::memory::process::Room;
 use crate::node::Node;
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
-use keyspace::{Entry, Stub};
+use keyspace::{Entry, ReadError, Stub};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use std::{io, thread};
+use values::parts::Parts;
 
 /// The number of reader threads, and so of concurrent reads for clients.
 pub(super) const THREADS: usize = 16;
@@ -26,6 +29,14 @@ const READING_SHARE: u64 = 128;
 const MEMORY_TIMEOUT: Millis = Millis(1_000);
 /// How often a waiting thread checks the memory.
 const MEMORY_POLL: Duration = Duration::from_micros(500);
+
+/// The memory above which a value is large, unless the process has a low limit.
+const LARGE_BYTES: u64 = 8 << 20;
+
+/// Returns the memory above which a value is loaded under a [lease](super::lease), and only as fast as others are offloaded.
+pub(super) fn large_bytes(node: &Node) -> u64 {
+    LARGE_BYTES.min(node.levels().unit() / 2)
+}
 
 /// The share of one read in [`Tier::reading_bytes`].
 struct Reading<'a> {
@@ -56,6 +67,38 @@ impl Tier {
             idle.inspect(thread::Thread::unpark);
         }
         self.leave(group);
+    }
+
+    /// Like [`Tier::load`], and returns when all reads have ended.
+    pub(crate) fn load_and_wait(&self, keys: impl Iterator<Item = TierKey>) {
+        let (sender, completion) = mpsc::channel::<()>();
+        self.load(keys, sender);
+        let _disconnected = completion.recv();
+    }
+
+    /// See [`keyspace::ValueDecoder::assemble`].
+    pub(super) fn assemble(
+        &self,
+        node: &Node,
+        key: &[u8],
+        parts: &Parts,
+        is_locked: bool,
+    ) -> Result<Entry, ReadError> {
+        let is_paced = !is_locked && parts.memory_bytes > large_bytes(node);
+        let mut can_free = true;
+        let mut builder = ValueBuilder::new(parts.header);
+        for part in &parts.list {
+            if is_paced {
+                can_free = can_free && self.await_progress(node);
+                if !has_room(node) {
+                    return Err(io::Error::from(io::ErrorKind::OutOfMemory).into());
+                }
+            }
+            decode_part(parts.header.kind, &part.segment.read()?, |fragment| {
+                builder.add(fragment)
+            })?;
+        }
+        Ok(builder.finish(key))
     }
 
     /// Drops a reference to `group`, and completes it if that was the last.
@@ -105,17 +148,26 @@ impl Tier {
             thread::sleep(MEMORY_POLL);
         }
         let reading = Reading { tier: self, bytes };
-        // This delays no writer, so it can last as long as the `tier` thread makes progress.
+        self.await_progress(node);
+        reading
+    }
+
+    /// Waits for free memory as long as the `tier` thread makes progress, which delays no writer. Returns whether there is some.
+    fn await_progress(&self, node: &Node) -> bool {
         let mut before = None;
-        while bytes_above(node, READ_PERCENT_MAX) > 0 && before.replace(self.progress()) != before {
+        while bytes_above(node, READ_PERCENT_MAX) > 0 {
+            if before.replace(self.progress()) == before {
+                return false;
+            }
             self.await_memory(node, READ_PERCENT_MAX);
         }
-        reading
+        true
     }
 
     /// Returns a number that grows while the `tier` thread frees memory or disk space.
     fn progress(&self) -> u64 {
         self.counters.offloaded_values.load(Relaxed)
+            + self.encoded_parts.load(Relaxed)
             + self.store.stats().compacted_bytes.load(Relaxed)
     }
 
@@ -151,18 +203,37 @@ impl Tier {
                     .detach(),
             )
         };
-        let bytes = find()?.stub().address.len;
-        let _reading = self.begin_read(node, bytes.into());
-        // Another reader may have loaded the value during the wait.
-        let cold = find()?;
+        let stub = find()?;
+        // A large value waits between its parts, and would delay all other reads for long.
+        let is_paced =
+            stub.entry().parts().is_some_and(|parts| parts.memory_bytes > large_bytes(node));
+        let bytes = if is_paced { 0 } else { stub.entry().disk_bytes() };
+        drop(stub);
+        let _reading = self.begin_read(node, bytes);
+        // Another reader may have loaded the value during the wait. Without room, the command decides whether it reads the value.
+        let cold = has_room(node).then(find)??;
         let entry = cold.read().ok()?;
-        let loaded = self.describe(key, cold.stub(), &entry);
+        let parts = cold.entry().parts();
+        let loaded = parts.is_none().then(|| self.describe(key, cold.stub(), &entry));
         let mut shard = keyspace.lock(location.shard());
-        shard
-            .find(db, location.hash, cold.key())?
-            .cold()
-            .filter(|now| now.stub() == cold.stub())?;
+        shard.find(db, location.hash, cold.key())?.cold().filter(|now| {
+            match now.parts().zip(parts) {
+                // A compaction may have moved the record of the key during a long read.
+                Some((now, before)) => Arc::ptr_eq(now, before),
+                None => now.stub() == cold.stub(),
+            }
+        })?;
         shard.exchange(db, location.hash, entry);
-        Some(loaded)
+        parts.inspect(|parts| self.remember_parts(TierKey::new(db, cold.key()), parts));
+        loaded
     }
+}
+
+/// Waits while the process is freeing memory, and returns whether it can take more.
+fn has_room(node: &Node) -> bool {
+    if !super::worker_reads::runs_commands() {
+        node.await_room();
+    }
+    let levels = node.levels();
+    node.room() == Room::Enough || node.process_bytes() <= levels.ceiling() + levels.unit() / 4
 }

@@ -1,21 +1,24 @@
 //! Enables tiered storage on a node, and runs its threads.
 
 use super::attachment::Attachment;
+use super::codec::Eligibility;
 use super::offload::{Offloader, bytes_above};
+use super::volume::Volume;
 use super::{Status, Tier, TierKey, codec, readers, worker_reads};
 use crate::memory::usage;
 use crate::node::Node;
 use base::thread::OnPanic;
 use base::{Millis, clock};
 use conf::TierConfig;
-use keyspace::{DbId, Entry, ReadError, Stub, ValueDecoder};
+use keyspace::{ColdValue, DbId, Entry, ReadError, ValueDecoder};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::thread;
 use std::time::Duration;
 use tier::{SegmentObserver, Store};
+use values::parts::Parts;
 
 /// The sleep of the `tier` thread after recent work.
 const BUSY_SLEEP: Duration = Duration::from_millis(2);
@@ -38,6 +41,12 @@ impl ValueDecoder for NodeDecoder {
         codec::decode(&*self.0.upgrade()?, key, value)
     }
 
+    fn assemble(&self, key: &[u8], parts: &Parts, is_locked: bool) -> Result<Entry, ReadError> {
+        let stopped = || io::Error::other("the server has stopped");
+        let node = self.0.upgrade().ok_or_else(stopped)?;
+        node.tier().ok_or_else(stopped)?.assemble(&node, key, parts, is_locked)
+    }
+
     fn report(&self, error: &ReadError) {
         let Some(node) = self.0.upgrade() else { return };
         let Some(tier) = node.tier() else { return };
@@ -57,10 +66,14 @@ impl ValueDecoder for NodeDecoder {
         }
     }
 
-    fn loaded(&self, db: DbId, stub: Stub, entry: &Entry) {
+    fn loaded(&self, db: DbId, cold: &ColdValue, entry: &Entry) {
         let Some(node) = self.0.upgrade() else { return };
         let Some(tier) = node.tier() else { return };
-        tier.remember(tier.describe(TierKey::new(db, entry.key()), stub, entry));
+        let key = TierKey::new(db, entry.key());
+        match cold.entry().parts() {
+            Some(parts) => tier.remember_parts(key, parts),
+            None => tier.remember(tier.describe(key, cold.stub(), entry)),
+        }
     }
 }
 
@@ -87,23 +100,31 @@ impl Node {
             Store::new(disk, &config.directory, limit.unwrap_or(u64::MAX), Box::new(decoder));
         store.observe_segments(Box::new(NodeDecoder(Arc::downgrade(self))));
         store.writer().prepare()?;
-        let tier = Tier::new(store, self.data_types());
+        let (leases, jobs) = mpsc::channel();
+        let tier = Tier::new(store, self.data_types(), leases);
         let attachment = Arc::new(Attachment { tier, node: Arc::downgrade(self) });
         self.memory().attach(attachment.clone());
         self.data().reservations().note_cold_values();
         usage::set_dirty_decay(DIRTY_DECAY_MS);
-        let spawn = |name: &str, run: fn(&Tier, &Node)| {
-            let node = Arc::clone(self);
-            base::thread::spawn(name, OnPanic::ExitProcess, move || {
-                usage::use_shared_arena();
-                crate::process::placement::place(&[&node.settings().bio_cpulist]);
-                node.tier().inspect(|tier| run(tier, &node));
-            })
-        };
-        let _only_here =
-            attachment.tier.thread.set(spawn("tier", Tier::maintain)?.thread().clone());
-        (0..readers::THREADS).try_for_each(|_| spawn("tier-read", Tier::serve_reads).map(drop))
+        let _only_here = attachment.tier.thread.set(spawn(self, "tier", Tier::maintain)?);
+        spawn(self, "tier-lease", |tier, node| tier.serve_leases(node, jobs))?;
+        (0..readers::THREADS)
+            .try_for_each(|_| spawn(self, "tier-read", Tier::serve_reads).map(drop))
     }
+}
+
+fn spawn(
+    node: &Arc<Node>,
+    name: &str,
+    run: impl FnOnce(&Tier, &Node) + Send + 'static,
+) -> io::Result<thread::Thread> {
+    let node = Arc::clone(node);
+    let handle = base::thread::spawn(name, OnPanic::ExitProcess, move || {
+        usage::use_shared_arena();
+        crate::process::placement::place(&[&node.settings().bio_cpulist]);
+        node.tier().inspect(|tier| run(tier, &node));
+    })?;
+    Ok(handle.thread().clone())
 }
 
 impl Tier {
@@ -119,6 +140,8 @@ impl Tier {
     fn offload_forever(&self, node: &Node) {
         let mut offloader = Offloader::new(self, node);
         let (mut ticked_at, mut worked_at) = (Millis(0), Millis(0));
+        let mut volume = Volume::default();
+        let mut copy_cursor = None;
         loop {
             // While the process is full, this shows when enough has been offloaded.
             node.room();
@@ -130,6 +153,11 @@ impl Tier {
             }
             if ticked_at + TICK <= now {
                 ticked_at = now;
+                self.store.measure_capacity(volume.share_bytes(self, node).unwrap_or(u64::MAX));
+                // The values of a staging node are not in this keyspace.
+                if self.staging_nodes.load(Relaxed) == 0 {
+                    self.copies.prune(node, Eligibility::current(self, node), &mut copy_cursor);
+                }
                 self.tick(node, worked_at + TICK <= now);
                 offloader.compactor.remove_empty_files();
             }
@@ -144,7 +172,6 @@ impl Tier {
     }
 
     fn tick(&self, node: &Node, is_idle: bool) {
-        self.store.measure_capacity();
         let cache_bytes = node.memory().process().data_limit_bytes() / CACHE_DIVISOR;
         self.store.set_cache_bytes(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
         if node.settings().tier_offload_all.get() {

@@ -1,6 +1,7 @@
 //! The state that tiered storage has in each thread that runs commands.
 
 use super::TierKey;
+use super::lease::LeaseRequest;
 use conf::Settings;
 use std::cell::Cell;
 
@@ -14,6 +15,8 @@ thread_local! {
 pub(crate) struct WorkerReads {
     /// The keys whose values the command that was just parked is waiting for.
     pub(crate) keys: Vec<TierKey>,
+    /// The lease that it is waiting for instead.
+    pub(crate) lease: Option<LeaseRequest>,
     /// The last command was parked for its values, so `tier-offload-all` must not offload them again at once.
     pub(crate) has_parked: bool,
 }
@@ -24,7 +27,7 @@ impl WorkerReads {
             crate::memory::usage::use_shared_arena();
         }
         WORKERS.set(WORKERS.get() + 1);
-        WorkerReads { keys: Vec::new(), has_parked: false }
+        WorkerReads { keys: Vec::new(), lease: None, has_parked: false }
     }
 }
 

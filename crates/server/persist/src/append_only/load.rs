@@ -458,6 +458,9 @@ impl<'n> AofLoader<'n> {
     }
 
     fn apply_request(&mut self, request: Request<'_>) -> Option<String> {
+        if let Some(offloader) = &mut self.offloader {
+            offloader.make_room(self.session.db, request);
+        }
         let result = self.worker.apply(&mut self.session, request, &[], &|| true);
         self.offloader.iter_mut().for_each(Offloader::free_memory);
         self.scratch.await_room();

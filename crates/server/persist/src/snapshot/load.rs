@@ -339,8 +339,10 @@ impl Metadata {
                 if !options.discards_keys {
                     leading.add(part, &options.limits);
                 }
-                if let Some((store, chunks)) = options.cold_store.zip(leading.chunks()) {
-                    store.chunks_loaded(chunks, &mut cursor);
+                match (options.cold_store, leading.chunks()) {
+                    (Some(store), Some(chunks)) => store.chunks_loaded(chunks, &mut cursor),
+                    (Some(store), None) => store.members_loaded(&context.shards),
+                    (None, _) => {}
                 }
             };
             match loader.next_piece(parallelism.batch_bytes, &mut add_part) {

@@ -56,7 +56,11 @@ impl SharedRecord {
                     Object::Array(array) => (Value::Array(array.clone()), 0),
                     Object::Module(value) => (Value::Module(Arc::clone(value)), 0),
                     Object::Extension(value) => (Value::Extension(value.clone()), 0),
-                    Object::Text(_) | Object::Set(_) | Object::Hash(_) | Object::SortedSet(_) => {
+                    Object::Text(_)
+                    | Object::Set(_)
+                    | Object::Hash(_)
+                    | Object::SortedSet(_)
+                    | Object::Stub(_) => {
                         return None;
                     }
                 };

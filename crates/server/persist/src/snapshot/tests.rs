@@ -231,6 +231,7 @@ fn modify(mut change: Change<'_>) {
             array.remove(100..=5_000, values::ArrayLimits::default());
             array.set(6_000, b"other", values::ArrayLimits::default());
         }
+        Object::Stub(_) => panic!("no value is on disk"),
         Object::Extension(_) => panic!("no extension is registered"),
         Object::Module(value) => *value = Arc::new(Opaque::new(0, vec![0, 0])),
         Object::Stream(stream) => {

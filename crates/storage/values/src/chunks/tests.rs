@@ -19,7 +19,7 @@ pub(crate) fn offload(value: &mut dyn Value, store: &Store) {
     let mut writer = store.writer();
     let mut write = |bytes: &[u8]| {
         writer.prepare().unwrap();
-        writer.append_segment(bytes).ok()
+        writer.append_segment(tier::SegmentKind::Chunks, bytes).ok()
     };
     let mut cursor = chunks.offload(0, &mut write);
     while cursor != 0 {

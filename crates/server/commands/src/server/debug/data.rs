@@ -33,6 +33,7 @@ pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResul
         |entry: &Entry| digest_of(types, ValueDigest::of_key(entry.key(), kind_of(entry)), entry);
     for index in 0..SHARD_COUNT {
         let shard = cx.node.data().keyspace().lock(index);
+        let mut cold_dbs = Vec::new();
         let has_values = |db: DbId| matches!(db.kind(), DbKind::Client | DbKind::Staged);
         for (number, db) in shard.all_dbs().filter(|(db, _)| has_values(*db)) {
             let (keys, mut cold) = (dbs.entry(number).or_default(), Vec::new());
@@ -42,6 +43,12 @@ pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResul
                     Residence::Resident(entry) => keys.add(of_key(entry)),
                 }
             }
+            cold_dbs.push((number, cold));
+        }
+        // Other values may have to move to disk before a large one can be read.
+        drop(shard);
+        for (number, cold) in cold_dbs {
+            let keys = dbs.entry(number).or_default();
             let digests = ColdValue::read_all(&cold, |_, entry| of_key(&entry));
             for digest in digests.map_err(|error| CommandError::unreadable(&error))? {
                 keys.add(digest);
@@ -88,6 +95,10 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let key = args.bytes()?;
     let clock = cx.node.access_clock();
     let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
+    if let Some(cold) = cx.keys.cold_value(key) {
+        cx.budget
+            .reserve_if_large(usize::try_from(cold.entry().memory_bytes()).unwrap_or(usize::MAX))?;
+    }
     // Include expired keys.
     let (db, place) = (cx.keys.db, KeyLocation::of(key));
     let shard = cx.keys.shard_at(place.shard()).ok_or(CommandError::NoSuchKey)?;

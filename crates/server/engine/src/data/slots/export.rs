@@ -181,7 +181,9 @@ impl<'a> Serializer<'a> {
         let mut has_links = false;
         let payload = match entry.residence() {
             Residence::Cold(cold) => {
-                self.bytes += cold.stub().address.len as usize;
+                let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+                self.check_room(key, size(cold.memory_bytes() + 3 * cold.disk_bytes()))?;
+                self.bytes += size(cold.disk_bytes());
                 self.cold_positions.push(self.keys.len());
                 self.cold_values.push(cold.detach());
                 Vec::new()
@@ -189,13 +191,7 @@ impl<'a> Serializer<'a> {
             Residence::Resident(entry) => {
                 has_links = !links::linked_keys(entry).is_empty();
                 // The payload is copied into a request, and that into the buffer of the link.
-                let bytes = 2 * image::payload_memory_bytes(entry);
-                if !self.node.has_room_for(bytes) {
-                    return Err(ExportError::TooLarge {
-                        slot: Slot::of(key).0,
-                        megabytes: bytes >> 20,
-                    });
-                }
+                self.check_room(key, 2 * image::payload_memory_bytes(entry))?;
                 catch_read_error(|| payload::dump(self.encoder, image::saved(entry, self.types)))?
             }
         };
@@ -203,6 +199,14 @@ impl<'a> Serializer<'a> {
         let expire_at = entry.expire_at();
         self.keys.push(SerializedKey { db, key: key.into(), expire_at, payload, has_links });
         Ok(())
+    }
+
+    /// Checks that the process has the `bytes` that serializing `key` takes.
+    fn check_room(&self, key: &[u8], bytes: usize) -> Result<(), ExportError> {
+        if self.node.has_room_for(bytes) {
+            return Ok(());
+        }
+        Err(ExportError::TooLarge { slot: Slot::of(key).0, megabytes: bytes >> 20 })
     }
 
     /// Reads the values that are on disk, and returns the keys.

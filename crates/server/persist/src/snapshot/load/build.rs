@@ -95,7 +95,7 @@ impl Counts {
 
 /// The state shared by all builders.
 pub(super) struct LoadContext<'o> {
-    shards: Vec<Mutex<Shard>>,
+    pub(super) shards: Vec<Mutex<Shard>>,
     options: LoadOptions<'o>,
     /// The earliest error and its offset.
     fault: Mutex<Option<(u64, LoadError)>>,

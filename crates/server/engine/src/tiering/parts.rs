@@ -1,0 +1,208 @@
+//! Moves large strings, hashes, sets and sorted sets to disk in [parts](values::parts).
+//!
+//! Each part is encoded under its own lock, and the key is watched meanwhile: a value that changes stays in memory. The parts of a
+//! loaded value remain on disk as its *copy*. When the value leaves memory again, only the parts that the copy lacks are written.
+
+use super::TierKey;
+use super::codec::{self, Eligibility};
+use super::offload::{ValueWriter, WriteError};
+use super::part_codec::PartEncoder;
+use crate::node::Node;
+use base::lock::{Mutex, Rank};
+use base::{Millis, clock};
+use keyspace::{DbId, Shard, WatchFlag};
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::DerefMut;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use tier::{Full, Purpose, Record, SegmentKind};
+use values::parts::{Part, Parts};
+
+/// The free capacity that the changes of a value with a copy require.
+const CHANGES_BYTES: u64 = 1 << 20;
+/// Headers and padding add at most the size of a value divided by this number.
+const OVERHEAD_DIVISOR: u64 = 32;
+/// The number of copies that one call of [`Copies::prune`] checks.
+const COPIES_PER_PRUNE: usize = 256;
+
+/// The database and the hash of a key. A collision only costs writes, because parts are identified by their contents.
+pub(super) type CopyId = (DbId, u64);
+
+/// The parts from which a value was loaded.
+#[derive(Clone, Debug)]
+pub(super) struct DiskCopy {
+    pub(super) key: TierKey,
+    parts: Arc<Parts>,
+    pub(super) loaded_at: Millis,
+    /// The value is known to have changed.
+    is_outdated: bool,
+}
+
+/// The copies of the values in memory.
+#[derive(Debug)]
+pub(super) struct Copies {
+    by_id: Mutex<BTreeMap<CopyId, DiskCopy>>,
+    /// The total size of the copies, and of their values when they were loaded.
+    pub(super) disk_bytes: AtomicU64,
+    pub(super) memory_bytes: AtomicU64,
+}
+
+impl TierKey {
+    pub(super) fn id(&self) -> CopyId {
+        (self.db, self.location.hash)
+    }
+}
+
+impl Copies {
+    pub(super) fn new() -> Copies {
+        Copies {
+            by_id: Mutex::new(Rank::Leaf, BTreeMap::new()),
+            disk_bytes: AtomicU64::new(0),
+            memory_bytes: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn insert(&self, key: TierKey, parts: Arc<Parts>) {
+        self.disk_bytes.fetch_add(parts.disk_bytes, Relaxed);
+        self.memory_bytes.fetch_add(parts.memory_bytes, Relaxed);
+        let copy = DiskCopy { key, parts, loaded_at: clock::monotonic(), is_outdated: false };
+        let old = self.by_id.lock().insert(copy.key.id(), copy);
+        self.discard(old);
+    }
+
+    pub(super) fn remove(&self, key: &TierKey) {
+        let old = self.by_id.lock().remove(&key.id());
+        self.discard(old);
+    }
+
+    /// Returns the monotonic time at which the value of `key` was loaded.
+    pub(super) fn loaded_at(&self, key: &TierKey) -> Option<Millis> {
+        self.by_id.lock().get(&key.id()).map(|copy| copy.loaded_at)
+    }
+
+    /// Returns the copy after `cursor`, and advances that. Both are `None` at the end.
+    pub(super) fn next(&self, cursor: &mut Option<CopyId>) -> Option<DiskCopy> {
+        let rest = (cursor.map_or(Unbounded, Excluded), Unbounded);
+        let copy = self.by_id.lock().range(rest).next().map(|(_, copy)| copy.clone());
+        *cursor = copy.as_ref().map(|copy| copy.key.id());
+        copy
+    }
+
+    /// Checks some copies, and drops those whose values have been deleted or cannot move in parts anymore.
+    pub(super) fn prune(&self, node: &Node, eligibility: Eligibility, cursor: &mut Option<CopyId>) {
+        for DiskCopy { key, .. } in std::iter::from_fn(|| self.next(cursor)).take(COPIES_PER_PRUNE)
+        {
+            let shard = node.data().keyspace().lock(key.location.shard());
+            if key.find(&shard).and_then(|entry| eligibility.parts(entry)).is_none() {
+                self.remove(&key);
+            }
+        }
+    }
+
+    /// Releasing parts takes locks, so the table must be unlocked.
+    fn discard(&self, copy: Option<DiskCopy>) {
+        let Some(DiskCopy { parts, .. }) = copy else { return };
+        let (disk_bytes, memory_bytes) = (parts.disk_bytes, parts.memory_bytes);
+        // Otherwise, the parts would briefly count as cold values, and a cache would evict keys for them.
+        drop(parts);
+        self.disk_bytes.fetch_sub(disk_bytes, Relaxed);
+        self.memory_bytes.fetch_sub(memory_bytes, Relaxed);
+    }
+}
+
+impl ValueWriter<'_> {
+    /// Offloads the value of `key` if it moves in parts and does not change meanwhile. Returns the bytes freed.
+    pub(super) fn offload_parts<S: DerefMut<Target = Shard>>(
+        &mut self,
+        key: &TierKey,
+        lock: impl Fn() -> S,
+    ) -> Result<usize, WriteError> {
+        let mut shard = lock();
+        let object = key.find(&shard).and_then(|entry| self.eligibility.parts(entry));
+        let Some((object, value)) = object.and_then(|object| Some((object, object.fragmented()?)))
+        else {
+            return Ok(0);
+        };
+        let bytes = object.heap_bytes();
+        let mut parts = Parts {
+            header: value.outline(),
+            memory_bytes: bytes as u64,
+            disk_bytes: 0,
+            list: Vec::new(),
+        };
+        let watch = WatchFlag::default();
+        // At time zero no key has expired, so every removal counts as a change.
+        shard.watch(key.db, &key.name, &watch, Millis(0));
+        drop(shard);
+        let is_complete =
+            self.write_parts(key, &mut parts, || Some(lock()).filter(|_| !watch.is_dirty()));
+        let mut shard = lock();
+        shard.unwatch(key.db, &key.name, &watch);
+        if !is_complete? || watch.is_dirty() {
+            return Ok(0);
+        }
+        // A snapshot scan may have started to save the value.
+        let entry = key.find(&shard).filter(|entry| self.eligibility.parts(*entry).is_some());
+        let Some(entry) = entry.and_then(keyspace::StoredEntry::resident) else { return Ok(0) };
+        // These few bytes may use the reserve, so that an unchanged value can return to a full disk.
+        let address =
+            self.writer.append(Record { key: &key.name, value: b"" }, Purpose::Compaction)?;
+        let stub = codec::stub(entry, address, self.eligibility.types);
+        let value = shard.exchange(
+            key.db,
+            key.location.hash,
+            stub.entry_with(&key.name, Some(Arc::new(parts))),
+        );
+        self.tier.copies.remove(key);
+        drop(shard);
+        drop(value);
+        self.tier.counters.offloaded_values.fetch_add(1, Relaxed);
+        Ok(bytes)
+    }
+
+    /// Adds all parts of the value of `key` to `parts`, and returns whether that was possible. `lock` returns `None` after a change.
+    fn write_parts<S: DerefMut<Target = Shard>>(
+        &mut self,
+        key: &TierKey,
+        parts: &mut Parts,
+        lock: impl Fn() -> Option<S>,
+    ) -> Result<bool, WriteError> {
+        let copies = &self.tier.copies;
+        let copy = copies.by_id.lock().get(&key.id()).cloned();
+        // An attempt that fails halfway would be repeated after each compaction of its own parts. Parts are smaller than their value.
+        let needed =
+            if copy.is_some() { CHANGES_BYTES.min(parts.memory_bytes) } else { parts.memory_bytes };
+        let has_room = self.writer.has_room(needed + needed / OVERHEAD_DIVISOR, Purpose::Offload);
+        if !has_room && copy.as_ref().is_none_or(|copy| copy.is_outdated) {
+            return Err(Full.into());
+        }
+        let known = copy.iter().flat_map(|copy| &copy.parts.list);
+        let known: HashMap<_, _> = known.map(|part| (part.fingerprint, &part.segment)).collect();
+        let mut encoder =
+            PartEncoder::new(&self.tier.fingerprints, self.eligibility.buffer_bytes_max);
+        while !encoder.is_finished() {
+            let encoded = lock()
+                .and_then(|shard| encoder.advance(self.eligibility.parts(key.find(&shard)?)?));
+            if encoded.is_none() {
+                return Ok(false);
+            }
+            let segment = if let Some(&segment) = known.get(&encoder.fingerprint) {
+                Arc::clone(segment)
+            } else if has_room {
+                self.writer.prepare()?;
+                let segment = self.writer.append_segment(SegmentKind::Part, &encoder.bytes);
+                segment.inspect_err(|_| copies.remove(key))?
+            } else {
+                copies.by_id.lock().entry(key.id()).and_modify(|copy| copy.is_outdated = true);
+                return Err(Full.into());
+            };
+            parts.disk_bytes += encoder.bytes.len() as u64;
+            parts.list.push(Part { segment, fingerprint: encoder.fingerprint });
+            self.tier.encoded_parts.fetch_add(1, Relaxed);
+        }
+        // A script that was rolled back may have resized the table, so that the scan has repeated members.
+        Ok(encoder.len == parts.header.len)
+    }
+}
