@@ -30,6 +30,21 @@ pub enum JoinError {
     /// The server belongs to another shard.
     #[error("it is not a replica in the primary's shard; run CLUSTER REPLICATE there first")]
     OtherShard,
+    /// The server could not apply a write to every database of the primary, or the reverse.
+    #[error(
+        "it has {own} databases, and the primary has {primary}; restart it with the same 'databases' and 'cluster-databases'"
+    )]
+    Databases {
+        /// The number of the server's databases.
+        own: u64,
+        /// The number of the primary's databases.
+        primary: u64,
+    },
+    /// The server and the primary have different names for a command that the log can contain.
+    #[error(
+        "its write commands have other names than those of the primary; restart it with the same 'rename-command' lines"
+    )]
+    RenamedCommands,
     /// The server is changing its role.
     #[error("a failover is in progress")]
     FailingOver,

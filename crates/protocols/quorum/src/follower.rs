@@ -2,9 +2,10 @@
 
 use crate::error::{JoinError, SaveError};
 use crate::host::{Facts, Host, Invitation, Membership};
+use crate::limits::Limits;
 use crate::machine::{Quorum, Role};
 use crate::marker::Position;
-use crate::message::{Heartbeat, Primary, Request, ResponseBody};
+use crate::message::{Heartbeat, Primary, Request, RequestBody, ResponseBody};
 use crate::vote::{Vote, VoteFile};
 use base::{Millis, Offset, RunId};
 
@@ -24,6 +25,8 @@ pub(crate) struct Follower {
     pub(crate) reported: (Offset, u64),
     /// That heartbeat came from a primary that serves only reads.
     pub(crate) is_primary_read_only: bool,
+    /// The lowest number of databases among the voters, from that heartbeat, if this server has more.
+    pub(crate) databases: Option<u64>,
     /// The end of the leases that this server has granted. It neither votes nor campaigns before that.
     pub(crate) promised_until: Millis,
     /// The start of the next pre-vote round.
@@ -75,6 +78,9 @@ impl Quorum {
         let follower = &mut self.follower;
         (follower.heard_at, follower.reported) = (Some(now), (heartbeat.commit, heartbeat.in_sync));
         follower.is_primary_read_only = heartbeat.is_read_only;
+        let databases =
+            heartbeat.limits.databases.or(heartbeat.settings.map(|primary| primary.databases));
+        follower.databases = self.settings.log.restriction(databases);
         (follower.deferred_since, follower.polled_since, follower.resigned) = (None, None, None);
         follower.promised_until = follower.promised_until.max(now + heartbeat.lease);
         follower.election_at =
@@ -87,6 +93,10 @@ impl Quorum {
             is_voter: self.may_vote(),
             is_idle: self.is_voter && is_synced && !health.is_receiving,
             is_disk_full: self.is_voter && health.is_disk_full,
+            limits: heartbeat.settings.map_or_else(Limits::default, |primary| Limits {
+                databases: primary.restriction(Some(self.settings.log.databases)),
+                is_short_of_space: health.is_short_of_space,
+            }),
             fault: self.reported_fault(host, &facts).unwrap_or_default(),
         }
     }
@@ -182,7 +192,11 @@ impl Quorum {
         if self.change.is_some() || self.has_live_primary(host.now()) {
             return Err(JoinError::Joining);
         }
+        if let RequestBody::Heartbeat(Heartbeat { settings: Some(primary), .. }) = request.body {
+            self.settings.log.check(primary)?;
+        }
         host.prepare(Some(invitation))?;
+        self.may_have_lost_disk = false;
         self.end_departure(host)?;
         // An ID from the invitation could be one under which this server has voted before it lost its data.
         let (group, id) = (request.group, host.generate_id());
@@ -190,6 +204,23 @@ impl Quorum {
         self.follower = Follower { heard_at: Some(host.now()), ..Follower::default() };
         host.set_membership(Membership::Member { group, id });
         Ok(())
+    }
+
+    /// Stops an asynchronous primary that has started empty, if a group has a voter at its address. Its clients would
+    /// otherwise take its replies for commits.
+    pub(crate) fn detect_lost_disk(&mut self, host: &mut impl Host, request: &Request) {
+        let is_for_voter =
+            matches!(request.body, RequestBody::Heartbeat(_) | RequestBody::PreVote(_));
+        if self.may_have_lost_disk && is_for_voter && host.facts().is_primary {
+            self.may_have_lost_disk = false;
+            self.is_required = true;
+            host.log(format!(
+                "The lossless group {} has a voter at this address, but this server has started without its files. It \
+                 rejects commands until LOSSLESS ADD on the primary adds it, or LOSSLESS DISABLE is run on it",
+                request.group
+            ));
+            host.set_membership(Membership::New);
+        }
     }
 
     pub(crate) fn handle_leave(&mut self, host: &mut impl Host, term: u64) -> ResponseBody {

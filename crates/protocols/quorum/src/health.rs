@@ -106,7 +106,7 @@ impl Quorum {
             && self.begin_switchover(host, Some(&to.address), None).is_ok()
         {
             host.log(
-                "Giving up the primary role, because this server cannot save a snapshot".to_owned(),
+                "Giving up the primary role, because this server cannot save a snapshot or rewrite its AOF".to_owned(),
             );
         }
     }

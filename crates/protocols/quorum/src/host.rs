@@ -40,13 +40,16 @@ pub struct Facts {
 
 /// The server's ability to serve clients and to replicate, which affects only availability.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Health {
-    /// How long an event loop has not served its clients.
+    /// How long an event loop has not served its clients, or 0 while the server tolerates that.
     pub unresponsive_for: Millis,
-    /// As the primary, the server rejects writes because its last snapshot has failed.
+    /// As the primary, the server rejects writes because its last snapshot has failed, or its disk remains short of space.
     pub rejects_writes: bool,
     /// Writes to the append-only file fail, as on a full disk.
     pub is_disk_full: bool,
+    /// See [`Limits::is_short_of_space`](crate::Limits::is_short_of_space).
+    pub is_short_of_space: bool,
     /// The server is in a full sync, or has recently received a part of the replication stream.
     pub is_receiving: bool,
 }

@@ -2,6 +2,7 @@
 
 use crate::error::Impairment;
 use crate::host::{Facts, Host};
+use crate::limits::Limits;
 use crate::machine::{Progress, Quorum, Role};
 use crate::marker::Marker;
 use crate::message::{Heartbeat, RequestBody, Response, ResponseBody};
@@ -28,6 +29,8 @@ pub(crate) struct Replica {
     pub(crate) is_idle: bool,
     /// The member's disk rejects writes.
     pub(crate) is_disk_full: bool,
+    /// The writes that the member cannot accept.
+    limits: Limits,
     /// The member has reported a fault.
     pub(crate) has_fault: bool,
     /// The server at the member's address is not that member.
@@ -142,6 +145,8 @@ impl Quorum {
             invitation: None,
             earlier: self.marker(facts).map(|marker| marker.earlier.clone()).unwrap_or_default(),
             is_read_only: false,
+            settings: Some(self.settings.log),
+            limits: self.limits(now, facts),
         }
     }
 
@@ -168,9 +173,14 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else { return };
         let replica = leader.replicas.entry(response.from).or_default();
         match response.body {
-            ResponseBody::Accepted { lease_end, is_voter, is_idle, is_disk_full, ref fault }
-                if response.term == term =>
-            {
+            ResponseBody::Accepted {
+                lease_end,
+                is_voter,
+                is_idle,
+                is_disk_full,
+                limits,
+                ref fault,
+            } if response.term == term => {
                 let lease_end = replica.lease_end.max(lease_end);
                 *replica = Replica {
                     lease_end,
@@ -178,7 +188,8 @@ impl Quorum {
                     is_voter,
                     is_idle,
                     is_disk_full,
-                    has_fault: !fault.is_empty(),
+                    limits,
+                    has_fault: !fault.is_empty() || limits.is_short_of_space,
                     ..Replica::default()
                 };
                 self.confirm(host);
@@ -256,6 +267,33 @@ impl Quorum {
             VoterState::InSync
         } else {
             VoterState::Syncing
+        }
+    }
+
+    /// Returns the writes that this server must reject as the primary, because of the other voters.
+    pub(crate) fn limits(&self, now: Millis, facts: &Facts) -> Limits {
+        let inherited = Limits { databases: self.follower.databases, is_short_of_space: false };
+        let (Role::Leader(leader), Some(vote), Some(marker)) =
+            (&self.role, self.vote, self.marker(facts))
+        else {
+            return inherited;
+        };
+        let reported = |id| {
+            let replica = leader.replicas.get(&id).filter(|replica| replica.heard_at.is_some());
+            replica.map_or(inherited, |replica| replica.limits)
+        };
+        let can_grow = |id| {
+            !reported(id).is_short_of_space
+                && matches!(
+                    self.voter_state(now, facts, id),
+                    VoterState::InSync | VoterState::Syncing
+                )
+        };
+        let all = || marker.others(vote.id).map(|voter| reported(voter.id));
+        Limits {
+            databases: all().filter_map(|limits| limits.databases).min(),
+            is_short_of_space: all().any(|limits| limits.is_short_of_space)
+                && marker.of_majority(vote.id, can_grow) == Some(false),
         }
     }
 

@@ -7,6 +7,7 @@ use crate::error::SaveError;
 use crate::follower::Follower;
 use crate::host::{Facts, Host, Invitation, Membership};
 use crate::leader::Leader;
+use crate::limits::LogSettings;
 use crate::marker::{Marker, Position, Voter};
 use crate::membership::Pending;
 use crate::message::{Primary, Request, RequestBody, Response, ResponseBody};
@@ -27,6 +28,8 @@ pub struct Settings {
     pub election_timeout: Millis,
     /// The server's node ID in its cluster.
     pub node: RunId,
+    /// The settings that all voters must share.
+    pub log: LogSettings,
 }
 
 impl Settings {
@@ -89,6 +92,8 @@ pub struct Quorum {
     pub(crate) is_voter: bool,
     /// Whether the server rejects data commands while it is not a member.
     pub(crate) is_required: bool,
+    /// The server has started in asynchronous mode without a log, and has not been a member since.
+    pub(crate) may_have_lost_disk: bool,
     pub(crate) role: Role,
     pub(crate) follower: Follower,
     /// The change of the voters that is in progress.
@@ -132,6 +137,9 @@ impl Quorum {
             vote: None,
             is_voter: false,
             is_required: is_required || *file != VoteFile::Absent,
+            may_have_lost_disk: !is_required
+                && *file == VoteFile::Absent
+                && host.facts().end == Offset(0),
             role: Role::Follower,
             follower: Follower::default(),
             change: None,
@@ -228,6 +236,7 @@ impl Quorum {
         let is_addressed =
             |vote: &Vote| vote.group == request.group && (vote.id == request.to || is_for_anyone);
         let Some(Vote { id, .. }) = self.vote.filter(is_addressed) else {
+            self.detect_lost_disk(host, request);
             let disabled = self.disabled.clone().filter(|(group, _)| *group == request.group);
             let replaced =
                 self.recovered_log(&host.facts(), request.group).map(ResponseBody::Replaced);

@@ -306,7 +306,12 @@ impl Group {
     /// # Panics
     /// Never, because a new server writes no file.
     pub fn new(count: usize, lease: Millis) -> Group {
-        let settings = Settings { lease, election_timeout: Millis(1_000), node: RunId::zero() };
+        let settings = Settings {
+            lease,
+            election_timeout: Millis(1_000),
+            node: RunId::zero(),
+            log: crate::LogSettings::default(),
+        };
         let server = |index| {
             let mut host = MemoryHost {
                 index,

@@ -9,6 +9,7 @@
 //! `unknown replaced` as `unknown`, and `+idle` and `+full` as a part of the fault, which they use only for learners.
 //! They read the announcement of a recovery as a pre-vote for another group.
 
+use crate::limits::{Limits, LogSettings};
 use crate::marker::{Marker, Position};
 use crate::words::{Words, one_line};
 use base::{HostPort, Millis, Offset, RunId};
@@ -93,6 +94,10 @@ pub struct Heartbeat {
     pub earlier: Vec<Position>,
     /// The primary cannot commit, and serves only reads.
     pub is_read_only: bool,
+    /// The primary's settings. Older releases omit them, and get no [`Limits`] in the response.
+    pub settings: Option<LogSettings>,
+    /// The limits of the group, which the next primary applies until the voters have responded to it.
+    pub limits: Limits,
 }
 
 /// The response to a request.
@@ -134,6 +139,8 @@ pub enum ResponseBody {
         is_idle: bool,
         /// The responder is a voter whose disk rejects writes.
         is_disk_full: bool,
+        /// The writes that the responder cannot accept.
+        limits: Limits,
         /// The reason why the responder does not replicate or should not be the primary, or an empty string.
         fault: String,
     },
@@ -185,6 +192,8 @@ impl Request {
                 invitation: words.optional_id()?,
                 earlier: Position::read_ends(&mut words)?,
                 is_read_only: words.take("+read-only"),
+                settings: LogSettings::read(&mut words),
+                limits: Limits::read(&mut words),
             }),
             "take-over" => RequestBody::TakeOver,
             "switchover" => RequestBody::Switchover,
@@ -210,7 +219,9 @@ impl fmt::Display for Request {
                 write!(out, "heartbeat {address} {node} {} {} ", lease.0, lease_end.0)?;
                 write!(out, "{commit} {in_sync} {invitation}")?;
                 Position::write_ends(&heartbeat.earlier, out)?;
-                out.write_str(if heartbeat.is_read_only { " +read-only" } else { "" })
+                out.write_str(if heartbeat.is_read_only { " +read-only" } else { "" })?;
+                heartbeat.settings.iter().try_for_each(|settings| write!(out, "{settings}"))?;
+                write!(out, "{}", heartbeat.limits)
             }
             RequestBody::Recovered(marker) => write!(out, "pre-vote 0 0 {marker}"),
             RequestBody::TakeOver => write!(out, "take-over"),
@@ -236,6 +247,7 @@ impl Response {
             "accepted" => ResponseBody::Accepted {
                 lease_end: words.millis()?,
                 is_voter: words.flag()?,
+                limits: Limits::read(&mut words),
                 is_idle: words.take("+idle"),
                 is_disk_full: words.take("+full"),
                 fault: words.rest(),
@@ -267,10 +279,22 @@ impl fmt::Display for Response {
             ResponseBody::Abstains(Position { term, end }) => {
                 write!(out, "nothing abstains {term} {end}")
             }
-            ResponseBody::Accepted { lease_end, is_voter, is_idle, is_disk_full, fault } => {
+            ResponseBody::Accepted {
+                lease_end,
+                is_voter,
+                is_idle,
+                is_disk_full,
+                limits,
+                fault,
+            } => {
                 let idle = if *is_idle { "+idle " } else { "" };
                 let full = if *is_disk_full { "+full " } else { "" };
-                write!(out, "accepted {} {is_voter} {idle}{full}{}", lease_end.0, one_line(fault))
+                write!(
+                    out,
+                    "accepted {} {is_voter}{limits} {idle}{full}{}",
+                    lease_end.0,
+                    one_line(fault)
+                )
             }
             ResponseBody::Unknown => write!(out, "unknown"),
             ResponseBody::Replaced(Position { term, end }) => {

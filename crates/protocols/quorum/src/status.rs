@@ -2,6 +2,7 @@
 
 use crate::host::{Host, Membership};
 use crate::leader::{acked, lag_bytes};
+use crate::limits::Limits;
 use crate::machine::{Quorum, Role};
 use crate::marker::Voter;
 use base::{HostPort, Offset};
@@ -100,6 +101,8 @@ pub struct Status {
     pub is_read_only: bool,
     /// The primary, which may be this server, serves only reads.
     pub is_group_read_only: bool,
+    /// The writes that this server rejects as the primary, because of the other voters.
+    pub limits: Limits,
     /// The commit offset, as far as this server knows.
     pub commit: Offset,
     /// The voters.
@@ -159,6 +162,7 @@ impl Quorum {
             is_stalled,
             is_read_only,
             is_group_read_only: is_read_only || follows_read_only,
+            limits: self.limits(now, &facts),
             commit,
             voters,
             in_sync,

@@ -59,6 +59,8 @@ pub struct CommandEntry {
     pub scope: Scope,
     /// The command may modify stored data, even if the logical value stays the same.
     pub may_change: bool,
+    /// The request size above which the command may run or wait for long. It is 0 if that depends on the data.
+    pub quick_bytes_max: usize,
     /// The command has exactly one key, at a fixed position.
     pub is_one_key: bool,
     /// The position of the first key, or 0 if it varies. If it follows a key count, the key may be absent.
@@ -184,6 +186,21 @@ fn is_local(spec: &CommandSpec, name_words: usize) -> bool {
         _ => flags.has(Flag::RepliesByPush),
     };
     concerns_connection || flags.has(Flag::Admin) && !flags.has(Flag::Write)
+}
+
+fn quick_bytes_max(spec: &CommandSpec, scope: Scope) -> usize {
+    /// A command that takes constant time for each argument is quick up to this request size.
+    const QUICK_BYTES_MAX: usize = 256 << 10;
+    let has = |flag| spec.flag_set().has(flag);
+    let reaches_any_shard = scope == Scope::All || has(Flag::EntersShards) || has(Flag::RunsQueued);
+    // DEBUG SLEEP is the usual way to simulate a hang.
+    if spec.health_check || spec.name == "debug" || !(reaches_any_shard || uses_data(spec)) {
+        usize::MAX
+    } else if !reaches_any_shard && (has(Flag::Fast) || has(Flag::Quick)) {
+        QUICK_BYTES_MAX
+    } else {
+        0
+    }
 }
 
 fn uses_data(spec: &CommandSpec) -> bool {
@@ -330,6 +347,7 @@ impl CommandTable {
             arity,
             scope,
             may_change,
+            quick_bytes_max: quick_bytes_max(spec, scope),
             is_one_key: spec.is_one_key(),
             first_key: first_key(spec),
             gates: gates::concerned(spec),
@@ -395,6 +413,22 @@ impl CommandTable {
         let is_named =
             |sub: &&&CommandEntry| sub.command.spec.name.as_bytes().eq_ignore_ascii_case(name);
         found.subcommands.iter().find(is_named).copied()
+    }
+
+    /// Describes the effect of `rename-command` on the write commands, which the replication stream can contain.
+    pub fn renamed_writes(&self) -> String {
+        let writes = self.ordered.iter().filter(|command| command.flags.has(Flag::Write));
+        let renamed = writes.filter(|command| {
+            self.find(command.full_name.as_bytes()).is_none_or(|found| found.index != command.index)
+        });
+        let describe = |command: &&CommandEntry| {
+            let entry = self.by_name.iter().find(|(_, named)| named.index == command.index);
+            let name = entry.map_or(&[][..], |(name, _)| name);
+            format!("{} {}", command.full_name, name.escape_ascii())
+        };
+        let mut lines: Vec<String> = renamed.map(describe).collect();
+        lines.sort();
+        lines.join("\n")
     }
 
     /// Returns the top-level commands in definition order.

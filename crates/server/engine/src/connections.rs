@@ -19,6 +19,7 @@ pub mod replicated_users;
 pub mod resubscription;
 pub mod session;
 pub(crate) mod session_cleanup;
+pub mod slow_commands;
 pub mod tracking;
 pub mod transaction;
 mod uncommitted_users;

@@ -106,6 +106,9 @@ pub const ENDPOINT: u32 = 1 << 25;
 /// The subscribers of the previous primary are reconnecting, so messages for them wait.
 pub const RESUBSCRIBING: u32 = 1 << 26;
 
+/// The voters of this lossless primary cannot apply or store some writes.
+pub const VOTER_LIMITS: u32 = 1 << 27;
+
 /// This node may not have all writes that other primaries have confirmed, or is merging their data.
 pub const CATCHING_UP: u32 = 1 << 28;
 
@@ -137,7 +140,7 @@ pub struct Admission<'a> {
 type CheckFn = fn(&Admission<'_>) -> Result<(), CommandError>;
 
 /// The checks in evaluation order.
-const ORDER: [(u32, CheckFn); 13] = [
+const ORDER: [(u32, CheckFn); 14] = [
     (SLOTS, Slots::evaluate),
     (NO_PRIMARY, lossless::require_primary),
     (REDIRECT, redirect_to_primary),
@@ -145,6 +148,7 @@ const ORDER: [(u32, CheckFn); 13] = [
     (MEMORY, |_| Err(CommandError::OutOfMemory)),
     (DISK, |_| Err(CommandError::Misconf)),
     (FILE, |case| Err(case.node.persistence().append_only().refusal())),
+    (VOTER_LIMITS, lossless::check_limits),
     (FEW_REPLICAS, |_| Err(CommandError::NoReplicas)),
     (READ_ONLY, |_| Err(CommandError::ReadOnly)),
     (STALE, |_| Err(CommandError::MasterDown)),
@@ -184,7 +188,7 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
         gates |= MEMORY;
     }
     if write {
-        gates |= WRITES;
+        gates |= VOTER_LIMITS | WRITES;
     }
     let replicates = flags.has(Flag::MayReplicate) || flags.has(Flag::RunsQueued);
     if replicates || KEY_ACCESS_FLAGS.iter().any(|flag| flags.has(*flag)) {

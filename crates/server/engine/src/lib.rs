@@ -22,6 +22,7 @@ pub mod extension;
 pub mod extension_state;
 pub mod forwarding;
 pub mod gates;
+mod health;
 pub mod journal;
 mod key_use;
 pub mod keys;

@@ -7,6 +7,7 @@ use crate::changes::ClientAccess;
 use crate::command::{Command, CommandTable};
 use crate::connections::Connections;
 use crate::connections::accounts::Accounts;
+use crate::connections::loops::SPARE_THREADS_MAX;
 use crate::connections::mailbox::Mailbox;
 use crate::data::Data;
 use crate::data::access::{self, AccessClock, Counting, Lfu};
@@ -132,9 +133,8 @@ impl Node {
         let [run_id, node_id, replid] = [(); 3].map(|()| RunId::generate(&mut random));
         let default_user = || Arc::new(Accounts::new(table.acl_commands(), Arc::clone(&settings)));
         let node = Node {
-            // Each event loop can have a spare thread.
             data: Data::new(
-                2 * config.loops + BACKGROUND_THREADS + APPLY_THREADS_MAX,
+                (1 + SPARE_THREADS_MAX) * config.loops + BACKGROUND_THREADS + APPLY_THREADS_MAX,
                 config.modules,
             ),
             connections: Connections::new(config.accounts.unwrap_or_else(default_user)),
@@ -443,6 +443,7 @@ impl Node {
     /// Returns whether writes must wait for the append-only file, a snapshot's spool file or an index to catch up.
     pub(crate) fn has_full_buffers(&self) -> bool {
         self.role.log().is_full()
+            || self.persistence.append_only().awaits_rewrite()
             || self.persistence.snapshot_queues().are_full()
             || self.data.keyspace().observer_load.is_full()
     }

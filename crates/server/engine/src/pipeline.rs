@@ -15,6 +15,7 @@ mod debugger;
 mod exec;
 mod fan_out;
 mod forward;
+mod health_check;
 mod internal;
 mod key_checks;
 mod listener_keys;

@@ -14,6 +14,7 @@ use engine::role::barrier::Hold;
 use engine::{Node, Session};
 use resp::request::Parser;
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use transport::{Read, Socket};
 
@@ -135,6 +136,8 @@ pub(crate) struct Connection {
     checked_len: usize,
     /// Whether the driver of a stalled thread may refer to the socket, so that closing it would not disconnect the peer.
     pub(crate) needs_shutdown: bool,
+    /// The number of the stall during which a replaced driver holds `in_flight`. Nothing is sent until that has ended.
+    pub(crate) stalled_send: Option<NonZeroU64>,
     /// The peak length of the input buffer since the last housekeeping.
     input_peak: usize,
 }
@@ -175,6 +178,7 @@ impl Connection {
             reads_directly: false,
             checked_len: 0,
             needs_shutdown: false,
+            stalled_send: None,
             input_peak: 0,
         }
     }

@@ -128,11 +128,19 @@ pub(crate) trait Driver {
     /// Submits queued operations without blocking, unless the next `wait` submits them anyway.
     fn flush(&mut self) -> io::Result<()>;
 
-    /// Returns whether another driver could continue with the connections: this one holds none of their input or output,
-    /// and transfers none unless it is called again.
+    /// Returns whether another driver could continue with the connections: this one holds none of their input, and
+    /// transfers nothing unless it is called again.
     fn is_replaceable(&mut self) -> bool {
         true
     }
+
+    /// Returns whether a send is in progress.
+    fn has_sends(&self) -> bool {
+        false
+    }
+
+    /// Cancels the sends of a driver that has been replaced. Afterwards, only [`Driver::next_sent`] may be called.
+    fn cancel_sends(&mut self) {}
 
     /// Returns the next completed send.
     fn next_sent(&mut self) -> Option<SendCompletion>;

@@ -20,6 +20,7 @@ mod mail;
 mod moves;
 mod output;
 mod probation;
+mod slow_command;
 mod spare;
 mod unread;
 mod waits;
@@ -27,7 +28,7 @@ mod waits;
 pub use handle::{EventLoop, LoopHandle, Loops, make_loops};
 
 use crate::connection::Connection;
-use crate::driver::{self, Driver, Event, SendCompletion};
+use crate::driver::{Driver, Event, SendCompletion};
 use crate::forwarding::Forwarder;
 use crate::listener::Listener;
 use crate::output_queue::Chunk;
@@ -37,23 +38,25 @@ use engine::Node;
 use engine::connections::mailbox::Push;
 use engine::data::expiry::Expirer;
 use engine::debug_switches::DebugSwitch;
-use engine::gates::{BUSY, LIMITED};
+use engine::gates::LIMITED;
 use engine::pipeline::{RequestBatch, Worker};
 use engine::role::barrier::Hold;
 use handshakes::HandshakePool;
 use moves::Balance;
 use resp::request::Arguments;
-use spare::{Exit, ThreadPair};
+use slow_command::DeferredMail;
+use spare::{Exit, LoopThreads};
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use waits::WaitLists;
 
 /// Milliseconds between two rounds of housekeeping.
 const CRON_MS: u64 = 100;
+/// Milliseconds between two attempts of a parked request while a slow command runs.
+const SLOW_RETRY_MS: u64 = 2;
 
 impl EventLoop {
     /// Runs the event loop until it is stopped.
@@ -67,19 +70,15 @@ impl EventLoop {
 
 impl<'n> LoopState<'n> {
     /// Creates the state of the calling thread, without connections or listeners.
-    fn new(threads: &'n Arc<ThreadPair>) -> io::Result<LoopState<'n>> {
+    fn new(
+        threads: &'n Arc<LoopThreads>,
+        mut worker: Worker<'n>,
+        driver: Box<dyn Driver>,
+    ) -> LoopState<'n> {
         let (home, node) = (&threads.home, &threads.node);
-        let Some(mut worker) = Worker::with_stats(node, || Arc::clone(&threads.stats)) else {
-            return Err(io::Error::other(
-                "cannot start the event loop: all worker slots are in use",
-            ));
-        };
         worker.large_values.is_reply_taken = true;
         let loops = home.handles.len();
-        let mut driver = driver::open(node.settings(), home.index == 0)?;
-        driver.watch_wake(home.handle().wake.as_fd())?;
-        node.connections().loops().note_multiplexer(driver.name());
-        Ok(LoopState {
+        LoopState {
             threads,
             node,
             worker,
@@ -114,13 +113,16 @@ impl<'n> LoopState<'n> {
             balance: Balance::new(home),
             handshakes: None,
             forwarder: None,
-        })
+            deferred_mail: Vec::new(),
+            snapshots_checked_at: Millis(0),
+            is_replaced: false,
+        }
     }
 }
 
 /// The state of a running event loop. A field that must survive a change of thread also belongs in `spare::Handover`.
 struct LoopState<'n> {
-    threads: &'n Arc<ThreadPair>,
+    threads: &'n Arc<LoopThreads>,
     node: &'n Node,
     worker: Worker<'n>,
     driver: Box<dyn Driver>,
@@ -169,6 +171,12 @@ struct LoopState<'n> {
     handshakes: Option<HandshakePool>,
     /// The links to other nodes, from the first forwarded request on.
     forwarder: Option<Box<Forwarder>>,
+    /// The messages for connections whose slow command runs on another thread. Their slots are empty, but not free.
+    deferred_mail: Vec<DeferredMail>,
+    /// The last time at which a save or rewrite could start.
+    snapshots_checked_at: Millis,
+    /// A spare thread has taken the connections over, so this one must leave the event loop.
+    is_replaced: bool,
 }
 
 impl LoopState<'_> {
@@ -199,6 +207,9 @@ impl LoopState<'_> {
             self.pool.set_tight(self.node.active_gates() & LIMITED != 0);
             self.advance_forwarding();
             self.run_batches();
+            if self.is_replaced {
+                return Ok(Exit::Replaced);
+            }
             self.flush_forwarding();
             self.limit_clients();
             self.protect_process();
@@ -210,6 +221,9 @@ impl LoopState<'_> {
             if self.now >= self.cron_at || self.expiry_pending {
                 let began_us = base::clock::monotonic_us();
                 self.cron();
+                if self.is_replaced {
+                    return Ok(Exit::Replaced);
+                }
                 self.worker
                     .stats()
                     .cron_us
@@ -277,6 +291,9 @@ impl LoopState<'_> {
         if !self.ready.is_empty() || self.expiry_pending {
             0
         } else if self.waits.any_parked() {
+            if self.node.has_slow_command() {
+                return SLOW_RETRY_MS;
+            }
             // Shards are locked for only microseconds, and the holder may need this CPU.
             std::thread::yield_now();
             0
@@ -301,6 +318,7 @@ impl LoopState<'_> {
                     self.adopt(accepted);
                 }
                 self.take_arrivals();
+                self.take_ended_stalls();
                 self.change_listeners();
             }
             Event::Links => {
@@ -326,7 +344,11 @@ impl LoopState<'_> {
     }
 
     fn cron(&mut self) {
-        self.worker.enter();
+        if !self.worker.try_enter() {
+            self.expiry_pending = false;
+            self.cron_at = self.now + Millis(CRON_MS);
+            return;
+        }
         self.expiry_pending = self.expirer.step(&mut self.worker);
         self.expiry_pending |= self.worker.evict_step();
         self.worker.leave();
@@ -339,7 +361,7 @@ impl LoopState<'_> {
         self.trim_probation();
         self.sweep = disconnect::next_sweep(&self.sweep, self.slots.len());
         self.rebalance();
-        if self.node.active_gates() & BUSY == 0 {
+        if !self.node.is_blocked_by_script() {
             self.home.mailbox.note_served(self.now);
         }
         if self.node.debug().is_on(DebugSwitch::PauseCron) {
@@ -347,7 +369,10 @@ impl LoopState<'_> {
         }
         if self.home.index == 0 {
             engine::cron::tick(&self.threads.node);
-            persist::tick(&self.threads.node);
+            self.start_snapshots();
+            if self.is_replaced {
+                return;
+            }
         }
         if let Some(handshakes) = &self.handshakes {
             handshakes.abort_timed_out(self.now);

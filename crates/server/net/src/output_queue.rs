@@ -104,6 +104,15 @@ impl OutputQueue {
         self.chunks.push_back(chunk);
     }
 
+    /// Puts a chunk from [`OutputQueue::pop`] back, of which `sent` bytes have been sent. Nothing else was sent since.
+    pub(crate) fn restore(&mut self, mut chunk: Chunk, sent: usize) {
+        if sent < chunk.len() {
+            chunk.skip(sent);
+            self.push(chunk);
+            self.chunks.rotate_right(1);
+        }
+    }
+
     /// Iterates over the unsent parts of the chunks.
     pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let starts = std::iter::once(self.sent).chain(std::iter::repeat(0));

@@ -11,5 +11,6 @@ pub mod inventory;
 pub mod kept;
 pub mod snapshot;
 mod tick;
+mod volume;
 
-pub use tick::tick;
+pub use tick::{is_snapshot_due, tick};

@@ -23,14 +23,22 @@ pub fn tick(node: &Arc<Node>) {
             "Cannot start the automatic AOF rewrite: too many snapshots are in progress"
         );
     }
-    let rules = node.settings().save.get();
-    let changes = node.data().changes();
-    if node.persistence().saves().is_due(&rules, changes, base::clock::unix().0 / 1000)
+    if is_save_due(node)
         && let Some(exclusive) = node.data().keyspace().global_lock.try_exclusive()
         && snapshot::save_in_background(node, &exclusive).is_err()
     {
         tracing::warn!("Cannot start the automatic save: too many snapshots are in progress");
     }
+}
+
+/// Returns whether [`tick`] would wait for exclusive access, to start a save or a rewrite.
+pub fn is_snapshot_due(node: &Node) -> bool {
+    append_only::is_due(node, base::clock::monotonic()) || is_save_due(node)
+}
+
+fn is_save_due(node: &Node) -> bool {
+    let rules = node.settings().save.get();
+    node.persistence().saves().is_due(&rules, node.data().changes(), base::clock::unix().0 / 1000)
 }
 
 #[cfg(test)]

@@ -297,7 +297,8 @@ impl Inbound<'_> {
         self.node.telemetry().stats().repl_bytes_in.add(bytes.len() as u64);
         let (shared, role_generation) = (self.shared, self.role_generation);
         let current = || shared.role_generation.load(Ordering::Acquire) == role_generation;
-        match self.stream.feed(now, bytes, &mut self.machine, &current) {
+        let activity = &self.node.connections().loops().slow_commands().stream;
+        match activity.track(now, || self.stream.feed(now, bytes, &mut self.machine, &current)) {
             FeedResult::Applied => {}
             // The role change message comes next. Until then, the bytes are discarded.
             FeedResult::Overtaken => self.stream.end(),

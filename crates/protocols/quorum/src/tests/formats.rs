@@ -43,6 +43,8 @@ fn requests_survive_a_round_trip() {
             in_sync: 2,
             invitation,
             is_read_only: invitation.is_some(),
+            settings: invitation.map(|_| crate::LogSettings::new(16, "del")),
+            limits: crate::Limits { databases: invitation.map(|_| 4), is_short_of_space: false },
             earlier: invitation.map(|_| POSITION).into_iter().collect(),
         })
     };
@@ -71,6 +73,10 @@ fn responses_survive_a_round_trip() {
         is_voter: true,
         is_idle: fault.len() < 10,
         is_disk_full: !fault.is_empty(),
+        limits: crate::Limits {
+            databases: fault.is_empty().then_some(4),
+            is_short_of_space: fault.is_empty(),
+        },
         fault: fault.to_owned(),
     };
     for body in [

@@ -57,11 +57,16 @@ fn ping(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let disk = cx.node.persistence().disk_health();
     // Any sentinel replaces a primary whose PING fails. Other clients can still read, so their health checks must pass.
-    if disk.is_hung()
-        && disk.successor().is_some()
-        && cx.session.info.names().name.starts_with(b"sentinel-")
-    {
+    if disk.is_hung() && disk.successor().is_some() && cx.session.info.is_sentinel() {
         return Err(CommandError::text("MISCONF The disk is stalled, and a replica can take over"));
+    }
+    if cx.node.has_slow_command()
+        && cx.node.is_hung(base::clock::monotonic())
+        && cx.session.info.is_sentinel()
+    {
+        return Err(CommandError::text(
+            "BUSY A command has blocked all clients for longer than hang-timeout",
+        ));
     }
     match message {
         Some(message) => cx.reply.bulk(message),

@@ -73,7 +73,9 @@ pub(super) fn existing(cx: &Context<'_>, number: i64) -> Result<DbId, CommandErr
         }
     };
     let db = u32::try_from(number).ok().and_then(|number| layout.stored(number));
-    db.filter(is_valid).ok_or(CommandError::DbOutOfRange)
+    let db = db.filter(is_valid).ok_or(CommandError::DbOutOfRange)?;
+    cx.node.check_voters_have(db)?;
+    Ok(db)
 }
 
 fn select(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -53,7 +53,7 @@ pub const SLAVEOF: Command = Command {
 };
 
 fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let by_sentinel = cx.session.info.names().name.starts_with(b"sentinel-");
+    let by_sentinel = cx.session.info.is_sentinel();
     // A failover tool sends this in a transaction with CLIENT KILL, so that Redis never delivers the error.
     let reports_demotion = !cx.session.executing;
     let actor =

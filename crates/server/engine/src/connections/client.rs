@@ -388,6 +388,11 @@ impl ClientInfo {
         self.names.lock().clone()
     }
 
+    /// Returns whether the connection has the name that a sentinel gives to its links.
+    pub fn is_sentinel(&self) -> bool {
+        self.names.lock().name.starts_with(b"sentinel-")
+    }
+
     /// Sets the name of the connection.
     pub fn set_name(&self, value: &[u8]) {
         self.names.lock().name = value.to_vec();

@@ -3,15 +3,20 @@
 use crate::connections::blocking::Waiter;
 use crate::connections::client::ClientInfo;
 use crate::connections::mailbox::{Answer, Mailbox, Message};
+use crate::connections::slow_commands::SlowCommands;
 use base::Offset;
 use std::sync::atomic::{Ordering, fence};
 use std::sync::{Arc, OnceLock};
+
+/// The maximum number of spare threads of one event loop, and so of its slow commands.
+pub const SPARE_THREADS_MAX: usize = 3;
 
 /// The mailboxes of the event loops, and the name of their I/O multiplexer.
 #[derive(Debug, Default)]
 pub struct Loops {
     mailboxes: OnceLock<Vec<Arc<Mailbox>>>,
     multiplexer: OnceLock<&'static str>,
+    slow_commands: SlowCommands,
 }
 
 impl ClientInfo {
@@ -30,6 +35,11 @@ impl Loops {
     /// Returns the mailboxes, indexed by event loop.
     pub fn mailboxes(&self) -> &[Arc<Mailbox>] {
         self.mailboxes.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the commands that have been running for long.
+    pub fn slow_commands(&self) -> &SlowCommands {
+        &self.slow_commands
     }
 
     /// Records the I/O multiplexer, which is the same for all event loops.

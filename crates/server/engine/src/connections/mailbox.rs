@@ -40,7 +40,7 @@ pub enum Urgency {
 }
 
 /// A push for several connections of one event loop, encoded for both protocols.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Push {
     /// The client IDs of the recipients. Clients that have since unsubscribed are skipped.
     pub clients: Vec<u64>,
@@ -103,6 +103,23 @@ pub enum Message {
     Reconfigure,
     /// Reply to a connection whose `SHUTDOWN` has failed.
     ShutdownFailed(u64),
+}
+
+impl Message {
+    /// Returns the client ID of a message that is for a single connection. A push has a list instead.
+    pub fn recipient(&self) -> Option<u64> {
+        match self {
+            Message::Answer(waiting, ..) => Some(waiting.client.id),
+            Message::Close(id, _)
+            | Message::Loaded(id)
+            | Message::Merged(id)
+            | Message::Timed(id)
+            | Message::EndShardChannel(id, _)
+            | Message::Unblock(id, _)
+            | Message::ShutdownFailed(id) => Some(*id),
+            Message::Push(_) | Message::Recheck | Message::Reconfigure => None,
+        }
+    }
 }
 
 /// The message queue of one event loop.
@@ -185,15 +202,7 @@ impl Mailbox {
     pub(super) fn has_mail_for(&self, client: u64) -> bool {
         self.queue.lock().messages.iter().any(|message| match message {
             Message::Push(push) => push.clients.contains(&client),
-            Message::Answer(waiting, ..) => waiting.client.id == client,
-            Message::Close(id, _)
-            | Message::Loaded(id)
-            | Message::Merged(id)
-            | Message::Timed(id)
-            | Message::EndShardChannel(id, _)
-            | Message::Unblock(id, _)
-            | Message::ShutdownFailed(id) => *id == client,
-            Message::Recheck | Message::Reconfigure => false,
+            other => other.recipient() == Some(client),
         })
     }
 

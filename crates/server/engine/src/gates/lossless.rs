@@ -6,7 +6,7 @@ use crate::connections::client::ClientFlag;
 use crate::connections::session::Session;
 use crate::error::CommandError;
 use crate::node::Node;
-use keyspace::Keyspace;
+use keyspace::{DbId, DbKind, Keyspace};
 use spec::Flag;
 
 /// Returns whether a command accesses data that this node may serve only as the primary.
@@ -71,6 +71,36 @@ pub(super) fn require_primary(case: &Admission<'_>) -> Result<(), CommandError> 
         "This server belongs to no lossless group. Run LOSSLESS BOOTSTRAP or LOSSLESS ADD on the primary, or set its role with REPLICAOF and run LOSSLESS DISABLE here"
     };
     Err(CommandError::Text(format!("{code} {cause}")))
+}
+
+/// Rejects a write that a voter could not apply, or that would take the disk space that deletions need.
+pub(super) fn check_limits(case: &Admission<'_>) -> Result<(), CommandError> {
+    case.node.check_voters_have(case.session.next_db())?;
+    if case.command.flags.has(Flag::DenyOom) && case.node.voter_limits().is_short_of_space {
+        return Err(CommandError::text(
+            "MISCONF Cannot add data: the voters need their free disk space to rewrite the AOF. Delete keys, or enlarge the disks",
+        ));
+    }
+    Ok(())
+}
+
+impl Node {
+    /// Checks on a lossless primary that all voters have the database `db`.
+    ///
+    /// # Errors
+    /// Returns the error reply.
+    pub fn check_voters_have(&self, db: DbId) -> Result<(), CommandError> {
+        if self.active_gates() & super::VOTER_LIMITS != 0
+            && db.kind() == DbKind::Client
+            && let Some(count) =
+                self.voter_limits().databases.filter(|&count| count <= db.number().into())
+        {
+            return Err(CommandError::Text(format!(
+                "ERR DB index is out of range on a voter that has {count} databases. Restart it with the setting of the primary"
+            )));
+        }
+        Ok(())
+    }
 }
 
 /// Rejects the reads of a replica, unless the client accepts stale data.

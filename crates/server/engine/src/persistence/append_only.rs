@@ -9,7 +9,7 @@ use base::{Millis, Offset};
 use std::any::Any;
 use std::fmt::Debug;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// The number of consecutive failed rewrites after which the next one is delayed.
@@ -46,8 +46,10 @@ pub struct AofStatus {
     pub failures: u64,
     /// Total size of all files, in bytes.
     pub size: u64,
-    /// The value of `size` after the last rewrite, or at startup.
+    /// The value of `size` after the last rewrite or, before the first one, the size of the base file.
     pub base_size: u64,
+    /// In lossless mode, the monotonic time since which a rewrite needs all free disk space.
+    pub short_since: Option<Millis>,
     /// The number of times that replies had to wait for a slow fsync.
     pub delayed_syncs: u64,
     /// The offset up to which the log has been written to the file.
@@ -102,6 +104,7 @@ impl Default for AofStatus {
             failures: 0,
             size: 0,
             base_size: 0,
+            short_since: None,
             delayed_syncs: 0,
             written: Offset(0),
             synced: Offset(0),
@@ -157,6 +160,8 @@ pub struct AppendOnly {
     writer: OnceLock<FileWriter>,
     /// The offset for which a durability notification is requested, or [`NO_OFFSET`].
     notify_at: AtomicU64,
+    /// Writes wait for a rewrite, which needs the remaining disk space.
+    awaits_rewrite: AtomicBool,
     waker: Waker,
 }
 
@@ -166,6 +171,7 @@ impl Default for AppendOnly {
             status: Mutex::new(Rank::Leaf, AofStatus::default()),
             writer: OnceLock::new(),
             notify_at: AtomicU64::new(NO_OFFSET),
+            awaits_rewrite: AtomicBool::new(false),
             waker: Waker::default(),
         }
     }
@@ -177,10 +183,27 @@ impl AppendOnly {
         self.status.lock()
     }
 
-    /// Records that the writer continues the loaded files, which have `size` bytes.
-    pub fn record_open(&self, size: u64) {
+    /// Records that the writer continues the loaded files, which have `size` bytes. Growth counts from the base file,
+    /// so that a restart does not postpone the next rewrite.
+    pub fn record_open(&self, size: u64, base_size: u64) {
         let mut status = self.status.lock();
-        (status.is_open, status.size, status.base_size) = (true, size, size);
+        status.is_open = true;
+        status.size = size;
+        status.base_size = base_size;
+    }
+
+    pub(crate) fn set_short_since(&self, since: Option<Millis>) {
+        self.status.lock().short_since = since;
+    }
+
+    /// Sets whether writes wait for a rewrite, which needs the remaining disk space. Returns the previous value.
+    pub fn set_awaits_rewrite(&self, awaits_rewrite: bool) -> bool {
+        self.awaits_rewrite.swap(awaits_rewrite, Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn awaits_rewrite(&self) -> bool {
+        self.awaits_rewrite.load(Ordering::Relaxed)
     }
 
     /// Marks the file as closed and cancels its rewrites. Returns whether one was in progress.

@@ -241,6 +241,9 @@ impl Call<'_, '_> {
     /// Performs the effects of the commands and serves the clients that they unblock.
     #[inline]
     pub(super) fn finish(&mut self) {
+        if self.worker.is_script_abandoned {
+            return self.worker.discard_effects();
+        }
         // The script thread unlocks its shards between commands.
         let locks = self.program.is_none().then_some(&*self.locks);
         if let Some(end) = self.worker.effects.perform_command(self.worker.node, locks) {

@@ -395,6 +395,10 @@ impl Host for Caller<'_, '_> {
         self.shown = self.shown.take().or_else(|| running.map(|running| programs.show(running)));
         if self.shown.as_ref().is_some_and(RunningGuard::is_killed) {
             self.end.get_or_insert(AbortReason::Killed);
+        } else if is_late && self.shown.as_ref().is_some_and(RunningGuard::is_abandoned) {
+            self.call.worker.node.fail("A failover has aborted a long script that had written");
+            self.call.worker.is_script_abandoned = true;
+            self.end.get_or_insert(AbortReason::Killed);
         } else if is_late {
             if self.shown.as_ref().is_some_and(RunningGuard::note_late) {
                 self.call.worker.node.derive_gates();

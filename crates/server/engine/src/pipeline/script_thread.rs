@@ -60,7 +60,8 @@ pub(super) fn start(node: &Node) -> io::Result<Thread> {
         };
         loop {
             if let Some(job) = node.scripts().long_scripts().next() {
-                worker.run_script_job(job);
+                let activity = &node.connections().loops().slow_commands().script;
+                activity.track(base::clock::monotonic(), || worker.run_script_job(job));
             } else {
                 worker.tidy_programs();
                 thread::park();
@@ -84,7 +85,7 @@ impl<'n> Worker<'n> {
     ) -> Outcome {
         let is_killed = reserved_by == ReservedBy::Script
             && self.changes_role(session, command)
-            && self.node.scripts().long_scripts().make_way();
+            && self.make_way(session, command);
         if reserved_by == ReservedBy::Script
             && !is_killed
             && let Some(busy) = self.node.scripts().long_scripts().refusal()
@@ -95,6 +96,19 @@ impl<'n> Worker<'n> {
         session.postponed = true;
         session.info.set_blocked(true);
         Outcome::Parked
+    }
+
+    /// Makes way for a role change, and returns whether the script will stop. One that has written stops only if another
+    /// node takes over, because its changes cannot be undone.
+    fn make_way(&self, session: &Session, command: &CommandEntry) -> bool {
+        let role = self.node.role();
+        let is_failover = if role.is_voter() {
+            command.full_name == "failover" && role.lossless().status().in_sync > 1
+        } else {
+            session.info.is_sentinel()
+        };
+        let scripts = self.node.scripts().long_scripts();
+        if is_failover && !role.is_replica() { scripts.abandon() } else { scripts.make_way() }
     }
 
     /// Returns whether `command`, or a queued command that it runs, changes the node's role.
@@ -159,11 +173,16 @@ impl<'n> Worker<'n> {
         let mut reply = Vec::new();
         self.enter();
         let run = || self.run_on_script_thread(&mut session, command, request, &mut reply);
-        let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
+        let mut outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
             self.recover(&mut session);
             reply = CommandError::Internal.reply();
             Outcome::Done
         });
+        if std::mem::take(&mut self.is_script_abandoned) {
+            // The reply of a transaction would report writes that are not in the log.
+            reply.clear();
+            outcome = Outcome::Abort;
+        }
         if !self.deferred.is_empty() {
             self.serve_deferred();
         }

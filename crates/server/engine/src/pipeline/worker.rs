@@ -39,6 +39,8 @@ pub struct Worker<'n> {
     pub(super) script_reply: Vec<u8>,
     /// This thread runs a script that reserves the shards that it accesses.
     pub(super) holds_reservations: bool,
+    /// That script was aborted after a write, so its effects must not reach the log.
+    pub(super) is_script_abandoned: bool,
     /// The interpreter for scripts and functions.
     pub(super) interpreter: Interpreter,
     /// The debugging session on this thread, if any.
@@ -80,6 +82,7 @@ impl<'n> Worker<'n> {
             unsent_reply: Vec::new(),
             script_reply: Vec::new(),
             holds_reservations: false,
+            is_script_abandoned: false,
             interpreter: Interpreter::default(),
             debugger: None,
             evictor: Evictor::default(),
@@ -107,6 +110,14 @@ impl<'n> Worker<'n> {
     pub fn enter(&mut self) {
         self.reader_slot.enter();
         self.start_clock();
+    }
+
+    /// Like [`Worker::enter`], but returns false instead of waiting for a slow command.
+    #[inline]
+    pub fn try_enter(&mut self) -> bool {
+        let has_entered = self.reader_slot.enter_unless(|| self.node.has_slow_command());
+        self.start_clock();
+        has_entered
     }
 
     /// Starts the timing of a batch.
@@ -189,6 +200,12 @@ impl<'n> Worker<'n> {
             self.node.fail("a script panicked after writing");
         }
         self.node.data().failure().panics.add(1);
+        self.discard_effects();
+    }
+
+    /// Discards the unlogged effects. If they include changes, the node must have failed.
+    #[cold]
+    pub(super) fn discard_effects(&mut self) {
         self.node.abort_operations(&mut self.effects.operations);
         self.effects = Effects::default();
         self.effects.begin(self.node);

@@ -82,8 +82,22 @@ impl Node {
                 gates::COMMIT
                     | when(!is_available || self.data().failure().has_failed(), gates::NO_PRIMARY)
                     | when(state.is_passive, gates::READ_ONLY)
+                    | when(self.voter_limits() != quorum::Limits::default(), gates::VOTER_LIMITS)
             }
         }
+    }
+
+    /// Returns the writes that this node rejects as a lossless primary, because of any voter.
+    pub(crate) fn voter_limits(&self) -> quorum::Limits {
+        let mut limits = self.role().lossless.status.lock().limits;
+        limits.is_short_of_space |= self.persistence().append_only().status().short_since.is_some();
+        limits
+    }
+
+    /// Sets since when the dataset must not grow, because a rewrite needs the free disk space.
+    pub fn set_short_of_space(&self, since: Option<Millis>) {
+        self.persistence().append_only().set_short_since(since);
+        self.derive_gates();
     }
 
     /// Starts or extends the client pause until the monotonic time `until`. A pause is never shortened, or reduced from

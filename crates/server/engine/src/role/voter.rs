@@ -328,7 +328,11 @@ impl Node {
             self.connections().loops().wake();
         }
         self.wake_exports();
-        *self.role().lossless.status.lock() = status;
+        let limits = status.limits;
+        let previous = std::mem::replace(&mut *self.role().lossless.status.lock(), status);
+        if previous.limits != limits {
+            self.derive_gates();
+        }
         self.in_tenure(|barrier, _| barrier.set_stalled(is_stalled));
         if matches!(self.role().state().control, Control::Voters { is_available, .. } if is_available != has_primary)
         {

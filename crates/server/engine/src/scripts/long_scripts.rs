@@ -3,7 +3,8 @@
 //!
 //! One runs at a time, and the others wait in a queue. This module publishes the state of the running script: whether
 //! it has exceeded `busy-reply-threshold`, after which commands stop waiting for it, and whether it can be killed. A
-//! script that has written cannot be killed, because its changes would be incomplete.
+//! script that has written cannot be killed, because its changes would be incomplete. A failover can *abandon* it: its
+//! changes are not logged, and the node fails, so that a full sync replaces them.
 //!
 //! Source: Redis documentation, "Scripting with Lua"; behavior observed with Redis 7.0.15.
 
@@ -69,6 +70,8 @@ pub struct LongScripts {
     is_late: AtomicBool,
     /// The running script has been killed.
     is_killed: AtomicBool,
+    /// The running script is aborted once it has exceeded `busy-reply-threshold`, although it has written.
+    is_abandoned: AtomicBool,
     /// The server is shutting down, so the script is suspended unless the shutdown is aborted.
     is_halted: AtomicBool,
     /// A role change is waiting for the running script to finish.
@@ -89,6 +92,7 @@ impl Default for LongScripts {
             running: Mutex::new(Rank::Leaf, None),
             is_late: AtomicBool::new(false),
             is_killed: AtomicBool::new(false),
+            is_abandoned: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
             gives_way: AtomicBool::new(false),
             queue: Mutex::new(Rank::Leaf, Queue::default()),
@@ -156,6 +160,16 @@ impl LongScripts {
             self.is_killed.store(true, Ordering::Release);
         }
         kills
+    }
+
+    /// Makes way for the demotion of a primary, even if the running script has written. Returns whether that will stop.
+    pub fn abandon(&self) -> bool {
+        let is_killed = self.make_way();
+        let running = self.running.lock();
+        let abandons =
+            running.as_ref().is_some_and(|script| script.has_written && !script.of_primary);
+        self.is_abandoned.store(abandons, Ordering::Release);
+        is_killed || abandons
     }
 
     /// If the running script has written nothing, waits up to 500 ms for it to finish or write, and then kills it.
@@ -258,6 +272,11 @@ impl RunningGuard<'_> {
         self.programs.is_killed.load(Ordering::Acquire)
     }
 
+    /// Returns whether a failover waits for the script, which has written.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.programs.is_abandoned.load(Ordering::Acquire)
+    }
+
     /// Marks the script as busy, so that commands stop waiting for it. Returns true the first time.
     pub(crate) fn note_late(&self) -> bool {
         if self.programs.is_late.swap(true, Ordering::AcqRel) {
@@ -281,6 +300,7 @@ impl Drop for RunningGuard<'_> {
         let mut running = self.programs.running.lock();
         self.programs.is_late.store(false, Ordering::Release);
         self.programs.is_killed.store(false, Ordering::Release);
+        self.programs.is_abandoned.store(false, Ordering::Release);
         *running = None;
     }
 }

@@ -549,12 +549,40 @@ impl Driver for Ring {
     }
 
     fn is_replaceable(&mut self) -> bool {
-        // With deferred task work, the kernel performs a pending receive only during this thread's calls to the ring.
-        self.free_sends.len() == self.sends.len()
-            && self.sent.is_empty()
+        // A queued send refers to a descriptor, which the next driver's thread may close and reuse.
+        if self.has_sends() && !self.io.submission().is_empty() && self.submit().is_err() {
+            return false;
+        }
+        // With deferred task work, the kernel continues a request only during this thread's calls to the ring.
+        self.sent.is_empty()
             && self.events.is_empty()
             && self.io.completion().is_empty()
             && !self.io.submission().cq_overflow()
+    }
+
+    fn has_sends(&self) -> bool {
+        self.free_sends.len() < self.sends.len()
+    }
+
+    fn cancel_sends(&mut self) {
+        // Without buffers, the pending receives cannot consume input that now belongs to another driver.
+        if !self.has_sends() || !self.buffers.unregister(&self.io) {
+            return;
+        }
+        for slot in 0..self.slots.len() {
+            let state = &mut self.slots[slot];
+            state.reads = false;
+            state.is_leaving = true;
+            if let Some(at) = state.send {
+                self.cancel(encode_tag(SEND, 0, at));
+            }
+        }
+        for _ in 0..RELEASE_TRIES_MAX {
+            if !self.has_sends() || self.io.submit_and_wait(1).is_err() {
+                break;
+            }
+            self.reap();
+        }
     }
 
     fn next_sent(&mut self) -> Option<SendCompletion> {

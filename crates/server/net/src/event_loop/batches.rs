@@ -1,5 +1,6 @@
 //! Phases 2 and 3 of an iteration: parses the requests of all ready connections into batches and executes them.
 
+use super::slow_command::may_be_slow;
 use super::{LoopState, leaving, probation};
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
 use crate::pool::Pool;
@@ -161,28 +162,13 @@ impl LoopState<'_> {
     }
 
     fn run_batch(&mut self) {
-        self.worker.enter();
         let window = std::mem::take(&mut self.window);
-        let is_recording = self.node.records_changes();
-        for (at, pending) in window.pending.iter().enumerate() {
-            if is_recording {
-                window.prefetch_recorded(at, self.node);
-            }
-            window.prefetch(at, self.node.data().keyspace());
-            let Some(connection) = self.slots[pending.slot].as_mut() else { continue };
-            // A connection that was suspended, even briefly, restarts parsing after its last executed request.
-            let is_rewound = connection.parsed < pending.end;
-            if connection.hold != Suspension::None || is_rewound || connection.ends() {
-                continue;
-            }
-            if connection.forwarding.is_some() {
-                self.run_or_forward(&window, at);
-            } else {
-                let executed =
-                    execute(&mut self.worker, connection, &mut self.pool, &window, pending);
-                self.conclude(&window, at, executed);
-            }
-            self.worker.give_way();
+        let executed = if self.worker.try_enter() { self.run_requests(&window) } else { 0 };
+        if self.is_replaced {
+            return;
+        }
+        for at in executed..window.pending.len() {
+            self.run_health_check(&window, at);
         }
         self.worker.leave();
         let mut faulty = Vec::new();
@@ -199,6 +185,47 @@ impl LoopState<'_> {
         }
         self.window = window;
         self.detach_all();
+    }
+
+    /// Runs the requests of `batch`, and returns how many it has handled before a slow command locked this thread out.
+    #[inline]
+    fn run_requests(&mut self, batch: &RequestBatch) -> usize {
+        let is_recording = self.node.records_changes();
+        let keyspace = self.node.data().keyspace();
+        let mut requests = batch.pending.iter().enumerate();
+        while let Some((at, pending)) = requests.next() {
+            if is_recording {
+                batch.prefetch_recorded(at, self.node);
+            }
+            batch.prefetch(at, keyspace);
+            let Some(connection) = self.slots[pending.slot].as_mut() else { continue };
+            if !is_runnable(connection, pending) {
+                continue;
+            }
+            if connection.forwarding.is_some() {
+                self.run_or_forward(batch, at);
+                if self.is_replaced {
+                    break;
+                }
+            } else if may_be_slow(connection, pending) {
+                let last = self.run_monitored(batch, at);
+                if self.is_replaced {
+                    break;
+                }
+                requests.by_ref().take(last - at).for_each(drop);
+            } else {
+                let executed =
+                    execute(&mut self.worker, connection, &mut self.pool, batch, pending);
+                self.conclude(batch, at, executed);
+            }
+            if keyspace.global_lock.is_closed() {
+                self.worker.leave();
+                if !self.worker.try_enter() {
+                    break;
+                }
+            }
+        }
+        batch.pending.len() - requests.len()
     }
 
     /// Handles the result of [`execute`] for request `at` of `batch`.
@@ -305,6 +332,13 @@ impl LoopState<'_> {
             self.account_unread(slot);
         }
     }
+}
+
+/// Returns whether `pending` is still the next request of its connection. A connection that was suspended, even briefly,
+/// restarts parsing after its last executed request.
+#[inline]
+pub(super) fn is_runnable(connection: &Connection, pending: &PendingRequest) -> bool {
+    connection.hold == Suspension::None && connection.parsed >= pending.end && !connection.ends()
 }
 
 /// Executes a request of `connection`, and consumes it unless it is parked. Also returns the offset of its reply in the

@@ -243,8 +243,9 @@ impl LoopState<'_> {
             let Some(mut connection) = self.take_out(slot) else { continue };
             self.driver.release(slot, &mut connection);
             // A handshake does not wait for the watermarks, but must not reveal uncommitted data.
-            if connection.session.info.held_tenure() != 0
-                && barrier::release_now(&mut connection, self.node) != Release::Send
+            if connection.stalled_send.is_some()
+                || connection.session.info.held_tenure() != 0
+                    && barrier::release_now(&mut connection, self.node) != Release::Send
             {
                 self.end_session(connection);
                 continue;

@@ -2,6 +2,7 @@
 
 use super::LoopState;
 use super::batches::execute;
+use super::slow_command::may_be_slow;
 use crate::connection::{Connection, READ_BYTES, Suspension};
 use crate::forwarding::{Client, Forwarder, Progress};
 use base::Offset;
@@ -74,18 +75,25 @@ impl LoopState<'_> {
     /// Runs any command on this node, and then brings the client's links up to date.
     fn run_in_front(&mut self, batch: &RequestBatch, at: usize) {
         let (pending, node) = (&batch.pending[at], self.node);
-        let (Some(connection), Some(forwarder)) =
-            (self.slots[pending.slot].as_deref_mut(), self.forwarder.as_deref_mut())
-        else {
-            return;
-        };
+        let Some(connection) = self.slots[pending.slot].as_deref_mut() else { return };
         let pushes = |connection: &Connection| {
             let session = &connection.session;
             (session.subscriptions.len_bytes, session.info.tracking(), session.prefixes_bytes)
         };
         let before = pushes(connection);
-        let (outcome, reply_at) =
-            execute(&mut self.worker, connection, &mut self.pool, batch, pending);
+        // The links cannot deliver anything to a connection that is on another thread.
+        let is_movable = connection.forwarding.as_ref().is_some_and(|state| state.is_movable());
+        let (outcome, reply_at) = if is_movable && may_be_slow(connection, pending) {
+            let Some(run) = self.execute_monitored(batch, at) else { return };
+            (run.outcome, run.reply_at)
+        } else {
+            execute(&mut self.worker, connection, &mut self.pool, batch, pending)
+        };
+        let (Some(connection), Some(forwarder)) =
+            (self.slots[pending.slot].as_deref_mut(), self.forwarder.as_deref_mut())
+        else {
+            return;
+        };
         connection.session.runs_locally &= matches!(outcome, Outcome::Parked);
         let has_changed = pushes(connection) != before;
         if let Connection { forwarding: Some(state), session, input, output, .. } = connection
@@ -109,6 +117,22 @@ impl LoopState<'_> {
             }
         }
         self.conclude(batch, at, (outcome, reply_at));
+    }
+
+    /// Brings the links of a client up to date after its slow command.
+    pub(super) fn resume_forwarding(&mut self, slot: usize, outcome: &Outcome) {
+        if let Some(Connection { forwarding: Some(state), session, .. }) =
+            self.slots[slot].as_deref_mut()
+            && let Some(forwarder) = &mut self.forwarder
+        {
+            session.runs_locally &= matches!(outcome, Outcome::Parked);
+            forwarder.remove_client(slot, state);
+            if matches!(outcome, Outcome::Done) {
+                let client = &mut Client { slot, state, session };
+                forwarder.rest(self.node, client);
+                forwarder.update_mirrors(self.node, client, None);
+            }
+        }
     }
 
     /// Starts the request that the connection's last command has left to be forwarded.

@@ -17,6 +17,7 @@ impl LoopState<'_> {
         // A connection arrives before its first message.
         self.take_arrivals();
         for (number, message) in (first..).zip(messages) {
+            let Some(message) = self.defer_message(message) else { continue };
             match message {
                 Message::Push(push) => {
                     if let Some(push) = self.hold_push(push) {
@@ -104,7 +105,9 @@ impl LoopState<'_> {
     /// Adds a push, which is mailbox message `number`, to a connection's output. The push follows the last reply,
     /// unless it was sent before that reply was produced.
     fn push_to(&mut self, slot: usize, push: &Push, number: u64) {
-        let Some(connection) = self.slots[slot].as_mut() else { return };
+        let Some(connection) = self.slots[slot].as_mut() else {
+            return self.defer_push(slot, push);
+        };
         let session = &connection.session;
         // The link of another node separates pushes from replies in both protocols.
         let is_resp3 =

@@ -51,8 +51,11 @@ impl LoopState<'_> {
                 continue;
             }
             let is_corked = connection.cork_last_reply();
-            let result =
-                if connection.unsent() == 0 { Ok(0) } else { self.driver.send(slot, connection) };
+            let result = if connection.unsent() == 0 || connection.stalled_send.is_some() {
+                Ok(0)
+            } else {
+                self.driver.send(slot, connection)
+            };
             let Ok(count) = result else {
                 // The peer can no longer receive the output.
                 connection.drop_output();

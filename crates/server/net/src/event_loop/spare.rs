@@ -1,37 +1,43 @@
-//! Inline AOF writes, and the spare thread that continues the event loop if one of them stalls.
+//! The spare threads, which continue an event loop while its thread is in a slow command or a stalled AOF write.
 //!
-//! A write to a file can block indefinitely, and cannot be interrupted. During it, the running thread therefore leaves its
-//! connections in a [`Handover`]. If the spare thread finds the same write in progress at two consecutive checks, it takes
-//! them, and runs the event loop with a new driver and worker. When the write returns, its thread becomes the spare.
+//! Neither can be interrupted. During such an [`Operation`], the running thread therefore leaves its connections in a
+//! [`Handover`]. If the first spare thread finds the same operation in progress at consecutive checks, that is a *stall*:
+//! it takes the connections, and runs the event loop with a new driver. When the operation returns, its thread passes
+//! what it has retained to the event loop, and becomes a spare.
 //!
-//! Invariants: a thread writes only while the other one is the spare, outside a request batch, and while its driver is
-//! replaceable. A replaced thread drops its driver without using it again.
+//! Invariants: an operation is monitored only while the driver is replaceable. A replaced thread receives nothing more
+//! through its driver.
 
 use super::LoopState;
 use super::handle::EventLoop;
 use super::handshakes::HandshakePool;
+use super::slow_command::{DeferredMail, FinishedCommand};
 use super::waits::WaitLists;
 use crate::connection::Connection;
+use crate::driver::{self, Driver, SendCompletion};
 use crate::forwarding::Forwarder;
 use crate::listener::Listener;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use base::thread::OnPanic;
 use engine::Node;
+use engine::connections::loops::SPARE_THREADS_MAX;
 use engine::connections::mailbox::Push;
+use engine::pipeline::Worker;
 use engine::process::placement::Slices;
 use engine::role::barrier::Hold;
-use engine::telemetry::stats::LoopStats;
 use persist::append_only::InlineWrite;
 use std::collections::VecDeque;
 use std::io;
 use std::mem::{swap, take};
+use std::num::NonZeroU64;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Once};
+use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// The interval between the spare thread's checks. A stalled write delays other requests by 1 to 2 intervals.
+/// The interval between the spare thread's checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// The delay after a takeover has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,30 +46,66 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
     Stopped,
-    /// The other thread has taken over.
+    /// A spare thread has taken over.
     Replaced,
 }
 
-/// The state that the two threads of an event loop share.
-pub(super) struct ThreadPair {
+/// Work that may block the thread of an event loop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    AofWrite,
+    /// The start of a save or rewrite.
+    Snapshot,
+    /// A command of the connection that belongs in `slot`.
+    Command {
+        slot: usize,
+        client: u64,
+    },
+}
+
+/// One occurrence of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Ticket {
+    number: NonZeroU64,
+    operation: Operation,
+}
+
+/// The reason why no thread can take over during an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unmonitored {
+    /// The other threads run slow commands.
+    AllSparesBusy,
+    /// The driver holds input, or no thread can be started.
+    Unavailable,
+}
+
+/// What a replaced thread returns to the event loop.
+struct EndedStall {
+    number: NonZeroU64,
+    command: Option<FinishedCommand>,
+    sends: Vec<SendCompletion>,
+}
+
+/// The state that the threads of an event loop share.
+pub(super) struct LoopThreads {
     pub(super) home: EventLoop,
     pub(super) node: Arc<Node>,
-    pub(super) stats: Arc<LoopStats>,
-    /// The second thread starts at the first inline write.
-    second_start: Once,
-    state: Mutex<PairState>,
+    state: Mutex<SharedState>,
 }
 
 #[derive(Default)]
-struct PairState {
-    /// The thread that is ready to take over.
-    spare: Option<Thread>,
-    /// Whether the spare thread sleeps until the next write.
+struct SharedState {
+    /// The threads that are ready to take over. Only the first one checks for stalls.
+    spares: VecDeque<Thread>,
+    /// The number of attempts to start a spare thread. Each starts when it is first needed.
+    starts: usize,
+    /// Whether the first spare thread sleeps until the next operation.
     is_spare_parked: bool,
-    /// The number of inline writes that have started.
-    writes: u64,
-    /// Whether a write is in progress, and `handover` contains the connections.
-    is_writing: bool,
+    /// The number of operations that have started.
+    operations: u64,
+    /// The operation in progress, during which `handover` contains the connections.
+    current: Option<Ticket>,
+    ended_stalls: Vec<EndedStall>,
     has_stopped: bool,
     handover: Handover,
 }
@@ -85,6 +127,8 @@ struct Handover {
     probation: VecDeque<(u64, Millis)>,
     held_pushes: VecDeque<(Hold, Push)>,
     held_push_bytes: usize,
+    deferred_mail: Vec<DeferredMail>,
+    snapshots_checked_at: Millis,
     /// The next iteration compares this time with its own, to detect a pause of the process.
     now: Millis,
 }
@@ -105,69 +149,109 @@ impl Handover {
         swap(&mut self.probation, &mut state.probation);
         swap(&mut self.held_pushes, &mut state.held_pushes);
         swap(&mut self.held_push_bytes, &mut state.held_push_bytes);
+        swap(&mut self.deferred_mail, &mut state.deferred_mail);
+        swap(&mut self.snapshots_checked_at, &mut state.snapshots_checked_at);
         swap(&mut self.now, &mut state.now);
     }
 }
 
-/// Runs the event loop `home`, and returns when it has stopped on either thread.
-pub(super) fn run(home: EventLoop, node: &Arc<Node>) -> io::Result<()> {
-    let pair = Arc::new(ThreadPair {
-        home,
-        node: Arc::clone(node),
-        stats: node.telemetry().stats().add_loop(node.table().all().len()),
-        second_start: Once::new(),
-        state: Mutex::new(Rank::Leaf, PairState::default()),
-    });
-    pair.alternate(Some(LoopState::new(&pair)?))
+impl Operation {
+    /// Returns the number of check intervals after which the operation has stalled.
+    fn intervals_max(self) -> u32 {
+        // A takeover registers all connections again, and a command can be delayed by the scheduler alone.
+        if self == Operation::AofWrite { 1 } else { 2 }
+    }
 }
 
-impl ThreadPair {
-    /// Runs the event loop and acts as its spare in turns. Starts as the spare if `first` is `None`.
-    fn alternate<'n>(self: &'n Arc<Self>, mut first: Option<LoopState<'n>>) -> io::Result<()> {
-        while let Some(mut running) = first.take().or_else(|| self.await_takeover()) {
-            let exit = running.run()?;
-            drop(running);
-            let mut state = self.state.lock();
-            state.has_stopped |= exit == Exit::Stopped;
-            if let Some(other) = state.spare.replace(thread::current()) {
-                other.unpark();
+/// Runs the event loop `home`, and returns when it has stopped on any thread.
+pub(super) fn run(home: EventLoop, node: &Arc<Node>) -> io::Result<()> {
+    let state = Mutex::new(Rank::Leaf, SharedState::default());
+    let threads = Arc::new(LoopThreads { home, node: Arc::clone(node), state });
+    let driver = threads.open_driver(threads.home.index == 0)?;
+    node.connections().loops().note_multiplexer(driver.name());
+    threads.alternate(Some(LoopState::new(&threads, threads.new_worker()?, driver)))
+}
+
+/// Records that the driver of `connection` was replaced in the stall `number`.
+fn leave_driver(connection: &mut Connection, number: NonZeroU64) {
+    connection.needs_shutdown = true;
+    if connection.in_flight > 0 && !connection.socket.is_encrypted() {
+        connection.stalled_send.get_or_insert(number);
+    }
+}
+
+impl LoopThreads {
+    fn new_worker(&self) -> io::Result<Worker<'_>> {
+        Worker::new(&self.node).ok_or_else(|| {
+            io::Error::other("cannot start the event loop: all worker slots are in use")
+        })
+    }
+
+    fn open_driver(&self, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {
+        let mut driver = driver::open(self.node.settings(), logs_fallback)?;
+        driver.watch_wake(self.home.handle().wake.as_fd())?;
+        Ok(driver)
+    }
+
+    /// Runs the event loop and acts as its spare in turns, until it has stopped.
+    fn alternate<'n>(self: &'n Arc<Self>, mut next: Option<LoopState<'n>>) -> io::Result<()> {
+        while let Some(mut running) = next {
+            if running.run()? == Exit::Stopped {
+                drop(running);
+                let mut state = self.state.lock();
+                state.has_stopped = true;
+                state.spares.iter().for_each(Thread::unpark);
+                break;
             }
+            next = self.await_takeover(Some(running.into_worker()))?;
         }
         Ok(())
     }
 
-    /// Starts the second thread, which inherits the CPU affinity of the first.
-    fn start_second(self: &Arc<Self>) {
-        let (pair, name) = (Arc::clone(self), format!("loop-{}-spare", self.home.index));
+    /// Starts a spare thread, which inherits the CPU affinity of this one.
+    #[cold]
+    fn start_spare(self: &Arc<Self>) -> Option<Thread> {
+        let threads = Arc::clone(self);
+        let name = format!("loop-{}-spare", self.home.index);
         let body = move || {
             crate::take_slices(Slices::Short);
-            if let Err(error) = pair.alternate(None) {
+            if let Err(error) =
+                threads.await_takeover(None).and_then(|first| threads.alternate(first))
+            {
                 base::thread::fail(&error.to_string());
             }
         };
-        match base::thread::spawn(&name, OnPanic::ExitProcess, body) {
-            Ok(handle) => self.state.lock().spare = Some(handle.thread().clone()),
-            Err(error) => {
-                tracing::warn!("Cannot start the thread {name}: {error}. Writes will be slower");
-            }
-        }
+        let started = base::thread::spawn(&name, OnPanic::ExitProcess, body).inspect_err(|error| {
+            tracing::warn!(
+                "Cannot start the thread {name}: {error}. A slow command will delay other clients"
+            );
+        });
+        Some(started.ok()?.thread().clone())
     }
 
-    /// Waits until a write stalls, and returns its number. Returns `None` when the event loop has stopped.
-    fn await_stall(&self) -> Option<u64> {
+    /// Waits until an operation stalls. Returns `None` when the event loop has stopped.
+    fn await_stall(&self) -> Option<Ticket> {
+        let own = thread::current().id();
         let mut seen = None;
+        let mut intervals = 0;
         loop {
             let mut state = self.state.lock();
             if state.has_stopped {
                 return None;
             }
-            let is_unchanged = seen.replace(state.writes) == Some(state.writes);
-            if is_unchanged && state.is_writing {
-                return seen;
+            let mut parks = true;
+            if state.spares.front().is_some_and(|first| first.id() == own) {
+                let is_unchanged = seen.replace(state.operations) == Some(state.operations);
+                intervals = if is_unchanged { intervals + 1 } else { 0 };
+                if state.current.is_some_and(|ticket| intervals >= ticket.operation.intervals_max())
+                {
+                    return state.current;
+                }
+                parks = is_unchanged && state.current.is_none();
+                state.is_spare_parked = parks;
             }
-            state.is_spare_parked = is_unchanged;
             drop(state);
-            if is_unchanged {
+            if parks {
                 thread::park();
             } else {
                 thread::sleep(CHECK_INTERVAL);
@@ -175,67 +259,166 @@ impl ThreadPair {
         }
     }
 
-    /// Acts as the spare until this thread has taken over. Returns `None` when the event loop has stopped.
-    fn await_takeover(self: &Arc<Self>) -> Option<LoopState<'_>> {
-        let index = self.home.index;
-        loop {
-            let stalled = self.await_stall()?;
-            let mut running = match LoopState::new(self) {
-                Ok(running) => running,
+    /// Acts as a spare until this thread has taken over. Returns `None` when the event loop has stopped.
+    fn await_takeover<'n>(
+        self: &'n Arc<Self>,
+        mut worker: Option<Worker<'n>>,
+    ) -> io::Result<Option<LoopState<'n>>> {
+        while let Some(stall) = self.await_stall() {
+            let driver = match self.open_driver(false) {
+                Ok(driver) => driver,
                 Err(error) => {
-                    tracing::warn!(
-                        "Cannot continue event loop {index} during a slow AOF write: {error}"
-                    );
+                    let index = self.home.index;
+                    tracing::warn!("Cannot continue event loop {index} on a spare thread: {error}");
                     thread::sleep(RETRY_INTERVAL);
                     continue;
                 }
             };
-            let mut state = self.state.lock();
-            if state.writes == stalled && take(&mut state.is_writing) {
-                state.spare = None;
-                state.handover.swap_with(&mut running);
-                drop(state);
-                // Nothing is logged, because the log file may be on the stalled disk.
-                running.register_all();
-                return Some(running);
+            let mut running =
+                LoopState::new(self, worker.map_or_else(|| self.new_worker(), Ok)?, driver);
+            if running.take_over(stall) {
+                return Ok(Some(running));
             }
+            worker = Some(running.into_worker());
         }
+        Ok(None)
     }
 }
 
-impl LoopState<'_> {
-    /// Appends the new part of the log to the AOF, unless that is left to the AOF thread. Breaks if the spare thread has
+impl<'n> LoopState<'n> {
+    /// Drops the driver. A thread retains its worker, which has its counters and its scripts.
+    fn into_worker(self) -> Worker<'n> {
+        self.worker
+    }
+
+    /// Appends the new part of the log to the AOF, unless that is left to the AOF thread. Breaks if a spare thread has
     /// taken over in the meantime.
     #[inline(never)]
     pub(super) fn append_log(&mut self) -> ControlFlow<()> {
-        let (pair, end) = (self.threads, self.node.role().log().end());
-        let is_useful = std::mem::replace(&mut self.seen_log_end, end) != end
+        let end = self.node.role().log().end();
+        if std::mem::replace(&mut self.seen_log_end, end) != end
             && !self.dirty.is_empty()
-            && self.driver.is_replaceable();
-        let Some(write) = is_useful.then(|| InlineWrite::begin(self.node, self.now)).flatten()
-        else {
-            return ControlFlow::Continue(());
-        };
-        pair.second_start.call_once(|| pair.start_second());
-        let mut state = pair.state.lock();
-        if state.spare.is_none() {
-            return ControlFlow::Continue(());
+            // A send in progress would wait for the disk, which can stall indefinitely.
+            && !self.driver.has_sends()
+            && let Some(write) = InlineWrite::begin(self.node, self.now)
+            && let Ok(ticket) = self.begin_operation(Operation::AofWrite)
+        {
+            write.run();
+            if let Some(stall) = self.end_operation(ticket) {
+                self.end_stall(stall, None);
+                return ControlFlow::Break(());
+            }
         }
-        state.writes += 1;
-        state.is_writing = true;
+        ControlFlow::Continue(())
+    }
+
+    /// Leaves the connections to the spare threads until [`LoopState::end_operation`].
+    pub(super) fn begin_operation(&mut self, operation: Operation) -> Result<Ticket, Unmonitored> {
+        let threads = self.threads;
+        let is_replaceable = self.driver.is_replaceable();
+        let mut state = threads.state.lock();
+        if state.spares.is_empty() && state.starts < SPARE_THREADS_MAX {
+            state.starts += 1;
+            drop(state);
+            let spare = threads.start_spare();
+            state = threads.state.lock();
+            state.spares.extend(spare);
+            state.is_spare_parked = true;
+        }
+        if state.spares.is_empty() && self.node.connections().loops().slow_commands().any_detached()
+        {
+            return Err(Unmonitored::AllSparesBusy);
+        }
+        if state.spares.is_empty() || !is_replaceable {
+            return Err(Unmonitored::Unavailable);
+        }
+        let ticket = Ticket { number: NonZeroU64::MIN.saturating_add(state.operations), operation };
+        state.operations += 1;
+        state.current = Some(ticket);
         state.handover.swap_with(self);
-        let parked = take(&mut state.is_spare_parked).then(|| state.spare.clone()).flatten();
+        let parked =
+            take(&mut state.is_spare_parked).then(|| state.spares.front().cloned()).flatten();
         drop(state);
         if let Some(spare) = parked {
             spare.unpark();
         }
-        write.run();
-        let mut state = pair.state.lock();
-        if !take(&mut state.is_writing) {
-            return ControlFlow::Break(());
+        Ok(ticket)
+    }
+
+    /// Takes the connections back. If a spare thread has them, returns `ticket` for [`LoopState::end_stall`] instead.
+    pub(super) fn end_operation(&mut self, ticket: Ticket) -> Option<Ticket> {
+        let mut state = self.threads.state.lock();
+        if state.current.take_if(|current| current.number == ticket.number).is_none() {
+            return Some(ticket);
         }
         state.handover.swap_with(self);
-        ControlFlow::Continue(())
+        None
+    }
+
+    /// Takes the connections, and returns true, if the operation of `stall` is still in progress. Nothing is logged,
+    /// because the log file may be on a stalled disk.
+    fn take_over(&mut self, stall: Ticket) -> bool {
+        let mut state = self.threads.state.lock();
+        if state.current.take_if(|current| *current == stall).is_none() {
+            return false;
+        }
+        state.spares.pop_front();
+        state.is_spare_parked = true;
+        state.handover.swap_with(self);
+        if stall.operation != Operation::AofWrite {
+            self.node.connections().loops().slow_commands().begin_detached();
+        }
+        drop(state);
+        for connection in self.slots.iter_mut().flatten() {
+            leave_driver(connection, stall.number);
+        }
+        self.register_all();
+        if let Operation::Command { slot, client } = stall.operation {
+            self.leave_command_behind(slot, client);
+        }
+        true
+    }
+
+    /// Passes what this replaced thread has retained to the event loop, and makes the thread a spare.
+    #[cold]
+    pub(super) fn end_stall(&mut self, stall: Ticket, command: Option<FinishedCommand>) {
+        self.is_replaced = true;
+        self.driver.cancel_sends();
+        let sends = std::iter::from_fn(|| self.driver.next_sent()).collect();
+        let mut state = self.threads.state.lock();
+        state.ended_stalls.push(EndedStall { number: stall.number, command, sends });
+        state.spares.push_back(thread::current());
+        if stall.operation != Operation::AofWrite {
+            self.node.connections().loops().slow_commands().end_detached();
+        }
+        drop(state);
+        self.home.handle().wake();
+    }
+
+    /// Takes back the connections and the unsent output that replaced threads have retained.
+    pub(super) fn take_ended_stalls(&mut self) {
+        let ended = take(&mut self.threads.state.lock().ended_stalls);
+        for EndedStall { number, command, sends } in ended {
+            if let Some(mut command) = command {
+                leave_driver(&mut command.connection, number);
+                self.finish_command(command);
+            }
+            let is_waiting = |connection: &Connection| connection.stalled_send == Some(number);
+            for SendCompletion { slot, bytes, done, .. } in sends {
+                if let Some(connection) = self.slots[slot].as_mut().filter(|one| is_waiting(one)) {
+                    connection.stalled_send = None;
+                    connection.in_flight = 0;
+                    connection.queue.restore(bytes, done);
+                    self.mark_dirty(slot);
+                }
+            }
+            // If a send could not be canceled, it is unknown what the client has received.
+            for slot in 0..self.slots.len() {
+                if self.slots[slot].as_deref().is_some_and(is_waiting) {
+                    self.kill(slot);
+                }
+            }
+        }
     }
 
     /// Registers the listeners and connections of the stalled thread with this thread's driver.
@@ -246,9 +429,6 @@ impl LoopState<'_> {
             self.forwarder.as_ref().map(|links| self.driver.watch_links(links.descriptor()))
         {
             base::thread::fail(&format!("cannot watch the links to other nodes: {error}"));
-        }
-        for connection in self.slots.iter_mut().flatten() {
-            connection.needs_shutdown = true;
         }
         (0..self.slots.len()).for_each(|slot| self.register(slot));
     }

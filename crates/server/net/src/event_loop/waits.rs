@@ -209,7 +209,10 @@ impl LoopState<'_> {
         let Some(connection) = self.slots[slot].as_ref() else { return };
         if let Some(Blocked::Keys(waiting)) = &connection.session.blocked
             && waiting.again_at().is_some_and(|at| at <= self.now)
+            && self.worker.try_enter()
         {
+            // No slow command has the global keyspace lock. Otherwise the next recheck runs the request.
+            self.worker.leave();
             let waiting = Arc::clone(waiting);
             self.worker.serve_again(&waiting);
         }

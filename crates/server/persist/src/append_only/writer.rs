@@ -7,6 +7,7 @@
 mod inline;
 mod progress;
 mod rewriting;
+mod space;
 
 pub use inline::InlineWrite;
 pub(super) use inline::WriterSlot;
@@ -16,7 +17,7 @@ use super::increment::{FillError, IncrementStart, OpenIncrement, PIECE_BYTES_MAX
 
 use super::{StartError, WriterError, await_rewrite, directory, rewrite};
 use crate::inventory;
-use aof::{AppendError, Appender, Directory, DirectoryError, Manifest};
+use aof::{AppendError, Appender, Directory, DirectoryError, Manifest, ManifestEntry};
 use base::thread::OnPanic;
 use base::{Millis, Offset};
 use conf::AppendFsync;
@@ -83,6 +84,9 @@ struct Writer {
     wrote_at: Millis,
     /// The time until which event loops do not write, because the disk has been slow.
     slow_until: Millis,
+    /// The time at which a voter next checks that none of its files was deleted.
+    check_files_at: Millis,
+    space: space::Space,
 }
 
 /// The state needed to continue a loaded AOF at startup.
@@ -117,6 +121,7 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), StartError> 
             node.set_append_error(Some("the AOF writer thread has exited".to_owned()));
         }
         node.persistence().disk_health().end_steps();
+        node.persistence().append_only().set_awaits_rewrite(false);
         thread_handle.close();
     };
     let spawned = base::thread::spawn("aof", OnPanic::ExitProcess, body);
@@ -170,6 +175,8 @@ impl Writer {
             retry_at: None,
             wrote_at: Millis(0),
             slow_until: Millis(0),
+            check_files_at: Millis(0),
+            space: space::Space::default(),
         }
     }
 
@@ -199,7 +206,9 @@ impl Writer {
         if !self.node.settings().aof_disable_auto_gc.get() {
             self.directory.sweep(&mut self.manifest)?;
         }
-        self.shared().record_open(self.size());
+        let base_size = self.base_size();
+        self.shared().record_open(self.size(), base_size);
+        self.space.record_base(base_size, None);
         self.update_inventory();
         self.publish();
         Ok(())
@@ -250,6 +259,8 @@ impl Writer {
             self = self.sync_if_due(base::clock::monotonic());
             self.finish_rewrite();
             let now = self.begin_step();
+            self.watch_files(now);
+            self.watch_space(now);
             if let Some(until) = self.wakes_at(now).filter(|_| self.handle.is_idle()) {
                 let sleep = || thread::park_timeout(Duration::from_millis(until.since(now).0));
                 (self, ()) = self.lend(until, sleep);
@@ -369,6 +380,7 @@ impl Writer {
         if self.retry_at.is_some_and(|at| at > now) {
             return false;
         }
+        self.watch_space(now);
         let (mut wrote, mut is_more) = (false, true);
         for _ in 0..count_max {
             let written = match self.fill() {
@@ -393,6 +405,7 @@ impl Writer {
                         );
                     }
                     self.retry_at = Some(now + RETRY);
+                    self.space.record_full();
                     self.node.set_append_error(Some(base::reason(&error)));
                     self.publish();
                     is_more = false;
@@ -480,6 +493,45 @@ impl Writer {
 
     fn policy(&self) -> AppendFsync {
         self.node.settings().appendfsync.get()
+    }
+
+    /// Fails on a voter if one of `files` was deleted. Writes and syncs of an open file would still succeed.
+    fn check_files<'m>(
+        &self,
+        mut files: impl Iterator<Item = &'m ManifestEntry>,
+    ) -> std::io::Result<()> {
+        if !self.is_log_of_voter() {
+            return Ok(());
+        }
+        files.try_for_each(|file| match self.directory.look(file) {
+            Err(error @ DirectoryError::Missing(_)) => Err(std::io::Error::other(error)),
+            // Other errors do not show that the file is lost.
+            Ok(_) | Err(_) => Ok(()),
+        })
+    }
+
+    fn is_log_of_voter(&self) -> bool {
+        self.node.role().is_voter() && self.open.as_ref().is_some_and(OpenIncrement::is_listed)
+    }
+
+    /// Periodically checks all files of a voter. Each sync checks only the open one.
+    fn watch_files(&mut self, now: Millis) {
+        if now < self.check_files_at || !self.is_log_of_voter() {
+            return;
+        }
+        self.check_files_at = now + SLEEP;
+        if let Err(error) = self.check_files(self.manifest.pieces()) {
+            self.abandon("a file was deleted", Some(&error));
+        } else if self.directory.manifest_metadata().is_none()
+            && let Err(error) = self.directory.write_manifest(&self.manifest)
+        {
+            self.abandon("the manifest was deleted", Some(&std::io::Error::other(error)));
+        }
+    }
+
+    fn base_size(&self) -> u64 {
+        let base = self.manifest.base.as_ref().and_then(|base| self.directory.look(base).ok());
+        base.map_or(0, |(size, _)| size)
     }
 
     fn size(&self) -> u64 {

@@ -27,10 +27,7 @@ pub(super) struct Space {
 
 impl Space {
     pub(super) fn measure(node: &Node, directory: &Path, reserved_bytes: u64) -> io::Result<Space> {
-        // `Disk::free_bytes` reports no space on tmpfs, where a persistent node stores its other files too.
-        let system = rustix::fs::statfs(directory)?;
-        let free_bytes =
-            system.f_bavail.saturating_mul(u64::try_from(system.f_frsize).unwrap_or(0));
+        let free_bytes = crate::volume::free_bytes(directory)?.unwrap_or(0);
         forget_deleted(node);
         let kept_bytes = node.persistence().kept_files().bytes();
         Ok(Space::new(

@@ -29,13 +29,27 @@ pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: Watch
     let movers = Movers::new(shared);
     let mut driver = Driver { shared, listeners, links, keys, movers, has_pending_role: false };
     while !shared.stopping.load(Ordering::Acquire) {
-        driver.run_once();
+        if is_hung_primary(&shared.node) {
+            // The other nodes detect a failure only by the lack of messages.
+            std::thread::sleep(std::time::Duration::from_millis(PENDING_ROLE_SLEEP_MAX.0));
+        } else {
+            driver.run_once();
+        }
     }
     let mut machine = shared.machine.lock();
     let now = shared.learn(&mut machine);
     machine.handle_stopping(now);
     drop(machine);
     driver.perform();
+}
+
+/// Returns whether the node is a hung primary that a replica can replace. Voters replace theirs without the bus.
+fn is_hung_primary(node: &engine::Node) -> bool {
+    let role = node.role();
+    node.is_hung(clock::monotonic())
+        && role.has_external_failover()
+        && !role.is_local_replica()
+        && role.has_successor()
 }
 
 struct Driver<'s> {

@@ -10,7 +10,7 @@ use engine::Node;
 use engine::connections::blocking::Waiter;
 use engine::services::LosslessRequest;
 use net::wake::Wake;
-use quorum::{Change, ChangeError, Membership, Quorum, Settings, SwitchoverError};
+use quorum::{Change, ChangeError, LogSettings, Membership, Quorum, Settings, SwitchoverError};
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -22,10 +22,12 @@ pub(super) struct Driver {
     machine: Quorum,
     host: ServerHost,
     cluster_id: Option<RunId>,
+    log_settings: LogSettings,
 }
 
-fn settings(node: &Node, cluster_id: Option<RunId>) -> Settings {
+fn settings(node: &Node, cluster_id: Option<RunId>, log: LogSettings) -> Settings {
     Settings {
+        log,
         lease: Millis(node.settings().lossless_lease.count()),
         election_timeout: Millis(node.settings().lossless_election_timeout.count()),
         node: cluster_id.unwrap_or(RunId::zero()),
@@ -39,11 +41,27 @@ impl Driver {
         cluster_id: Option<RunId>,
         wake: &Arc<Wake>,
     ) -> Result<Driver, StartError> {
-        let mut host = ServerHost::new(node, Links::new(node, wake), state.path, state.watermark);
+        let mut host = ServerHost::new(
+            node,
+            Links::new(node, wake),
+            state.path,
+            state.file.clone(),
+            state.watermark,
+        );
+        let databases = if cluster_id.is_some() {
+            &node.settings().cluster_databases
+        } else {
+            &node.settings().databases
+        };
+        let log_settings = LogSettings::new(databases.count(), &node.table().renamed_writes());
         let is_required = node.settings().lossless.get();
-        let machine =
-            Quorum::start(&mut host, settings(node, cluster_id), &state.file, is_required)?;
-        let mut driver = Driver { machine, host, cluster_id };
+        let machine = Quorum::start(
+            &mut host,
+            settings(node, cluster_id, log_settings),
+            &state.file,
+            is_required,
+        )?;
+        let mut driver = Driver { machine, host, cluster_id, log_settings };
         driver.publish();
         Ok(driver)
     }
@@ -57,7 +75,10 @@ impl Driver {
             // CLUSTER RESET gives a node that is not a member a new ID.
             self.cluster_id =
                 self.node().services().cluster().map(engine::services::ClusterService::node_id);
-            self.machine.set_settings(clock::monotonic(), settings(self.node(), self.cluster_id));
+            self.machine.set_settings(
+                clock::monotonic(),
+                settings(self.node(), self.cluster_id, self.log_settings),
+            );
             for message in messages.try_iter() {
                 match message {
                     Message::Request(request, waiter) => self.handle_request(request, waiter),
@@ -69,6 +90,7 @@ impl Driver {
             if self.machine.poll_timeout().is_some_and(|at| at <= now) {
                 self.machine.handle_timeout(&mut self.host);
             }
+            self.host.restore_vote_file(now);
             if self.host.disconnect_at.take_if(|at| *at <= now).is_some() {
                 self.host.disconnect_clients();
             }

@@ -28,6 +28,12 @@ const ANNOUNCEMENT: Millis = Millis(200);
 const FORWARDING: Millis = Millis(500);
 /// A link is idle after this time without input. A primary that prepares a full sync sends a newline every second.
 const LINK_IDLE: Millis = Millis(1_200);
+/// The interval at which a demotion checks whether a script has stopped.
+const SCRIPT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(2);
+/// A primary that is short of disk space waits this long for voters with equal disks to report the same.
+const SHORTAGE_GRACE: Millis = Millis(3_000);
+/// The interval at which a voter checks that its vote file exists.
+const VOTE_CHECK_INTERVAL: Millis = Millis(1_000);
 
 /// OK, a text, or an error.
 pub(super) type Reply = Result<Option<String>, RequestError>;
@@ -36,6 +42,9 @@ pub(super) struct ServerHost {
     pub(super) node: Arc<Node>,
     pub(super) links: Links,
     vote_path: PathBuf,
+    /// The contents of the vote file, and when its existence is next checked.
+    vote_file: VoteFile,
+    check_vote_at: Millis,
     watermark: Arc<WatermarkFile>,
     random: Random,
     /// The client that waits for the change in progress, and the operation for an error message.
@@ -57,6 +66,7 @@ impl ServerHost {
         node: &Arc<Node>,
         links: Links,
         vote_path: PathBuf,
+        vote_file: VoteFile,
         watermark: Arc<WatermarkFile>,
     ) -> ServerHost {
         let (node, random) = (Arc::clone(node), Random::from_system());
@@ -64,6 +74,8 @@ impl ServerHost {
             node,
             links,
             vote_path,
+            vote_file,
+            check_vote_at: Millis(0),
             watermark,
             random,
             change: None,
@@ -77,6 +89,17 @@ impl ServerHost {
 
     fn exclusive(&self) -> Exclusive<'_> {
         self.node.data().keyspace().global_lock.exclusive()
+    }
+
+    /// Like [`ServerHost::exclusive`], for a primary that gives up its role. An endless script cannot prevent that.
+    fn exclusive_for_demotion(node: &Node) -> Exclusive<'_> {
+        loop {
+            if let Some(exclusive) = node.data().keyspace().global_lock.try_exclusive() {
+                return exclusive;
+            }
+            node.scripts().long_scripts().abandon();
+            std::thread::sleep(SCRIPT_POLL_INTERVAL);
+        }
     }
 
     /// Sends a reply, or logs an error that no client waits for.
@@ -117,11 +140,24 @@ impl ServerHost {
         }
     }
 
-    /// Writes the mode and the role to the configuration file, if the server has an embedded sentinel, which rewrites
-    /// the file after every failover anyway. Returns whether it has done so.
+    /// Saves the vote file again if it was deleted. A restart would otherwise end the membership.
+    pub(super) fn restore_vote_file(&mut self, now: Millis) {
+        if now < self.check_vote_at || !matches!(self.vote_file, VoteFile::Voter(_)) {
+            return;
+        }
+        self.check_vote_at = now + VOTE_CHECK_INTERVAL;
+        if matches!(self.vote_path.try_exists(), Ok(false)) {
+            let text = match self.save(&self.vote_file.clone()) {
+                Ok(()) => format!("Restored {}, which was deleted", self.vote_path.display()),
+                Err(error) => error.to_string(),
+            };
+            self.log(text);
+        }
+    }
+
+    /// Writes the mode and the role to the configuration file, if there is one. Returns whether it has done so.
     fn rewrite_config(&self) -> bool {
-        self.node.settings().sentinel_port.get() != 0
-            && self.node.process().config_path().is_some()
+        self.node.process().config_path().is_some()
             && commands::server::rewrite_config(&self.node, false).is_ok()
     }
 
@@ -173,22 +209,29 @@ impl Host for ServerHost {
 
     fn health(&self) -> Health {
         let (node, now) = (&self.node, clock::monotonic());
-        let loops = node.connections().loops().mailboxes().iter();
-        let served_at = loops.filter_map(|mailbox| mailbox.served_at()).min();
-        let rejects_writes = node.has_snapshot_error();
+        // Any other primary would wait for the same command, or the same rewrite.
+        let is_busy = node.connections().loops().slow_commands().stream.is_slow() || node.is_full();
+        let short_since = node.persistence().append_only().status().short_since;
+        let rejects_writes = node.has_snapshot_error()
+            || short_since.is_some_and(|since| now.since(since) > SHORTAGE_GRACE);
         let is_disk_full = node.persistence().append_only().refuses();
         let link = &node.role().replication().state().link;
         let is_receiving = match link.state {
             LinkState::Connect | LinkState::Connecting => false,
             LinkState::Handshake | LinkState::Connected => {
-                link.last_io.is_some_and(|at| now.since(at) < LINK_IDLE)
+                is_busy || link.last_io.is_some_and(|at| now.since(at) < LINK_IDLE)
             }
             LinkState::Sync => true,
         };
         Health {
-            unresponsive_for: now.since(served_at.unwrap_or(now)),
+            unresponsive_for: if node.is_hung(now) {
+                node.unresponsive_for(now)
+            } else {
+                Millis(0)
+            },
             rejects_writes,
             is_disk_full,
+            is_short_of_space: short_since.is_some(),
             is_receiving,
         }
     }
@@ -213,6 +256,7 @@ impl Host for ServerHost {
             reason: base::reason(&error),
         })?;
         self.watermark.record_vote(file);
+        self.vote_file.clone_from(file);
         Ok(())
     }
 
@@ -260,7 +304,7 @@ impl Host for ServerHost {
         if was_on != node.settings().lossless.get() && !self.rewrite_config() {
             let value = if was_on { "no" } else { "yes" };
             tracing::warn!(
-                "Set 'lossless {value}' in the configuration of this server, or run CONFIG REWRITE"
+                "Set 'lossless {value}' in the options of this server, which has no writable configuration file"
             );
         }
     }
@@ -318,7 +362,9 @@ impl Host for ServerHost {
     }
 
     fn pause(&mut self, is_paused: bool) {
-        let (node, exclusive) = (&self.node, self.exclusive());
+        let node = &self.node;
+        let exclusive =
+            if is_paused { Self::exclusive_for_demotion(node) } else { self.exclusive() };
         let successor = node.role().local_primary().filter(|_| !node.data().slots().is_on());
         let announced_at = successor.as_ref().and_then(|_| forward_briefly(node));
         node.pause_for_switchover(&exclusive, is_paused);
@@ -339,7 +385,7 @@ impl Host for ServerHost {
             self.node.scripts().long_scripts().kill_if_read_only();
             self.disconnect_clients();
         }
-        self.node.resign(&self.exclusive(), is_switchover);
+        self.node.resign(&Self::exclusive_for_demotion(&self.node), is_switchover);
     }
 
     fn send(&mut self, to: &HostPort, request: Request) {

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 pub(super) fn dbs(info: &InfoContext<'_>, text: &mut String) {
-    let dbs: Vec<_> = info.node.data().keyspace().census().dbs().collect();
+    let dbs: Vec<_> =
+        info.node.data().keyspace().census_unless(|| info.node.has_slow_command()).dbs().collect();
     for (db, KeyCounts { mut keys, volatile }) in dbs {
         if info.is_part {
             // The keys of a slot that has migrated are deleted later.

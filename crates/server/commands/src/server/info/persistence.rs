@@ -167,7 +167,9 @@ fn encryption(info: &InfoContext<'_>, text: &mut String) {
 fn opaque_keys(info: &InfoContext<'_>, text: &mut String) {
     // Encoding versions of a module type have different IDs but the same name.
     let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
-    for (value_type, count) in info.node.data().keyspace().opaque_keys() {
+    for (value_type, count) in
+        info.node.data().keyspace().opaque_keys_unless(|| info.node.has_slow_command())
+    {
         *by_name.entry(value_type.name()).or_default() += count;
     }
     // Writing to a string cannot fail.

@@ -18,6 +18,7 @@
 use io_uring::IoUring;
 use io_uring::types::BufRingEntry;
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous};
+use std::cell::Cell;
 use std::io;
 use std::ptr;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -32,12 +33,26 @@ const MAPPED_BYTES: usize = RING_BYTES + BUFFERS as usize * BUFFER_BYTES;
 /// The buffer group ID that receives refer to.
 pub(super) const GROUP: u16 = 0;
 
+thread_local! {
+    /// The mapping of this thread's previous ring. A thread opens a ring whenever it takes over an event loop.
+    static UNUSED: Cell<Option<*mut BufRingEntry>> = const { Cell::new(None) };
+}
+
 /// The buffers of a ring.
 #[derive(Debug)]
 pub(super) struct Buffers {
     entries: *mut BufRingEntry,
     memory: *mut u8,
     tail: u16,
+    is_withdrawn: bool,
+}
+
+impl Drop for Buffers {
+    fn drop(&mut self) {
+        if self.is_withdrawn {
+            UNUSED.set(Some(self.entries));
+        }
+    }
 }
 
 #[allow(unsafe_code, reason = "memory that the kernel writes to")]
@@ -45,12 +60,15 @@ impl Buffers {
     /// Allocates the buffers and registers them with `ring`.
     pub(super) fn register(ring: &IoUring) -> io::Result<Buffers> {
         let access = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: this creates a new mapping at an address that the kernel chooses.
-        let start =
-            unsafe { mmap_anonymous(ptr::null_mut(), MAPPED_BYTES, access, MapFlags::PRIVATE)? };
-        let entries: *mut BufRingEntry = start.cast();
-        let memory = start.cast::<u8>().wrapping_add(RING_BYTES);
-        let mut buffers = Buffers { entries, memory, tail: 0 };
+        let entries: *mut BufRingEntry = match UNUSED.take() {
+            Some(entries) => entries,
+            // SAFETY: this creates a new mapping at an address that the kernel chooses.
+            None => unsafe {
+                mmap_anonymous(ptr::null_mut(), MAPPED_BYTES, access, MapFlags::PRIVATE)?.cast()
+            },
+        };
+        let memory = entries.cast::<u8>().wrapping_add(RING_BYTES);
+        let mut buffers = Buffers { entries, memory, tail: 0, is_withdrawn: false };
         // SAFETY: the `BUFFERS` entries are page-aligned and stay mapped for the life of the process.
         unsafe {
             ring.submitter().register_buf_ring_with_flags(entries as u64, BUFFERS, GROUP, 0)?;
@@ -59,13 +77,15 @@ impl Buffers {
         Ok(buffers)
     }
 
-    /// Withdraws the buffers from `ring`, and returns their pages to the system.
-    pub(super) fn unregister(&mut self, ring: &IoUring) {
+    /// Withdraws the buffers from `ring`, and returns their pages to the system. Returns whether that succeeded.
+    pub(super) fn unregister(&mut self, ring: &IoUring) -> bool {
         if ring.submitter().unregister_buf_ring(GROUP).is_ok() {
             // SAFETY: (1) the range is exactly the mapping, which stays valid and reads as zeros; (2) the exclusive borrow
             // rules out references into it. A failure only leaves the pages allocated.
             let _ = unsafe { madvise(self.entries.cast(), MAPPED_BYTES, Advice::LinuxDontNeed) };
+            self.is_withdrawn = true;
         }
+        self.is_withdrawn
     }
 
     /// Returns the first `len` bytes of a buffer that an event has reported.

@@ -108,7 +108,7 @@ fn a_single_reply_completes_before_the_wait() {
     let Some((mut ring, mut connection, _peer)) = connected() else { return };
     connection.output.extend_from_slice(b"+OK\r\n");
     ring.send(3, &mut connection).unwrap();
-    assert!(!ring.is_replaceable());
+    assert!(ring.has_sends());
     ring.flush().unwrap();
     assert!(ring.next_sent().unwrap().result.is_ok() && ring.is_replaceable());
 }

@@ -108,6 +108,7 @@ impl Writer {
         let Some(open) = &mut self.open else { return Ok(()) };
         // After an election, the file becomes the data of its group, so no synced byte may be unverifiable.
         measure_sync(&self.node, || open.sync(self.node.role().needs_durable_log()))?;
+        self.check_files(self.manifest.increments.last().into_iter())?;
         self.health().begin_step(base::clock::monotonic());
         self.publish_sync();
         Ok(())

@@ -103,7 +103,12 @@ impl Writer {
         reader: Reader,
         start: IncrementStart,
     ) -> Result<(), DirectoryError> {
-        self.manifest = self.directory.open()?.unwrap_or_default();
+        match self.directory.open() {
+            // Files were deleted while this server ran. The new base file replaces the others.
+            Err(DirectoryError::Missing(_) | DirectoryError::NoManifest { .. })
+                if self.manifest.base.is_some() => {}
+            opened => self.manifest = opened?.unwrap_or_default(),
+        }
         self.directory.make()?;
         let path = self.directory.file(&format!("temp-{}.incr", self.directory.name()));
         let appender = Appender::create(self.directory.disk(), &path)
@@ -164,6 +169,7 @@ impl Writer {
         self.publish_overdue(None);
         let duration_s = base::clock::monotonic().since(rewrite_began).0 / 1000;
         let size = self.size();
+        self.space.record_base(self.base_size(), Some(base::clock::monotonic()));
         self.record_watermark();
         self.publish_with(Some(CompletedRewrite { number: self.last_number, duration_s, size }));
         self.end_rewrite(Ok(()));
@@ -211,6 +217,7 @@ impl Writer {
             self.handle.cancel_roll();
         }
         let Some(rewrite) = self.rewrite.take() else { return };
+        self.space.record_rewrite(rewrite.began, base::clock::monotonic());
         if has_failed {
             rewrite.scan.abort();
             if let Some(base) = rewrite.base {

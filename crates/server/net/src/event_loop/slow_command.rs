@@ -1,0 +1,246 @@
+//! Commands that may be slow, which run while a [spare thread](super::spare) monitors the event loop.
+//!
+//! The running thread retains only the connection of the command. If the spare thread takes over, the slot of that
+//! connection stays reserved, and its messages are deferred until it returns. While all spare threads are in use, further
+//! such commands are parked, so the event loop always serves quick commands and health checks.
+
+use super::LoopState;
+use super::batches::{execute, is_runnable};
+use super::spare::{Operation, Unmonitored};
+use crate::connection::{Connection, Suspension};
+use base::Millis;
+use engine::connections::mailbox::{Message, Push};
+use engine::connections::tracking::flag;
+use engine::context::Outcome;
+use engine::forwarding::Forward;
+use engine::pipeline::{PendingRequest, RequestBatch};
+
+/// A connection is closed if more pushes than this arrive during its command. It is the default limit of a subscriber.
+const DEFERRED_BYTES_MAX: usize = 32 << 20;
+/// How long slow commands postpone a save or rewrite, whose start would make all clients wait for them.
+const SNAPSHOT_DELAY_MAX: Millis = Millis(60_000);
+
+/// The result of consecutive requests of one connection.
+pub(super) struct Run {
+    /// The index of the last request in its batch.
+    last: usize,
+    pub(super) outcome: Outcome,
+    /// The offset of the last reply in the output buffer.
+    pub(super) reply_at: usize,
+}
+
+/// A slow command that has finished on a replaced thread.
+pub(super) struct FinishedCommand {
+    slot: usize,
+    pub(super) connection: Box<Connection>,
+    outcome: Outcome,
+    forward: Option<Box<Forward>>,
+}
+
+/// The messages for a connection whose command runs on a replaced thread.
+pub(super) struct DeferredMail {
+    slot: usize,
+    client: u64,
+    messages: Vec<Message>,
+    push_bytes: usize,
+}
+
+/// Returns whether the next request of `connection` may run or wait for long.
+#[inline]
+pub(super) fn may_be_slow(connection: &Connection, pending: &PendingRequest) -> bool {
+    let bytes = pending.end.wrapping_sub(connection.consumed);
+    pending.prepared.command.is_some_and(|command| bytes > command.quick_bytes_max)
+}
+
+/// Returns whether the event loop has nothing to do between a successful command of `connection` and the next one.
+fn can_continue(connection: &Connection) -> bool {
+    let session = &connection.session;
+    connection.forwarding.is_none()
+        && !connection.has_much_output()
+        && session.subscriptions.is_empty()
+        && !session.info.tracks(flag::ON)
+        && !session.info.is_ending()
+}
+
+impl LoopState<'_> {
+    /// Runs request `at` of `batch`, and possibly the following ones. Returns the index of the last one.
+    #[inline(never)]
+    pub(super) fn run_monitored(&mut self, batch: &RequestBatch, at: usize) -> usize {
+        let Some(Run { last, outcome, reply_at }) = self.execute_monitored(batch, at) else {
+            return at;
+        };
+        if last > at {
+            // The last request may be parked.
+            self.mark_dirty(batch.pending[at].slot);
+        }
+        self.conclude(batch, last, (outcome, reply_at));
+        last
+    }
+
+    /// Executes requests from `at` on. Returns `None` if they wait for a spare thread, or this thread was replaced.
+    pub(super) fn execute_monitored(&mut self, batch: &RequestBatch, at: usize) -> Option<Run> {
+        let slot = batch.pending[at].slot;
+        // A connection must be in its slot when the rest of its stalled send returns.
+        let Some(mut connection) = self.slots[slot].take_if(|one| one.stalled_send.is_none())
+        else {
+            self.hold(slot, Suspension::Parked);
+            return None;
+        };
+        let ticket =
+            self.begin_operation(Operation::Command { slot, client: connection.session.info.id });
+        if ticket == Err(Unmonitored::AllSparesBusy) {
+            self.slots[slot] = Some(connection);
+            self.hold(slot, Suspension::Parked);
+            return None;
+        }
+        let run = self.execute_run(&mut connection, batch, at);
+        let Some(stall) = ticket.ok().and_then(|ticket| self.end_operation(ticket)) else {
+            self.slots[slot] = Some(connection);
+            return Some(run);
+        };
+        if matches!(run.outcome, Outcome::Parked) {
+            self.worker.load_cold_keys(&connection.session, batch, run.last, &connection.input);
+        }
+        self.worker.leave();
+        let forward = self.worker.forward.take();
+        self.end_stall(
+            stall,
+            Some(FinishedCommand { slot, connection, outcome: run.outcome, forward }),
+        );
+        None
+    }
+
+    /// Executes the pipelined requests of one connection, which share the cost of the monitoring.
+    fn execute_run(
+        &mut self,
+        connection: &mut Connection,
+        batch: &RequestBatch,
+        first: usize,
+    ) -> Run {
+        let keyspace = self.node.data().keyspace();
+        let mut last = first;
+        loop {
+            let pending = &batch.pending[last];
+            let (outcome, reply_at) =
+                execute(&mut self.worker, connection, &mut self.pool, batch, pending);
+            let is_next =
+                |next: &PendingRequest| next.slot == pending.slot && is_runnable(connection, next);
+            let continues = matches!(outcome, Outcome::Done)
+                && batch.pending.get(last + 1).is_some_and(is_next)
+                && can_continue(connection)
+                && !keyspace.global_lock.is_closed();
+            if !continues {
+                return Run { last, outcome, reply_at };
+            }
+            last += 1;
+            batch.prefetch(last, keyspace);
+        }
+    }
+
+    /// Handles request `at` of `batch` while a slow command keeps this thread out of the global keyspace lock.
+    #[cold]
+    pub(super) fn run_health_check(&mut self, batch: &RequestBatch, at: usize) {
+        let pending = &batch.pending[at];
+        let connection = self.slots[pending.slot].as_deref_mut();
+        let Some(connection) = connection.filter(|one| is_runnable(one, pending)) else { return };
+        if connection.forwarding.as_ref().is_some_and(|state| !state.is_movable()) {
+            return self.hold(pending.slot, Suspension::Parked);
+        }
+        let Connection { session, input, output, .. } = connection;
+        let request = batch.request(pending, input);
+        match self.worker.execute_health_check(session, &pending.prepared, request, output) {
+            Outcome::Parked => self.hold(pending.slot, Suspension::Parked),
+            outcome => {
+                connection.consumed = pending.end;
+                self.after(pending.slot, &outcome);
+            }
+        }
+    }
+
+    /// Starts the saves and rewrites that are due, which waits for the running commands of all threads.
+    pub(super) fn start_snapshots(&mut self) {
+        let threads = self.threads;
+        let is_due = persist::is_snapshot_due(self.node);
+        let is_postponed = self.node.connections().loops().slow_commands().any_detached()
+            && self.now.since(self.snapshots_checked_at) < SNAPSHOT_DELAY_MAX;
+        if is_due && is_postponed {
+            return;
+        }
+        let ticket = is_due.then(|| self.begin_operation(Operation::Snapshot));
+        if ticket == Some(Err(Unmonitored::AllSparesBusy)) {
+            return;
+        }
+        persist::tick(&threads.node);
+        match ticket.and_then(Result::ok).and_then(|ticket| self.end_operation(ticket)) {
+            Some(stall) => self.end_stall(stall, None),
+            None => self.snapshots_checked_at = self.now,
+        }
+    }
+
+    /// Continues without the connection in `slot`, and without the rest of its request batch.
+    pub(super) fn leave_command_behind(&mut self, slot: usize, client: u64) {
+        self.deferred_mail.push(DeferredMail { slot, client, messages: Vec::new(), push_bytes: 0 });
+        self.ready.retain(|&ready| ready != slot);
+        self.dirty.retain(|&dirty| dirty != slot);
+        for other in 0..self.slots.len() {
+            if let Some(connection) = &mut self.slots[other]
+                && connection.hold == Suspension::None
+                && (connection.parsed > connection.consumed || connection.fault.is_some())
+            {
+                connection.rewind();
+                self.resume(other);
+            }
+        }
+        self.detach_all();
+    }
+
+    /// Returns the connection of a slow command to its slot.
+    pub(super) fn finish_command(&mut self, command: FinishedCommand) {
+        let FinishedCommand { slot, mut connection, outcome, forward } = command;
+        connection.rewind();
+        connection.queued = false;
+        connection.dirty = false;
+        connection.session.info.touch(self.now);
+        self.slots[slot] = Some(connection);
+        self.register(slot);
+        self.resume(slot);
+        self.resume_forwarding(slot, &outcome);
+        self.worker.forward = forward;
+        self.after(slot, &outcome);
+        let Some(at) = self.deferred_mail.iter().position(|mail| mail.slot == slot) else { return };
+        let mail = self.deferred_mail.swap_remove(at);
+        if mail.push_bytes > DEFERRED_BYTES_MAX {
+            self.close_for_output(slot);
+        }
+        for message in mail.messages {
+            match message {
+                // It has passed the reply barrier, and precedes the pushes in the mailbox.
+                Message::Push(push) => self.deliver(&push, u64::MAX),
+                other => self.mailbox().send(other),
+            }
+        }
+    }
+
+    /// Returns `message`, unless it waits for the end of its recipient's slow command.
+    #[inline]
+    pub(super) fn defer_message(&mut self, message: Message) -> Option<Message> {
+        let mut deferred = self.deferred_mail.iter_mut();
+        let Some(mail) = deferred.find(|mail| Some(mail.client) == message.recipient()) else {
+            return Some(message);
+        };
+        mail.messages.push(message);
+        None
+    }
+
+    /// Retains `push` until the connection returns to `slot`.
+    #[cold]
+    pub(super) fn defer_push(&mut self, slot: usize, push: &Push) {
+        let Some(mail) = self.deferred_mail.iter_mut().find(|mail| mail.slot == slot) else {
+            return;
+        };
+        mail.push_bytes += size_of::<Message>() + push.resp3.len();
+        if mail.push_bytes <= DEFERRED_BYTES_MAX {
+            mail.messages.push(Message::Push(Push { clients: vec![mail.client], ..push.clone() }));
+        }
+    }
+}
