@@ -23,6 +23,7 @@ mod rounds;
 mod setup;
 mod supervisor;
 mod switchovers;
+mod uncommitted;
 mod workload;
 mod world;
 

@@ -2,7 +2,7 @@
 
 use super::connection::field;
 use super::faults::Fault;
-use super::setup::PORT;
+use super::setup::{PORT, Shard};
 use super::world::{Checked, Violation, World, require};
 use crate::kernel::HostId;
 use crate::kernel::network::address_of;
@@ -14,7 +14,8 @@ use std::time::Duration;
 const BOUND: Duration = Duration::from_secs(30);
 
 impl World<'_> {
-    /// Recovers a shard from a voter that was stopped. In a cluster, it has missed a migration, and cannot reach the new owner.
+    /// Recovers a shard from a voter that was stopped. In a cluster, it has missed an export or an import, and cannot reach the
+    /// other shard.
     pub(super) async fn recover_needlessly(
         &self,
         primary: HostId,
@@ -25,7 +26,12 @@ impl World<'_> {
         let survivor = self.pick(&others().collect::<Vec<_>>());
         self.round.borrow_mut().push(format!("{:?} from {survivor}", Fault::FalseRecovery));
         self.history.borrow_mut().is_strict = false;
-        self.stop(survivor, self.drain_tags(primary, primaries)).await;
+        let source = self.pick(primaries);
+        if source != primary {
+            // The imported keys are lost with the other voters.
+            self.history.borrow_mut().excuse_since(Duration::ZERO);
+        }
+        self.stop(survivor, self.drain_tags(source, primaries)).await;
         let recovery = async {
             self.elections.borrow_mut().forget_terms();
             self.within(BOUND, async || {
@@ -73,7 +79,22 @@ impl World<'_> {
     pub(super) async fn abandon_shard(&self, primary: HostId, primaries: &[HostId]) -> Checked {
         self.round.borrow_mut().push(format!("{:?} of {primary}", Fault::LostShard));
         let new_owner = primaries.iter().copied().find(|&node| node != primary).unwrap_or(primary);
-        let (lost, mut ids) = (self.setup.shard_of(primary).nodes(), Vec::new());
+        let lost = self.setup.shard_of(primary).nodes();
+        self.reassign_slots(primary, new_owner).await?;
+        self.converge().await?;
+        for &tag in self.setup.tags() {
+            let owner = self.discover(self.setup.admin(), new_owner, tag).await;
+            if owner.is_some_and(|node| lost.contains(&node)) {
+                return Err(Violation::Safety(format!("the returned shard has taken {tag} back")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Assigns the slots of `primary` to `new_owner` while its shard is stopped, and then reconnects it. Returns their ranges.
+    async fn reassign_slots(&self, primary: HostId, new_owner: HostId) -> Checked<String> {
+        let lost = self.setup.shard_of(primary).nodes();
+        let mut ids = Vec::new();
         for &node in &lost {
             ids.push(self.query(node, "CLUSTER MYID").await);
         }
@@ -107,13 +128,59 @@ impl World<'_> {
         for &node in &lost {
             self.insist(new_owner, &format!("CLUSTER MEET {} {PORT}", address_of(node))).await?;
         }
-        self.converge().await?;
-        for &tag in self.setup.tags() {
-            let owner = self.discover(self.setup.admin(), new_owner, tag).await;
-            if owner.is_some_and(|node| lost.contains(&node)) {
-                return Err(Violation::Safety(format!("the returned shard has taken {tag} back")));
-            }
+        Ok(ranges.join(" "))
+    }
+
+    /// Assigns the slots of a stopped shard to an asynchronous one. Neither a restart nor a failover may end the contest.
+    pub(super) async fn contest_slots(&self, contact: HostId, primaries: &[HostId]) -> Checked {
+        let (tag, primary) = self.draw_tag(contact).await;
+        self.round.borrow_mut().push(format!("{:?} of {primary}", Fault::ContestedSlots));
+        let new_owner = primaries.iter().copied().find(|&node| node != primary).unwrap_or(primary);
+        let returned = self.setup.shard_of(primary);
+        let other = self.setup.shard_of(new_owner);
+        self.has_load.set(false);
+        self.insist(new_owner, "LOSSLESS DISABLE").await?;
+        self.configure(&other.members, "appendfsync always").await?;
+        let ranges = self.reassign_slots(primary, new_owner).await?;
+        let value = self.now().as_millis().to_string();
+        self.insist(new_owner, &format!("SET {tag}newer {value}")).await?;
+        self.await_contest(returned).await?;
+        self.sleep(1_000).await;
+        let restart = async {
+            let delay = || self.sleep(self.pick(&[0, 3_000]));
+            join_all(returned.nodes().into_iter().map(|node| self.cut_power(node, delay()))).await;
+            self.await_contest(returned).await.is_ok()
         }
-        Ok(())
+        .shared();
+        join_all(other.nodes().into_iter().map(|node| self.stop(node, restart.clone()))).await;
+        if !restart.await {
+            return Err(Violation::Safety("a restart has ended the contest".to_owned()));
+        }
+        let owner = self
+            .within(BOUND, async || {
+                let owner = self.check_shard(other).await?;
+                let reply = self.query(owner, &format!("GET {tag}newer")).await;
+                require(reply == value, || format!("the newer key is not served: {reply}"))?;
+                Ok(owner)
+            })
+            .await?;
+        let outdated = self.await_contest(returned).await?;
+        self.insist(outdated, &format!("CLUSTER DELSLOTSRANGE {ranges}")).await?;
+        self.elections.borrow_mut().forget_terms();
+        self.insist(owner, &Self::bootstrap(other)).await?;
+        self.configure(&other.members, "appendfsync always").await
+    }
+
+    /// Returns the primary of `shard`, once it reports contested slots.
+    async fn await_contest(&self, shard: &Shard) -> Checked<HostId> {
+        self.within(BOUND, async || {
+            let primary = self.find_primary(shard).await.unwrap_or(shard.members[0]);
+            let status = self.query(primary, "INFO lossless").await;
+            require(!field(&status, "lossless_contested_slots").is_empty(), || {
+                format!("node {primary} reports no contest")
+            })?;
+            Ok(primary)
+        })
+        .await
     }
 }

@@ -81,6 +81,10 @@ pub enum Fault {
     FalseRecovery,
     /// The slots of a lossless shard are assigned to another, and it then returns
     LostShard,
+    /// The same with an asynchronous new owner, which is down while the returned shard restarts
+    ContestedSlots,
+    /// A primary cannot reach its voters, and nothing outside the group may observe its writes
+    UncommittedWrite,
     /// All voters restart at other addresses
     Relocation,
     /// An active-active region is cut off from one or all others, in one or both directions
@@ -119,7 +123,8 @@ impl Fault {
     pub(super) fn applies_to(self, topology: Topology) -> bool {
         match self {
             Fault::Conversion | Fault::Relocation => topology == Topology::LosslessGroup,
-            Fault::LostShard => topology == Topology::LosslessCluster,
+            Fault::UncommittedWrite => topology.is_all_lossless(),
+            Fault::LostShard | Fault::ContestedSlots => topology == Topology::LosslessCluster,
             Fault::ShortStall | Fault::Restart | Fault::FalseRecovery => topology.is_all_lossless(),
             Fault::Outage | Fault::Switchover => topology.is_plain(),
             Fault::Reconfiguration => {
@@ -133,6 +138,7 @@ impl Fault {
     pub(super) fn is_round(self) -> bool {
         use Fault::{Conversion, FalseRecovery, LostShard, Relocation, Restart, ShortStall};
         matches!(self, Conversion | ShortStall | Restart | FalseRecovery | LostShard | Relocation)
+            || matches!(self, Fault::ContestedSlots | Fault::UncommittedWrite)
             || matches!(self, Fault::Outage | Fault::Switchover | Fault::Eviction)
     }
 
@@ -259,7 +265,7 @@ impl World<'_> {
     }
 
     /// Returns the paths between a node and other hosts, in both directions.
-    fn paths(
+    pub(super) fn paths(
         node: HostId,
         others: impl Iterator<Item = HostId>,
     ) -> impl Iterator<Item = (HostId, HostId)> {

@@ -55,6 +55,8 @@ impl World<'_> {
                 Fault::Relocation => self.relocate(primary).await?,
                 Fault::FalseRecovery => self.recover_needlessly(primary, &primaries).await?,
                 Fault::LostShard => self.abandon_shard(primary, &primaries).await?,
+                Fault::ContestedSlots => self.contest_slots(primary, &primaries).await?,
+                Fault::UncommittedWrite => self.write_uncommitted(primary).await?,
                 // No node can detect this, so the others must be intact.
                 Fault::OldDisk => {
                     self.run_round(None, &[(Fault::OldDisk, self.draw_node(primary))]).await?;
