@@ -19,6 +19,7 @@ use crate::command::CommandEntry;
 use crate::connections::blocking::Waiter;
 use crate::connections::session::{ReplyMode, Session};
 use crate::error::{CommandError, CommandResult};
+use crate::memory::buffers::growth_bytes;
 use crate::memory::usage::{balance, purge, used_memory};
 use crate::node::Node;
 pub use limits::{Exceeded, REPLY_BYTES};
@@ -37,6 +38,8 @@ const UNMEASURED_BYTES_MAX: usize = 64 << 10;
 const REPLY_BYTES_PER_BYTE: usize = 4;
 /// The size from which an outgrown reply buffer is returned to the operating system at once.
 const PURGED_BYTES_MIN: usize = 64 << 20;
+/// By how much the reply writer typically overestimates the size of an element.
+const ELEMENT_SLACK_BYTES: usize = 24;
 /// The steps between two checks.
 const STEPS_PER_CHECK: usize = 4_096;
 
@@ -68,7 +71,11 @@ struct Meter {
     unchecked_value_bytes: Cell<usize>,
     /// The memory that the process was last found to have room for.
     confirmed_bytes: Cell<usize>,
+    /// The reservations for intermediate results, and for the spare capacity of the reply buffer.
     reservation: RefCell<Option<Uncounted>>,
+    buffer_reservation: RefCell<Option<Uncounted>>,
+    /// See [`Budget::needed_bytes`].
+    needed_bytes: Cell<usize>,
     /// The memory of the process without this command. It is read on demand.
     other_bytes: OnceCell<usize>,
     steps: Cell<usize>,
@@ -173,6 +180,8 @@ impl<'a> Budget<'a> {
         let meter = self.meter();
         let working_bytes = meter.working_bytes().saturating_add(bytes);
         self.admit(working_bytes.saturating_add(meter.reply_bytes.get()))?;
+        // A vector that grows is copied, so there must be room for as much again.
+        self.confirm_room(working_bytes)?;
         self.exempt(working_bytes);
         Ok(())
     }
@@ -195,8 +204,28 @@ impl<'a> Budget<'a> {
         if bytes <= UNCHECKED_BYTES_MAX {
             self.status()
         } else {
-            self.admit_reply(bytes, 0).map(drop)
+            self.admit_reply(bytes, 0)?;
+            self.confirm_room(bytes)
         }
+    }
+
+    /// Checks the replies of a transaction, which begin at `start`. Leaves room for a short reply or an error after them.
+    #[inline]
+    pub(crate) fn check_replies(&self, buffer: &mut Vec<u8>, start: usize) -> Result<(), Exceeded> {
+        if buffer.len() - start > UNCHECKED_BYTES_MAX {
+            self.admit_reply(buffer.len() - start, 0)?;
+            if buffer.capacity() - buffer.len() < UNMEASURED_BYTES_MAX {
+                let len = buffer.len() + UNMEASURED_BYTES_MAX;
+                self.enlarge(buffer, len, len + len / 2)?;
+            }
+        }
+        self.status()
+    }
+
+    /// After [`Exceeded::ProcessMemory`], estimates the free memory with which the command would have succeeded.
+    pub(crate) fn needed_bytes(&self) -> usize {
+        let bytes = self.meter().needed_bytes.get();
+        bytes.saturating_add(bytes / 16)
     }
 
     /// Returns `bytes` as a length if the command may allocate that much for a value that it stores. The admission check
@@ -256,18 +285,84 @@ impl<'a> Budget<'a> {
         let removable_bytes =
             if is_replying { REPLY_BYTES_PER_BYTE * meter.other_bytes() } else { 0 };
         let limit = limit.saturating_add(removable_bytes);
-        let left = limit.checked_sub(bytes).ok_or_else(|| self.exceed(Exceeded::memory(limit)))?;
-        if bytes > meter.confirmed_bytes.get() && bytes > self.node.levels().unreserved() {
+        limit.checked_sub(bytes).ok_or_else(|| self.exceed(Exceeded::memory(limit)))
+    }
+
+    /// Returns the level of the process up to which the command gets `bytes`, or `None` if they need no reservation.
+    fn level_for(&self, bytes: usize) -> Option<u64> {
+        let command = self.command.filter(|_| bytes > UNCHECKED_BYTES_MAX)?;
+        let levels = self.node.levels();
+        let is_replying = self.meter().reply_start.get().is_some();
+        let has_priority =
+            command.flags.has(Flag::Write) && (is_replying || !command.may_allocate());
+        let level = if has_priority { levels.last_resort() } else { levels.grantable() };
+        (bytes > levels.unreserved()).then_some(level)
+    }
+
+    /// Checks that the process has room for `bytes` more.
+    fn confirm_room(&self, bytes: usize) -> Result<(), Exceeded> {
+        let meter = self.meter();
+        if bytes > meter.confirmed_bytes.get()
+            && let Some(level) = self.level_for(bytes)
+        {
             meter.reservation.take();
-            // A buffer that grows is copied, so there must be room for as much again.
             let reservation = self
                 .node
-                .reserve_memory(bytes)
-                .ok_or_else(|| self.exceed(Exceeded::ProcessMemory))?;
+                .reserve_below(level, bytes)
+                .ok_or_else(|| self.run_out(bytes.saturating_add(meter.reply_bytes.get())))?;
             meter.reservation.replace(Some(reservation));
             meter.confirmed_bytes.set(bytes + bytes / 8);
         }
-        Ok(left)
+        Ok(())
+    }
+
+    /// Records that the process has no room for `bytes` in addition to the intermediate results.
+    #[cold]
+    fn run_out(&self, bytes: usize) -> Exceeded {
+        let meter = self.meter();
+        meter.needed_bytes.set(bytes.saturating_add(meter.working_bytes()));
+        self.exceed(Exceeded::ProcessMemory)
+    }
+
+    /// Enlarges the reply buffer to hold `len` bytes, and about `capacity` if the process has room.
+    fn enlarge(&self, buffer: &mut Vec<u8>, len: usize, capacity: usize) -> Result<(), Exceeded> {
+        let meter = self.meter();
+        // The earlier replies of a pipeline must not make a short one fail.
+        let is_short =
+            meter.reply_bytes.get() <= UNCHECKED_BYTES_MAX && len <= 2 * UNCHECKED_BYTES_MAX;
+        let mut is_ample = true;
+        let mut capacity = capacity;
+        if !is_short && let Some(level) = self.level_for(len) {
+            meter.reservation.take();
+            meter.buffer_reservation.take();
+            let least_bytes = growth_bytes(buffer.len(), len);
+            let reservation =
+                self.node.reserve_below(level, least_bytes).ok_or_else(|| self.run_out(len))?;
+            is_ample = self.node.has_ample_room(capacity);
+            let most = (buffer.len() + least_bytes).saturating_add(self.node.free_bytes());
+            // A buffer that could not move again takes all that is left.
+            if capacity + growth_bytes(capacity, 0) > most {
+                capacity = most;
+            }
+            reservation.raise(capacity - buffer.len());
+            meter.buffer_reservation.replace(Some(reservation));
+        }
+        meter.buffer_bytes.set(capacity);
+        self.exempt(self.reply_input_bytes());
+        self.unmetered(|| {
+            if is_ample {
+                return buffer.try_reserve_exact(capacity - buffer.len());
+            }
+            self.node.enlarge_buffer(buffer, capacity);
+            Ok(())
+        })
+        .map_err(|_| self.run_out(len))
+    }
+
+    /// Returns the size of the intermediate results that the reply is written from. What a write has allocated by then is data.
+    fn reply_input_bytes(&self) -> usize {
+        let writes = self.command.is_some_and(|command| command.flags.has(Flag::Write));
+        if writes { 0 } else { self.meter().working_bytes() }
     }
 
     /// Like [`Budget::admit`], for a reply and the intermediate results that it is written from.
@@ -303,24 +398,21 @@ impl Limit for Budget<'_> {
         }
         let meter = self.meter();
         let reply_bytes = len.saturating_sub(*meter.reply_start.get_or_init(|| buffer.len()));
-        // What a write has allocated by the time that it replies is data.
-        let writes = self.command.is_some_and(|command| command.flags.has(Flag::Write));
-        let working_bytes = if writes { 0 } else { meter.working_bytes() };
-        let Ok(left) = self.admit_reply(reply_bytes, working_bytes) else { return false };
+        let Ok(left) = self.admit_reply(reply_bytes, self.reply_input_bytes()) else {
+            // The dropped elements show how much another attempt needs.
+            let dropped_bytes = bytes.saturating_sub(ELEMENT_SLACK_BYTES);
+            meter.needed_bytes.update(|total| total.saturating_add(dropped_bytes));
+            return false;
+        };
         // The earlier replies of a transaction count too, so that its buffer grows geometrically.
         let spare_bytes = left.max((len - reply_bytes) / 2);
         let (old, most) = (buffer.capacity(), len.saturating_add(spare_bytes));
         // A buffer near the limit would be copied again, which takes twice the limit.
         let capacity = if 3 * old > most { most } else { len.max(2 * old) };
         meter.reply_bytes.set(reply_bytes);
-        meter.buffer_bytes.set(capacity);
-        self.exempt(working_bytes);
-        let before = balance();
-        if buffer.try_reserve_exact(capacity - buffer.len()).is_err() {
-            self.exceed(Exceeded::ProcessMemory);
+        if self.enlarge(buffer, len, capacity).is_err() {
             return false;
         }
-        meter.baseline.update(|baseline| baseline + (balance() - before));
         if old >= PURGED_BYTES_MIN {
             purge();
         }

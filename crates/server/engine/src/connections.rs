@@ -8,6 +8,7 @@ pub mod client;
 pub mod copies;
 mod coverage;
 pub mod fan_out;
+pub mod frame;
 pub mod key_read;
 pub mod login;
 pub mod loops;

@@ -24,6 +24,7 @@ pub fn tick(node: &Arc<Node>) {
     let used = node.memory().usage().confirm();
     node.telemetry().stats().record_memory(used.unsigned_abs());
     node.measure_memory();
+    node.expire_loan();
     defrag::pass::tick(node);
     let limit = node.memory().process().data_limit_bytes().cast_signed();
     if limit > 0 && used > limit && node.removes_keys() {

@@ -25,7 +25,7 @@ use crate::role::pause::Extent;
 use acl::Context;
 use base::HELLO_CHANNEL;
 use keyspace::Slot;
-use spec::{CommandSpec, EndpointRoute, Flag};
+use spec::{CommandSpec, EndpointRoute, Flag, KeyFlag};
 
 /// A bit set of admission checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -109,6 +109,9 @@ pub const RESUBSCRIBING: u32 = 1 << 26;
 /// The voters of this lossless primary cannot apply or store some writes.
 pub const VOTER_LIMITS: u32 = 1 << 27;
 
+/// The process has reached its ceiling, and nothing will free memory. Each thread evaluates this itself.
+pub const EXHAUSTED: u32 = 1 << 30;
+
 /// This node may not have all writes that other primaries have confirmed, or is merging their data.
 pub const CATCHING_UP: u32 = 1 << 28;
 
@@ -145,7 +148,7 @@ const ORDER: [(u32, CheckFn); 14] = [
     (NO_PRIMARY, lossless::require_primary),
     (REDIRECT, redirect_to_primary),
     (FAILED | RESIGNED, |_| Err(CommandError::Failed)),
-    (MEMORY, |_| Err(CommandError::OutOfMemory)),
+    (MEMORY | EXHAUSTED, |_| Err(CommandError::OutOfMemory)),
     (DISK, |_| Err(CommandError::Misconf)),
     (FILE, |case| Err(case.node.persistence().append_only().refusal())),
     (VOTER_LIMITS, lossless::check_limits),
@@ -228,7 +231,24 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
     if !flags.has(Flag::AllowBusy) {
         gates |= BUSY;
     }
-    GateSet(gates)
+    GateSet(gates | when(write && may_allocate(spec), EXHAUSTED))
+}
+
+/// Returns whether a write can add data. That is assumed unless its row shows that it only deletes.
+fn may_allocate(spec: &CommandSpec) -> bool {
+    let flags = spec.flag_set();
+    let deletes = spec.keys.iter().all(|key| key.flags.contains(&KeyFlag::Delete));
+    flags.has(Flag::DenyOom)
+        || flags.has(Flag::AddsData)
+        || !(deletes || flags.has(Flag::FreesMemory))
+}
+
+impl CommandEntry {
+    /// Returns whether the command is a write that can add data.
+    #[inline]
+    pub(crate) fn may_allocate(&self) -> bool {
+        self.gates.0 & EXHAUSTED != 0
+    }
 }
 
 /// The result of the admission checks.

@@ -1,9 +1,12 @@
 //! Memory management: measuring usage, evicting keys, freeing in the background and defragmenting.
 
 mod background;
+pub mod buffers;
 pub mod cold_store;
 pub mod defrag;
+pub mod demand;
 pub mod evict;
+mod kernel;
 pub mod lazyfree;
 pub mod pressure;
 pub mod process;

@@ -445,7 +445,7 @@ impl Node {
         self.role.log().is_full()
             || self.persistence.append_only().awaits_rewrite()
             || self.persistence.snapshot_queues().are_full()
-            || self.data.keyspace().observer_load.is_full()
+            || self.has_index_backlog()
     }
 
     /// Passes new log data to the AOF writer and to replicas. Writers call this once per event loop iteration, not per

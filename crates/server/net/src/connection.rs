@@ -10,9 +10,12 @@ use engine::budget::Uncounted;
 use engine::connections::client::line::REPLY_BUFFER_BYTES;
 use engine::connections::client::registry::Clients;
 use engine::large_values::{SHARED_BYTES_MIN, SharedBytes};
+use engine::memory::demand::Demand;
 use engine::role::barrier::Hold;
-use engine::{Node, Session};
+use engine::{CommandEntry, Node, Session};
 use resp::request::Parser;
+use resp::skipper::Skipper;
+use socket2::SockRef;
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -47,6 +50,8 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 const PARTS_MAX: usize = 32;
 /// A connection is not read while it has more unexecuted input than this.
 const HELD_INPUT_BYTES: usize = 1 << 20;
+/// The spare capacity with which no read moves the input buffer, even with TLS.
+const READ_SPARE_BYTES: usize = 160 << 10;
 
 /// The reason why a connection is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +73,21 @@ pub(crate) enum Suspension {
     /// Memory is short or the client is a forwarder, and it must read its replies first. Its input is still received, because
     /// it may not read before it has sent all requests.
     Unread,
+    /// The next request waits until the process has memory for it.
+    Memory,
+    /// The request that is arriving does not fit into the process, and is dropped.
+    Skipping,
+}
+
+/// A request that has been deferred because the process had no memory for it.
+#[derive(Debug)]
+pub(crate) struct DeferredRequest {
+    pub(crate) demand: Demand,
+    pub(crate) command: Option<&'static CommandEntry>,
+    /// The length of the request in the input.
+    pub(crate) len: usize,
+    /// The number of commands that the client had run before.
+    pub(crate) number: u64,
 }
 
 /// A client connection.
@@ -90,7 +110,7 @@ pub(crate) struct Connection {
     pub(crate) sent: usize,
     /// Bytes passed to the driver or the TLS layer that are not yet known to have reached the socket.
     pub(crate) in_flight: usize,
-    /// Whether `in_flight` is a value of the keyspace.
+    /// Whether `in_flight` is a value of the keyspace or a shared message.
     pub(crate) is_in_flight_shared: bool,
     /// Exempts the unread replies from `maxmemory`.
     pub(crate) uncounted: Option<Uncounted>,
@@ -132,8 +152,14 @@ pub(crate) struct Connection {
     pub(crate) keeps_input: bool,
     /// Whether the driver was told to leave the input in the socket, because large arguments are arriving.
     pub(crate) reads_directly: bool,
-    /// The length of the input when the large argument that is arriving was last checked against the memory of the process.
-    checked_len: usize,
+    /// The memory that the input buffer needs before the socket is read again.
+    pub(crate) input_demand: Option<Box<Demand>>,
+    /// The request of [`Suspension::Memory`], which is retained in case that it is deferred again.
+    pub(crate) deferred: Option<Box<DeferredRequest>>,
+    /// The progress of [`Suspension::Skipping`].
+    pub(crate) skipper: Option<Box<Skipper>>,
+    /// The limit on the unsent bytes in the socket.
+    socket_bytes_max: Option<u32>,
     /// Whether the driver of a stalled thread may refer to the socket, so that closing it would not disconnect the peer.
     pub(crate) needs_shutdown: bool,
     /// The number of the stall during which a replaced driver holds `in_flight`. Nothing is sent until that has ended.
@@ -176,7 +202,10 @@ impl Connection {
             soft_since: None,
             keeps_input: false,
             reads_directly: false,
-            checked_len: 0,
+            input_demand: None,
+            deferred: None,
+            skipper: None,
+            socket_bytes_max: None,
             needs_shutdown: false,
             stalled_send: None,
             input_peak: 0,
@@ -231,6 +260,7 @@ impl Connection {
             self.discard_consumed();
             match missing_bytes {
                 Some(bytes) => self.input.reserve_exact(bytes + OPTIONS_BYTES),
+                None if self.input.capacity() - self.input.len() >= READ_SPARE_BYTES => {}
                 None => self.input.reserve(self.input.len().clamp(READ_BYTES, READ_BYTES_MAX)),
             }
         }
@@ -243,20 +273,47 @@ impl Connection {
         Some(end.saturating_sub(self.input.len()).max(1))
     }
 
-    /// Returns the missing bytes of a large argument when it starts, and whenever the input has doubled.
-    #[inline]
-    pub(crate) fn unchecked_argument_bytes(&mut self) -> Option<usize> {
-        let (missing_bytes, len) = (self.missing_bytes(), self.input.len());
-        if missing_bytes.is_some() && (self.checked_len..2 * self.checked_len).contains(&len) {
+    /// Returns the capacity that a large input buffer needs before the next read, if it must grow.
+    pub(crate) fn needed_capacity(&self) -> Option<usize> {
+        let bytes = self.missing_bytes().unwrap_or(0) + READ_SPARE_BYTES;
+        let len = self.input.len() - self.consumed;
+        if self.input.capacity() - len >= bytes {
             return None;
         }
-        self.checked_len = if missing_bytes.is_some() { len } else { 0 };
-        missing_bytes
+        Some(len + (bytes + READ_BYTES).max(len / 4))
     }
 
-    /// Returns whether a large argument is arriving, or has arrived since the last housekeeping.
+    /// Replaces the buffers of a connection that has to wait by ones without spare capacity. Offsets stay valid.
+    pub(crate) fn compact(&mut self, pool: &mut Pool) {
+        if self.input.capacity() == READ_BYTES && self.input.len() <= READ_BYTES / 4 {
+            let exact = self.input.clone();
+            pool.give(&mut self.input);
+            self.input = exact;
+        }
+        if self.output.is_empty() {
+            pool.give(&mut self.output);
+        }
+    }
+
+    /// Limits the unsent bytes that the socket accepts, or restores the default of the kernel.
+    pub(crate) fn limit_socket(&mut self, bytes_max: Option<u32>) {
+        if std::mem::replace(&mut self.socket_bytes_max, bytes_max) != bytes_max {
+            // A Unix socket rejects the option, and has a small buffer.
+            let _ = SockRef::from(&self.socket).set_tcp_notsent_lowat(bytes_max.unwrap_or(0));
+        }
+    }
+
+    /// Makes closing the socket free its buffer. Otherwise the kernel retains that while the peer does not read.
+    pub(crate) fn reset_on_close(&self) {
+        // After a failure, the memory is only freed later.
+        let _ = SockRef::from(&self.socket).set_linger(Some(std::time::Duration::ZERO));
+    }
+
+    /// Returns whether a large argument or request is arriving, or has arrived since the last housekeeping.
     pub(crate) fn has_large_input(&self) -> bool {
-        self.missing_bytes().is_some() || self.reads_directly && self.input_peak >= LARGE_BYTES
+        self.missing_bytes().is_some()
+            || self.input.len() - self.parsed > HELD_INPUT_BYTES
+            || self.reads_directly && self.input_peak >= LARGE_BYTES
     }
 
     /// Takes the input buffer if the next request, which ends at `end`, is large and the last one parsed.
@@ -286,14 +343,33 @@ impl Connection {
     /// Completes the bulk string whose header ends the output.
     #[cold]
     pub(crate) fn append_shared(&mut self, contents: SharedBytes) {
-        self.queue.push(Chunk::Owned(self.output[std::mem::take(&mut self.sent)..].to_vec()));
-        self.queue.push(Chunk::Shared(contents, 0));
-        self.output.clear();
+        self.append_chunk(Chunk::Shared(contents, 0));
         self.output.extend_from_slice(b"\r\n");
     }
 
+    /// Appends `chunk` to the output without a copy.
+    pub(crate) fn append_chunk(&mut self, chunk: Chunk) {
+        self.queue_output();
+        if self.sent < self.output.len() {
+            self.queue.push(Chunk::Owned(self.output[self.sent..].to_vec()));
+        }
+        self.queue.push(chunk);
+        self.output.clear();
+        self.sent = 0;
+    }
+
+    /// Appends a reply that another thread has written. A large one is not copied.
+    pub(crate) fn append_reply(&mut self, mut reply: Vec<u8>) {
+        if reply.len() > ITERATION_OUTPUT_BYTES && self.forwarding.is_none() {
+            reply.shrink_to_fit();
+            self.append_chunk(Chunk::Owned(reply));
+        } else {
+            self.next_output().extend_from_slice(&reply);
+        }
+    }
+
     /// Moves the unexecuted input to the front of the buffer.
-    fn discard_consumed(&mut self) {
+    pub(crate) fn discard_consumed(&mut self) {
         if self.consumed > 0 {
             self.input.drain(..self.consumed);
             self.parsed -= self.consumed;
@@ -341,11 +417,12 @@ impl Connection {
         is_first
     }
 
-    /// Returns whether reading is suspended because too much input is waiting for the server to execute it.
+    /// Returns whether reading is suspended because too much input is waiting to be executed, or more does not fit.
     pub(crate) fn is_input_throttled(&self) -> bool {
-        self.input.len() - self.consumed > HELD_INPUT_BYTES
-            && !matches!(self.hold, Suspension::Blocked | Suspension::Unread)
-            && self.parser.is_between_requests()
+        self.input_demand.is_some()
+            || self.input.len() - self.consumed > HELD_INPUT_BYTES
+                && !matches!(self.hold, Suspension::Blocked | Suspension::Unread)
+                && self.parser.is_between_requests()
     }
 
     /// Writes pending output, up to the limit per iteration. An error is fatal for the connection.
@@ -530,6 +607,9 @@ impl Connection {
         if let Some(state) = self.forwarding.as_mut().filter(|_| is_idle) {
             state.rest();
         }
+        if self.input.is_empty() {
+            self.deferred = None;
+        }
         if self.input.capacity() == 0 {
             return;
         }
@@ -539,7 +619,10 @@ impl Connection {
             self.keeps_input = false;
         } else if is_idle {
             self.input.shrink_to_fit();
-        } else if self.input.capacity() > GROWN_BYTES && self.missing_bytes().is_none() {
+        } else if self.input.capacity() > GROWN_BYTES
+            && self.missing_bytes().is_none()
+            && self.input.len() - self.consumed <= HELD_INPUT_BYTES
+        {
             self.input.shrink_to(peak.max(READ_BYTES));
         }
     }

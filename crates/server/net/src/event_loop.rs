@@ -20,6 +20,7 @@ mod mail;
 mod moves;
 mod output;
 mod probation;
+mod shortage;
 mod slow_command;
 mod spare;
 mod unread;
@@ -77,6 +78,7 @@ impl<'n> LoopState<'n> {
     ) -> LoopState<'n> {
         let (home, node) = (&threads.home, &threads.node);
         worker.large_values.is_reply_taken = true;
+        worker.enable_deferral();
         let loops = home.handles.len();
         LoopState {
             threads,

@@ -1,6 +1,7 @@
 //! Queues the replies that a peer has not read yet, in chunks. Appending moves no existing chunk, and a chunk is freed
 //! as soon as it is sent. Chunks have no spare capacity.
 
+use engine::connections::frame::Frame;
 use engine::large_values::SharedBytes;
 use std::collections::VecDeque;
 use std::ops::Deref;
@@ -20,13 +21,15 @@ pub(crate) enum Chunk {
     Owned(Vec<u8>),
     /// A large value of the keyspace, from this offset on.
     Shared(SharedBytes, usize),
+    /// A message for several subscribers, from this offset on.
+    Message(Frame, usize),
 }
 
 impl Chunk {
     fn owned_bytes(&self) -> usize {
         match self {
             Chunk::Owned(bytes) => bytes.len(),
-            Chunk::Shared(..) => 0,
+            Chunk::Shared(..) | Chunk::Message(..) => 0,
         }
     }
 
@@ -37,7 +40,7 @@ impl Chunk {
                 bytes.drain(..count);
                 bytes.shrink_to_fit();
             }
-            Chunk::Shared(_, start) => *start += count,
+            Chunk::Shared(_, start) | Chunk::Message(_, start) => *start += count,
         }
     }
 }
@@ -48,6 +51,7 @@ impl Deref for Chunk {
     fn deref(&self) -> &[u8] {
         match self {
             Chunk::Owned(bytes) => bytes,
+            Chunk::Message(frame, start) => frame.get(*start..).unwrap_or_default(),
             Chunk::Shared(bytes, start) => bytes.get(*start..).unwrap_or_default(),
         }
     }
@@ -74,13 +78,14 @@ impl OutputQueue {
 
     /// Returns the memory of the encoded replies, without the shared values.
     pub(crate) fn owned_bytes(&self) -> usize {
-        self.owned_bytes
+        self.owned_bytes + self.chunks.capacity() * size_of::<Chunk>()
     }
 
     /// Returns the memory in use, in bytes. A shared value is divided among its references.
     pub(crate) fn memory(&self) -> usize {
         let of_others = self.chunks.iter().take(DIVIDED_CHUNKS_MAX).map(|chunk| match chunk {
             Chunk::Owned(_) => 0,
+            Chunk::Message(frame, _) => chunk.len() - chunk.len() / frame.references(),
             Chunk::Shared(bytes, _) => chunk.len() - chunk.len() / bytes.references(),
         });
         self.len + self.sent - of_others.sum::<usize>()

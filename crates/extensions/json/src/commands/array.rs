@@ -10,7 +10,7 @@ use crate::print::Style;
 use crate::store;
 use crate::value::{Container, DEPTH_LIMIT};
 use engine::{Args, Command, CommandError, CommandResult, Context};
-use spec::{Arg, CommandSpec};
+use spec::{Arg, CommandSpec, Flag};
 
 const VALUES: Arg = Arg::bytes("json").multiple();
 const NOT_AN_ARRAY: &str = "not an array";
@@ -56,6 +56,7 @@ pub(super) const POP: Command = Command {
             Arg::bytes("format").token("FORMAT").optional(),
             Arg::block("path_index", &[PATH, Arg::integer("index").optional()]).optional(),
         ],
+        flags: &[Flag::Write, Flag::FreesMemory],
         ..WRITE
     },
     run: pop,
@@ -68,6 +69,7 @@ pub(super) const TRIM: Command = Command {
         summary: "Trims the arrays at a path to an inclusive range.",
         complexity: LINEAR,
         args: &[KEY, PATH, Arg::integer("start"), Arg::integer("stop")],
+        flags: &[Flag::Write, Flag::FreesMemory],
         ..WRITE
     },
     run: trim,

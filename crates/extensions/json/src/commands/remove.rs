@@ -11,11 +11,12 @@ use crate::store;
 use crate::value::{Container, Value};
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
-use spec::{CommandSpec, ReplyShape};
+use spec::{CommandSpec, Flag, ReplyShape};
 
 const ROW: CommandSpec = CommandSpec {
     complexity: "O(N), where N is the size of the values that the path visits or removes.",
     reply: &[ReplyShape::Integer("The number of values that were affected.")],
+    flags: &[Flag::Write, Flag::FreesMemory],
     ..WRITE
 };
 

@@ -126,7 +126,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             name: "cf.del",
             summary: "Deletes one copy of an item from a cuckoo filter.",
             complexity: LOOKUP,
-            flags: &[Flag::Write, Flag::Fast],
+            flags: &[Flag::Write, Flag::Fast, Flag::FreesMemory],
             args: KEY_ITEM,
             reply: &[ReplyShape::Any("1 if a copy was deleted, and otherwise 0.")],
             ..WRITE
@@ -138,7 +138,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             name: "cf.compact",
             summary: "Moves the items of a cuckoo filter to older sub-filters, and frees empty ones.",
             complexity: "O(N), where N is the size of the filter.",
-            flags: &[Flag::Write],
+            flags: &[Flag::Write, Flag::FreesMemory],
             ..WRITE
         },
     ),

@@ -46,23 +46,32 @@ impl Merge {
 }
 
 impl Contents {
-    /// Returns the parts that should be merged next.
-    pub(super) fn merge_candidate(&self, load: Load) -> Option<Range<usize>> {
+    /// Returns the parts that should be merged next. Only a single part can need more than `bytes_max` for that.
+    pub(super) fn merge_candidate(&self, load: Load, bytes_max: usize) -> Option<Range<usize>> {
         let ratio = if load == Load::Scan { SCAN_WASTE_RATIO } else { WASTE_RATIO };
         let is_raw = |part: &Part| part.is_sealed && !part.segment.is_packed;
         let is_wasteful =
             |part: &Part| part.deleted_count > WASTE_MIN && part.deleted_count * ratio > part.len();
         // Raw segments come first, because queries can leave many small ones.
-        let due =
-            self.parts.iter().position(is_raw).or_else(|| self.parts.iter().position(is_wasteful));
+        let find = |is_due: &dyn Fn(&Part) -> bool, bytes_max: usize| {
+            self.parts
+                .iter()
+                .position(|part| is_due(part) && part.segment.merge_bytes() <= bytes_max)
+        };
+        // A part that may have to wait for memory must not delay the others.
+        let due = [bytes_max, usize::MAX].into_iter().find_map(|bytes_max| {
+            find(&is_raw, bytes_max).or_else(|| find(&is_wasteful, bytes_max))
+        });
         let Some(mut first) = due else {
             return (0..self.parts.len())
                 .filter(|_| load == Load::Idle)
-                .find_map(|at| self.idle_merge(at));
+                .find_map(|at| self.idle_merge(at, bytes_max));
         };
         let (mut end, mut live) = (first + 1, self.parts[first].live());
+        let mut fits = self.size_check(first, bytes_max);
         while let Some(next) =
             self.parts.get(end).filter(|next| is_raw(next) && live + next.live() <= DOCUMENTS_MAX)
+            && fits(next)
         {
             (end, live) = (end + 1, live + next.live());
         }
@@ -70,6 +79,7 @@ impl Contents {
         while let Some(before) = first.checked_sub(1).map(|at| self.parts[at].live())
             && before <= 2 * live.max(WASTE_MIN)
             && before + live <= DOCUMENTS_MAX
+            && fits(&self.parts[first - 1])
         {
             (first, live) = (first - 1, live + before);
         }
@@ -78,16 +88,27 @@ impl Contents {
 
     /// Returns the part `first` and the successors that fit into it, if that merge has enough changes to pay for it.
     /// Each segment has its own copy of the common terms.
-    fn idle_merge(&self, first: usize) -> Option<Range<usize>> {
+    fn idle_merge(&self, first: usize, bytes_max: usize) -> Option<Range<usize>> {
+        let mut fits = self.size_check(first, bytes_max);
         let base = &self.parts[first];
         let (mut end, mut live) = (first + 1, base.live());
         let mut changes = if base.segment.is_packed { base.deleted_count } else { base.len() };
         while let Some(next) =
             self.parts.get(end).filter(|next| live + next.live() <= DOCUMENTS_MAX)
+            && fits(next)
         {
             (end, live, changes) = (end + 1, live + next.live(), changes + next.len());
         }
         (changes > IDLE_CHANGES_MIN && changes * WASTE_RATIO > live).then_some(first..end)
+    }
+
+    /// Returns a function that adds a part to the merge of part `first`, and returns whether that is within `bytes_max`.
+    fn size_check(&self, first: usize, bytes_max: usize) -> impl FnMut(&Part) -> bool {
+        let mut bytes = self.parts[first].segment.merge_bytes();
+        move |part| {
+            bytes += part.segment.merge_bytes();
+            bytes <= bytes_max
+        }
     }
 
     /// Estimates the memory of deleted documents, which merges and graph repairs will free.
@@ -102,8 +123,8 @@ impl Contents {
 
 impl Writer {
     /// Plans the next merge.
-    pub(super) fn plan_merge(&mut self, load: Load) -> Option<Merge> {
-        let parts = self.contents.merge_candidate(load)?;
+    pub(super) fn plan_merge(&mut self, load: Load, bytes_max: usize) -> Option<Merge> {
+        let parts = self.contents.merge_candidate(load, bytes_max)?;
         if !self.contents.parts[parts.end - 1].is_sealed {
             self.seal();
         }

@@ -2,6 +2,7 @@
 
 use super::compaction::Load;
 use super::scan::scan;
+use super::segment::Segment;
 use super::view::SCAN_BATCH_BYTES;
 use super::{Applied, Index, Statistics, saved_graph};
 use crate::clock::{Clock, Thread};
@@ -14,6 +15,8 @@ use std::sync::Arc;
 const TURN_US: u64 = 10_000;
 /// The size of the changes that a scan queues at startup, when no query waits for them.
 const BUILD_BATCH_BYTES: usize = 1 << 20;
+/// The memory for a merge in a full process, where small segments must not accumulate.
+const MERGE_BYTES_MIN: usize = 128 << 10;
 /// The number of nodes that are unlinked from a graph while queries wait for the lock.
 const UNLINKS_MAX: usize = 8;
 /// What each unlinked vector beyond the limit adds to the backlog at which writers wait. That stops the writers of all
@@ -145,13 +148,17 @@ impl Index {
         has_worked
     }
 
-    /// Performs one merge. Returns whether one was due.
+    /// Performs one merge. Returns false if none is due, or the process has no memory for it yet.
     fn merge_segments(&self, node: &Node, load: Load) -> bool {
-        let is_due = self.applied.read().writer.contents.merge_candidate(load).is_some();
-        let Some(merge) = is_due.then(|| self.applied.write().writer.plan_merge(load)).flatten()
+        let bytes_max = node.background_bytes_max().min(node.free_bytes().max(MERGE_BYTES_MIN));
+        let is_due = self.applied.read().writer.contents.merge_candidate(load, bytes_max).is_some();
+        let Some(merge) =
+            is_due.then(|| self.applied.write().writer.plan_merge(load, bytes_max)).flatten()
         else {
             return false;
         };
+        let bytes = merge.segments().map(Segment::merge_bytes).sum();
+        let Some(_reservation) = node.reserve_for_background(bytes) else { return false };
         // The old segments exist next to the new one, until the last query has finished. That must not cause evictions.
         merge.segments().for_each(|segment| segment.retire(&self.load));
         let segment = merge.build();

@@ -193,6 +193,14 @@ impl Segment {
         merged
     }
 
+    /// Estimates the memory that merging the segment takes: the sorted terms, and a result that is copied as it grows.
+    pub(super) fn merge_bytes(&self) -> usize {
+        const SORTED_BYTES: usize = 32;
+        let tags: usize = self.columns.iter().map(|column| column.tags.len()).sum();
+        let copies = if self.is_packed { 2 } else { 1 };
+        copies * self.heap_bytes() + SORTED_BYTES * (self.words.len() + tags + self.len())
+    }
+
     /// Returns the size of the keys and of the other properties of the documents.
     pub(crate) fn table_bytes(&self) -> usize {
         let numbers = [&self.slots, &self.lengths, &self.frequencies, &self.scores];

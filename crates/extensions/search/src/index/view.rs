@@ -316,6 +316,7 @@ impl Index {
             .flat_map(|writer| &writer.contents.parts)
             .for_each(|part| part.segment.retire(&self.load));
         applied.writer.analyzer.configure(node.settings());
+        applied.writer.merge_bytes_max = node.background_bytes_max();
         applied.apply(&changes);
         if !changes.is_empty() {
             self.touch();

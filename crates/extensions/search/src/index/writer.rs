@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// The number of documents at which a segment stops growing.
 const GROWING_DOCUMENTS_MAX: usize = 16_384;
+/// How often the size of a growing segment is checked.
+const DOCUMENTS_PER_CHECK: usize = 8;
 /// The size up to which a growing segment is copied if a snapshot has it. A larger one stops growing.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 
@@ -21,6 +23,8 @@ pub(super) struct Writer {
     pub(super) contents: Arc<Contents>,
     pub(super) documents: Documents,
     pub(super) analyzer: Analyzer,
+    /// A segment stops growing before merging it would take more memory than this.
+    pub(super) merge_bytes_max: usize,
 }
 
 impl Writer {
@@ -109,10 +113,15 @@ impl Writer {
         let can_grow = |part: &Part| {
             let is_cheap =
                 || Arc::strong_count(&part.segment) == 1 || part.heap_bytes() <= COPIED_BYTES_MAX;
+            let is_mergeable = || {
+                !part.len().is_multiple_of(DOCUMENTS_PER_CHECK)
+                    || part.segment.merge_bytes() <= self.merge_bytes_max / 2
+            };
             !part.is_sealed
                 && part.len() < GROWING_DOCUMENTS_MAX
                 && part.segment.columns.len() == fields
                 && is_cheap()
+                && is_mergeable()
         };
         // Only a private copy of the contents shows whether a snapshot has the segment.
         if !Arc::make_mut(&mut self.contents).parts.last().is_some_and(can_grow) {

@@ -41,7 +41,7 @@ pub(super) const DELETERULE: Command = command(
     CommandSpec {
         name: "ts.deleterule",
         summary: "Deletes a compaction rule. The destination retains its samples.",
-        flags: &[Flag::Write, Flag::FollowsLinks],
+        flags: &[Flag::Write, Flag::FollowsLinks, Flag::FreesMemory],
         categories: &[Category::Fast],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update]),

@@ -80,6 +80,7 @@ pub(super) const VREM: Command = Command {
 
         args: &[KEY, ELEMENT],
         reply: &[ReplyShape::Any("Whether the element was removed.")],
+        flags: &[Flag::Write, Flag::FreesMemory],
         ..WRITE
     },
     run: vrem,

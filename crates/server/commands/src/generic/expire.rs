@@ -79,7 +79,7 @@ pub const PERSIST: Command = Command {
         since: "2.2.0",
         group: Group::Generic,
         summary: "Removes the expiry of a key.",
-        flags: &[Flag::Write, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast, Flag::FreesMemory],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key")],
         reply: &[ReplyShape::Integer(

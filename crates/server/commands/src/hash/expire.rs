@@ -92,7 +92,7 @@ pub const HPERSIST: Command = Command {
     spec: CommandSpec {
         name: "hpersist",
         summary: "Removes the expiry of fields.",
-        flags: &[Flag::Write, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast, Flag::FreesMemory],
         args: &[Arg::key("key"), FIELDS],
         reply: &[ReplyShape::Array(
             "For each field: -2 if it does not exist, -1 if it has no expiry, 1 if the expiry was removed.",

@@ -14,7 +14,7 @@ pub const XACK: Command = Command {
         group: Group::Stream,
         summary: "Acknowledges entries, which removes them from the group's pending entries list.",
         complexity: "O(log N) per ID, where N is the number of pending entries in the group.",
-        flags: &[Flag::Write, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast, Flag::FreesMemory],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::bytes("group"), Arg::bytes("id").multiple()],
         reply: &[ReplyShape::Integer("The number of pending entries acknowledged.")],

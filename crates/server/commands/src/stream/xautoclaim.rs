@@ -20,7 +20,7 @@ pub const XAUTOCLAIM: Command = Command {
         group: Group::Stream,
         summary: "Transfers pending entries that have been idle for a minimum time to a consumer.",
         complexity: "O(1) for a small COUNT.",
-        flags: &[Flag::Write, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast, Flag::AddsData],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[
             Arg::key("key"),

@@ -14,8 +14,6 @@ use spec::{Arg, ArgKind, Flag, Group};
 pub const REPLY_BYTES: usize = 512 << 20;
 /// The total size of the values that one command may create in advance.
 pub(super) const VALUE_BYTES_MAX: usize = 4 << 30;
-/// The memory of an extension's command, however low `maxmemory` is.
-const EXTENSION_BYTES_MIN: usize = 64 << 20;
 /// The memory and the work that each byte of input adds to a budget.
 const BYTES_PER_INPUT_BYTE: usize = 8;
 const STEPS_PER_INPUT_BYTE: usize = 32;
@@ -69,11 +67,8 @@ pub(super) fn memory_bytes(
         return length(configured);
     }
     let repeats = command.flags.has(Flag::RunsQueued) || is_repeatable(command.command.spec.args);
-    let bytes = match (is_extension(command), node.settings().maxmemory.count()) {
-        (true, maxmemory @ 1..) => length(maxmemory / 2).max(EXTENSION_BYTES_MIN),
-        (false, _) if !repeats => usize::MAX,
-        _ => REPLY_BYTES + other_bytes,
-    };
+    let bytes =
+        if repeats || is_extension(command) { REPLY_BYTES + other_bytes } else { usize::MAX };
     bytes.saturating_add(input_bytes.saturating_mul(BYTES_PER_INPUT_BYTE))
 }
 
@@ -100,8 +95,9 @@ pub(super) fn output_bytes(node: &Node) -> usize {
 /// Returns the memory that is free for a new value. A replica refuses only what its host cannot hold.
 pub(super) fn free_value_bytes(node: &Node, is_replayed: bool) -> usize {
     let used = usage::used_memory();
-    let in_process = node.levels().ceiling().saturating_sub(used);
-    let maxmemory = node.memory().process().data_limit_bytes();
+    let process_bytes = if is_replayed { used } else { used.max(node.process_bytes()) };
+    let in_process = node.levels().ceiling().saturating_sub(process_bytes);
+    let maxmemory = node.memory().process().maxmemory_bytes();
     let evictable = match node.settings().maxmemory_policy.get() {
         MaxmemoryPolicy::Noeviction => 0,
         _ => maxmemory / EVICTION_DIVISOR,

@@ -17,6 +17,11 @@ impl Uncounted {
         Uncounted { total, bytes: bytes.into() }
     }
 
+    /// Returns the size of the exemption.
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
     /// Lowers the exemption to at most `bytes`.
     pub fn lower(&mut self, bytes: usize) {
         let removed = self.bytes.get_mut().saturating_sub(bytes);

@@ -474,7 +474,7 @@ impl ClientInfo {
 
     /// Returns the number of commands executed.
     #[inline]
-    pub(crate) fn commands(&self) -> u64 {
+    pub fn commands(&self) -> u64 {
         self.commands.get()
     }
 

@@ -4,6 +4,7 @@
 //! reached their output buffer limit. Other messages are always accepted, because each cause queues at most one.
 
 use crate::connections::blocking::Waiter;
+use crate::connections::frame::Frame;
 use crate::connections::pubsub::Kind;
 use crate::connections::session::Session;
 use crate::outcome::Outcome;
@@ -16,6 +17,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 
 /// The maximum bytes of undelivered pushes in one mailbox.
 pub const MAILBOX_BYTES_MAX: usize = 256 << 20;
+/// A shorter message is always copied to its recipients.
+const SHARED_BYTES_MIN: usize = 512;
+/// The size of a message, and of its copies for one event loop, from which it is shared.
+const COPIED_BYTES_MAX: usize = 16 << 10;
+const COPIES_BYTES_MAX: usize = 256 << 10;
 
 /// The reason why a connection receives a push.
 #[derive(Clone, Debug)]
@@ -47,12 +53,20 @@ pub struct Push {
     /// The reason for the push.
     pub via: Via,
     /// As RESP2 (an array).
-    pub resp2: Arc<[u8]>,
+    pub resp2: Frame,
     /// As RESP3 (a push).
-    pub resp3: Arc<[u8]>,
+    pub resp3: Frame,
 }
 
 impl Push {
+    /// Returns whether the recipients refer to one copy. For a short message or a few recipients, copies are faster.
+    pub fn is_shared(&self) -> bool {
+        let len = self.resp2.len();
+        len >= SHARED_BYTES_MIN
+            && (len >= COPIED_BYTES_MAX || len * self.clients.len() >= COPIES_BYTES_MAX)
+            && matches!(self.via, Via::Subscription(..))
+    }
+
     fn len_bytes(&self) -> usize {
         self.resp2.len() + self.clients.len() * size_of::<u64>()
     }
@@ -177,7 +191,8 @@ impl Mailbox {
                 }
                 Message::Push(push) => {
                     queue.push_bytes += push.len_bytes();
-                    let in_transit_bytes = push.len_bytes() * (1 + push.clients.len());
+                    let copies = if push.is_shared() { 1 } else { push.clients.len() };
+                    let in_transit_bytes = push.len_bytes() + push.resp2.len() * copies;
                     queue.in_transit_bytes += in_transit_bytes;
                     self.in_transit_bytes.fetch_add(in_transit_bytes, Ordering::Relaxed);
                     queue.messages.push_back(Message::Push(push));
@@ -274,8 +289,9 @@ mod tests {
     use super::*;
 
     fn push(clients: &[u64], len: usize) -> Message {
-        let bytes: Arc<[u8]> = vec![0; len].into();
-        let (name, resp3) = (Arc::clone(&bytes), Arc::clone(&bytes));
+        let bytes = Frame::from(vec![0; len]);
+        let name = Arc::default();
+        let resp3 = bytes.clone();
         let (clients, via) = (clients.to_vec(), Via::Subscription(Kind::Channel, name));
         Message::Push(Push { clients, via, resp2: bytes, resp3 })
     }

@@ -17,13 +17,13 @@
 
 use crate::connections::client::ClientInfo;
 use crate::connections::client::registry::Clients;
+use crate::connections::frame::Frame;
 use crate::connections::loops::Loops;
 use crate::connections::mailbox::{Message, Push, Via};
 use base::HostPort;
 use conf::Settings;
 use resp::reply::{Protocol, Writer};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The announced maximum duration of a failover, in seconds.
@@ -97,7 +97,7 @@ impl Maintenance {
     ) {
         let id = self.next_id();
         let [with_endpoint, without_endpoint] =
-            [true, false].map(|has_endpoint| Arc::<[u8]>::from(encode(notice, id, has_endpoint)));
+            [true, false].map(|has_endpoint| Frame::from(encode(notice, id, has_endpoint)));
         for client in clients
             .all()
             .iter()
@@ -106,7 +106,7 @@ impl Maintenance {
             let has_endpoint = matches!(notice, Notice::Moving(primary)
                 if Route::of(client, settings).is_some_and(|route| route.leads_to(primary)));
             let bytes = if has_endpoint { &with_endpoint } else { &without_endpoint };
-            let (resp2, resp3) = (Arc::default(), Arc::clone(bytes));
+            let (resp2, resp3) = (Frame::default(), bytes.clone());
             let (clients, via) = (vec![client.id], Via::Maintenance);
             loops.send(client, Message::Push(Push { clients, via, resp2, resp3 }));
         }

@@ -5,6 +5,7 @@
 
 use crate::args::{OwnedRequest, Request};
 use crate::connections::client::ClientFlag;
+use crate::connections::frame::Frame;
 use crate::connections::loops::Loops;
 use crate::connections::mailbox::{Message, Push, Via};
 use crate::connections::session::Session;
@@ -12,7 +13,6 @@ use base::lock::{Mutex, Rank};
 use resp::inline::quote;
 use spec::{CommandSpec, Flag};
 use std::fmt::Write;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The monitoring connections.
@@ -60,13 +60,13 @@ impl Monitors {
     }
 
     /// Sends `line` to all monitors.
-    pub(crate) fn send(&self, loops: &Loops, line: &Arc<[u8]>) {
+    pub(crate) fn send(&self, loops: &Loops, line: &Frame) {
         let clients = self.clients.lock();
         for (index, mailbox) in loops.mailboxes().iter().enumerate() {
             let here = clients.iter().filter(|(_, home)| *home == index);
             let ids: Vec<u64> = here.map(|(id, _)| *id).collect();
             if !ids.is_empty() {
-                let (resp2, resp3) = (Arc::clone(line), Arc::clone(line));
+                let (resp2, resp3) = (line.clone(), line.clone());
                 let push = Push { clients: ids, via: Via::Monitor, resp2, resp3 };
                 mailbox.send(Message::Push(push));
             }
@@ -79,7 +79,7 @@ pub(crate) fn line_of(
     session: &Session,
     command: &CommandSpec,
     request: Request<'_>,
-) -> Option<Arc<[u8]>> {
+) -> Option<Frame> {
     let flags = command.flag_set();
     let is_shown = !flags.has(Flag::SkipMonitor) || flags.has(Flag::RunsScript);
     if flags.has(Flag::Admin) || !is_shown {

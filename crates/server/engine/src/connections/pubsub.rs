@@ -4,6 +4,7 @@
 //! registry lock, so all subscribers see messages in the same order.
 
 use crate::connections::client::{ClientFlag, ClientInfo};
+use crate::connections::frame::Frame;
 use crate::connections::loops::Loops;
 use crate::connections::mailbox::{Message, Push, Via};
 use crate::connections::resubscription::{Resubscriptions, Summary};
@@ -381,8 +382,9 @@ fn deliver(
     kind: Kind,
     words: &[&[u8]],
 ) -> usize {
-    let encode = |protocol| -> Arc<[u8]> {
-        let mut out = Vec::new();
+    let encode = |protocol| -> Frame {
+        // The capacity includes the framing, so that a large message is not moved.
+        let mut out = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
         let mut writer = Writer::new(&mut out, protocol);
         writer.push(words.len());
         for word in words {
@@ -398,7 +400,7 @@ fn deliver(
             receivers().filter(|one| one.home == index).map(|one| one.id).collect();
         if !clients.is_empty() {
             let via = Via::Subscription(kind, Arc::clone(&name));
-            let (resp2, resp3) = (Arc::clone(&resp2), Arc::clone(&resp3));
+            let (resp2, resp3) = (resp2.clone(), resp3.clone());
             mailbox.send(Message::Push(Push { clients, via, resp2, resp3 }));
         }
     }

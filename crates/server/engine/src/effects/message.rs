@@ -5,13 +5,13 @@
 
 use super::Effects;
 use crate::args::Request;
+use crate::connections::frame::Frame;
 use crate::connections::monitor;
 use crate::connections::session::Session;
 use crate::node::Node;
 use base::HELLO_CHANNEL;
 use cluster::wire::Publication;
 use spec::CommandSpec;
-use std::sync::Arc;
 
 /// A Pub/Sub message from a client.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +63,7 @@ impl<'a> Message<'a> {
 #[derive(Debug)]
 pub(super) enum Deferred {
     Publication(Publication),
-    MonitorLine(Arc<[u8]>),
+    MonitorLine(Frame),
 }
 
 impl Deferred {

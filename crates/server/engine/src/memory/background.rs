@@ -1,13 +1,54 @@
 //! Admits background work that adds data. No client command precedes it, so nothing else checks `maxmemory` for it.
 
+use super::demand::{Demand, Supply};
 use super::evict;
+use crate::budget::Uncounted;
 use crate::node::Node;
 use conf::MaxmemoryPolicy;
 
 /// The fraction of `maxmemory` by which background work may exceed it.
 const EXCESS_DIVISOR: u64 = 16;
+/// An upper estimate of the memory that indexing takes for each byte of queued changes.
+const INDEX_BYTES_PER_BYTE: u64 = 16;
 
 impl Node {
+    /// Returns the memory that one step of background work can expect, even when the data has reached its limit.
+    pub fn background_bytes_max(&self) -> usize {
+        let process = self.memory().process();
+        let levels = self.levels();
+        let data_bytes = match process.maxmemory_bytes() {
+            0 => process.resident_bytes(),
+            bytes => bytes,
+        };
+        let bytes = (levels.critical().saturating_sub(data_bytes) / 2).max(levels.unit());
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Reserves `bytes` for a step of background work. If that fails, starts to make room for a later attempt.
+    pub fn reserve_for_background(&self, bytes: usize) -> Option<Uncounted> {
+        if bytes <= self.levels().unreserved() {
+            return Some(Uncounted::new(self, 0));
+        }
+        match Demand::new(bytes).poll(self, 0) {
+            Supply::Ready(reservation) => Some(reservation),
+            Supply::Pending | Supply::Refused => None,
+        }
+    }
+
+    /// Returns whether writers must wait until indexes have applied the queued changes, which cannot be refused later.
+    #[inline]
+    pub(crate) fn has_index_backlog(&self) -> bool {
+        const UNCHECKED_BYTES_MAX: usize = 64 << 10;
+        let load = &self.data().keyspace().observer_load;
+        load.backlog_bytes() > UNCHECKED_BYTES_MAX
+            && (load.is_full() || !self.can_index(load.backlog_bytes()))
+    }
+
+    #[cold]
+    fn can_index(&self, bytes: usize) -> bool {
+        self.process_bytes() + INDEX_BYTES_PER_BYTE * bytes as u64 <= self.levels().ceiling()
+    }
+
     /// Returns whether background work, such as building an index, may allocate more. Starts the evictions that it needs.
     pub fn has_memory_for_background(&self) -> bool {
         let (usage, maxmemory) =

@@ -102,6 +102,19 @@ impl Defrag {
         }
     }
 
+    /// Returns the part of `sparse_bytes` that a pass can probably free.
+    pub(super) fn reclaimable_bytes(&self, sparse_bytes: u64) -> u64 {
+        let remaining_bytes = self.remaining_bytes.fetch_min(sparse_bytes, Ordering::Relaxed);
+        if self.is_possible() { sparse_bytes.saturating_sub(remaining_bytes) } else { 0 }
+    }
+
+    /// Requests an urgent pass.
+    pub(super) fn request(&self, resident_bytes: u64) {
+        if self.is_possible() {
+            self.urgent_bytes.store(resident_bytes, Ordering::Relaxed);
+        }
+    }
+
     /// Returns the resident memory above which writers must wait.
     pub(crate) fn resident_bytes_max(&self, levels: Levels) -> u64 {
         /// The share that writers get at once, in shards.

@@ -20,6 +20,7 @@ use crate::pipeline::Worker;
 use crate::role::last_writes::Written;
 use conf::MaxmemoryPolicy;
 use keyspace::{DbId, StoredEntry};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The maximum number of candidates in a pool.
 const POOL_MAX: usize = 16;
@@ -32,6 +33,8 @@ const UNVERIFIED_BYTES_MAX: u64 = 256 << 10;
 const VERIFIED_US: u64 = 1_000;
 /// How long a thread does not look for cold keys after it has found none that the policy may evict.
 const COLD_RETRY_US: u64 = 100_000;
+/// How long no memory is lent after no key could be evicted for a loan.
+const LOAN_RETRY_US: u64 = 5_000_000;
 
 /// The result of an attempt to free memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -312,9 +315,12 @@ impl Worker<'_> {
         if is_in_import_mode
             || node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction
         {
-            return EvictionResult::None;
+            return fail_eviction(node);
         }
-        self.evict(over)
+        match self.evict(over) {
+            EvictionResult::None => fail_eviction(node),
+            result => result,
+        }
     }
 
     /// Evicts the excess that the writes of other primaries have caused, even while the node is catching up with them.
@@ -417,8 +423,16 @@ fn with_listener_buffers(node: &Node, limit: i64) -> i64 {
     limit.saturating_add_unsigned(buffered)
 }
 
+/// Returns the result for data above its limit that cannot be evicted. No write is refused because of a loan.
+#[cold]
+fn fail_eviction(node: &Node) -> EvictionResult {
+    let process = node.memory().process();
+    process.unlendable_until_us.store(base::clock::monotonic_us() + LOAN_RETRY_US, Relaxed);
+    if process.end_loan() { EvictionResult::Waiting } else { EvictionResult::None }
+}
+
 /// Returns whether this node may evict keys now.
-fn evicts(node: &Node) -> bool {
+pub(super) fn evicts(node: &Node) -> bool {
     node.settings().maxmemory_policy.get() != MaxmemoryPolicy::Noeviction && node.removes_keys()
 }
 
@@ -427,6 +441,8 @@ fn evicts(node: &Node) -> bool {
 pub(super) fn transient_bytes(node: &Node) -> u64 {
     not_counted(node).saturating_sub(node.settings().repl_backlog_size.count())
         + node.memory().usage().request_bytes()
+        + node.memory().process().reserved_bytes.load(Relaxed) as u64
+        + node.memory().process().socket_bytes.load(Relaxed)
         + node.memory().lazyfree().pending_bytes()
 }
 

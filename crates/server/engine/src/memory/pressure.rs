@@ -7,8 +7,10 @@
 //! |---|---|
 //! | 28 | Clients with many unread replies wait. A full sync does not hold a second dataset |
 //! | 29 | Defragmentation runs, and writers are paced to its progress. No `maxmemory` applies above this level |
-//! | 30 | Large requests are refused, background work pauses, and the largest clients are disconnected |
-//! | 31 | Writers wait while buffers drain. Then keys are evicted, or writes are refused |
+//! | 30 | Index builds pause |
+//! | 30.75 | A large request waits while [room is made](super::demand) for it, or is refused |
+//! | 31 | The largest clients are disconnected. Writers wait while buffers drain. Then keys are evicted, or every write that can allocate is refused |
+//! | 31.25 | Such writes also fail inside a running script or transaction |
 //!
 //! The kernel counts resident pages, which the allocator's counters do not show. A thread therefore measures them whenever it has
 //! allocated a small part of what is left, so that no rate of writes can outrun the measurements.
@@ -58,15 +60,18 @@ impl Pressure {
         levels: Levels,
         used_bytes: u64,
         client_bytes: u64,
-        push_bytes: impl FnOnce() -> u64,
+        transit_bytes: impl FnOnce() -> u64,
     ) -> Pressure {
         if used_bytes <= levels.high() {
             return Pressure::Low;
         }
+        if used_bytes <= levels.ceiling() {
+            return Pressure::High;
+        }
         let excess_bytes = used_bytes.saturating_sub(levels.critical());
-        // If the data takes the rest, disconnecting the last clients would not help. Undelivered pushes count toward
-        // their share, because they can fill the process up to its ceiling before they are copied to the clients.
-        let share = levels.unit().saturating_sub(push_bytes()).max(levels.unit() / 4);
+        // If the data takes the rest, disconnecting the last clients would not help. Undelivered pushes and socket buffers
+        // count toward their share.
+        let share = levels.unit().saturating_sub(transit_bytes()).max(levels.unit() / 4);
         let allowed = client_bytes.saturating_sub(excess_bytes).max(share);
         if client_bytes <= allowed {
             return Pressure::High;
@@ -92,7 +97,10 @@ impl Node {
     pub(crate) fn update_data_limit(&self) {
         let maxmemory = self.settings().maxmemory.count();
         let bytes = if maxmemory == 0 { 0 } else { maxmemory.min(self.data_bytes_max()) };
-        let before = self.memory().process().data_limit_bytes.swap(bytes, Relaxed);
+        let before = self.memory().process().maxmemory_bytes.swap(bytes, Relaxed);
+        if bytes != before {
+            self.memory().process().end_loan();
+        }
         if bytes < maxmemory && bytes != before && !self.is_staging() {
             tracing::warn!(
                 "maxmemory and repl-backlog-size are too high for the memory limit of the process ({} MB), so the data is \
@@ -125,7 +133,7 @@ impl Node {
     /// Returns the size above which a replication or snapshot buffer must spill to disk.
     pub fn buffer_bytes_max(&self) -> u64 {
         let levels = self.levels();
-        match self.memory().process().data_limit_bytes() {
+        match self.memory().process().maxmemory_bytes() {
             0 => u64::MAX,
             data_bytes => (data_bytes / BUFFER_MAXMEMORY_DIVISOR)
                 .min(levels.critical().saturating_sub(data_bytes) / 4)
@@ -136,8 +144,26 @@ impl Node {
     /// Returns the current pressure. Requires [`gates::LIMITED`], because only then do all threads publish their allocations.
     pub fn memory_pressure(&self) -> Pressure {
         self.room();
-        let client_bytes = self.connections().clients().memory() as u64;
-        Pressure::of(self.levels(), self.process_bytes(), client_bytes, || evict::push_bytes(self))
+        let process = self.memory().process();
+        let levels = self.levels();
+        // Sockets and the spare capacity of buffers fill without an allocation.
+        if process.is_tight()
+            && base::clock::monotonic_us() >= process.measured_us.load(Relaxed) + INSPECTION_US
+        {
+            self.measure_memory();
+        }
+        let pressure = |used_bytes| {
+            let client_bytes = self.connections().clients().memory() as u64;
+            let transit_bytes = || evict::push_bytes(self) + process.socket_bytes.load(Relaxed);
+            Pressure::of(levels, used_bytes, client_bytes, transit_bytes)
+        };
+        match pressure(self.process_bytes()) {
+            Pressure::Critical(_) => {}
+            estimate => return estimate,
+        }
+        // No client is disconnected for pages that are unused or were never written.
+        self.measure_until(|| process.resident_bytes() <= levels.ceiling());
+        pressure(process.resident_bytes().max(levels.ceiling()))
     }
 
     /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`. Usually costs three comparisons. Also keeps
@@ -145,14 +171,13 @@ impl Node {
     #[inline]
     pub fn watch_memory(&self) -> Option<Pressure> {
         self.room();
-        self.memory().process().is_tight.load(Relaxed).then(|| self.memory_pressure())
+        self.memory().process().is_tight().then(|| self.memory_pressure())
     }
 
     /// Returns whether the process has no room for state that clients can do without.
     #[inline]
     pub fn is_memory_critical(&self) -> bool {
-        self.memory().process().is_tight.load(Relaxed)
-            && self.process_bytes() > self.levels().critical()
+        self.memory().process().is_tight() && self.process_bytes() > self.levels().grantable()
     }
 
     /// Returns whether the process has room for `bytes` more right now.
@@ -169,18 +194,54 @@ impl Node {
     /// Reserves `bytes` for a request that is about to allocate them, or returns `None` if the process has no room. The caller
     /// drops the reservation before it makes the next.
     pub(crate) fn reserve_memory(&self, bytes: usize) -> Option<Uncounted> {
-        let (process, levels) = (self.memory().process(), self.levels());
-        let reservation = Uncounted::add_to(Arc::clone(&process.reserved_bytes), bytes);
-        let reserved_bytes = process.reserved_bytes.load(Relaxed) as u64;
-        let fits = || self.process_bytes().saturating_add(reserved_bytes) <= levels.critical();
+        let reservation = self.try_reserve(bytes);
+        self.memory().process().refused_requests.add(reservation.is_none().into());
+        reservation
+    }
+
+    /// Reserves `bytes` for a request that can wait if the process has no room.
+    pub fn try_reserve(&self, bytes: usize) -> Option<Uncounted> {
+        self.reserve_below(self.levels().grantable(), bytes)
+    }
+
+    /// Reserves `bytes` unless the process would exceed `level`.
+    pub(crate) fn reserve_below(&self, level: u64, bytes: usize) -> Option<Uncounted> {
+        let reserved_bytes = &self.memory().process().reserved_bytes;
+        let fits = |bytes: usize| self.committed_bytes().saturating_add(bytes as u64) <= level;
+        self.measure_until(|| fits(bytes));
+        // Another thread may reserve at the same time.
+        fits(bytes)
+            .then(|| Uncounted::add_to(Arc::clone(reserved_bytes), bytes))
+            .filter(|_| fits(0))
+    }
+
+    /// Returns the memory that requests can still reserve, as of the last measurement.
+    pub fn free_bytes(&self) -> usize {
+        let bytes = self.levels().grantable().saturating_sub(self.committed_bytes());
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the memory that is in use or reserved. Data counts before its pages are written, unlike buffers.
+    pub(crate) fn committed_bytes(&self) -> u64 {
+        let process = self.memory().process();
+        let data_bytes = self.process_bytes().saturating_sub(self.memory().usage().request_bytes());
+        data_bytes.max(process.resident_bytes()) + process.reserved_bytes.load(Relaxed) as u64
+    }
+
+    /// Returns whether a running script or transaction must stop adding data. Usually costs two comparisons.
+    #[inline]
+    pub(crate) fn is_exhausted(&self) -> bool {
+        let fits = || self.memory().process().resident_bytes() <= self.levels().last_resort();
+        self.room() != Room::Enough && !fits()
+    }
+
+    /// Measures the memory, and does so again without the unused pages unless it `fits`.
+    fn measure_until(&self, fits: impl Fn() -> bool) {
         self.measure_memory();
         if !fits() {
             usage::purge();
             self.measure_memory();
         }
-        let is_granted = fits();
-        process.refused_requests.add((!is_granted).into());
-        is_granted.then_some(reservation)
     }
 
     /// Waits while the process is freeing memory. For threads that add data without admission checks, outside a request batch.
@@ -254,7 +315,8 @@ impl Node {
         if self.active_gates() & gates::LIMITED == 0 && estimate.age_us() > INSPECTION_US {
             estimate.confirm();
         }
-        let mut resident_bytes = usage::anonymous_bytes();
+        let kernel_bytes = self.measure_kernel(levels, now_us);
+        let mut resident_bytes = usage::anonymous_bytes() + kernel_bytes;
         if resident_bytes > levels.reclaim()
             && now_us >= process.inspected_us.load(Relaxed) + INSPECTION_US
         {
@@ -262,7 +324,7 @@ impl Node {
             estimate.confirm();
             if usage::dirty_bytes() >= levels.unit() / 4 {
                 usage::purge();
-                resident_bytes = usage::anonymous_bytes();
+                resident_bytes = usage::anonymous_bytes() + kernel_bytes;
             }
             self.memory().defrag().consider(levels, resident_bytes, self.data().is_loading());
         }
@@ -271,14 +333,15 @@ impl Node {
         process.overhead_bytes.store(resident_bytes.saturating_sub(allocated), Relaxed);
         process.measured_us.store(now_us, Relaxed);
         // Event loops copy their pushes to the clients regardless of the room, so publishers must wait before that.
-        let committed_bytes = resident_bytes + evict::push_bytes(self);
+        let committed_bytes =
+            resident_bytes + evict::push_bytes(self) + process.reserved_bytes.load(Relaxed) as u64;
         let is_full = committed_bytes > self.memory().defrag().resident_bytes_max(levels);
         if is_full && !process.is_full() {
             process.full_since_us.store(now_us, Relaxed);
             process.write_pauses.add(1);
         }
         process.is_full.store(is_full, Relaxed);
-        process.is_tight.store(resident_bytes > levels.reclaim(), Relaxed);
+        process.is_tight.store(resident_bytes > levels.high(), Relaxed);
         process.is_claimed.store(false, Relaxed);
         // Many threads may allocate their step at the same time.
         let step_bytes = levels.ceiling().saturating_sub(committed_bytes) / 32;
@@ -290,6 +353,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connections::frame::Frame;
     use crate::connections::mailbox::{Mailbox, Message, Push, Via};
 
     #[test]
@@ -298,8 +362,9 @@ mod tests {
         node.settings().maxmemory_process.set(64 << 30);
         let mailbox = Arc::new(Mailbox::new(Box::new(|| ())));
         node.connections().loops().set(vec![Arc::clone(&mailbox)]);
-        let bytes: Arc<[u8]> = vec![0; 64 << 20].into();
-        let (clients, resp3) = ((0..1_024).collect(), Arc::clone(&bytes));
+        let bytes = Frame::from(vec![0; 64 << 20]);
+        let clients = (0..1_024).collect();
+        let resp3 = bytes.clone();
         mailbox.send(Message::Push(Push { clients, via: Via::Monitor, resp2: bytes, resp3 }));
         assert_eq!(node.check_room(true), Room::Soon);
         mailbox.take();
@@ -312,8 +377,8 @@ mod tests {
         for (used, clients, expected) in [
             (1400, 1000, Pressure::Low),
             (1401, 1000, Pressure::High),
-            (1500, 1000, Pressure::High),
-            (1530, 1000, Pressure::Critical(970)),
+            (1550, 1000, Pressure::High),
+            (1560, 1000, Pressure::Critical(940)),
             (1590, 80, Pressure::Critical(50)),
             (1590, 50, Pressure::High),
         ] {

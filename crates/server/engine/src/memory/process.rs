@@ -32,6 +32,16 @@ impl Levels {
         self.0 - 2 * self.unit()
     }
 
+    /// Returns the level up to which requests get memory.
+    pub(crate) fn grantable(self) -> u64 {
+        self.ceiling() - self.unit() / 4
+    }
+
+    /// Returns the level up to which work may continue that has already changed data, or that frees memory.
+    pub(crate) fn last_resort(self) -> u64 {
+        self.ceiling() + self.unit() / 4
+    }
+
     pub(crate) fn ceiling(self) -> u64 {
         self.0 - self.unit()
     }
@@ -53,13 +63,23 @@ pub(crate) enum Room {
 #[derive(Debug, Default)]
 pub struct ProcessMemory {
     /// `maxmemory`, or less if the process cannot hold that much.
+    pub(super) maxmemory_bytes: AtomicU64,
+    /// Like `maxmemory_bytes`, without the memory that is lent to requests.
     pub(super) data_limit_bytes: AtomicU64,
+    /// The last time at which a request waited for memory.
+    pub(super) demanded_us: AtomicU64,
+    /// The time before which no memory is lent, because no key could be evicted.
+    pub(super) unlendable_until_us: AtomicU64,
+    /// What the kernel charges to the container in total and for sockets, and when that is read again.
+    pub(super) kernel_bytes: AtomicU64,
+    pub(super) socket_bytes: AtomicU64,
+    pub(super) kernel_expiry_us: AtomicU64,
     pub(super) resident_bytes: AtomicU64,
     /// The resident memory that no allocation accounts for.
     pub(super) overhead_bytes: AtomicU64,
     /// The memory that requests have reserved and may not have allocated yet.
     pub(super) reserved_bytes: Arc<AtomicUsize>,
-    /// Whether the last measurement was above the level at which clients are disconnected, or close to it.
+    /// Whether the last measurement was above the lowest level.
     pub(super) is_tight: AtomicBool,
     /// Whether the last measurement has left no room for writers.
     pub(super) is_full: AtomicBool,
@@ -80,14 +100,36 @@ pub struct ProcessMemory {
 
 impl ProcessMemory {
     /// Returns `maxmemory`, or less if the process cannot hold that much. 0 means no limit.
+    pub fn maxmemory_bytes(&self) -> u64 {
+        self.maxmemory_bytes.load(Relaxed)
+    }
+
+    /// Like [`ProcessMemory::maxmemory_bytes`], but lower while memory is [lent to requests](super::demand).
     #[inline]
     pub fn data_limit_bytes(&self) -> u64 {
         self.data_limit_bytes.load(Relaxed)
     }
 
-    /// Returns the resident memory, without the pages of files, at the last measurement.
+    /// Returns the resident memory, without the pages of files and with the charges of the kernel, at the last measurement.
     pub fn resident_bytes(&self) -> u64 {
         self.resident_bytes.load(Relaxed)
+    }
+
+    /// Returns the memory of the kernel that counts toward the limit of the process.
+    pub fn kernel_bytes(&self) -> u64 {
+        self.kernel_bytes.load(Relaxed)
+    }
+
+    /// Returns whether the process is near its limit.
+    #[inline]
+    pub fn is_tight(&self) -> bool {
+        self.is_tight.load(Relaxed)
+    }
+
+    /// Ends the loan to requests. Returns whether there was one.
+    pub(super) fn end_loan(&self) -> bool {
+        let bytes = self.maxmemory_bytes();
+        self.data_limit_bytes() != bytes && self.data_limit_bytes.swap(bytes, Relaxed) != bytes
     }
 
     /// Returns whether writers must wait or are refused.

@@ -240,7 +240,7 @@ impl MemoryUsage {
 
     /// Returns whether the event loops must continue an eviction that ran out of time.
     #[inline]
-    pub(crate) fn is_evicting(&self) -> bool {
+    pub fn is_evicting(&self) -> bool {
         self.evicting.load(Ordering::Relaxed)
     }
 

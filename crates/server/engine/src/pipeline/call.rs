@@ -97,11 +97,31 @@ impl Call<'_, '_> {
         if let Err(limit) = budget.status()
             && matches!(outcome, Outcome::Done)
         {
-            outcome =
-                self.discard_reply(start, limit, result.is_ok() && command.flags.has(Flag::Write));
+            let has_written = result.is_ok() && command.flags.has(Flag::Write);
+            outcome = self.discard_reply(start, limit, has_written);
+            if limit == Exceeded::ProcessMemory && !has_written && self.defer(command, &budget) {
+                return Outcome::Parked;
+            }
             result = Err(limit.into());
         }
         self.complete((command, request), (&result, outcome), start)
+    }
+
+    /// Returns whether a command that has run out of memory runs again later. Otherwise counts it as refused.
+    #[cold]
+    fn defer(&mut self, command: &CommandEntry, budget: &Budget<'_>) -> bool {
+        let session = &*self.session;
+        let is_request = !session.executing && !session.served && session.script_us.is_none();
+        // A subcommand without keys may have advanced a cursor.
+        let is_repeatable = if command.flags.has(Flag::Write) {
+            !self.worker.effects.has_unlogged_changes()
+        } else {
+            command.flags.has(Flag::ReadOnly) && (command.name_words == 1 || command.is_one_key)
+        };
+        let is_deferred =
+            is_request && is_repeatable && self.worker.defer_for_memory(budget.needed_bytes());
+        self.worker.node.memory().process().refused_requests.add((!is_deferred).into());
+        is_deferred
     }
 
     /// Frees the reply that begins at `start` and has exceeded `limit`. An error would be untrue for a command that
@@ -114,7 +134,10 @@ impl Call<'_, '_> {
         has_written: bool,
     ) -> Outcome {
         self.reply.truncate(start);
-        self.reply.shrink_to_fit();
+        // The later replies of a transaction need the capacity.
+        if !self.session.executing {
+            self.reply.shrink_to_fit();
+        }
         if has_written || limit == Exceeded::OutputBuffer {
             Outcome::Overflow
         } else {

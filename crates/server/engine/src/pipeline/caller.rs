@@ -1,6 +1,7 @@
 //! The script host, which checks the commands that a script calls and runs them in the script's call.
 
 use super::call::Call;
+use super::deferral::log_copies;
 use super::key_checks::{ExecutionPath, Obstacle};
 use super::prepare_with;
 use super::refusal::admissible;
@@ -29,6 +30,8 @@ use std::thread;
 pub(super) const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
 /// How long a script waits for a slot that is changing owner. The change normally takes a few milliseconds.
 const SLOT_WAIT_MAX: Millis = Millis(2_000);
+/// The size up to which a reply is passed to a script without a reservation.
+const UNRESERVED_REPLY_BYTES: usize = 256 << 10;
 
 /// The reason why a script stops early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +77,7 @@ pub(super) struct ScriptMemory {
     /// What the Lua state is about to allocate, and all that it has allocated for this script.
     reservation: Option<Uncounted>,
     exemption: Option<Uncounted>,
+    grown_bytes: usize,
     writes: usize,
     /// The approximate memory of the writes since the last check.
     unchecked_bytes: u64,
@@ -86,19 +90,29 @@ impl ScriptMemory {
     fn count_write(
         &mut self,
         node: &Node,
+        command: &CommandEntry,
         request: Request<'_>,
         logged_bytes: usize,
     ) -> Result<(), Exceeded> {
         const QUEUED_BYTES: usize = 200;
         const STEP_BYTES: usize = 1 << 20;
+        if command.may_allocate() && node.is_exhausted() {
+            return Err(Exceeded::ProcessMemory);
+        }
         self.writes += 1;
         self.unchecked_bytes += request.encoded_bytes() + QUEUED_BYTES as u64;
         if self.unchecked_bytes > STEP_BYTES as u64 {
-            let is_replayed =
-                node.role().log().backlog().is_some() || node.settings().appendonly.get();
-            let queued_bytes = if is_replayed { self.writes * QUEUED_BYTES } else { 0 };
-            node.reserve_memory(logged_bytes + queued_bytes + STEP_BYTES)
-                .ok_or(Exceeded::ProcessMemory)?;
+            let copies = log_copies(node);
+            let queued_bytes = if copies > 0 { self.writes * QUEUED_BYTES } else { 0 };
+            let bytes = logged_bytes + queued_bytes;
+            if command.may_allocate() {
+                let len = usize::try_from(request.encoded_bytes()).unwrap_or(usize::MAX);
+                node.reserve_memory(bytes + STEP_BYTES.max(len * (1 + copies)))
+                    .ok_or(Exceeded::ProcessMemory)?;
+            } else if bytes > 0 {
+                node.reserve_below(node.levels().last_resort(), bytes)
+                    .ok_or(Exceeded::ProcessMemory)?;
+            }
             self.unchecked_bytes = 0;
         }
         Ok(())
@@ -200,7 +214,12 @@ impl Caller<'_, '_> {
             self.call.worker.copy_for_script(command, request)?;
         }
         if writes && !self.call.session.is_replaying {
-            self.memory.count_write(node, request, self.call.worker.effects.logged_bytes())?;
+            self.memory.count_write(
+                node,
+                command,
+                request,
+                self.call.worker.effects.logged_bytes(),
+            )?;
         }
         if self.checks_admission && writes {
             self.checks_admission = false;
@@ -281,6 +300,19 @@ impl Caller<'_, '_> {
         }
     }
 
+    /// Replaces the reply of a command by an error, unless there is room to copy it and to convert it into Lua values.
+    #[cold]
+    fn reserve_reply(&mut self) {
+        /// A string has two lines, and takes a header and an element of a table.
+        const LINE_BYTES: usize = 28;
+        let reply = &*self.call.reply;
+        let lines =
+            if reply.starts_with(b"$") { 0 } else { reply.split(|&byte| byte == b'\r').count() };
+        if !self.reserve(0, 2 * reply.len() + lines * LINE_BYTES) {
+            *self.call.reply = b"-OOM The command has run, but the script has not enough memory for its reply. Request less data\r\n".to_vec();
+        }
+    }
+
     fn running(&self) -> RunningScript {
         let (program, request) = self.invocation;
         RunningScript {
@@ -335,6 +367,9 @@ impl Host for Caller<'_, '_> {
                 }
             }
         };
+        if self.call.reply.len() > UNRESERVED_REPLY_BYTES {
+            self.reserve_reply();
+        }
         reply.raw(self.call.reply);
         has_run
     }
@@ -374,11 +409,12 @@ impl Host for Caller<'_, '_> {
                 return false;
             }
         }
+        self.memory.grown_bytes = self.memory.grown_bytes.max(grown_bytes);
         // The allocator rounds sizes up, and a table that grows is copied.
         self.memory
             .exemption
             .get_or_insert_with(|| Uncounted::new(node, 0))
-            .raise(2 * (grown_bytes + bytes));
+            .raise(2 * (self.memory.grown_bytes + bytes));
         true
     }
 

@@ -2,11 +2,12 @@
 //! script.
 
 use super::call::Call;
+use super::deferral::{UNRESERVED_REQUEST_BYTES, log_copies};
 use super::key_checks::ExecutionPath;
 use super::prepare;
 use super::worker::Worker;
 use crate::args::Request;
-use crate::budget::Budget;
+use crate::budget::{Budget, Exceeded};
 use crate::command::CommandEntry;
 use crate::connections::session::{Queue, Session, WatchedKeys};
 use crate::connections::tracking;
@@ -15,11 +16,12 @@ use crate::context::Outcome;
 use crate::data::reservations::ReservedBy;
 use crate::data::slots::named_in;
 use crate::error::CommandError;
-use crate::gates::Verdict;
+use crate::gates::{self, Verdict};
 use crate::keys::KeyLocation;
 use acl::{Context, Denial};
 use keyspace::LockSet;
 use resp::reply::Writer;
+use spec::Flag;
 
 impl Worker<'_> {
     pub(super) fn exec(
@@ -38,6 +40,13 @@ impl Worker<'_> {
             return self.refuse(session, Some(command), &error, out);
         }
         let Some(queue) = &session.queue else { return Outcome::Done };
+        // The commands check the memory as they run, so the room is not retained.
+        if queue.len_bytes > UNRESERVED_REQUEST_BYTES
+            && gates::runs_any(self.node, session, command, CommandEntry::may_allocate)
+            && self.reserve_or_defer(queue.len_bytes * (1 + log_copies(self.node))).is_none()
+        {
+            return Outcome::Parked;
+        }
         if queue.runs_script {
             return self.start_on_script_thread(session, command, request, out);
         }
@@ -164,7 +173,7 @@ impl Call<'_, '_> {
             let request = owned.request();
             let prepared = prepare(self.worker.node.table(), request);
             let Some(queued) = prepared.command else { continue };
-            let one = if self.is_still_permitted(queued, request) {
+            let one = if self.is_still_permitted(queued, request) && self.has_memory_for(queued) {
                 self.run_in_transaction(queued, request, prepared.first(request))
             } else {
                 Outcome::Done
@@ -172,18 +181,47 @@ impl Call<'_, '_> {
             if matches!(one, Outcome::Close | Outcome::Abort | Outcome::Overflow) {
                 outcome = one;
             }
-            if let Err(limit) = budget.check_reply(self.reply.len() - start) {
+            if let Err(limit) = budget.check_replies(self.reply, start) {
                 // The transaction still completes, but its reply is too large to send.
                 outcome = self.discard_reply(start, limit, true);
             }
         }
         self.session.executing = false;
+        if budget.status() == Err(Exceeded::ProcessMemory) && self.only_reads(queue) {
+            outcome = self.discard_reply(start, Exceeded::ProcessMemory, false);
+            self.worker.refuse(self.session, None, &Exceeded::ProcessMemory.into(), self.reply);
+        }
         self.session.info.remove_tracking(tracking::flag::CACHING);
         outcome
     }
 }
 
 impl Call<'_, '_> {
+    fn only_reads(&self, queue: &Queue) -> bool {
+        let table = self.worker.node.table();
+        queue
+            .requests
+            .iter()
+            .filter_map(|owned| table.resolve(owned.request()))
+            .all(|queued| queued.flags.has(Flag::ReadOnly))
+    }
+
+    /// Returns whether the process can survive a queued command. If not, writes the error as its reply.
+    #[inline]
+    fn has_memory_for(&mut self, command: &'static CommandEntry) -> bool {
+        let is_refused =
+            command.may_allocate() && !self.session.is_replaying && self.worker.node.is_exhausted();
+        if is_refused {
+            self.worker.refuse(
+                self.session,
+                Some(command),
+                &Exceeded::ProcessMemory.into(),
+                self.reply,
+            );
+        }
+        !is_refused
+    }
+
     /// Returns whether the user may still run a queued command. If not, writes the error as its reply.
     #[inline]
     fn is_still_permitted(&mut self, command: &'static CommandEntry, request: Request<'_>) -> bool {

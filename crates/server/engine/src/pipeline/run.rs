@@ -14,6 +14,7 @@ use crate::data::reservations::ReservedBy;
 use crate::error::CommandError;
 use crate::gates::{self, Admission, Verdict};
 use crate::memory::evict::EvictionResult;
+use crate::memory::process::Room;
 use keyspace::LockSet;
 use resp::reply::Writer;
 use spec::Flag;
@@ -127,7 +128,7 @@ impl Worker<'_> {
         if self.node.active_gates() & gates::LIMITED != 0 {
             self.offload_for_tests();
             self.own_gates = match self.enforce_maxmemory() {
-                EvictionResult::None => gates::MEMORY,
+                EvictionResult::None => self.gates_without_memory(command),
                 EvictionResult::Waiting => command.gates.0 & gates::FULL,
                 EvictionResult::Enough | EvictionResult::Later => 0,
             };
@@ -135,6 +136,18 @@ impl Worker<'_> {
         if command.gates.0 & gates::FULL != 0 && self.node.is_full() {
             self.own_gates |= gates::FULL;
         }
+    }
+
+    /// Returns the checks that are active while nothing can be evicted. Redis allows some writes above `maxmemory`, which
+    /// must stop at the limit of the process.
+    #[cold]
+    fn gates_without_memory(&self, command: &CommandEntry) -> u32 {
+        gates::MEMORY
+            | match self.node.room() {
+                Room::Enough => 0,
+                Room::Soon => gates::when(command.may_allocate(), gates::FULL),
+                Room::Occupied | Room::Short(_) => gates::EXHAUSTED,
+            }
     }
 
     /// Runs the admission checks for `request`, including the per-thread ones.

@@ -49,6 +49,9 @@ pub struct Worker<'n> {
     pub(super) reads: WorkerReads,
     /// The per-thread admission checks that are active for the running command.
     pub(super) own_gates: u32,
+    /// Whether requests can [wait for memory](super::deferral), and what the last one waits for.
+    pub(super) defers: bool,
+    pub(super) shortage_bytes: Option<usize>,
     pub(super) now: Millis,
     pub(super) timing: Timing,
     pub(super) clock_us: u64,
@@ -88,6 +91,8 @@ impl<'n> Worker<'n> {
             evictor: Evictor::default(),
             reads,
             own_gates: 0,
+            defers: false,
+            shortage_bytes: None,
             now: read.0,
             timing: Timing::default(),
             clock_us: read.1,

@@ -525,7 +525,7 @@ impl Driver for Ring {
         let bytes = connection.take_output();
         let (len, generation) = (bytes.len(), state.generation);
         connection.in_flight = len;
-        connection.is_in_flight_shared = matches!(bytes, Chunk::Shared(..));
+        connection.is_in_flight_shared = !matches!(bytes, Chunk::Owned(_));
         let at = self.free_sends.pop().unwrap_or_else(|| {
             self.sends.push(None);
             self.sends.len() - 1

@@ -183,6 +183,7 @@ impl LoopState<'_> {
         }
         self.by_id.insert(id, slot);
         let mut connection = Box::new(Connection::new(socket, Session::new(info)));
+        connection.limit_socket(self.node.socket_bytes_max());
         if is_endpoint {
             connection.session.info.set(ClientFlag::Endpoint, true);
             connection.session.info.set(ClientFlag::AllShards, self.node.data().slots().is_on());

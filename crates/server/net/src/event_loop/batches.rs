@@ -1,5 +1,6 @@
 //! Phases 2 and 3 of an iteration: parses the requests of all ready connections into batches and executes them.
 
+use super::shortage::note_shortage;
 use super::slow_command::may_be_slow;
 use super::{LoopState, leaving, probation};
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
@@ -9,20 +10,25 @@ use engine::connections::mailbox::Message;
 use engine::connections::session::{Blocked, ReplyMode};
 use engine::connections::tracking::flag;
 use engine::context::Outcome;
-use engine::gates::CLIENTS;
-use engine::pipeline::{PendingRequest, RequestBatch, Worker};
+use engine::gates::{CLIENTS, LIMITED};
+use engine::memory::usage::balance;
+use engine::pipeline::{PendingRequest, RequestBatch, UNRESERVED_REQUEST_BYTES, Worker};
 use resp::reply::Writer;
 use resp::request::{Limits, Progress};
 
 /// The maximum number of request batches per iteration, so that a connection with a lot of input does not delay writes
 /// and other connections.
 const BATCHES_MAX: usize = 64;
+/// Near the limit of the process, replies are sent whenever the requests have allocated this much.
+const UNSENT_BYTES_MAX: i64 = 1 << 20;
 
 impl LoopState<'_> {
     /// Phases 2 and 3: fills request batches from the ready connections and executes them, until no input is left or
     /// the limit per iteration is reached.
     #[inline(never)]
     pub(super) fn run_batches(&mut self) {
+        let balance_max =
+            self.node.memory().process().is_tight().then(|| balance() + UNSENT_BYTES_MAX);
         for _ in 0..BATCHES_MAX {
             self.window.clear();
             if self.ready.is_empty() {
@@ -43,7 +49,13 @@ impl LoopState<'_> {
             if self.window.pending.is_empty() {
                 return;
             }
-            self.run_batch();
+            self.run_batch(balance_max);
+            // If the process has come near its limit during the batch, the next iteration has a bound.
+            if self.node.memory().process().is_tight()
+                && balance_max.is_none_or(|most| balance() > most)
+            {
+                break;
+            }
         }
         // The remaining input waits for the next iteration, which starts with a different connection.
         if !self.ready.is_empty() {
@@ -128,13 +140,9 @@ impl LoopState<'_> {
             connection.publish(self.node.connections().clients());
             self.driver.choose_reads(slot, connection);
         }
-        let unchecked = connection.unchecked_argument_bytes();
         if !connection.interest.0 {
             // Reading was throttled; the write phase enables it again.
             self.mark_dirty(slot);
-        }
-        if let Some(missing_bytes) = unchecked {
-            self.admit_argument(slot, missing_bytes);
         }
     }
 
@@ -161,9 +169,11 @@ impl LoopState<'_> {
         self.mark_dirty(slot);
     }
 
-    fn run_batch(&mut self) {
+    /// Executes the batch, or its requests until the thread's allocation balance exceeds `balance_max`.
+    fn run_batch(&mut self, balance_max: Option<i64>) {
         let window = std::mem::take(&mut self.window);
-        let executed = if self.worker.try_enter() { self.run_requests(&window) } else { 0 };
+        let executed =
+            if self.worker.try_enter() { self.run_requests(&window, balance_max) } else { 0 };
         if self.is_replaced {
             return;
         }
@@ -189,7 +199,7 @@ impl LoopState<'_> {
 
     /// Runs the requests of `batch`, and returns how many it has handled before a slow command locked this thread out.
     #[inline]
-    fn run_requests(&mut self, batch: &RequestBatch) -> usize {
+    fn run_requests(&mut self, batch: &RequestBatch, balance_max: Option<i64>) -> usize {
         let is_recording = self.node.records_changes();
         let keyspace = self.node.data().keyspace();
         let mut requests = batch.pending.iter().enumerate();
@@ -218,6 +228,10 @@ impl LoopState<'_> {
                     execute(&mut self.worker, connection, &mut self.pool, batch, pending);
                 self.conclude(batch, at, executed);
             }
+            if balance_max.is_some_and(|most| balance() > most) {
+                self.await_write(&batch.pending[batch.pending.len() - requests.len()..]);
+                return batch.pending.len();
+            }
             if keyspace.global_lock.is_closed() {
                 self.worker.leave();
                 if !self.worker.try_enter() {
@@ -226,6 +240,38 @@ impl LoopState<'_> {
             }
         }
         batch.pending.len() - requests.len()
+    }
+
+    /// Leaves `requests` to be parsed again after the write phase.
+    #[cold]
+    fn await_write(&mut self, requests: &[PendingRequest]) {
+        for &PendingRequest { slot, .. } in requests {
+            if self.slots[slot].as_ref().is_some_and(|one| one.hold == Suspension::None) {
+                self.hold(slot, Suspension::Writing);
+                self.mark_dirty(slot);
+            }
+        }
+    }
+
+    /// Suspends the connection of request `at`, which has not run.
+    #[inline(never)]
+    fn park(&mut self, batch: &RequestBatch, at: usize) {
+        let pending = &batch.pending[at];
+        let Some(connection) = self.slots[pending.slot].as_mut() else { return };
+        let is_loading =
+            self.worker.load_cold_keys(&connection.session, batch, at, &connection.input);
+        if self.node.active_gates() & LIMITED != 0 {
+            connection.compact(&mut self.pool);
+        }
+        if let Some(bytes) = self.worker.take_shortage() {
+            note_shortage(self.node, connection, pending, bytes);
+            self.hold(pending.slot, Suspension::Memory);
+        } else if is_loading {
+            connection.hold = Suspension::Parked;
+            connection.rewind();
+        } else {
+            self.hold(pending.slot, Suspension::Parked);
+        }
     }
 
     /// Handles the result of [`execute`] for request `at` of `batch`.
@@ -243,13 +289,7 @@ impl LoopState<'_> {
         let caches = session.info.tracks(flag::ON);
         let subscribes = !session.subscriptions.is_empty() || caches;
         if matches!(outcome, Outcome::Parked) {
-            if self.worker.load_cold_keys(session, batch, at, &connection.input) {
-                connection.hold = Suspension::Parked;
-                connection.rewind();
-            } else {
-                self.hold(slot, Suspension::Parked);
-            }
-            return;
+            return self.park(batch, at);
         }
         connection.parse_held = false;
         self.after(slot, &outcome);
@@ -360,9 +400,14 @@ pub(super) fn execute(
     if lent.is_some() {
         worker.large_values.request.clone_from(&lent);
     }
+    let is_large = pending.end > connection.consumed + UNRESERVED_REQUEST_BYTES;
     let Connection { session, output, input, .. } = connection;
     let request = batch.request(pending, lent.as_deref().unwrap_or(input));
-    let outcome = worker.execute(session, &pending.prepared, request, output);
+    let outcome = if is_large {
+        worker.execute_large(session, &pending.prepared, request, output)
+    } else {
+        worker.execute(session, &pending.prepared, request, output)
+    };
     if !matches!(outcome, Outcome::Parked) {
         connection.consumed = pending.end;
     }

@@ -57,9 +57,9 @@ impl LoopState<'_> {
             _ if connection.is_pipelining() => true,
             Suspension::None => connection.queued && !connection.closing,
             Suspension::Parked => !self.node.is_paused(self.now),
-            Suspension::Writing | Suspension::Unread => !connection.closing,
+            Suspension::Writing | Suspension::Unread | Suspension::Memory => !connection.closing,
             Suspension::Executing | Suspension::Forwarding => true,
-            Suspension::Blocked => false,
+            Suspension::Blocked | Suspension::Skipping => false,
         })
     }
 
@@ -92,8 +92,18 @@ impl LoopState<'_> {
             connection.closing = true;
             self.mark_dirty(slot);
         } else {
-            self.kill(slot);
+            self.abort(slot);
         }
+    }
+
+    /// Closes a connection, and frees its output at once.
+    pub(super) fn abort(&mut self, slot: usize) {
+        self.kill(slot);
+        let Some(connection) = self.slots[slot].as_mut() else { return };
+        if connection.has_much_output() && self.node.memory().process().is_tight() {
+            connection.reset_on_close();
+        }
+        connection.drop_output();
     }
 
     /// Returns whether the reply barrier has held the replies of `slot` for too long while AOF writes fail.
@@ -114,12 +124,14 @@ impl LoopState<'_> {
         let is_draining = swept.any(|connection| connection.session.info.is_leaving());
         let slots = if is_draining { 0..self.slots.len() } else { self.sweep.clone() };
         let timeout_ms = self.node.settings().timeout.get().unsigned_abs() * 1000;
+        let socket_bytes_max = self.node.socket_bytes_max();
         for slot in slots {
             self.account_unread(slot);
             let Some(connection) = self.slots[slot].as_mut() else { continue };
             if connection.reads_directly {
                 self.driver.choose_reads(slot, connection);
             }
+            connection.limit_socket(socket_bytes_max);
             connection.tidy(&mut self.pool, self.now);
             connection.publish(self.node.connections().clients());
             let session = &connection.session;
@@ -129,6 +141,8 @@ impl LoopState<'_> {
                 || connection.is_pipelining()
                 || session.info.has(ClientFlag::Forwarder)
                 || session.postponed
+                || connection.hold == Suspension::Memory
+                || connection.input_demand.is_some()
                 || session.monitors
                 || !session.subscriptions.is_empty();
             let idle_ms = self.now.since(last).0;
@@ -242,6 +256,7 @@ impl LoopState<'_> {
             }
             let Some(mut connection) = self.take_out(slot) else { continue };
             self.driver.release(slot, &mut connection);
+            connection.limit_socket(None);
             // A handshake does not wait for the watermarks, but must not reveal uncommitted data.
             if connection.stalled_send.is_some()
                 || connection.session.info.held_tenure() != 0

@@ -1,14 +1,20 @@
 //! Phase 1 of an iteration: reads the input of connections.
 
 use super::LoopState;
-use crate::connection::Suspension;
+use super::shortage::CHECKED_INPUT_BYTES;
+use crate::connection::{READ_BYTES, Suspension};
 use std::os::fd::AsFd;
 use transport::Read;
+
+/// The number of ready connections beyond which their buffers are compacted, if memory is short.
+const POOLED_READY_MAX: usize = 256;
 
 impl LoopState<'_> {
     /// Handles bytes that the driver has received.
     pub(super) fn receive(&mut self, slot: usize, buffer: u16, len: usize) {
-        let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
+        let Some(mut connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else {
+            return;
+        };
         if connection.closing {
             // Discard the input of a closing connection.
             if connection.unsent() == 0 && !connection.is_pipelining() {
@@ -16,13 +22,20 @@ impl LoopState<'_> {
             }
             return;
         }
+        if connection.input.capacity() >= CHECKED_INPUT_BYTES {
+            self.admit_input(slot, len);
+            let Some(same) = self.slots[slot].as_mut() else { return };
+            connection = same;
+        }
         let taken = connection.append_input(self.driver.bytes(buffer, len), &mut self.pool);
         self.after_read(slot, &taken);
     }
 
     /// Reads from a connection. `gone` means that it can no longer be written to.
     pub(super) fn read(&mut self, slot: usize, gone: bool) {
-        let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
+        let Some(mut connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else {
+            return;
+        };
         if connection.ended {
             if gone {
                 // The peer can no longer receive the output.
@@ -45,6 +58,14 @@ impl LoopState<'_> {
                 self.end(slot);
             }
             return;
+        }
+        if connection.input.capacity() >= CHECKED_INPUT_BYTES {
+            let is_admitted = self.admit_input(slot, 0);
+            match self.slots[slot].as_mut() {
+                Some(same) if is_admitted => connection = same,
+                _ if gone => return self.end(slot),
+                _ => return,
+            }
         }
         let result = connection.read(&mut self.pool);
         self.after_read(slot, &result);
@@ -74,6 +95,13 @@ impl LoopState<'_> {
                 if connection.hold == Suspension::None && !connection.queued {
                     connection.queued = true;
                     self.ready.push(slot);
+                    if self.ready.len() > POOLED_READY_MAX
+                        && !self.node.has_ample_room(self.ready.len() * READ_BYTES)
+                    {
+                        connection.compact(&mut self.pool);
+                    }
+                } else if connection.hold == Suspension::Skipping {
+                    self.skip_input(slot);
                 } else if connection.is_input_throttled() {
                     let wants_write = connection.interest.1;
                     self.watch(slot, wants_write);

@@ -1,6 +1,8 @@
 //! Delivers mailbox messages, which any thread can send to the connections of this event loop.
 
 use super::LoopState;
+use crate::output_queue::Chunk;
+use engine::budget::Uncounted;
 use engine::connections::client::ClientFlag;
 use engine::connections::mailbox::{Mailbox, Message, Push, Via};
 use engine::connections::pubsub::{Kind, confirm};
@@ -131,7 +133,6 @@ impl LoopState<'_> {
             }
             return state.held_output().extend_from_slice(bytes);
         }
-        self.pool.lend_spare(&mut connection.output);
         match &mut self.reply_at {
             Some((of, at))
                 if *of == slot
@@ -141,7 +142,15 @@ impl LoopState<'_> {
                 connection.output.splice(*at..*at, bytes.iter().copied());
                 *at += bytes.len();
             }
-            _ => connection.output.extend_from_slice(bytes),
+            // An offset into the output buffer must stay valid.
+            reply_at if push.is_shared() && reply_at.is_none_or(|(of, _)| of != slot) => {
+                let frame = bytes.share(|size| Uncounted::new(self.node, size));
+                connection.append_chunk(Chunk::Message(frame, 0));
+            }
+            _ => {
+                self.pool.lend_spare(&mut connection.output);
+                connection.output.extend_from_slice(bytes);
+            }
         }
         if connection.exceeds_output_limit(self.node.settings(), self.now) {
             self.close_for_output(slot);

@@ -44,6 +44,7 @@ impl Balance {
 /// `holds_pushes` is set if the reply barrier holds Pub/Sub messages, which only this event loop can deliver.
 fn is_movable(connection: &Connection, holds_pushes: bool) -> bool {
     connection.hold == Suspension::None
+        && connection.input_demand.is_none()
         && connection.in_flight == 0
         && connection.held.is_none()
         && !(connection.ends() || connection.ended || connection.is_on_probation)

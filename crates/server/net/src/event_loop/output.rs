@@ -160,12 +160,7 @@ impl LoopState<'_> {
         for client in self.node.connections().clients().evict(limit) {
             tracing::info!("Evicting client: id={} addr={}", client.id, client.address);
             match self.slot_of(client.id) {
-                Some(slot) => {
-                    self.kill(slot);
-                    if let Some(connection) = self.slots[slot].as_mut() {
-                        connection.drop_output();
-                    }
-                }
+                Some(slot) => self.abort(slot),
                 None => {
                     self.node.connections().loops().send(&client, Message::Close(client.id, false));
                 }

@@ -6,6 +6,7 @@
 
 use super::LoopState;
 use super::batches::{execute, is_runnable};
+use super::shortage::note_shortage;
 use super::spare::{Operation, Unmonitored};
 use crate::connection::{Connection, Suspension};
 use base::Millis;
@@ -35,6 +36,8 @@ pub(super) struct FinishedCommand {
     pub(super) connection: Box<Connection>,
     outcome: Outcome,
     forward: Option<Box<Forward>>,
+    /// The parked request waits for memory.
+    is_deferred: bool,
 }
 
 /// The messages for a connection whose command runs on a replaced thread.
@@ -102,10 +105,15 @@ impl LoopState<'_> {
             self.worker.load_cold_keys(&connection.session, batch, run.last, &connection.input);
         }
         self.worker.leave();
+        let shortage = self.worker.take_shortage();
+        if let Some(bytes) = shortage {
+            note_shortage(self.node, &mut connection, &batch.pending[run.last], bytes);
+        }
+        let is_deferred = shortage.is_some();
         let forward = self.worker.forward.take();
         self.end_stall(
             stall,
-            Some(FinishedCommand { slot, connection, outcome: run.outcome, forward }),
+            Some(FinishedCommand { slot, connection, outcome: run.outcome, forward, is_deferred }),
         );
         None
     }
@@ -196,8 +204,9 @@ impl LoopState<'_> {
 
     /// Returns the connection of a slow command to its slot.
     pub(super) fn finish_command(&mut self, command: FinishedCommand) {
-        let FinishedCommand { slot, mut connection, outcome, forward } = command;
+        let FinishedCommand { slot, mut connection, outcome, forward, is_deferred } = command;
         connection.rewind();
+        connection.input_demand = None;
         connection.queued = false;
         connection.dirty = false;
         connection.session.info.touch(self.now);
@@ -207,6 +216,9 @@ impl LoopState<'_> {
         self.resume_forwarding(slot, &outcome);
         self.worker.forward = forward;
         self.after(slot, &outcome);
+        if is_deferred {
+            self.hold(slot, Suspension::Memory);
+        }
         let Some(at) = self.deferred_mail.iter().position(|mail| mail.slot == slot) else { return };
         let mail = self.deferred_mail.swap_remove(at);
         if mail.push_bytes > DEFERRED_BYTES_MAX {

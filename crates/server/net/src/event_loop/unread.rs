@@ -15,26 +15,6 @@ impl LoopState<'_> {
         }
     }
 
-    /// Disconnects a client whose large argument, of which `missing_bytes` have yet to arrive, does not fit into the process together
-    /// with one copy.
-    #[cold]
-    pub(super) fn admit_argument(&mut self, slot: usize, missing_bytes: usize) {
-        let Some(connection) = self.slots[slot].as_ref() else { return };
-        let (bytes, info) = (connection.input.len() + missing_bytes, &connection.session.info);
-        if self.node.has_room_for(missing_bytes + bytes) {
-            return;
-        }
-        tracing::warn!(
-            "Closing client id={} addr={}: the process has no memory for its request of {} MB. Send smaller values, or raise the \
-             memory limit",
-            info.id,
-            info.address,
-            bytes >> 20
-        );
-        self.node.connections().clients().evicted.add(1);
-        self.kill(slot);
-    }
-
     /// Exempts the unread replies of a connection from `maxmemory`, and suspends or resumes it as the memory of the process
     /// requires. May close any connection, including this one.
     #[inline]
@@ -49,6 +29,12 @@ impl LoopState<'_> {
     pub(super) fn update_unread(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut().filter(|one| !one.dead) else { return };
         let is_limited = self.node.active_gates() & LIMITED != 0;
+        if connection.input.is_empty()
+            && connection.has_much_input()
+            && !self.node.has_ample_room(connection.input.capacity())
+        {
+            connection.input = Vec::new();
+        }
         connection.exempt_unread(self.node, is_limited);
         let pressure =
             if is_limited && (connection.has_much_output() || connection.has_much_input()) {

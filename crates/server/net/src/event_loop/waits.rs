@@ -12,7 +12,7 @@ use engine::connections::mailbox::Answer;
 use engine::connections::session::Blocked;
 use engine::context::Outcome;
 use resp::reply::Writer;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The error for a client that is unblocked by CLIENT UNBLOCK with ERROR.
@@ -37,6 +37,9 @@ pub(super) struct WaitLists {
     by_time: BTreeSet<(Millis, usize)>,
     /// The earliest time at which postponed sessions are retried.
     retry_at: Millis,
+    /// Connections that wait for memory, and the time of their next poll.
+    pub(super) for_memory: VecDeque<usize>,
+    pub(super) poll_at: Millis,
 }
 
 impl WaitLists {
@@ -48,7 +51,18 @@ impl WaitLists {
     /// Returns the time of the next recheck or retry.
     pub(super) fn wake_at(&self) -> Option<Millis> {
         let postponed = (!self.postponed.is_empty()).then_some(self.retry_at);
+        if !self.for_memory.is_empty() {
+            // The interval of the polls is short enough for the other waits.
+            return Some(self.poll_at);
+        }
         self.by_time.first().map(|(at, _)| *at).into_iter().chain(postponed).min()
+    }
+
+    /// Adds a connection to those whose demands are polled.
+    pub(super) fn await_memory(&mut self, slot: usize) {
+        if !self.for_memory.contains(&slot) {
+            self.for_memory.push_back(slot);
+        }
     }
 
     /// Retries the postponed sessions in this iteration, which started at `now`.
@@ -67,6 +81,7 @@ impl WaitLists {
     /// Like [`WaitLists::leave`], for a connection that also leaves the event loop.
     pub(super) fn forget(&mut self, slot: usize, at: Option<Millis>) {
         self.leave(slot, at);
+        self.for_memory.retain(|&waiting| waiting != slot);
         self.parked.retain(|&parked| parked != slot);
         self.postponed.retain(|&postponed| postponed != slot);
     }
@@ -116,7 +131,9 @@ impl LoopState<'_> {
                 }
                 self.schedule_recheck(slot);
             }
+            Suspension::Memory => self.waits.await_memory(slot),
             Suspension::Executing
+            | Suspension::Skipping
             | Suspension::Forwarding
             | Suspension::Writing
             | Suspension::Unread
@@ -148,13 +165,20 @@ impl LoopState<'_> {
     #[inline]
     pub(super) fn retry_held(&mut self) {
         let waits = &self.waits;
-        if waits.any_parked() || !waits.postponed.is_empty() || !waits.by_time.is_empty() {
+        if waits.any_parked()
+            || !waits.postponed.is_empty()
+            || !waits.by_time.is_empty()
+            || !waits.for_memory.is_empty()
+        {
             self.retry_each_held();
         }
     }
 
     #[inline(never)]
     fn retry_each_held(&mut self) {
+        if !self.waits.for_memory.is_empty() && self.now >= self.waits.poll_at {
+            self.poll_demands();
+        }
         let mut again = std::mem::take(&mut self.waits.parked);
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
@@ -318,12 +342,13 @@ impl LoopState<'_> {
         if tag > session.last_write {
             session.note_write(tag, self.node.role().barrier().generation());
         }
+        let reply_bytes = reply.len();
         if session.wants_late_reply() {
-            connection.next_output().extend_from_slice(&reply);
+            connection.append_reply(reply);
         }
         if waiting.uncounted.get().is_some() {
             // The next reply can move the buffer into one of twice the size.
-            connection.uncounted = Some(Uncounted::new(self.node, 4 * reply.len()));
+            connection.uncounted = Some(Uncounted::new(self.node, 4 * reply_bytes));
         }
         super::barrier::hold_late_reply(connection, self.node, !waiting.keys.is_empty());
         connection.closing |= close;

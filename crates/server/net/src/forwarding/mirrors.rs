@@ -170,6 +170,6 @@ pub(super) fn deliver(node: &Node, client: &Client<'_>, push: &[Value], frame: &
     let resp2 = [b"*", &frame[1..]].concat().into();
     node.connections().loops().send(
         info,
-        Message::Push(Push { clients: vec![info.id], via, resp2, resp3: frame.into() }),
+        Message::Push(Push { clients: vec![info.id], via, resp2, resp3: frame.to_vec().into() }),
     );
 }

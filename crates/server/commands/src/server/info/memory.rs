@@ -43,9 +43,11 @@ pub(super) const FIELDS: &[Field] = &[
     Always("maxmemory_policy", |info| info.node.settings().maxmemory_policy.get().to_string()),
     Always("maxmemory_process", |info| info.node.process_limit_bytes().to_string()),
     Always("maxmemory_effective", |info| {
-        info.node.memory().process().data_limit_bytes().to_string()
+        info.node.memory().process().maxmemory_bytes().to_string()
     }),
-    Always("used_memory_process", |info| info.memory().anonymous.to_string()),
+    Always("used_memory_process", |info| {
+        (info.memory().anonymous + info.node.memory().process().kernel_bytes()).to_string()
+    }),
     Always("allocator_frag_ratio", |info| over(info.memory().active, info.memory().used)),
     Always("allocator_frag_bytes", |info| beyond(info.memory().active, info.memory().used)),
     Always("allocator_rss_ratio", |info| over(info.memory().resident, info.memory().active)),

@@ -81,7 +81,8 @@ fn conclude(node: &Node) {
     if defrag.is_urgent() {
         usage::purge();
         used_memory();
-        defrag.end_urgency(node.levels(), usage::anonymous_bytes(), node.has_transient_memory());
+        let resident_bytes = usage::anonymous_bytes() + node.memory().process().kernel_bytes();
+        defrag.end_urgency(node.levels(), resident_bytes, node.has_transient_memory());
         node.measure_memory();
     }
 }

@@ -1,0 +1,177 @@
+//! Makes room for work that the process has no memory for right now.
+//!
+//! The work waits, and polls its demand. The cheapest remedy comes first: other requests finish, defragmentation frees
+//! pages, and finally the data *lends* memory. A loan lowers the limit of the data, which eviction and tiered storage then
+//! enforce as usual. The limit has a floor, so no number of requests can empty a cache.
+
+use super::{evict, usage};
+use crate::budget::Uncounted;
+use crate::node::Node;
+use base::clock::monotonic_us;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The fraction of `maxmemory` that the data can lend.
+const LOAN_DIVISOR: u64 = 4;
+/// How long a demand waits for other requests before keys are evicted for it, and before it is refused.
+const PATIENCE_US: u64 = 1_000_000;
+const DRAIN_US_MAX: u64 = 5_000_000;
+/// How long a demand waits in total.
+const WAIT_US_MAX: u64 = 30_000_000;
+/// How long a loan outlasts the last demand, and how long if buffers still hold the memory.
+const LOAN_US: u64 = 2_000_000;
+const OCCUPIED_LOAN_US: u64 = 30_000_000;
+
+/// The memory that one request waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    bytes: usize,
+    since_us: u64,
+}
+
+/// The state of a demand.
+#[derive(Debug)]
+pub enum Supply {
+    /// The memory is reserved until this is dropped.
+    Ready(Uncounted),
+    /// Memory is being freed. Poll again in a few milliseconds.
+    Pending,
+    /// The memory cannot be freed.
+    Refused,
+}
+
+/// The sizes, in bytes, that determine the next step for a demand.
+#[derive(Clone, Copy, Debug, Default)]
+struct Shortage {
+    missing: u64,
+    /// What other requests and buffers hold.
+    transient: u64,
+    /// What defragmentation can free.
+    sparse: u64,
+    /// The data above the floor.
+    lendable: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Remedy {
+    Wait,
+    Defragment,
+    Borrow(u64),
+    Refuse,
+}
+
+impl Shortage {
+    fn remedy(self, waited_us: u64) -> Remedy {
+        let Shortage { missing, transient, sparse, lendable } = self;
+        match missing.saturating_sub(sparse) {
+            _ if missing <= transient && waited_us < PATIENCE_US => Remedy::Wait,
+            0 => Remedy::Defragment,
+            rest if rest <= lendable => Remedy::Borrow(rest),
+            rest if rest <= lendable + transient && waited_us < DRAIN_US_MAX => Remedy::Wait,
+            _ => Remedy::Refuse,
+        }
+    }
+}
+
+impl Demand {
+    /// Starts to wait for `bytes`.
+    pub fn new(bytes: usize) -> Demand {
+        Demand { bytes, since_us: monotonic_us() }
+    }
+
+    /// Returns the demand of a request that has failed again, and now needs at least `bytes`.
+    #[must_use]
+    pub fn repeated(self, bytes: usize) -> Demand {
+        Demand { bytes: bytes.max(self.bytes.saturating_add(self.bytes / 4)), ..self }
+    }
+
+    /// Reserves the memory, or takes the next step to free it. `held_bytes` is the [`Uncounted`] memory that the caller
+    /// retains while it waits. Never blocks, and takes up to about 200 µs.
+    pub fn poll(&self, node: &Node, held_bytes: usize) -> Supply {
+        let waited_us = monotonic_us().saturating_sub(self.since_us);
+        if waited_us < WAIT_US_MAX {
+            if let Some(reservation) = node.try_reserve(self.bytes) {
+                return Supply::Ready(reservation);
+            }
+            if self.make_room(node, held_bytes, waited_us) {
+                node.memory().process().demanded_us.store(monotonic_us(), Relaxed);
+                return Supply::Pending;
+            }
+        }
+        Supply::Refused
+    }
+
+    /// Returns whether waiting can help.
+    fn make_room(&self, node: &Node, held_bytes: usize, waited_us: u64) -> bool {
+        let memory = node.memory();
+        let process = memory.process();
+        let levels = node.levels();
+        // Writers and the allocator's caches take some of the freed memory.
+        let margin_bytes = levels.unit() / 4;
+        memory.usage().confirm();
+        let data_bytes = evict::excess(node, 0);
+        let floor_bytes = process.maxmemory_bytes() - process.maxmemory_bytes() / LOAN_DIVISOR;
+        let lends = node.lends_memory();
+        let needed_bytes = node.committed_bytes().saturating_add(self.bytes as u64);
+        let shortage = Shortage {
+            missing: needed_bytes.saturating_sub(levels.grantable()),
+            transient: evict::transient_bytes(node).saturating_sub(held_bytes as u64),
+            sparse: memory.defrag().reclaimable_bytes(usage::sparse_bytes()),
+            lendable: if lends { data_bytes.saturating_sub(floor_bytes) } else { 0 },
+        };
+        let is_evicting = lends && data_bytes > process.data_limit_bytes() + margin_bytes / 2;
+        match shortage.remedy(waited_us) {
+            // The sizes are unreliable during a pass.
+            _ if memory.defrag().is_urgent() && shortage.missing < levels.0 / 2 => {}
+            Remedy::Refuse => return false,
+            _ if is_evicting => memory.usage().set_evicting(true),
+            Remedy::Wait => {}
+            Remedy::Defragment => memory.defrag().request(process.resident_bytes()),
+            Remedy::Borrow(bytes) => {
+                let limit_bytes = data_bytes.saturating_sub(bytes + margin_bytes).max(floor_bytes);
+                process.data_limit_bytes.fetch_min(limit_bytes, Relaxed);
+                memory.usage().set_evicting(true);
+            }
+        }
+        true
+    }
+}
+
+impl Node {
+    fn lends_memory(&self) -> bool {
+        let process = self.memory().process();
+        process.maxmemory_bytes() > 0
+            && (evict::evicts(self) || self.memory().cold_store().is_some())
+            && monotonic_us() >= process.unlendable_until_us.load(Relaxed)
+    }
+
+    /// Returns the lent memory to the data once requests no longer need it.
+    pub(crate) fn expire_loan(&self) {
+        let process = self.memory().process();
+        let term_us = if self.has_transient_memory() { OCCUPIED_LOAN_US } else { LOAN_US };
+        if monotonic_us() > process.demanded_us.load(Relaxed) + term_us {
+            process.end_loan();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_evicted_last_and_only_if_that_suffices() {
+        for (missing, waited_us, expected) in [
+            (5, 0, Remedy::Wait),
+            (5, PATIENCE_US, Remedy::Defragment),
+            (15, 0, Remedy::Wait),
+            (15, PATIENCE_US, Remedy::Borrow(5)),
+            (110, 0, Remedy::Borrow(100)),
+            (130, PATIENCE_US, Remedy::Wait),
+            (130, DRAIN_US_MAX, Remedy::Refuse),
+            (131, 0, Remedy::Refuse),
+        ] {
+            let shortage = Shortage { missing, transient: 20, sparse: 10, lendable: 100 };
+            assert_eq!(shortage.remedy(waited_us), expected, "{missing} {waited_us}");
+        }
+    }
+}

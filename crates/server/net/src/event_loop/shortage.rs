@@ -1,0 +1,215 @@
+//! Connections that wait for memory (`engine::memory::demand`), either to receive a request or to run it. If no room can be
+//! made, the request gets an error and the connection stays open.
+
+use super::LoopState;
+use crate::connection::{Connection, DeferredRequest, Suspension};
+use base::Millis;
+use engine::Node;
+use engine::budget::Uncounted;
+use engine::memory::buffers::growth_bytes;
+use engine::memory::demand::{Demand, Supply};
+use engine::pipeline::PendingRequest;
+
+/// The capacity from which the growth of an input buffer is checked.
+pub(super) const CHECKED_INPUT_BYTES: usize = 512 << 10;
+/// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
+const POLL_INTERVAL: Millis = Millis(5);
+const PENDING_POLLS_MAX: usize = 4;
+
+/// Records that the next request of `connection` needs `bytes` of free memory.
+#[cold]
+pub(super) fn note_shortage(
+    node: &Node,
+    connection: &mut Connection,
+    pending: &PendingRequest,
+    bytes: usize,
+) {
+    let number = connection.session.info.commands();
+    let len = pending.end - connection.consumed;
+    let demand = match &connection.deferred {
+        Some(last) if last.number == number && last.len == len => last.demand.repeated(bytes),
+        _ => Demand::new(bytes),
+    };
+    let command = pending.prepared.command;
+    connection.deferred = Some(Box::new(DeferredRequest { demand, command, len, number }));
+    connection.exempt_unread(node, true);
+}
+
+/// Enlarges the input buffer. Its pages are written at once, so that they are measured and the client can fill them later.
+fn enlarge_input(node: &Node, connection: &mut Connection, capacity: usize) {
+    connection.discard_consumed();
+    node.enlarge_buffer(&mut connection.input, capacity);
+    connection.exempt_unread(node, true);
+    let len = connection.input.len();
+    connection.input.resize(capacity, u8::MAX);
+    connection.input.truncate(len);
+}
+
+/// Returns the exempt memory that a connection cannot free while it waits.
+fn held_bytes(connection: &Connection) -> usize {
+    let bytes = connection.uncounted.as_ref().map_or(0, Uncounted::bytes);
+    if connection.has_much_output() { 0 } else { bytes }
+}
+
+impl LoopState<'_> {
+    /// Prepares a large input buffer for a read, and for the `received_bytes` that cannot stay in the socket. Returns false if
+    /// reading must wait. Must not be called during a request batch.
+    #[cold]
+    pub(super) fn admit_input(&mut self, slot: usize, received_bytes: usize) -> bool {
+        let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
+        let Some(capacity) = connection.needed_capacity() else { return true };
+        if self.node.has_ample_room(capacity) {
+            return true;
+        }
+        let len = connection.input.len() - connection.consumed;
+        if connection.input_demand.is_none() {
+            let bytes = growth_bytes(len, capacity);
+            let reservation = self.node.try_reserve(bytes);
+            // A pipeline is throttled at about half this size, and may consist of commands that free memory.
+            if reservation.is_some() || capacity <= 4 * CHECKED_INPUT_BYTES {
+                enlarge_input(self.node, connection, capacity);
+                return true;
+            }
+            connection.input_demand = Some(Box::new(Demand::new(bytes)));
+            self.waits.await_memory(slot);
+        }
+        if connection.input.capacity() < len + received_bytes + CHECKED_INPUT_BYTES / 4
+            && received_bytes > 0
+        {
+            enlarge_input(self.node, connection, len + received_bytes + CHECKED_INPUT_BYTES);
+        }
+        self.watch_input(slot);
+        false
+    }
+
+    /// Polls the demands of the waiting connections in turn.
+    #[cold]
+    pub(super) fn poll_demands(&mut self) {
+        // The same memory must not resume several requests.
+        let mut reservations = Vec::new();
+        let mut pending_polls = 0;
+        for _ in 0..self.waits.for_memory.len() {
+            let Some(slot) = self.waits.for_memory.pop_front() else { break };
+            if self.poll_request(slot, &mut reservations) || self.poll_input(slot) {
+                self.waits.await_memory(slot);
+                pending_polls += 1;
+                if pending_polls == PENDING_POLLS_MAX {
+                    break;
+                }
+            }
+        }
+        self.waits.poll_at = self.now + POLL_INTERVAL;
+        self.expiry_pending |= self.node.memory().usage().is_evicting();
+    }
+
+    /// Resumes or refuses a deferred request. Returns true if it still waits.
+    fn poll_request(&mut self, slot: usize, reservations: &mut Vec<Uncounted>) -> bool {
+        let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
+        let is_waiting = connection.hold == Suspension::Memory && !connection.ends();
+        let Some(deferred) = connection.deferred.as_ref().filter(|_| is_waiting) else {
+            return false;
+        };
+        match deferred.demand.poll(self.node, held_bytes(connection)) {
+            Supply::Pending => return true,
+            Supply::Ready(reservation) => {
+                reservations.push(reservation);
+                self.resume(slot);
+            }
+            Supply::Refused => {
+                connection.consumed += deferred.len;
+                self.refuse_request(slot);
+            }
+        }
+        false
+    }
+
+    /// Lets a connection read again once its demand has ended. Returns true if it still waits.
+    fn poll_input(&mut self, slot: usize) -> bool {
+        let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
+        let Some(demand) = connection.input_demand.take() else { return false };
+        if connection.needed_capacity().is_some() && !connection.ends() && !connection.ended {
+            match demand.poll(self.node, held_bytes(connection)) {
+                Supply::Pending => {
+                    connection.input_demand = Some(demand);
+                    return true;
+                }
+                Supply::Ready(reservation) => {
+                    // More input may have arrived since the demand was made.
+                    drop(reservation);
+                    self.admit_input(slot, 0);
+                }
+                Supply::Refused => self.refuse_input(slot),
+            }
+        }
+        self.watch_input(slot);
+        false
+    }
+
+    fn watch_input(&mut self, slot: usize) {
+        if let Some(connection) = self.slots[slot].as_deref().filter(|one| !one.dead) {
+            self.watch(slot, connection.interest.1);
+        }
+    }
+
+    /// Handles a connection whose input buffer cannot grow.
+    fn refuse_input(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_deref_mut() else { return };
+        match connection.hold {
+            Suspension::None
+                if !connection.queued
+                    && connection.consumed == connection.parsed
+                    && !connection.parser.is_between_requests() =>
+            {
+                connection.deferred = None;
+                connection.skipper = Some(Box::default());
+                self.hold(slot, Suspension::Skipping);
+                self.skip_input(slot);
+            }
+            // An error could only follow the replies that the client is not reading.
+            Suspension::Unread => {
+                let info = &connection.session.info;
+                tracing::warn!(
+                    "Closing client id={} addr={}: the process has no memory for more than {} MB of its pipeline. Read the \
+                     replies earlier, or raise the memory limit",
+                    info.id,
+                    info.address,
+                    connection.input.len() >> 20
+                );
+                self.node.connections().clients().evicted.add(1);
+                self.abort(slot);
+            }
+            // Earlier requests run first. The next read makes another demand.
+            _ => {}
+        }
+    }
+
+    /// Drops the input of a refused request, and replies once all of it has arrived.
+    #[cold]
+    pub(super) fn skip_input(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_deref_mut() else { return };
+        let Some(skipper) = &mut connection.skipper else { return };
+        let input = &connection.input[connection.consumed..];
+        let Ok(count) = skipper.skip(input) else { return self.kill(slot) };
+        connection.input = input[count..].to_vec();
+        connection.consumed = 0;
+        connection.parsed = 0;
+        if skipper.is_done() {
+            connection.skipper = None;
+            self.refuse_request(slot);
+        }
+        self.update_unread(slot);
+    }
+
+    /// Replies with an error to the request that was just consumed, and resumes the connection.
+    fn refuse_request(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_deref_mut() else { return };
+        let command = connection.deferred.take().and_then(|deferred| deferred.command);
+        let mut reply = Vec::new();
+        self.worker.refuse_for_memory(&mut connection.session, command, &mut reply);
+        connection.session.runs_locally = false;
+        connection.append_reply(reply);
+        connection.rewind();
+        self.mark_dirty(slot);
+        self.resume(slot);
+    }
+}
