@@ -40,7 +40,7 @@ const TASKS: [Source; 4] = [
     Source::Task { name: "lossless-failovers", arguments: "lossless --failovers 50", peers: &[] },
     Source::Task { name: "region-costs", arguments: "regions --only active-cost-table", peers: &[] },
     Source::Task { name: "false-failovers", arguments: "cluster-drill --stress 600 --busy 2", peers: &[] },
-    Source::Task { name: "memory-pressure", arguments: "memory", peers: REDIS_AND_VALKEY },
+    Source::Task { name: "memory-pressure", arguments: "memory --megabytes 256 --servers 2,8,2t,8t,redis8,valkey9", peers: REDIS_AND_VALKEY },
 ];
 
 /// The command that produces a block.

@@ -1,7 +1,7 @@
 //! A client that sends gigabytes quickly, even in a development build, and that need not read its replies.
 
 use base::random::Random;
-use harness::failure::{Outcome, ensure};
+use harness::failure::{Failure, Outcome, ensure};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::sync::LazyLock;
@@ -31,6 +31,13 @@ pub(super) struct Load {
     socket: BufReader<TcpStream>,
     batch: Vec<u8>,
     unanswered: usize,
+}
+
+/// The summary of the replies to a pipeline.
+#[derive(Default)]
+pub(super) struct Replies {
+    pub(super) errors: usize,
+    pub(super) first_error: Option<String>,
 }
 
 impl Load {
@@ -68,23 +75,38 @@ impl Load {
 
     /// Sends the pipeline and reads all replies, of which none may be an error.
     pub(super) fn finish(&mut self) -> Outcome {
+        self.exchange()?.first_error.map_or(Ok(()), |error| Err(Failure::new(error)))
+    }
+
+    /// Reads one message of a subscription.
+    pub(super) fn receive(&mut self) -> Outcome {
+        self.unanswered += 1;
+        self.finish()
+    }
+
+    /// Sends the pipeline and reads all replies.
+    pub(super) fn exchange(&mut self) -> Outcome<Replies> {
         self.send()?;
+        let mut replies = Replies::default();
         let mut line = String::new();
         while self.unanswered > 0 {
             line.clear();
             ensure(self.socket.read_line(&mut line)? > 0, || {
                 "the connection was closed".to_owned()
             })?;
-            ensure(!line.starts_with('-'), || line.trim_end().to_owned())?;
             let count = line[1..].trim_end().parse::<usize>().ok();
             match (line.as_bytes()[0], count) {
                 (b'*', Some(count)) => self.unanswered += count,
                 (b'$', Some(len)) => self.skip(len + 2)?,
+                (b'-', _) => {
+                    replies.errors += 1;
+                    replies.first_error.get_or_insert_with(|| line.trim_end().to_owned());
+                }
                 _ => {}
             }
             self.unanswered -= 1;
         }
-        Ok(())
+        Ok(replies)
     }
 
     /// Waits until the first bytes of a reply have arrived or the server has closed the connection, and returns the first byte.

@@ -1,10 +1,10 @@
 //! The servers of one workload, each in its own cgroup, and the thread that observes them.
 
 use super::load::{Load, TIMEOUT_MS, value};
-use base::clock;
 use base::lock::{Mutex, Rank};
+use base::{Millis, clock};
 use harness::cgroup::Cgroup;
-use harness::failure::{During, Outcome};
+use harness::failure::{During, Outcome, ensure};
 use harness::node::Node;
 use harness::program::{Kind, Program};
 use harness::wire::{ValueExt, Wire};
@@ -16,6 +16,8 @@ use std::{fs, thread};
 
 /// The pause between two requests of the well-behaved client, and between two samples of the memory.
 const OBSERVATION_INTERVAL: Duration = Duration::from_millis(10);
+/// A server is idle once its memory has not grown for this long.
+const IDLE_TIME: Millis = Millis(1_000);
 
 /// A server and its limits.
 pub(super) struct Setup {
@@ -24,8 +26,6 @@ pub(super) struct Setup {
     pub(super) is_tiered: bool,
     pub(super) limit_bytes: usize,
     pub(super) maxmemory: usize,
-    /// The memory that [`Stage::fill`] uses.
-    pub(super) data_bytes: usize,
 }
 
 /// The result of a workload.
@@ -33,10 +33,25 @@ pub(super) struct Report {
     /// The first error of the workload or the well-behaved client.
     pub(super) outcome: Outcome,
     pub(super) was_killed: bool,
-    pub(super) evicted_keys: u64,
-    keys: u64,
+    /// The share of the full cache, or otherwise of all keys that were written, that eviction has removed.
+    pub(super) evicted_percent: usize,
+    pub(super) attempts: Attempts,
     peak_bytes: u64,
     longest_wait_ms: u64,
+}
+
+/// The names of the requests that a server was allowed to refuse, by their result.
+#[derive(Default)]
+pub(super) struct Attempts {
+    pub(super) served: Vec<String>,
+    pub(super) refused: Vec<String>,
+}
+
+/// The numbers of keys at one time.
+#[derive(Clone, Copy, Default)]
+struct KeyCounts {
+    stored: usize,
+    evicted: usize,
 }
 
 /// What the workload and the observer share.
@@ -44,6 +59,8 @@ struct Observed {
     cgroups: Vec<Cgroup>,
     /// The port of the well-behaved client's server, unless that is restarting.
     port: Option<u16>,
+    /// Whether that client writes, which requires an eviction policy.
+    writes: bool,
     peak_bytes: u64,
 }
 
@@ -52,6 +69,9 @@ pub(super) struct Stage<'a> {
     pub(super) setup: &'a Setup,
     pub(super) servers: Vec<Node>,
     directory: PathBuf,
+    attempts: Attempts,
+    /// The keys at the end of [`Stage::fill`].
+    filled: Option<KeyCounts>,
     observed: &'a Mutex<Observed>,
 }
 
@@ -65,58 +85,113 @@ impl Report {
     /// Returns the result for a table.
     pub(super) fn cell(&self, setup: &Setup) -> String {
         let percent = self.peak_bytes * 100 / setup.limit_bytes as u64;
-        match (self.was_killed, &self.outcome, self.evicted_keys) {
+        match (self.was_killed, &self.outcome, self.evicted_percent) {
             (true, ..) => "killed".to_owned(),
             (_, Err(_), _) => "errors".to_owned(),
             (.., 0) => percent.to_string(),
-            (.., evicted) => {
-                format!("{percent} ({})", (evicted * 100).div_ceil(evicted + self.keys))
-            }
+            (.., evicted) => format!("{percent} ({evicted})"),
         }
     }
 
     pub(super) fn summary(&self, setup: &Setup) -> String {
-        format!("{}, longest wait {} ms", self.cell(setup), self.longest_wait_ms)
+        format!(
+            "{}, longest wait {} ms, refused {:?}",
+            self.cell(setup),
+            self.longest_wait_ms,
+            self.attempts.refused
+        )
     }
 }
 
 impl Stage<'_> {
     /// Runs `workload` on a new server.
     pub(super) fn run(setup: &Setup, workload: fn(&mut Stage<'_>) -> Outcome) -> Outcome<Report> {
-        let observed =
-            Mutex::new(Rank::Leaf, Observed { cgroups: Vec::new(), port: None, peak_bytes: 0 });
+        let observed = Mutex::new(
+            Rank::Leaf,
+            Observed { cgroups: Vec::new(), port: None, writes: true, peak_bytes: 0 },
+        );
         let directory = workspace::scratch(&format!("memory-{}", setup.limit_bytes >> 20))?;
-        let mut stage = Stage { setup, servers: Vec::new(), directory, observed: &observed };
+        let mut stage = Stage {
+            setup,
+            servers: Vec::new(),
+            directory,
+            attempts: Attempts::default(),
+            filled: None,
+            observed: &observed,
+        };
         stage.add_server()?;
         observed.lock().port = Some(stage.port());
         let is_over = AtomicBool::new(false);
         let (outcome, waited) = thread::scope(|scope| {
             scope.spawn(|| sample(&observed, &is_over));
             let client = scope.spawn(|| behave(&observed, &is_over));
-            let outcome = workload(&mut stage);
+            let outcome = workload(&mut stage).and_then(|()| stage.await_idle());
             is_over.store(true, Relaxed);
             (outcome, client.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
-        let (evicted_keys, keys) = (stage.number(0, "evicted_keys"), stage.call(&["DBSIZE"]));
+        let evicted_percent = stage.evicted_percent();
         let longest_wait_ms = *waited.as_ref().unwrap_or(&0);
         let outcome = outcome.and(waited.map(drop).during(|| "the well-behaved client".to_owned()));
-        let Stage { servers, directory, .. } = stage;
+        let Stage { servers, directory, attempts, .. } = stage;
         drop(servers);
         let Observed { cgroups, peak_bytes, .. } = observed.into_inner();
         let was_killed = cgroups.iter().any(Cgroup::has_oom_kills);
         if outcome.is_ok() || !setup.is_redoubt() {
             fs::remove_dir_all(directory)?;
         }
-        let (evicted_keys, keys) =
-            (evicted_keys.unwrap_or(0) as u64, keys.ok().and_then(|keys| keys.parse().ok()));
-        Ok(Report {
-            outcome,
-            was_killed,
-            evicted_keys,
-            keys: keys.unwrap_or(0),
-            peak_bytes,
-            longest_wait_ms,
-        })
+        Ok(Report { outcome, was_killed, evicted_percent, attempts, peak_bytes, longest_wait_ms })
+    }
+
+    /// Waits until the background work that a workload has left needs no more memory.
+    fn await_idle(&self) -> Outcome {
+        let step_bytes = self.setup.limit_bytes as u64 / 500;
+        let mut highest_bytes = 0;
+        let mut grown_at = clock::monotonic();
+        wait::until("an idle server", TIMEOUT_MS, || {
+            let bytes: u64 = self.observed.lock().cgroups.iter().map(Cgroup::anonymous_bytes).sum();
+            if bytes > highest_bytes + step_bytes {
+                highest_bytes = bytes;
+                grown_at = clock::monotonic();
+            }
+            (clock::monotonic() > grown_at + IDLE_TIME).then_some(())
+        })?;
+        self.call(&["PING"]).map(drop)
+    }
+
+    fn key_counts(&self) -> Outcome<KeyCounts> {
+        let stored = self.call(&["DBSIZE"])?.parse().unwrap_or(0);
+        Ok(KeyCounts { stored, evicted: self.number(0, "evicted_keys")? })
+    }
+
+    fn evicted_percent(&self) -> usize {
+        let now = self.key_counts().unwrap_or_default();
+        let before =
+            self.filled.unwrap_or(KeyCounts { stored: now.stored + now.evicted, evicted: 0 });
+        // Neither a key that a client has deleted counts, nor one that has made room for another.
+        let lost = now
+            .evicted
+            .saturating_sub(before.evicted)
+            .min(before.stored.saturating_sub(now.stored));
+        (lost * 100).div_ceil(before.stored.max(1))
+    }
+
+    /// Runs the pipeline of `load`. The server may refuse it for lack of memory, but the connection must stay usable.
+    pub(super) fn attempt(&mut self, name: &str, load: &mut Load) -> Outcome {
+        let error = load.exchange().during(|| name.to_owned())?.first_error;
+        load.queue(&[b"PING"])?;
+        load.finish().during(|| format!("PING after {name}"))?;
+        let list =
+            if error.is_some() { &mut self.attempts.refused } else { &mut self.attempts.served };
+        list.push(name.to_owned());
+        error
+            .map_or(Ok(()), |error| ensure(error.contains("memory"), || format!("{name}: {error}")))
+    }
+
+    /// Sets the eviction policy, also for a restart. A volatile policy evicts only the strings of [`set`].
+    pub(super) fn set_policy(&self, policy: &str) -> Outcome {
+        self.observed.lock().writes = policy != "noeviction";
+        self.call(&["CONFIG", "SET", "maxmemory-policy", policy])?;
+        self.call(&["CONFIG", "REWRITE"]).map(drop)
     }
 
     /// Starts another server.
@@ -174,18 +249,20 @@ impl Stage<'_> {
         wait::closely(&format!("{name}:{expected}"), 3 * TIMEOUT_MS, probe)?
     }
 
-    /// Sends what `add` queues for 0, 1, 2 and so on, about `item_bytes` each, until the server uses the setup's data size.
+    /// Sends what `add` queues for 0, 1, 2 and so on, about `item_bytes` each, until the server uses `percent` of `maxmemory`.
     /// Returns their number.
     pub(super) fn grow(
         &self,
+        percent: usize,
         item_bytes: usize,
         mut add: impl FnMut(&mut Load, usize) -> Outcome,
     ) -> Outcome<usize> {
         let (mut load, mut count) = (Load::open(self.port())?, 0);
+        let goal_bytes = self.setup.maxmemory / 100 * percent;
         loop {
             let used_bytes = self.number(0, "used_memory")?;
-            let more = self.setup.data_bytes.saturating_sub(used_bytes) / item_bytes / 2;
-            if more * item_bytes < self.setup.data_bytes / 500 {
+            let more = goal_bytes.saturating_sub(used_bytes) / item_bytes / 2;
+            if more * item_bytes < goal_bytes / 500 {
                 return Ok(count);
             }
             (count..count + more).try_for_each(|number| add(&mut load, number))?;
@@ -194,13 +271,26 @@ impl Stage<'_> {
         }
     }
 
-    /// Stores strings of `len` bytes up to the setup's data size and, with tiered storage, as many again. Returns their number.
-    pub(super) fn fill(&self, len: usize) -> Outcome<usize> {
-        let count = self.grow(len + 100, |load, number| set(load, number, len))?;
-        let total = if self.setup.is_tiered { 2 * count } else { count };
+    /// Returns whether the server has started to evict or, with tiered storage, has half of `maxmemory` on disk.
+    pub(super) fn is_full(&self) -> Outcome<bool> {
+        Ok(self.number(0, "evicted_keys")? > 0
+            || self.setup.is_tiered
+                && self.number(0, "tier_live_bytes")? > self.setup.maxmemory / 2)
+    }
+
+    /// Stores strings of `len` bytes until the server is full. Returns their number.
+    pub(super) fn fill(&mut self, len: usize) -> Outcome<usize> {
         let mut load = Load::open(self.port())?;
-        (count..total).try_for_each(|number| set(&mut load, number, len))?;
-        load.finish().map(|()| total)
+        let step = self.setup.maxmemory / 50 / len;
+        let mut count = 0;
+        while !self.is_full()? {
+            (count..count + step).try_for_each(|number| set(&mut load, number, len))?;
+            load.finish()?;
+            count += step;
+        }
+        // A tiered server must not evict at all.
+        self.filled = Some(self.key_counts()?).filter(|_| !self.setup.is_tiered);
+        Ok(count)
     }
 
     /// Kills the primary and waits until it has loaded its files.
@@ -228,7 +318,7 @@ pub(super) fn key(number: usize) -> String {
 
 /// Queues the string with `number`.
 pub(super) fn set(load: &mut Load, number: usize, len: usize) -> Outcome {
-    load.push(&[b"SET", key(number).as_bytes(), value(number, len)])
+    load.push(&[b"SET", key(number).as_bytes(), value(number, len), b"EX", b"86400"])
 }
 
 fn sample(observed: &Mutex<Observed>, is_over: &AtomicBool) {
@@ -256,7 +346,9 @@ fn behave(observed: &Mutex<Observed>, is_over: &AtomicBool) -> Outcome<u64> {
         let mut exchange = || {
             let mut wire =
                 connection.take().map_or_else(|| Wire::open(port, TIMEOUT_MS, None), Ok)?;
-            wire.ok(&["SET", "probe", "value"])?;
+            if observed.lock().writes {
+                wire.ok(&["SET", "probe", "value"])?;
+            }
             wire.ok(&["GET", "probe"])?;
             connection = Some(wire);
             Ok(())

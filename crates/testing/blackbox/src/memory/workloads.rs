@@ -1,36 +1,57 @@
 //! The workloads: ordinary situations in which a server needs much more memory than its data.
 
 use super::load::{Load, value};
-use super::queues;
 use super::stage::{Setup, Stage, key, set};
+use super::{cold_values, queues, requests, write_commands};
 use harness::failure::{Outcome, ensure};
 use harness::wait;
 
 /// The size of most values.
-const VALUE_BYTES: usize = 1000;
+pub(super) const VALUE_BYTES: usize = 1000;
 /// How long a server has to return freed memory.
 const RELEASE_MS: u64 = 13_000;
 
-/// Whether a workload may cause evictions.
-#[derive(PartialEq, Eq)]
-pub(super) enum Effect {
-    Evicts,
-    RetainsKeys,
-}
-
 pub(super) struct Workload {
     pub(super) name: &'static str,
-    pub(super) effect: Effect,
+    /// The share of its keys that a cache may lose, without and with tiered storage.
+    pub(super) evicted_percent_max: usize,
+    pub(super) tiered_evicted_percent_max: usize,
+    /// The limit of the cgroup, if that is not the one of the other workloads.
+    pub(super) megabytes: Option<usize>,
     pub(super) applies: fn(&Setup) -> bool,
     pub(super) run: fn(&mut Stage<'_>) -> Outcome,
 }
 
+/// Returns a workload that adds data.
 const fn evicting(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
-    Workload { name, effect: Effect::Evicts, applies: |_| true, run }
+    Workload {
+        name,
+        evicted_percent_max: 100,
+        tiered_evicted_percent_max: 0,
+        megabytes: None,
+        applies: |_| true,
+        run,
+    }
 }
 
+/// Returns a workload for whose requests a cache makes room.
+const fn displacing(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
+    Workload { evicted_percent_max: 40, ..evicting(name, run) }
+}
+
+/// Returns a workload that may evict only for the small buffers that count toward `maxmemory`.
 const fn retaining(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
-    Workload { effect: Effect::RetainsKeys, ..evicting(name, run) }
+    Workload { evicted_percent_max: 5, ..evicting(name, run) }
+}
+
+/// Returns a workload that only Redoubt runs, and that adds data which cannot move to disk.
+const fn resident(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
+    Workload { tiered_evicted_percent_max: 100, applies: Setup::is_redoubt, ..evicting(name, run) }
+}
+
+/// Returns a workload whose data exceeds the memory.
+const fn tiered(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
+    Workload { applies: |setup| setup.is_tiered, ..evicting(name, run) }
 }
 
 pub(super) const WORKLOADS: &[Workload] = &[
@@ -40,28 +61,45 @@ pub(super) const WORKLOADS: &[Workload] = &[
     retaining("snapshot", snapshot),
     retaining("aof-rewrite", aof_rewrite),
     retaining("full-sync", full_sync),
-    retaining("hash-snapshot", hash_snapshot),
-    retaining("hash-restart", hash_restart),
-    retaining("hash-reply", hash_reply),
+    displacing("hash-snapshot", hash_snapshot),
+    displacing("hash-restart", hash_restart),
+    evicting("hash-reply", hash_reply),
     retaining("second-full-sync", second_full_sync),
     retaining("stalled-subscribers", stalled_subscribers),
-    retaining("unread-replies", unread_replies),
+    displacing("unread-replies", unread_replies),
     retaining("limited-subscribers", |stage| {
         limit_clients(stage).and_then(|()| stalled_subscribers(stage))
     }),
-    retaining("limited-replies", |stage| limit_clients(stage).and_then(|()| unread_replies(stage))),
+    displacing("limited-replies", |stage| {
+        limit_clients(stage).and_then(|()| unread_replies(stage))
+    }),
     retaining("unread-pipeline", unread_pipeline),
-    retaining("connections", connections),
+    displacing("connections", connections),
     retaining("many-scripts", many_scripts),
     retaining("collecting-script", collecting_script),
-    Workload { applies: Setup::is_redoubt, ..evicting("vector-index", vector_index) },
+    displacing("large-batches", requests::large_batches),
+    displacing("large-strings", requests::large_strings),
+    displacing("large-replies", requests::large_replies),
+    displacing("write-pipeline", requests::write_pipeline),
+    displacing("many-readers", requests::many_readers),
+    retaining("broadcast", requests::broadcast),
+    retaining("json-script", requests::json_script),
+    resident("vector-index", vector_index),
+    resident("text-index", text_index),
+    Workload {
+        megabytes: Some(write_commands::MEGABYTES),
+        ..resident("write-commands-lru", |stage| write_commands::run(stage, "allkeys-lru"))
+    },
+    Workload {
+        megabytes: Some(write_commands::MEGABYTES),
+        ..resident("write-commands-noeviction", |stage| write_commands::run(stage, "noeviction"))
+    },
     retaining("after-deletions", after_deletions),
     retaining("after-flush", after_flush),
     retaining("empty", |stage| stage.call(&["PING"]).map(|_| _ = stage.restart_peak())),
-    Workload {
-        applies: |setup| setup.is_tiered,
-        ..retaining("large-stream", queues::large_stream)
-    },
+    tiered("large-stream", queues::large_stream),
+    tiered("large-hashes", cold_values::large_hashes),
+    tiered("cold-transaction", cold_values::transaction),
 ];
 
 /// 8 connections take turns to write twice `maxmemory`.
@@ -78,7 +116,7 @@ fn steady_eviction(stage: &mut Stage<'_>) -> Outcome {
 
 /// Values of 10 KB displace those of 300 bytes, whose pages they cannot reuse.
 fn growing_values(stage: &mut Stage<'_>, policy: &str) -> Outcome {
-    stage.call(&["CONFIG", "SET", "maxmemory-policy", policy])?;
+    stage.set_policy(policy)?;
     let (mut load, small) = (Load::open(stage.port())?, stage.setup.maxmemory / 300);
     (0..small).try_for_each(|number| set(&mut load, number, 300))?;
     (0..stage.setup.maxmemory / 5_000)
@@ -86,8 +124,9 @@ fn growing_values(stage: &mut Stage<'_>, policy: &str) -> Outcome {
     load.finish()
 }
 
-/// Returns a function that overwrites some of the `count` strings with each call.
-fn overwriter(stage: &Stage<'_>, count: usize) -> Outcome<impl FnMut() -> Outcome + use<>> {
+/// Fills the cache, and returns a function that overwrites some of its strings with each call.
+fn overwriter(stage: &mut Stage<'_>) -> Outcome<impl FnMut() -> Outcome + use<>> {
+    let count = stage.fill(VALUE_BYTES)?;
     let (mut load, mut next) = (Load::open(stage.port())?, 0);
     Ok(move || {
         next += 2_000;
@@ -105,11 +144,12 @@ pub(super) fn save(stage: &Stage<'_>, meanwhile: impl FnMut() -> Outcome) -> Out
 }
 
 fn snapshot(stage: &mut Stage<'_>) -> Outcome {
-    save(stage, overwriter(stage, stage.fill(VALUE_BYTES)?)?)
+    let overwrite = overwriter(stage)?;
+    save(stage, overwrite)
 }
 
 fn aof_rewrite(stage: &mut Stage<'_>) -> Outcome {
-    let overwrite = overwriter(stage, stage.fill(VALUE_BYTES)?)?;
+    let overwrite = overwriter(stage)?;
     stage.call(&["CONFIG", "SET", "appendonly", "yes"])?;
     stage.await_field((0, "aof_rewrite_scheduled", "0"), || Ok(()))?;
     stage.await_field((0, "aof_rewrite_in_progress", "0"), overwrite)?;
@@ -125,7 +165,7 @@ pub(super) fn sync(stage: &Stage<'_>, meanwhile: impl FnMut() -> Outcome) -> Out
 }
 
 fn full_sync(stage: &mut Stage<'_>) -> Outcome {
-    let overwrite = overwriter(stage, stage.fill(VALUE_BYTES)?)?;
+    let overwrite = overwriter(stage)?;
     stage.add_server()?;
     sync(stage, overwrite)
 }
@@ -135,7 +175,7 @@ fn second_full_sync(stage: &mut Stage<'_>) -> Outcome {
     stage.add_server()?;
     sync(stage, || Ok(()))?;
     stage.wire(1)?.ok(&["REPLICAOF", "NO", "ONE"])?;
-    stage.wire(1)?.ok(&["DEL", &key(0)])?;
+    stage.wire(1)?.ok(&["SET", &key(0), "other"])?;
     sync(stage, || Ok(()))?;
     ensure(stage.number(0, "sync_full")? == 2, || "the second sync was partial".to_owned())
 }
@@ -144,8 +184,15 @@ fn set_field(load: &mut Load, number: usize) -> Outcome {
     load.push(&[b"HSET", b"hash", format!("field:{number}").as_bytes(), value(number, 300)])
 }
 
+/// Fills most of the cache with one hash, and the rest with strings. Returns the number of fields.
+fn fill_with_hash(stage: &mut Stage<'_>) -> Outcome<usize> {
+    stage.set_policy("volatile-lru")?;
+    let count = stage.grow(75, 400, set_field)?;
+    stage.fill(VALUE_BYTES).map(|_| count)
+}
+
 fn hash_snapshot(stage: &mut Stage<'_>) -> Outcome {
-    let (count, mut load, mut next) = (stage.grow(400, set_field)?, Load::open(stage.port())?, 0);
+    let (count, mut load, mut next) = (fill_with_hash(stage)?, Load::open(stage.port())?, 0);
     save(stage, || {
         next += 2_000;
         (next..next + 2_000).try_for_each(|number| set_field(&mut load, number % count))?;
@@ -154,23 +201,15 @@ fn hash_snapshot(stage: &mut Stage<'_>) -> Outcome {
 }
 
 fn hash_restart(stage: &mut Stage<'_>) -> Outcome {
-    let count = stage.grow(400, set_field)?;
+    let count = fill_with_hash(stage)?;
     save(stage, || Ok(()))?;
     stage.restart()?;
     ensure(stage.call(&["HLEN", "hash"])? == count.to_string(), || "fields are missing".to_owned())
 }
 
-/// Runs a request that the server may refuse for lack of memory.
-fn attempt(stage: &Stage<'_>, words: &[&[u8]]) -> Outcome {
-    let mut load = Load::open(stage.port())?;
-    load.queue(words)?;
-    load.finish()
-        .or_else(|failure| ensure(failure.to_string().contains("memory"), || failure.to_string()))
-}
-
 fn hash_reply(stage: &mut Stage<'_>) -> Outcome {
-    stage.grow(400, set_field)?;
-    attempt(stage, &[b"HGETALL", b"hash"])
+    fill_with_hash(stage)?;
+    requests::attempt(stage, "HGETALL", &[b"HGETALL", b"hash"])
 }
 
 fn limit_clients(stage: &Stage<'_>) -> Outcome {
@@ -199,6 +238,7 @@ fn stalled_subscribers(stage: &mut Stage<'_>) -> Outcome {
 
 /// 40 clients do not read a reply of 10 MB each, or less with a limit below 1 GB.
 fn unread_replies(stage: &mut Stage<'_>) -> Outcome {
+    stage.set_policy("volatile-lru")?;
     let mut load = Load::open(stage.port())?;
     let elements = (stage.setup.limit_bytes / 100).min(10 << 20) / VALUE_BYTES;
     (0..elements)
@@ -245,8 +285,8 @@ fn many_scripts(stage: &mut Stage<'_>) -> Outcome {
 
 fn collecting_script(stage: &mut Stage<'_>) -> Outcome {
     let last = (stage.fill(VALUE_BYTES)? - 1).to_string();
-    let script = b"local all = {} for i = 1, ARGV[1] do all[i] = redis.call('GET', '{' .. i % 64 .. '}' .. i) .. i end return #all";
-    attempt(stage, &[b"EVAL", script, b"0", last.as_bytes()])
+    let script = b"local all = {} for i = 1, ARGV[1] do all[i] = (redis.call('GET', '{' .. i % 64 .. '}' .. i) or '') .. i end return #all";
+    requests::attempt(stage, "EVAL", &[b"EVAL", script, b"0", last.as_bytes()])
 }
 
 /// Writes twice `maxmemory` of documents with a vector.
@@ -266,6 +306,36 @@ fn vector_index(stage: &mut Stage<'_>) -> Outcome {
         ])?;
     }
     load.finish()
+}
+
+/// Indexes texts of distinct words until the cache is full. The server then merges the segments of the index.
+fn text_index(stage: &mut Stage<'_>) -> Outcome {
+    stage.call(&[
+        "FT.CREATE",
+        "texts",
+        "PREFIX",
+        "1",
+        "doc:",
+        "SCHEMA",
+        "body",
+        "TEXT",
+        "NOSTEM",
+    ])?;
+    let mut load = Load::open(stage.port())?;
+    let mut random = base::random::Random::from_seed(1);
+    while !stage.is_full()? {
+        for _ in 0..200 {
+            let words: Vec<_> = (0..250).map(|_| format!("{:x}", random.next_u64())).collect();
+            load.push(&[
+                b"HSET",
+                format!("doc:{}", words[0]).as_bytes(),
+                b"body",
+                words.join(" ").as_bytes(),
+            ])?;
+        }
+        load.finish()?;
+    }
+    Ok(())
 }
 
 /// Reports the memory once it has fallen below `percent` of the limit, or the time is up.

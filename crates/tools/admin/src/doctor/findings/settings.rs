@@ -49,6 +49,9 @@ pub(super) fn failed_saves(topology: &Topology, findings: &mut Vec<Finding>) {
             if !server.setting("dir").is_empty() {
                 evidence.push(format!("its data directory is {}", server.setting("dir")));
             }
+            if server.number("tier_disk_bytes") > 0 {
+                evidence.push(format!("tiered storage uses {} in unnamed files; if they are on the same volume, lower the size in storage-provider", client::bytes(server.number("tier_disk_bytes"))));
+            }
             findings.push(Finding {
                 name: "save-failed",
                 cause: format!("{} could not write its {description}", server.at()),

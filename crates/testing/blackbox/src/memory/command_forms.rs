@@ -1,0 +1,114 @@
+//! Derives requests for all write commands from the command table, as `COMMAND` and `COMMAND DOCS` report it.
+//!
+//! A command has one *form* with only its required arguments, and one more for each option. A form is a line of words with the
+//! placeholders [`KEY`] and [`TEXT`].
+
+use harness::failure::Outcome;
+use harness::wire::{ValueExt, Wire};
+use resp::Value;
+
+pub(super) const KEY: &str = "<key>";
+pub(super) const TEXT: &str = "<text>";
+
+/// Valid values of the arguments for which `1` is invalid or has no lasting effect.
+const VALUES: &[(&str, &str)] = &[
+    ("aggregator", "sum"),
+    ("encoding", "u8"),
+    ("json-string", "\"x\""),
+    ("milliseconds", "86400000"),
+    ("path", "$..*"),
+    ("seconds", "86400"),
+    ("timeout", "0.001"),
+    ("unix-time-milliseconds", "9000000000000"),
+    ("unix-time-seconds", "9000000000"),
+];
+
+/// Further forms, for commands whose arguments depend on each other or on the data.
+const FORMS: &[&str] = &["xreadgroup GROUP 1 <text> STREAMS <key> >"];
+
+/// The commands that connect to another server, or would end the workload by emptying the database.
+const EXCLUDED: &[&str] = &["migrate", "flushall", "flushdb", "swapdb"];
+
+/// A write command.
+pub(super) struct WriteCommand {
+    pub(super) name: String,
+    pub(super) group: String,
+    pub(super) forms: Vec<String>,
+}
+
+/// Returns the write commands of the server, sorted by group.
+pub(super) fn read(wire: &mut Wire) -> Outcome<Vec<WriteCommand>> {
+    let table = wire.ok(&["COMMAND"])?;
+    let subcommands =
+        table.items().iter().filter_map(|row| row.items().last()).flat_map(ValueExt::items);
+    let mut commands = Vec::new();
+    for row in table.items().iter().chain(subcommands) {
+        let [name, _, flags, ..] = row.items() else { continue };
+        let name = name.text().to_lowercase();
+        if !contains(flags.items(), "write") || EXCLUDED.contains(&name.as_str()) {
+            continue;
+        }
+        let reply = wire.ok(&["COMMAND", "DOCS", &name])?;
+        let Some(docs) = reply.items().last() else { continue };
+        let name = name.replace('|', " ");
+        let group = name
+            .split_once('.')
+            .map_or_else(|| text(docs, "group"), |(prefix, _)| prefix.to_owned());
+        let listed = FORMS.iter().filter(|form| form.starts_with(&format!("{name} ")));
+        let derived =
+            sequences(list(docs, "arguments")).into_iter().map(|rest| format!("{name} {rest}"));
+        let forms = listed.map(|&form| form.to_owned()).chain(derived).collect();
+        commands.push(WriteCommand { name, group, forms });
+    }
+    commands.sort_by(|one, other| (&one.group, &one.name).cmp(&(&other.group, &other.name)));
+    Ok(commands)
+}
+
+/// Returns the line with only the required `arguments`, and then one for each other way to give one of them.
+fn sequences(arguments: &[Value]) -> Vec<String> {
+    let choices: Vec<_> = arguments.iter().map(choices).collect();
+    let shortest: Vec<_> = choices.iter().map(|ways| ways[0].as_str()).collect();
+    let mut lines = vec![shortest.join(" ")];
+    for (at, ways) in choices.iter().enumerate() {
+        for way in &ways[1..] {
+            let mut words = shortest.clone();
+            words[at] = way;
+            lines.push(words.join(" "));
+        }
+    }
+    lines
+}
+
+/// Returns the ways to give `argument`. The first omits it if it is optional.
+fn choices(argument: &Value) -> Vec<String> {
+    let name = text(argument, "name");
+    let token = text(argument, "token");
+    let known = VALUES.iter().find(|(known, _)| *known == name && token != "BLOCK");
+    let values = match (text(argument, "type").as_str(), known) {
+        ("oneof", _) => list(argument, "arguments").iter().flat_map(choices).collect(),
+        ("block", _) => sequences(list(argument, "arguments")),
+        ("pure-token", _) => vec![String::new()],
+        ("key", _) => vec![KEY.to_owned()],
+        (_, Some(&(_, value))) => vec![value.to_owned()],
+        ("string", _) => vec![TEXT.to_owned()],
+        _ => vec!["1".to_owned()],
+    };
+    let omitted = contains(list(argument, "flags"), "optional").then(String::new);
+    omitted.into_iter().chain(values.iter().map(|value| format!("{token} {value}"))).collect()
+}
+
+fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
+    map.items().chunks(2).find(|pair| pair[0].text() == name)?.get(1)
+}
+
+fn text(map: &Value, name: &str) -> String {
+    field(map, name).map(ValueExt::text).unwrap_or_default()
+}
+
+fn list<'a>(map: &'a Value, name: &str) -> &'a [Value] {
+    field(map, name).map_or(&[], ValueExt::items)
+}
+
+fn contains(flags: &[Value], name: &str) -> bool {
+    flags.iter().any(|flag| flag.text() == name)
+}
