@@ -18,6 +18,7 @@ pub mod regions;
 pub mod replicated_users;
 pub mod search;
 pub mod server;
+pub mod slow_command;
 pub mod standby;
 pub mod tier;
 pub mod tls;

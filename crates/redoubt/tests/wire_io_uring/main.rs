@@ -28,6 +28,8 @@ mod pubsub;
 mod requests;
 #[path = "../wire/settings.rs"]
 mod settings;
+#[path = "../wire_slow/slow_commands.rs"]
+mod slow_commands;
 #[path = "../wire_slow/starts.rs"]
 mod starts;
 #[path = "../support/mod.rs"]

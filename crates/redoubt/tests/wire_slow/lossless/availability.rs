@@ -29,6 +29,7 @@ fn a_hung_primary_is_replaced() {
     let servers = group(3);
     let mut client = servers[0].connect();
     client.set("lossless-election-timeout", "500");
+    client.set("hang-timeout", "1500");
     client.send(&request(&["debug", "sleep", "600"]));
     for replica in &servers[1..] {
         replica.connect().set("lossless-election-timeout", "1000");
