@@ -6,6 +6,7 @@ mod catch_up;
 mod damage;
 mod disasters;
 mod non_voters;
+mod uncommitted;
 
 use crate::support::lossless::{
     address, assert_refused, bootstrap, count_during, elected, field, group, restart, say, start,

@@ -227,6 +227,21 @@ fn a_recovered_shard_gives_up_a_slot_whose_migration_it_has_missed() {
 }
 
 #[test]
+fn a_recovered_shard_serves_a_slot_whose_import_it_has_missed() {
+    let [first, mut second] = lossless_shards();
+    first[0].wait("set hello old", |reply| reply == "OK");
+    let restart = stop(take_survivor(&mut second));
+    migrate(&first[0], &second[0]);
+    first[0].wait("dbsize", |reply| reply == "Integer(0)");
+    drop(second);
+    let survivor = [restart(&[])];
+    survivor[0]
+        .wait("lossless recover force", |reply| reply.starts_with("This server has the log"));
+    survivor[0].wait("set hello new", |reply| reply == "OK");
+    wait_for_owner(&[&first, &survivor], &survivor[0], "new");
+}
+
+#[test]
 fn a_shard_that_returns_after_its_slots_were_reassigned_gives_them_up() {
     let [first, second] = lossless_shards();
     first[0].wait("set hello old", |reply| reply == "OK");

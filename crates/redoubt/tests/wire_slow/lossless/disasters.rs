@@ -58,3 +58,25 @@ fn a_majority_that_returns_after_a_recovery_is_fenced_and_retains_its_writes() {
         assert_eq!(say(&survivor, &format!("lossless remove {}", field(&old, "id"))), "OK");
     }
 }
+
+#[test]
+fn the_later_of_two_recoveries_fences_the_earlier_one() {
+    let stop = |server: Server| (server.port, server.kill());
+    let mut stopped: Vec<_> = group(3).into_iter().map(stop).collect();
+    let mut recover = || {
+        let (port, dir) = stopped.remove(0);
+        let survivor = restart(dir, port, &["--lossless-election-timeout", "200"]);
+        let recover = || say(&survivor, "lossless recover force");
+        wait_until(|| recover().starts_with("This server has the log"), recover);
+        survivor.connect().set("lossless-election-timeout", "2000");
+        assert_eq!(say(&survivor, "set k v"), "OK");
+        survivor
+    };
+    let (port, dir) = stop(recover());
+    let later = recover();
+    let earlier = restart(dir, port, &[]);
+    wait_for(&earlier, "state", "new");
+    earlier.wait_for_log("append-only file is preserved");
+    assert_refused(&earlier, "get k", "MASTERDOWN");
+    assert_eq!(say(&later, "get k"), "v");
+}
