@@ -9,7 +9,8 @@ const MEGABYTE: usize = 1 << 20;
 
 #[test]
 fn a_query_beyond_its_budget_fails_and_evicts_nothing() {
-    let server = Server::start(&["--maxmemory-policy", "allkeys-lru"]);
+    let server =
+        Server::start(&["--maxmemory-policy", "allkeys-lru", "--maxmemory-request", "64mb"]);
     let mut client = server.connect();
     client.fill(1_000);
     let text = format!("{}\"{}\"{}", "[".repeat(100), "x".repeat(100_000), "]".repeat(100));
@@ -44,11 +45,17 @@ fn a_query_beyond_its_budget_fails_and_evicts_nothing() {
 }
 
 #[test]
-fn core_commands_are_not_limited_by_maxmemory() {
+fn commands_are_not_limited_by_maxmemory() {
     let server = Server::start(&["--maxmemory", "20mb", "--request-work-limit", "1"]);
     let mut client = server.connect();
     client.call(&["set", "k", &"x".repeat(MEGABYTE)]);
     let mget = request(&[&["mget"][..], &["k"; 80]].concat());
+    assert!(client.raw(&[&*mget, b"QUIT\r\n"].concat()).len() > 80 * MEGABYTE);
+    let mut client = server.connect();
+    client.set("request-work-limit", "0");
+    ask(&mut client, "ft.create i schema t text");
+    client.call(&["hset", "h", "body", &"x".repeat(MEGABYTE)]);
+    let mget = request(&[&["ft.mget", "i"][..], &["h"; 80]].concat());
     assert!(client.raw(&[&*mget, b"QUIT\r\n"].concat()).len() > 80 * MEGABYTE);
 }
 

@@ -1,5 +1,6 @@
 //! The responses to the limit of the process. `cargo xtask memory` tests them against the kernel.
 
+use crate::support::budget::peak_bytes;
 use crate::support::server::{Server, ask, request};
 
 const MEGABYTE: u64 = 1 << 20;
@@ -53,15 +54,132 @@ fn a_script_gets_the_free_memory_and_evicts_no_key() {
     assert_eq!(server.info("evicted_keys"), 0);
 }
 
+/// Starts a server with `maxmemory` at 85% of its limit, and fills that.
+fn full(options: &str) -> Server {
+    let server = start(&format!("--maxmemory 81mb {options}"));
+    let keys = (81 * MEGABYTE - server.info("used_memory")) / 20_600;
+    ask(&mut server.connect(), &format!("debug populate {keys} key 20000"));
+    server
+}
+
 #[test]
-fn a_client_whose_request_exceeds_the_limit_is_disconnected() {
-    let server = start("--maxmemory 32mb");
+fn a_request_that_cannot_fit_gets_an_error_and_evicts_little() {
+    for backend in ["auto", "epoll"] {
+        let server = full(&format!("--maxmemory-policy allkeys-lru --io-backend {backend}"));
+        let mut client = server.connect();
+        ask(&mut client, "multi");
+        assert!(
+            client
+                .call(&["set", "key", &"x".repeat(70 << 20)])
+                .as_error()
+                .unwrap()
+                .starts_with("OOM")
+        );
+        assert!(ask(&mut client, "exec").starts_with("EXECABORT"));
+        client.call(&["set", "key", &"x".repeat(100_000)]);
+        client.send(
+            &[request(&[&["mget"][..], &["key"; 2_000]].concat()), request(&["ping"])].concat(),
+        );
+        assert!(client.reply().as_error().unwrap().starts_with("OOM"));
+        assert!(client.reply().is_status("PONG"));
+        assert!(server.info("evicted_keys") < 200);
+    }
+}
+
+#[test]
+fn a_full_cache_makes_room_for_a_request_and_for_a_reply() {
+    let value = "x".repeat(20_000);
+    let mset = [&["mset"][..], &["key", &value].repeat(350)].concat();
+    let mget = [&["mget"][..], &["key"; 500]].concat();
+    for words in [mset, mget] {
+        let server = full("--maxmemory-policy allkeys-lru");
+        let mut client = server.connect();
+        client.call(&["set", "key", &value]);
+        assert_eq!(client.call(&words).as_error(), None, "{}", words[0]);
+        assert!(server.info("evicted_keys") < 1_200);
+        assert_eq!(server.info("maxmemory_effective"), 81 * MEGABYTE);
+    }
+}
+
+#[test]
+fn subscribers_share_a_large_message() {
+    let server = full("");
+    let mut subscribers: Vec<_> = (0..100).map(|_| server.connect()).collect();
+    for subscriber in &mut subscribers {
+        ask(subscriber, "subscribe events");
+    }
+    let messages = ["first", &"x".repeat(300_000), "last"];
+    let mut publisher = server.connect();
+    for message in messages {
+        assert_eq!(publisher.call(&["publish", "events", message]).as_integer(), Some(100));
+    }
+    for subscriber in &mut subscribers {
+        for message in messages {
+            subscriber.expect(&request(&["message", "events", message]));
+        }
+    }
+}
+
+#[test]
+fn clients_that_do_not_read_cannot_empty_a_full_cache() {
+    let server = full("--maxmemory-policy allkeys-lru");
     let mut client = server.connect();
-    client.send(b"*3\r\n$3\r\nset\r\n$3\r\nkey\r\n$200000000\r\n");
-    let mut stream = client.stream;
-    let part = vec![b'x'; 1 << 20];
-    assert!((0..190).any(|_| std::io::Write::write_all(&mut stream, &part).is_err()));
-    server.wait_for_info("evicted_clients", 1);
+    client.call(&["set", "key", &"x".repeat(20_000)]);
+    let mget = request(&[&["mget"][..], &["key"; 20]].concat());
+    let mut jobs: Vec<_> = (0..100).map(|_| server.connect()).collect();
+    for job in &mut jobs {
+        job.send(&mget.repeat(3));
+    }
+    server.wait_for_info_that("evicted_clients", |count| count > 0);
+    assert!(server.info("evicted_keys") < 2_000);
+}
+
+#[test]
+fn at_the_limit_only_writes_that_free_memory_run() {
+    let server = start("");
+    let mut client = server.connect();
+    ask(&mut client, "xgroup create stream group 0 mkstream");
+    ask(&mut client, "debug populate 1500 key 20000");
+    client.set("maxmemory-process", "24mb");
+    base::poll::until(|| ask(&mut client, "expire key:0 1000").starts_with("OOM"));
+    for line in ["xreadgroup group group a streams stream >", "xautoclaim stream group a 0 0"] {
+        assert!(ask(&mut client, line).starts_with("OOM"), "{line}");
+    }
+    for line in ["xack stream group 1", "del key:1", "json.del document", "lpop list", "flushall"] {
+        assert!(!ask(&mut client, line).starts_with("OOM"), "{line}");
+    }
+}
+
+#[test]
+fn short_writes_in_a_transaction_stop_at_the_limit() {
+    let server = start("");
+    let mut client = server.connect();
+    ask(&mut client, "multi");
+    for key in 0..400 {
+        ask(&mut client, &format!("setrange {key} 500000 x"));
+    }
+    assert!(client.call(&["exec"]).as_array().unwrap()[399].is_error());
+    assert!(server.info("used_memory_process") < 100 * MEGABYTE);
+}
+
+#[test]
+fn the_codecs_of_scripts_stop_at_the_limit() {
+    let server = full("");
+    let before = peak_bytes(&server).unwrap();
+    for call in [
+        "cjson.encode(parts)",
+        "cmsgpack.pack(parts)",
+        "struct.pack(('c0'):rep(999), unpack(parts))",
+        "redis.call('exists', unpack(parts))",
+        "cmsgpack.unpack(string.char(0xdd, 0, 12, 0, 0) .. string.char(0x90):rep(12 * 2^16))",
+    ] {
+        let script = format!(
+            "local parts = {{('x'):rep(2^16)}} for i = 2, 999 do parts[i] = parts[1] end return #{call}"
+        );
+        let reply = server.connect().call(&["eval", &script, "0"]);
+        assert!(reply.as_error().unwrap().contains("not enough memory"), "{call}: {reply:?}");
+        assert!(peak_bytes(&server).unwrap() < before + 32 * MEGABYTE, "{call}");
+    }
 }
 
 #[test]

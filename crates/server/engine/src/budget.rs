@@ -327,6 +327,13 @@ impl<'a> Budget<'a> {
     /// Enlarges the reply buffer to hold `len` bytes, and about `capacity` if the process has room.
     fn enlarge(&self, buffer: &mut Vec<u8>, len: usize, capacity: usize) -> Result<(), Exceeded> {
         let meter = self.meter();
+        let reads = self.command.is_some_and(|command| command.flags.has(Flag::ReadOnly));
+        if reads && self.node.is_exhausted() {
+            // Even replies that need no reservation add up.
+            self.node
+                .reserve_below(self.node.levels().emergency(), 0)
+                .ok_or_else(|| self.run_out(len))?;
+        }
         // The earlier replies of a pipeline must not make a short one fail.
         let is_short =
             meter.reply_bytes.get() <= UNCHECKED_BYTES_MAX && len <= 2 * UNCHECKED_BYTES_MAX;

@@ -2,7 +2,7 @@
 
 use crate::forwarding::{Client, ClientState};
 use crate::output_queue::{Chunk, OutputQueue};
-use crate::pool::Pool;
+use crate::pool::{KEPT_BYTES_MAX, Pool};
 use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
 use engine::args::Request;
@@ -313,6 +313,7 @@ impl Connection {
     pub(crate) fn has_large_input(&self) -> bool {
         self.missing_bytes().is_some()
             || self.input.len() - self.parsed > HELD_INPUT_BYTES
+                && (self.hold == Suspension::Unread || !self.parser.is_between_requests())
             || self.reads_directly && self.input_peak >= LARGE_BYTES
     }
 
@@ -483,6 +484,10 @@ impl Connection {
         self.queue.pop().unwrap_or_else(|| {
             if self.sent > 0 {
                 self.output.drain(..std::mem::take(&mut self.sent));
+            }
+            // Only the length of output in flight is exempt from `maxmemory`.
+            if self.output.capacity() > KEPT_BYTES_MAX {
+                self.output.shrink_to_fit();
             }
             Chunk::Owned(std::mem::take(&mut self.output))
         })

@@ -5,7 +5,7 @@ use crate::connection::READ_BYTES;
 /// The maximum number of spare buffers per event loop.
 const SPARE_MAX: usize = 256;
 /// Buffers larger than this are freed instead of pooled.
-const KEPT_BYTES_MAX: usize = 64 << 10;
+pub(crate) const KEPT_BYTES_MAX: usize = 64 << 10;
 /// The size limit while memory is limited and pooled buffers can cause evictions. It admits only buffers that have not
 /// grown.
 const TIGHT_BYTES_MAX: usize = READ_BYTES;

@@ -16,6 +16,9 @@ use resp::reply::Writer;
 use spec::{Arg, CommandSpec, Flag, KeyFlag, KeySpec, ReplyShape};
 use values::string::parse_i64;
 
+/// The size of the shortest value in a reply.
+const VALUE_BYTES_MIN: usize = 4;
+
 const AGGREGATION: Arg = Arg::block(
     "aggregation",
     &[
@@ -82,6 +85,7 @@ fn join(cx: &mut Context<'_>, args: &mut Args<'_>, direction: Direction) -> Comm
     let mut lists = take_aggregators(&mut keywords, key_count)?.into_iter();
     let mut query = Query::parse(&keywords, direction)?;
     let mut columns = Vec::new();
+    let mut samples = 0;
     for key in keys {
         if let Some((aggregation, list)) = query.aggregation.as_mut().zip(lists.next()) {
             aggregation.aggregators = list;
@@ -89,6 +93,8 @@ fn join(cx: &mut Context<'_>, args: &mut Args<'_>, direction: Direction) -> Comm
         let series = links::read(&mut cx.keys, key)?;
         let latest = latest(&mut cx.keys, key, &series, query.includes_latest);
         let rows = query.run(&series, latest, cx.budget)?;
+        samples += rows.timestamps.len();
+        cx.budget.check_reply(samples * VALUE_BYTES_MIN)?;
         columns.push(Column { width: query.aggregators().len().max(1), rows });
     }
     Ok(write(&mut cx.reply, &columns, &query, cx.budget)?)

@@ -119,7 +119,7 @@ fn empty_buckets_are_limited() {
     node().table(&[
         ("ts.add a 0 1", "0"),
         ("ts.add a 9000000000 1", "9000000000"),
-("config set maxmemory 200mb", "OK"),
+        ("config set maxmemory-request 100mb", "OK"),
         ("ts.range a - + count 2 aggregation sum 1 empty", "[[0, 1], [1, 0]]"),
         (
             "ts.range a - + aggregation sum 1 empty",

@@ -93,7 +93,7 @@ impl Demand {
                 return Supply::Ready(reservation);
             }
             if self.make_room(node, held_bytes, waited_us) {
-                node.memory().process().demanded_us.store(monotonic_us(), Relaxed);
+                node.note_demand();
                 return Supply::Pending;
             }
         }
@@ -137,6 +137,11 @@ impl Demand {
 }
 
 impl Node {
+    /// Records that a request waits for memory.
+    pub fn note_demand(&self) {
+        self.memory().process().demanded_us.store(monotonic_us(), Relaxed);
+    }
+
     fn lends_memory(&self) -> bool {
         let process = self.memory().process();
         process.maxmemory_bytes() > 0

@@ -11,6 +11,7 @@
 //! | 30.75 | A large request waits while [room is made](super::demand) for it, or is refused |
 //! | 31 | The largest clients are disconnected. Writers wait while buffers drain. Then keys are evicted, or every write that can allocate is refused |
 //! | 31.25 | Such writes also fail inside a running script or transaction |
+//! | 31.5 | Reads with replies above 64 KB wait or are refused |
 //!
 //! The kernel counts resident pages, which the allocator's counters do not show. A thread therefore measures them whenever it has
 //! allocated a small part of what is left, so that no rate of writes can outrun the measurements.
@@ -161,9 +162,14 @@ impl Node {
             Pressure::Critical(_) => {}
             estimate => return estimate,
         }
+        // The largest client may be the one for which room is being made.
+        let is_making_room =
+            base::clock::monotonic_us() < process.demanded_us.load(Relaxed) + SETTLING_US;
+        let level = if is_making_room { levels.last_resort() } else { levels.ceiling() };
         // No client is disconnected for pages that are unused or were never written.
-        self.measure_until(|| process.resident_bytes() <= levels.ceiling());
-        pressure(process.resident_bytes().max(levels.ceiling()))
+        let fits = || process.resident_bytes() <= level;
+        self.measure_until(fits);
+        if fits() { Pressure::High } else { pressure(process.resident_bytes()) }
     }
 
     /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`. Usually costs three comparisons. Also keeps

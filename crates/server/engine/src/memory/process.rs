@@ -42,6 +42,11 @@ impl Levels {
         self.ceiling() + self.unit() / 4
     }
 
+    /// Returns the level above which no memory is spent to avoid an error or a disconnection.
+    pub(crate) fn emergency(self) -> u64 {
+        self.ceiling() + self.unit() / 2
+    }
+
     pub(crate) fn ceiling(self) -> u64 {
         self.0 - self.unit()
     }

@@ -14,6 +14,7 @@ use crate::debug_switches::DebugSwitch;
 use crate::error::CommandError;
 use crate::gates::{Admission, Verdict};
 use crate::keys::KeyLocation;
+use crate::memory::usage;
 use crate::node::Node;
 use crate::process::placement::Yielder;
 use crate::scripts::interpreter::{self, ScriptHandle};
@@ -300,16 +301,23 @@ impl Caller<'_, '_> {
         }
     }
 
-    /// Replaces the reply of a command by an error, unless there is room to copy it and to convert it into Lua values.
+    /// Moves the reply of a command to `out`, or writes an error if there is no room to convert it into Lua values.
     #[cold]
-    fn reserve_reply(&mut self) {
+    fn pass_large_reply(&mut self, out: &mut Writer<'_>) {
         /// A string has two lines, and takes a header and an element of a table.
         const LINE_BYTES: usize = 28;
-        let reply = &*self.call.reply;
+        let reply = std::mem::take(self.call.reply);
         let lines =
             if reply.starts_with(b"$") { 0 } else { reply.split(|&byte| byte == b'\r').count() };
-        if !self.reserve(0, 2 * reply.len() + lines * LINE_BYTES) {
-            *self.call.reply = b"-OOM The command has run, but the script has not enough memory for its reply. Request less data\r\n".to_vec();
+        if self.reserve(reply.len(), reply.len() + lines * LINE_BYTES) {
+            out.raw(&reply);
+        } else {
+            out.error("OOM The command has run, but its reply does not fit into memory. Request less data");
+        }
+        drop(reply);
+        if self.call.worker.node.memory().process().is_tight() {
+            // The Lua values take the place of the freed pages.
+            usage::purge();
         }
     }
 
@@ -368,9 +376,10 @@ impl Host for Caller<'_, '_> {
             }
         };
         if self.call.reply.len() > UNRESERVED_REPLY_BYTES {
-            self.reserve_reply();
+            self.pass_large_reply(reply);
+        } else {
+            reply.raw(self.call.reply);
         }
-        reply.raw(self.call.reply);
         has_run
     }
 

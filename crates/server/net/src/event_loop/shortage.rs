@@ -61,6 +61,7 @@ impl LoopState<'_> {
         if self.node.has_ample_room(capacity) {
             return true;
         }
+        self.driver.choose_reads(slot, connection);
         let len = connection.input.len() - connection.consumed;
         if connection.input_demand.is_none() {
             let bytes = growth_bytes(len, capacity);
@@ -71,6 +72,7 @@ impl LoopState<'_> {
                 return true;
             }
             connection.input_demand = Some(Box::new(Demand::new(bytes)));
+            self.node.note_demand();
             self.waits.await_memory(slot);
         }
         if connection.input.capacity() < len + received_bytes + CHECKED_INPUT_BYTES / 4
