@@ -24,6 +24,7 @@ mod setup;
 mod supervisor;
 mod switchovers;
 mod uncommitted;
+mod volumes;
 mod workload;
 mod world;
 

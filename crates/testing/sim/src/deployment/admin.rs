@@ -50,9 +50,6 @@ impl World<'_> {
             self.within(STEP_BOUND, async || self.check_shard(shard).await).await?;
             if self.setup.is_voter(shard.members[0]) {
                 self.insist(shard.members[0], &Self::bootstrap(shard)).await?;
-                for &node in &shard.members {
-                    self.insist(node, "CONFIG REWRITE").await?;
-                }
             }
         }
         if self.setup.topology.has_passive_region() {

@@ -85,6 +85,12 @@ pub enum Fault {
     ContestedSlots,
     /// A primary cannot reach its voters, and nothing outside the group may observe its writes
     UncommittedWrite,
+    /// The voters have small volumes, restart in turn, and then receive more data than fits
+    SmallVolumes,
+    /// The AOF of every running voter is deleted, and they restart later
+    DeletedLog,
+    /// A voter loses its data, and returns with settings that cannot apply the log
+    OtherSettings,
     /// All voters restart at other addresses
     Relocation,
     /// An active-active region is cut off from one or all others, in one or both directions
@@ -123,9 +129,14 @@ impl Fault {
     pub(super) fn applies_to(self, topology: Topology) -> bool {
         match self {
             Fault::Conversion | Fault::Relocation => topology == Topology::LosslessGroup,
-            Fault::UncommittedWrite => topology.is_all_lossless(),
             Fault::LostShard | Fault::ContestedSlots => topology == Topology::LosslessCluster,
-            Fault::ShortStall | Fault::Restart | Fault::FalseRecovery => topology.is_all_lossless(),
+            Fault::UncommittedWrite
+            | Fault::ShortStall
+            | Fault::Restart
+            | Fault::FalseRecovery
+            | Fault::SmallVolumes
+            | Fault::DeletedLog
+            | Fault::OtherSettings => topology.is_all_lossless(),
             Fault::Outage | Fault::Switchover => topology.is_plain(),
             Fault::Reconfiguration => {
                 !matches!(topology, Topology::Group | Topology::LosslessSource)
@@ -139,6 +150,7 @@ impl Fault {
         use Fault::{Conversion, FalseRecovery, LostShard, Relocation, Restart, ShortStall};
         matches!(self, Conversion | ShortStall | Restart | FalseRecovery | LostShard | Relocation)
             || matches!(self, Fault::ContestedSlots | Fault::UncommittedWrite)
+            || matches!(self, Fault::SmallVolumes | Fault::DeletedLog | Fault::OtherSettings)
             || matches!(self, Fault::Outage | Fault::Switchover | Fault::Eviction)
     }
 

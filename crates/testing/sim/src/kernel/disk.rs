@@ -13,6 +13,9 @@ use std::time::Duration;
 /// The mount point, and the working directory of every process.
 pub(crate) const ROOT: &str = "/data";
 
+/// The directory of the AOF.
+pub(crate) const AOF_DIRECTORY: &str = "/data/appendonlydir";
+
 /// The index of an inode.
 pub(super) type InodeId = usize;
 type Names = BTreeMap<PathBuf, InodeId>;
@@ -25,6 +28,8 @@ pub(crate) struct Disk {
     pub(crate) defects: Vec<Defect>,
     /// The number of directory syncs, each of which completes the replacement of a file.
     pub(crate) commits: u64,
+    /// Makes [`AOF_DIRECTORY`] a volume of this many bytes.
+    pub(crate) aof_capacity: Option<usize>,
     inodes: Vec<Inode>,
     names: Names,
     /// The states of `names` to which a power cut can return.
@@ -67,6 +72,7 @@ impl Default for Disk {
             latency: Duration::ZERO,
             defects: Vec::new(),
             commits: 0,
+            aof_capacity: None,
             inodes: vec![Inode { is_directory: true, ..Inode::default() }],
             names: Names::from([(ROOT.into(), 0)]),
             earlier_names: Vec::new(),
@@ -120,6 +126,21 @@ impl Disk {
 
     pub(super) fn has(&self, defect: Defect) -> bool {
         self.defects.contains(&defect)
+    }
+
+    /// Returns the free bytes of the volume that has an inode, if they are limited.
+    pub(super) fn free_bytes(&self, id: InodeId) -> Option<usize> {
+        if self.has(Defect::Full) {
+            return Some(0);
+        }
+        let is_in_volume = || self.path_of(id).is_ok_and(|path| path.starts_with(AOF_DIRECTORY));
+        Some(self.aof_capacity.filter(|_| is_in_volume())?.saturating_sub(self.aof_bytes()))
+    }
+
+    /// Returns the space that the files of the AOF take.
+    pub(crate) fn aof_bytes(&self) -> usize {
+        let files = self.list(Path::new(AOF_DIRECTORY));
+        files.iter().map(|&(_, id)| self.inodes[id].bytes.len().next_multiple_of(BLOCK_BYTES)).sum()
     }
 
     pub(super) fn inode(&mut self, id: InodeId) -> &mut Inode {
@@ -194,9 +215,10 @@ impl Disk {
         bytes: &[u8],
         now: Duration,
     ) -> nix::Result<usize> {
-        let (is_full, inode) = (self.has(Defect::Full), &mut self.inodes[id]);
-        let limit =
-            if is_full { inode.bytes.len().next_multiple_of(BLOCK_BYTES) } else { usize::MAX };
+        let free_bytes = self.free_bytes(id);
+        let inode = &mut self.inodes[id];
+        let limit = free_bytes
+            .map_or(usize::MAX, |free| inode.bytes.len().next_multiple_of(BLOCK_BYTES) + free);
         let end = limit.min(position + bytes.len());
         if end <= position && !bytes.is_empty() {
             return Err(Errno::ENOSPC);

@@ -45,14 +45,10 @@ impl Call<'_> {
             (libc::SYS_statx, [base, path, _, _, out, _]) => {
                 self.statx(self.find(base, path)?, out)
             }
-            (libc::SYS_statfs | libc::SYS_fstatfs, [_, out, ..]) => {
-                let free = if self.host().disk.has(Defect::Full) { 0 } else { BLOCKS };
-                let kind = libc::EXT4_SUPER_MAGIC as u64;
-                done(self.tracee.write_words(
-                    out,
-                    [kind, BLOCK_BYTES, BLOCKS, free, free, 0, 0, 0, 255, BLOCK_BYTES, 0],
-                ))
+            (libc::SYS_statfs, [path, out, ..]) => {
+                self.statfs(self.find(CURRENT, path).unwrap_or(0), out)
             }
+            (libc::SYS_fstatfs, [_, out, ..]) => self.statfs(0, out),
             (libc::SYS_access | libc::SYS_chmod, [path, ..]) => self.find(CURRENT, path).map(|_| 0),
             (libc::SYS_faccessat | libc::SYS_faccessat2, [base, path, ..]) => {
                 self.find(base, path).map(|_| 0)
@@ -253,6 +249,17 @@ impl Call<'_> {
         let times = [inode.created, inode.modified]
             .map(|time| [time.as_secs(), time.subsec_nanos().into()]);
         (mode.into(), inode.bytes.len() as u64, times)
+    }
+
+    /// Writes a `struct statfs`.
+    fn statfs(&mut self, inode: InodeId, out: u64) -> Answer {
+        let free =
+            self.host().disk.free_bytes(inode).map_or(BLOCKS, |bytes| bytes as u64 / BLOCK_BYTES);
+        let kind = libc::EXT4_SUPER_MAGIC as u64;
+        done(self.tracee.write_words(
+            out,
+            [kind, BLOCK_BYTES, BLOCKS, free, free, 0, 0, 0, 255, BLOCK_BYTES, 0],
+        ))
     }
 
     /// Writes a `struct stat`.
