@@ -105,7 +105,7 @@ fn a_cache_moves_large_collections_instead_of_evicting_them() {
 
 #[test]
 fn a_transaction_changes_more_than_fits_and_a_single_command_is_refused() {
-    const SETS: usize = 1_000;
+    const SETS: usize = 900;
     let server = start(LIMITED);
     store_sets(&server, SETS, 20);
     let peak_before = peak_bytes(&server).unwrap();

@@ -106,7 +106,7 @@ impl TierKey {
         TierKey { db, location: KeyLocation::of(name), name: name.into() }
     }
 
-    fn find<'s>(&self, shard: &'s Shard) -> Option<StoredEntry<'s>> {
+    pub(crate) fn find<'s>(&self, shard: &'s Shard) -> Option<StoredEntry<'s>> {
         shard.find(self.db, self.location.hash, &self.name)
     }
 }
@@ -156,6 +156,8 @@ pub struct Tier {
     thread: OnceLock<Thread>,
     /// Writers are waiting for free memory.
     has_waiters: AtomicBool,
+    /// Readers are waiting for room in the process. They set this again if one step of offloading has not sufficed.
+    has_waiting_readers: AtomicBool,
     /// The number of staging nodes that hold stubs. The `tier` thread removes no files meanwhile.
     staging_nodes: AtomicUsize,
     /// The number of shards whose values have yet to be offloaded, because a load is replacing the dataset.
@@ -190,6 +192,7 @@ impl Tier {
             status: AtomicU8::new(Status::Ok as u8),
             thread: OnceLock::new(),
             has_waiters: AtomicBool::new(false),
+            has_waiting_readers: AtomicBool::new(false),
             staging_nodes: AtomicUsize::new(0),
             outdated_shards: AtomicU16::new(0),
             reads: Mutex::new(Rank::Leaf, ReadQueue::default()),
@@ -228,6 +231,11 @@ impl Tier {
     /// Returns the size of the recently loaded values, which can be offloaded even if the disk is full.
     fn loaded_bytes(&self) -> u64 {
         self.loaded_bytes.load(Relaxed) + self.copies.memory_bytes.load(Relaxed)
+    }
+
+    /// Returns whether offloading can probably free memory.
+    pub(crate) fn can_free(&self) -> bool {
+        self.status() == Status::Ok || self.loaded_bytes() > 0
     }
 
     fn wake(&self) {

@@ -134,7 +134,10 @@ fn setup(redoubt: &Program, name: &str, megabytes: usize, percent: usize) -> Out
 }
 
 fn judge(workload: &Workload, setup: &Setup, report: Report) -> Outcome {
-    ensure(!report.was_killed, || "the kernel has killed a server".to_owned())?;
+    ensure(!report.was_killed, || {
+        let error = report.outcome.as_ref().err().map(ToString::to_string);
+        format!("the kernel has killed a server: {}", error.unwrap_or_default())
+    })?;
     report.outcome?;
     let allowed = if setup.is_tiered {
         workload.tiered_evicted_percent_max

@@ -187,9 +187,10 @@ impl Call<'_, '_> {
         if path == ExecutionPath::Handoff || command.flags.has(Flag::RunsScript) {
             return Ok(());
         }
-        if !had_lease && demand.fits_together(node) {
-            let (lease, pending) =
-                Lease::new(self.all_needed_keys(command, request), demand.total_bytes);
+        let keys = self.all_needed_keys(command, request);
+        let may_find_room = tier.can_free() || demand.peak_bytes() <= node.free_bytes();
+        if !had_lease && may_find_room && demand.fits_together(node, self.resident_bytes(&keys)) {
+            let (lease, pending) = Lease::new(keys, demand.total_bytes);
             self.session.cold_lease = Some(Box::new(lease));
             self.worker.reads.lease = Some(pending);
             return Err(self.park(parks));
@@ -201,6 +202,12 @@ impl Call<'_, '_> {
         }
         if node.has_room_for(demand.peak_bytes()) {
             Ok(())
+        } else if !had_lease
+            && !tier.can_free()
+            && self.worker.defer_for_memory(demand.peak_bytes())
+        {
+            // A cache can still evict.
+            Err(Obstacle::Pending)
         } else {
             Err(Obstacle::Refused(Exceeded::ProcessMemory.into()))
         }
@@ -218,7 +225,7 @@ impl Call<'_, '_> {
         let node = self.worker.node;
         let Some(tier) = node.tier() else { return Ok(()) };
         let mut demand = self.demand(command, request);
-        if !demand.is_small(node) && (demand.fits_together(node) || self.session.is_replaying) {
+        if !demand.is_small(node) && (demand.fits_in_turn(node) || self.session.is_replaying) {
             self.unlock_shards();
             let (_lease, pending) =
                 Lease::new(self.all_needed_keys(command, request), demand.total_bytes);
@@ -268,6 +275,14 @@ impl Call<'_, '_> {
         keys.sort_unstable();
         keys.dedup();
         keys.into_iter().map(|(db, key)| TierKey::new(db, key)).collect()
+    }
+
+    fn resident_bytes(&mut self, keys: &[TierKey]) -> u64 {
+        let bytes_of = |key: &TierKey| {
+            let entry = key.find(self.locks.shard(key.location.shard())?)?.resident()?;
+            Some(crate::keys::memory_bytes(entry) as u64)
+        };
+        keys.iter().filter_map(bytes_of).sum()
     }
 
     /// Requests the first values of a command that has been parked `parks` times or, at the last attempt, loads them.

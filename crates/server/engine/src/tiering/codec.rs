@@ -77,7 +77,7 @@ impl Eligibility {
         let buffer_bytes_max = size(node.levels().unit());
         let bytes_max = configured.bytes_max.min(buffer_bytes_max);
         let parts_bytes_max = |divisor: u64| {
-            let of_memory = node.memory().process().data_limit_bytes() / divisor;
+            let of_memory = node.memory().process().maxmemory_bytes() / divisor;
             let bytes =
                 size(of_memory.min(tier.store.capacity_bytes() / DISK_DIVISOR)).max(bytes_max);
             if configured.bytes_max == DEFAULT_BYTES_MAX {

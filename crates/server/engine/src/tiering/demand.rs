@@ -120,9 +120,9 @@ impl Demand {
             && self.values.iter().all(|(_, size)| size.memory_bytes <= large_bytes)
     }
 
-    /// Returns whether offloading may make room for all values at once.
-    pub(crate) fn fits_together(&self, node: &Node) -> bool {
-        self.total_bytes <= displaced_bytes_max(node)
+    /// Returns whether offloading may make room for all values at once, next to the request's `resident_bytes`.
+    pub(crate) fn fits_together(&self, node: &Node, resident_bytes: u64) -> bool {
+        self.total_bytes + resident_bytes <= displaced_bytes_max(node)
     }
 
     /// Returns whether offloading may make room for the values of each command in turn.
@@ -132,5 +132,5 @@ impl Demand {
 }
 
 fn displaced_bytes_max(node: &Node) -> u64 {
-    node.memory().process().data_limit_bytes() / 100 * DISPLACED_PERCENT_MAX
+    node.memory().process().maxmemory_bytes() / 100 * DISPLACED_PERCENT_MAX
 }

@@ -305,7 +305,12 @@ impl<'a> Offloader<'a> {
     }
 
     fn bytes_above(&self, percent: u64) -> u64 {
-        bytes_above_with(self.node, percent, self.demand_bytes)
+        let for_readers = if self.tier.has_waiting_readers.load(Relaxed) {
+            self.node.levels().unit() / 4
+        } else {
+            0
+        };
+        bytes_above_with(self.node, percent, self.demand_bytes).max(for_readers)
     }
 
     /// Returns whether writers must wait for memory.
@@ -335,6 +340,9 @@ impl<'a> Offloader<'a> {
             (self.sweep.shards_seen, self.sweep.bytes_seen, self.is_drained) = (0, 0, false);
         }
         let (freed, result) = self.offload(wanted);
+        if freed > 0 || self.tier.status() != Status::Ok {
+            self.tier.has_waiting_readers.store(false, Relaxed);
+        }
         self.in_use.has_freed |= freed > 0;
         if self.in_use.block_sweep() {
             self.in_use.must_move = self.is_full();

@@ -4,7 +4,6 @@ use super::codec;
 use super::offload::bytes_above;
 use super::part_codec::{ValueBuilder, decode_part};
 use super::{LoadedValue, ReadGroup, ReadJob, Status, Tier, TierKey};
-use crate::memory::process::Room;
 use crate::node::Node;
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
@@ -30,6 +29,9 @@ const MEMORY_TIMEOUT: Millis = Millis(1_000);
 /// How often a waiting thread checks the memory.
 const MEMORY_POLL: Duration = Duration::from_micros(500);
 
+/// The longest wait for room in the process without any progress, and how often that is measured.
+const PROCESS_TIMEOUT: Millis = Millis(10_000);
+const PROCESS_POLL: Duration = Duration::from_millis(5);
 /// The memory above which a value is large, unless the process has a low limit.
 const LARGE_BYTES: u64 = 8 << 20;
 
@@ -90,7 +92,7 @@ impl Tier {
         for part in &parts.list {
             if is_paced {
                 can_free = can_free && self.await_progress(node);
-                if !has_room(node) {
+                if !self.await_process(node) {
                     return Err(io::Error::from(io::ErrorKind::OutOfMemory).into());
                 }
             }
@@ -164,6 +166,37 @@ impl Tier {
         true
     }
 
+    /// Has values offloaded while the process is nearly full, even below `maxmemory`. Returns whether there is room again.
+    fn await_process(&self, node: &Node) -> bool {
+        let levels = node.levels();
+        let mut progress = self.progress();
+        let mut progressed_at = clock::monotonic();
+        node.room();
+        while node.process_bytes() > levels.critical() + levels.unit() / 2 {
+            let is_defragmenting = node.memory().defrag().is_urgent();
+            if std::mem::replace(&mut progress, self.progress()) != progress {
+                progressed_at = clock::monotonic();
+            }
+            let timeout = match self.status() {
+                // The caller may hold a lock that the other threads need.
+                _ if super::worker_reads::runs_commands() => MEMORY_TIMEOUT,
+                status if status == Status::Ok || is_defragmenting => PROCESS_TIMEOUT,
+                _ if self.loaded_bytes() > 0 => MEMORY_TIMEOUT,
+                _ => return false,
+            };
+            if clock::monotonic() > progressed_at + timeout {
+                return false;
+            }
+            if !is_defragmenting {
+                self.has_waiting_readers.store(true, Relaxed);
+                self.wake();
+            }
+            thread::sleep(PROCESS_POLL);
+            node.measure_memory();
+        }
+        true
+    }
+
     /// Returns a number that grows while the `tier` thread frees memory or disk space.
     fn progress(&self) -> u64 {
         self.counters.offloaded_values.load(Relaxed)
@@ -210,8 +243,10 @@ impl Tier {
         let bytes = if is_paced { 0 } else { stub.entry().disk_bytes() };
         drop(stub);
         let _reading = self.begin_read(node, bytes);
+        let has_room =
+            if self.is_pinned(&key) { self.await_process(node) } else { !node.is_exhausted() };
         // Another reader may have loaded the value during the wait. Without room, the command decides whether it reads the value.
-        let cold = has_room(node).then(find)??;
+        let cold = has_room.then(find)??;
         let entry = cold.read().ok()?;
         let parts = cold.entry().parts();
         let loaded = parts.is_none().then(|| self.describe(key, cold.stub(), &entry));
@@ -227,13 +262,4 @@ impl Tier {
         parts.inspect(|parts| self.remember_parts(TierKey::new(db, cold.key()), parts));
         loaded
     }
-}
-
-/// Waits while the process is freeing memory, and returns whether it can take more.
-fn has_room(node: &Node) -> bool {
-    if !super::worker_reads::runs_commands() {
-        node.await_room();
-    }
-    let levels = node.levels();
-    node.room() == Room::Enough || node.process_bytes() <= levels.ceiling() + levels.unit() / 4
 }

@@ -43,7 +43,7 @@ impl Volume {
         let volume_bytes =
             system.f_bavail.saturating_mul(system.f_frsize).saturating_add(used_bytes);
         let usable_bytes = volume_bytes / 100 * USABLE_PERCENT;
-        let memory_bytes = node.memory().process().data_limit_bytes();
+        let memory_bytes = node.memory().process().maxmemory_bytes();
         let share = divide(usable_bytes, memory_bytes, percent);
         // A size that leaves room is the administrator's division, which may rely on compression.
         let is_configured = tier.store.limit_bytes() < usable_bytes;

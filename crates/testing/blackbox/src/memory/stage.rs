@@ -231,7 +231,8 @@ impl Stage<'_> {
 
     /// Returns a field of INFO.
     pub(super) fn field(&self, server: usize, name: &str) -> Outcome<String> {
-        self.wire(server)?.info("default", name)
+        let section = if name.starts_with("tier_") { "tier" } else { "default" };
+        self.wire(server)?.info(section, name)
     }
 
     pub(super) fn number(&self, server: usize, name: &str) -> Outcome<usize> {
