@@ -26,7 +26,7 @@ pub(crate) const READ_BYTES: usize = 16 << 10;
 /// The maximum size of one read while a large argument is arriving.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The minimum length of an argument for which buffer space is reserved exactly.
-const LARGE_BYTES: usize = SHARED_BYTES_MIN;
+pub(crate) const LARGE_BYTES: usize = SHARED_BYTES_MIN;
 /// The space reserved after a large argument, for options such as an expiry.
 const OPTIONS_BYTES: usize = 128;
 /// The free capacity below which the buffer grows for a large argument. Growing may move the data, so it should be
@@ -317,12 +317,10 @@ impl Connection {
             || self.reads_directly && self.input_peak >= LARGE_BYTES
     }
 
-    /// Takes the input buffer if the next request, which ends at `end`, is large and the last one parsed.
+    /// Takes the input buffer if the next request, which ends at `end`, is the last one parsed.
     /// [`Connection::restore_input`] must follow the request.
-    #[allow(clippy::inline_always, reason = "it runs for every request")]
-    #[inline(always)]
     pub(crate) fn lend_input(&mut self, end: usize) -> Option<Arc<Vec<u8>>> {
-        if end < self.consumed + LARGE_BYTES || end != self.parsed {
+        if end != self.parsed {
             return None;
         }
         self.input.shrink_to(self.input.len() + OPTIONS_BYTES);

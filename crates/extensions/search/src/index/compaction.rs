@@ -157,3 +157,25 @@ impl Writer {
         contents.splice(merge.parts.clone(), Some(merged).filter(|part| part.len() > 0));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::index::segment::Measures;
+
+    #[test]
+    fn a_merge_takes_only_the_parts_that_fit_into_memory() {
+        for is_packed in [false, true] {
+            let mut segment = Segment::new(0);
+            segment.is_packed = is_packed;
+            (0..2_000).for_each(|slot| segment.push(b"key", slot, Measures::default()));
+            let bytes = segment.merge_bytes();
+            let part = Part { segment: Arc::new(segment), is_sealed: true, ..Part::default() };
+            let mut contents = Contents::default();
+            (0..4).for_each(|id| contents.splice(0..0, Some(Part { id, ..part.clone() })));
+            assert_eq!(contents.merge_candidate(Load::Idle, usize::MAX), Some(0..4));
+            assert_eq!(contents.merge_candidate(Load::Idle, 2 * bytes), Some(0..2));
+            assert_eq!(contents.merge_candidate(Load::Idle, 0), (!is_packed).then_some(0..1));
+        }
+    }
+}

@@ -10,7 +10,7 @@
 //! | 30 | Index builds pause |
 //! | 30.75 | A large request waits while [room is made](super::demand) for it, or is refused |
 //! | 31 | The largest clients are disconnected. Writers wait while buffers drain. Then keys are evicted, or every write that can allocate is refused |
-//! | 31.25 | Such writes also fail inside a running script or transaction |
+//! | 31.25 | Such writes also fail inside a large script or transaction |
 //! | 31.5 | Reads with replies above 64 KB wait or are refused |
 //!
 //! The kernel counts resident pages, which the allocator's counters do not show. A thread therefore measures them whenever it has
@@ -78,6 +78,24 @@ impl Pressure {
             return Pressure::High;
         }
         Pressure::Critical(usize::try_from(allowed).unwrap_or(usize::MAX))
+    }
+}
+
+/// What a script or transaction allocates in an exhausted process. A small one still completes, so that it stays atomic.
+#[derive(Debug, Default)]
+pub(crate) struct Overdraft {
+    start_balance: Option<i64>,
+}
+
+impl Overdraft {
+    /// Returns whether the next write that can allocate must be refused.
+    #[inline]
+    pub(crate) fn is_exceeded(&mut self, node: &Node) -> bool {
+        node.is_exhausted() && {
+            let balance = usage::balance();
+            let bytes = balance - *self.start_balance.get_or_insert(balance);
+            usize::try_from(bytes).is_ok_and(|bytes| bytes > node.levels().unreserved())
+        }
     }
 }
 
@@ -234,11 +252,15 @@ impl Node {
         data_bytes.max(process.resident_bytes()) + process.reserved_bytes.load(Relaxed) as u64
     }
 
-    /// Returns whether a running script or transaction must stop adding data. Usually costs two comparisons.
+    /// Returns whether the process is so full that work in progress must stop. Usually costs two comparisons. The caller
+    /// may hold shard locks.
     #[inline]
     pub(crate) fn is_exhausted(&self) -> bool {
-        let fits = || self.memory().process().resident_bytes() <= self.levels().last_resort();
-        self.room() != Room::Enough && !fits()
+        if usage::allocated_by_thread() >= NEXT_MEASUREMENT.get() {
+            self.measure_memory();
+        }
+        let process = self.memory().process();
+        process.is_full() && process.resident_bytes() > self.levels().last_resort()
     }
 
     /// Measures the memory, and does so again without the unused pages unless it `fits`.

@@ -14,6 +14,7 @@ use crate::debug_switches::DebugSwitch;
 use crate::error::CommandError;
 use crate::gates::{Admission, Verdict};
 use crate::keys::KeyLocation;
+use crate::memory::pressure::Overdraft;
 use crate::memory::usage;
 use crate::node::Node;
 use crate::process::placement::Yielder;
@@ -79,6 +80,7 @@ pub(super) struct ScriptMemory {
     reservation: Option<Uncounted>,
     exemption: Option<Uncounted>,
     grown_bytes: usize,
+    overdraft: Overdraft,
     writes: usize,
     /// The approximate memory of the writes since the last check.
     unchecked_bytes: u64,
@@ -97,7 +99,7 @@ impl ScriptMemory {
     ) -> Result<(), Exceeded> {
         const QUEUED_BYTES: usize = 200;
         const STEP_BYTES: usize = 1 << 20;
-        if command.may_allocate() && node.is_exhausted() {
+        if command.may_allocate() && self.overdraft.is_exceeded(node) {
             return Err(Exceeded::ProcessMemory);
         }
         self.writes += 1;

@@ -18,6 +18,7 @@ use crate::data::slots::named_in;
 use crate::error::CommandError;
 use crate::gates::{self, Verdict};
 use crate::keys::KeyLocation;
+use crate::memory::pressure::Overdraft;
 use acl::{Context, Denial};
 use keyspace::LockSet;
 use resp::reply::Writer;
@@ -167,13 +168,16 @@ impl Call<'_, '_> {
         self.worker.effects.begin_transaction();
         self.session.executing = true;
         let mut outcome = Outcome::Done;
+        let mut overdraft = Overdraft::default();
         for owned in &queue.requests {
             // Release the shards that the previous command locked, so that the next one can lock them.
             self.locks.release();
             let request = owned.request();
             let prepared = prepare(self.worker.node.table(), request);
             let Some(queued) = prepared.command else { continue };
-            let one = if self.is_still_permitted(queued, request) && self.has_memory_for(queued) {
+            let one = if self.is_still_permitted(queued, request)
+                && self.has_memory_for(queued, &mut overdraft)
+            {
                 self.run_in_transaction(queued, request, prepared.first(request))
             } else {
                 Outcome::Done
@@ -208,9 +212,14 @@ impl Call<'_, '_> {
 
     /// Returns whether the process can survive a queued command. If not, writes the error as its reply.
     #[inline]
-    fn has_memory_for(&mut self, command: &'static CommandEntry) -> bool {
-        let is_refused =
-            command.may_allocate() && !self.session.is_replaying && self.worker.node.is_exhausted();
+    fn has_memory_for(
+        &mut self,
+        command: &'static CommandEntry,
+        overdraft: &mut Overdraft,
+    ) -> bool {
+        let is_refused = command.may_allocate()
+            && !self.session.is_replaying
+            && overdraft.is_exceeded(self.worker.node);
         if is_refused {
             self.worker.refuse(
                 self.session,

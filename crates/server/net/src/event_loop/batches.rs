@@ -3,7 +3,7 @@
 use super::shortage::note_shortage;
 use super::slow_command::may_be_slow;
 use super::{LoopState, leaving, probation};
-use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
+use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, LARGE_BYTES, Suspension};
 use crate::pool::Pool;
 use engine::CommandEntry;
 use engine::connections::mailbox::Message;
@@ -396,29 +396,48 @@ pub(super) fn execute(
         connection.output = pool.take(crate::connection::READ_BYTES);
     }
     let reply_at = connection.output.len();
-    let lent = connection.lend_input(pending.end);
-    if lent.is_some() {
-        worker.large_values.request.clone_from(&lent);
+    let outcome = if pending.end < connection.consumed + LARGE_BYTES {
+        let Connection { session, output, input, .. } = connection;
+        let outcome =
+            worker.execute(session, &pending.prepared, batch.request(pending, input), output);
+        if !matches!(outcome, Outcome::Parked) {
+            connection.consumed = pending.end;
+        }
+        outcome
+    } else {
+        execute_large(worker, connection, batch, pending)
+    };
+    if let Some(contents) = worker.large_values.reply.take() {
+        connection.append_shared(contents);
     }
-    let is_large = pending.end > connection.consumed + UNRESERVED_REQUEST_BYTES;
-    let Connection { session, output, input, .. } = connection;
+    (outcome, reply_at)
+}
+
+/// Like [`execute`], for a request whose buffer may become a value, and whose copies may not fit into memory.
+#[inline(never)]
+fn execute_large(
+    worker: &mut Worker<'_>,
+    connection: &mut Connection,
+    batch: &RequestBatch,
+    pending: &PendingRequest,
+) -> Outcome {
+    let lent = connection.lend_input(pending.end);
+    worker.large_values.request.clone_from(&lent);
+    let Connection { session, output, input, consumed, .. } = connection;
     let request = batch.request(pending, lent.as_deref().unwrap_or(input));
-    let outcome = if is_large {
+    let outcome = if pending.end - *consumed > UNRESERVED_REQUEST_BYTES {
         worker.execute_large(session, &pending.prepared, request, output)
     } else {
         worker.execute(session, &pending.prepared, request, output)
     };
     if !matches!(outcome, Outcome::Parked) {
-        connection.consumed = pending.end;
+        *consumed = pending.end;
     }
     if let Some(lent) = lent {
         worker.large_values.request = None;
         connection.restore_input(lent);
     }
-    if let Some(contents) = worker.large_values.reply.take() {
-        connection.append_shared(contents);
-    }
-    (outcome, reply_at)
+    outcome
 }
 
 #[inline]

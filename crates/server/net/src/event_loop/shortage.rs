@@ -167,8 +167,8 @@ impl LoopState<'_> {
                 self.hold(slot, Suspension::Skipping);
                 self.skip_input(slot);
             }
-            // An error could only follow the replies that the client is not reading.
-            Suspension::Unread => {
+            // An error could only follow the replies that the client is not reading, or is waiting for.
+            Suspension::Unread | Suspension::Blocked => {
                 let info = &connection.session.info;
                 tracing::warn!(
                     "Closing client id={} addr={}: the process has no memory for more than {} MB of its pipeline. Read the \
