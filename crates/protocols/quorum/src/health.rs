@@ -87,9 +87,11 @@ impl Quorum {
         // A voter without a replication link is never in sync, but may have every committed byte.
         let responds =
             |voter: &&Voter| self.voter_state(now, facts, voter.id) == VoterState::Syncing;
-        let successor = self
-            .best_successor(now, facts)
-            .or_else(|| marker?.voters.iter().find(responds).cloned());
+        let successor = self.best_successor(now, facts).or_else(|| {
+            // Their logs are unknown, and a fixed choice that is behind would lose every time.
+            let marker = marker?;
+            marker.voters.iter().filter(responds).min_by_key(|_| host.random()).cloned()
+        });
         // On a hung server, this may block. The heartbeats then stop, which also starts an election.
         self.fence(host, &cause.to_string());
         self.follower.election_at = host.now() + self.settings.stall_timeout();
