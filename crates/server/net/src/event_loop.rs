@@ -348,7 +348,7 @@ impl LoopState<'_> {
     fn cron(&mut self) {
         if !self.worker.try_enter() {
             self.expiry_pending = false;
-            self.cron_at = self.now + Millis(CRON_MS);
+            self.cron_at = self.now + Millis(SLOW_RETRY_MS);
             return;
         }
         self.expiry_pending = self.expirer.step(&mut self.worker);

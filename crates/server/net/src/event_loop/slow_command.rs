@@ -4,10 +4,10 @@
 //! connection stays reserved, and its messages are deferred until it returns. While all spare threads are in use, further
 //! such commands are parked, so the event loop always serves quick commands and health checks.
 
-use super::LoopState;
 use super::batches::{execute, is_runnable};
 use super::shortage::note_shortage;
 use super::spare::{Operation, Unmonitored};
+use super::{LoopState, SLOW_RETRY_MS};
 use crate::connection::{Connection, Suspension};
 use base::Millis;
 use engine::connections::mailbox::{Message, Push};
@@ -110,6 +110,8 @@ impl LoopState<'_> {
             note_shortage(self.node, &mut connection, &batch.pending[run.last], bytes);
         }
         let is_deferred = shortage.is_some();
+        // The requests that have waited for this command run before the next one of its client.
+        std::thread::sleep(std::time::Duration::from_millis(3 * SLOW_RETRY_MS));
         let forward = self.worker.forward.take();
         self.end_stall(
             stall,
