@@ -98,7 +98,7 @@ fn a_cache_moves_large_collections_instead_of_evicting_them() {
     for key in 0..6 {
         assert_eq!(ask(&mut client, &format!("scard {key}")), "Integer(2500)");
     }
-    assert_eq!(ask(&mut client, "sintercard 2 0 1"), "Integer(0)");
+    assert_eq!(ask(&mut client, "smove 0 1 absent"), "Integer(0)");
     assert_eq!(ask(&mut client, "eval return(redis.call('scard',2)) 0"), "Integer(2500)");
     assert_eq!(server.info("evicted_keys"), 0);
 }

@@ -136,11 +136,13 @@ impl ValueWriter<'_> {
         // At time zero no key has expired, so every removal counts as a change.
         shard.watch(key.db, &key.name, &watch, Millis(0));
         drop(shard);
+        let tier = self.tier;
+        let must_stay = || watch.is_dirty() || tier.is_pinned(key);
         let is_complete =
-            self.write_parts(key, &mut parts, || Some(lock()).filter(|_| !watch.is_dirty()));
+            self.write_parts(key, &mut parts, || Some(lock()).filter(|_| !must_stay()));
         let mut shard = lock();
         shard.unwatch(key.db, &key.name, &watch);
-        if !is_complete? || watch.is_dirty() {
+        if !is_complete? || must_stay() {
             return Ok(0);
         }
         // A snapshot scan may have started to save the value.
@@ -162,7 +164,7 @@ impl ValueWriter<'_> {
         Ok(bytes)
     }
 
-    /// Adds all parts of the value of `key` to `parts`, and returns whether that was possible. `lock` returns `None` after a change.
+    /// Adds all parts of the value of `key` to `parts`, and returns whether that was possible. `lock` returns `None` to cancel.
     fn write_parts<S: DerefMut<Target = Shard>>(
         &mut self,
         key: &TierKey,

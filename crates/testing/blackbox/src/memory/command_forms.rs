@@ -1,13 +1,15 @@
 //! Derives requests for all write commands from the command table, as `COMMAND` and `COMMAND DOCS` report it.
 //!
 //! A command has one *form* with only its required arguments, and one more for each option. A form is a line of words with the
-//! placeholders [`KEY`] and [`TEXT`].
+//! placeholders [`KEY`], [`NEW`] and [`TEXT`].
 
 use harness::failure::Outcome;
 use harness::wire::{ValueExt, Wire};
 use resp::Value;
 
 pub(super) const KEY: &str = "<key>";
+/// A name that has not been used yet.
+pub(super) const NEW: &str = "<new>";
 pub(super) const TEXT: &str = "<text>";
 
 /// Valid values of the arguments for which `1` is invalid or has no lasting effect.
@@ -24,7 +26,28 @@ const VALUES: &[(&str, &str)] = &[
 ];
 
 /// Further forms, for commands whose arguments depend on each other or on the data.
-const FORMS: &[&str] = &["xreadgroup GROUP 1 <text> STREAMS <key> >"];
+const FORMS: &[&str] = &[
+    "bf.reserve <new> 0.01 200000",
+    "cf.reserve <new> 200000",
+    "cms.initbydim <new> 10000 5",
+    "cms.initbyprob <new> 0.0002 0.01",
+    "copy <key> <new>",
+    "ft.aliasadd <new> 1",
+    "ft.alter 1 SCHEMA ADD <new> NUMERIC",
+    "ft.create <new> SKIPINITIALSCAN PREFIX 1 none: SCHEMA 1 TEXT",
+    "pfdebug TODENSE <key>",
+    "rename <key> <text>",
+    "setrange <key> 200000 1",
+    "sort <key> STORE <new>",
+    "tdigest.create <new>",
+    "topk.reserve <new> 1000",
+    "ts.create <new> LABELS 1 <text>",
+    "vadd <key> VALUES 1 1 <text>",
+    "xadd <key> * 1 <text>",
+    "xgroup create <key> <new> 0",
+    "xreadgroup GROUP 1 <text> STREAMS <key> >",
+    "zremrangebylex <key> [1 [1",
+];
 
 /// The commands that connect to another server, or would end the workload by emptying the database.
 const EXCLUDED: &[&str] = &["migrate", "flushall", "flushdb", "swapdb"];
@@ -51,9 +74,10 @@ pub(super) fn read(wire: &mut Wire) -> Outcome<Vec<WriteCommand>> {
         let reply = wire.ok(&["COMMAND", "DOCS", &name])?;
         let Some(docs) = reply.items().last() else { continue };
         let name = name.replace('|', " ");
-        let group = name
-            .split_once('.')
-            .map_or_else(|| text(docs, "group"), |(prefix, _)| prefix.to_owned());
+        let group = name.split_once('.').map_or_else(
+            || text(docs, "group"),
+            |(prefix, _)| prefix.trim_start_matches('_').to_owned(),
+        );
         let listed = FORMS.iter().filter(|form| form.starts_with(&format!("{name} ")));
         let derived =
             sequences(list(docs, "arguments")).into_iter().map(|rest| format!("{name} {rest}"));

@@ -3,10 +3,11 @@
 //! The server is filled with small values of the command's type. Each [form](super::command_forms) then runs on one key after
 //! another, for as long as the memory grows. The first form also runs on a single key with long, distinct arguments.
 
-use super::command_forms::{self, KEY, TEXT, WriteCommand};
+use super::command_forms::{self, KEY, NEW, TEXT, WriteCommand};
 use super::load::Load;
 use super::stage::Stage;
 use harness::failure::{During, Outcome};
+use std::borrow::Cow;
 
 /// The limit of the cgroup. It is low, so that a command that adds a few bytes can reach it in seconds.
 pub(super) const MEGABYTES: usize = 64;
@@ -18,13 +19,20 @@ const GROWTH_BYTES_MIN: usize = 4;
 /// The length and the number of the long arguments. Together, they exceed the memory above `maxmemory`.
 const LONG_BYTES: usize = 16 << 10;
 const LONG_BATCHES: usize = 16;
+/// Long names fill the server with fewer requests.
+const KEY_PREFIX: &str =
+    "012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789";
 
-/// The commands that create a value for each group, or for the prefix of an extension. Other groups get strings.
+/// The commands that create a value for a command, its group, or the prefix of its extension. The default is a string.
 const DATA: &[(&str, &str)] = &[
     ("array", "arset <key> 1 1"),
     ("bf", "bf.add <key> 1"),
     ("cf", "cf.add <key> 1"),
     ("cms", "cms.initbydim <key> 10 2"),
+    ("ft", "ft._createifnx 1 SCHEMA 1 TEXT; hset <key> 1 1"),
+    ("ft.sugadd", "ft.sugadd <key> 2 1"),
+    ("ft.sugdel", "ft.sugadd <key> 2 1"),
+    ("generic", "sadd <key> 1 2"),
     ("geo", "geoadd <key> 1 1 1"),
     ("hash", "hset <key> 1 1 2 2"),
     ("hyperloglog", "pfadd <key> 1"),
@@ -48,17 +56,25 @@ struct FullServer<'a> {
     keys: usize,
     /// The number of the key that was used last. It counts down, because a cache has evicted the oldest keys.
     cursor: usize,
+    new_names: usize,
 }
 
 /// Runs the workload under the eviction `policy`.
 pub(super) fn run(stage: &Stage<'_>, policy: &str) -> Outcome {
     stage.set_policy(policy)?;
     let commands = command_forms::read(&mut stage.wire(0)?)?;
-    let mut server =
-        FullServer { stage, load: Load::open(stage.port())?, data: "", keys: 0, cursor: 0 };
+    let mut server = FullServer {
+        stage,
+        load: Load::open(stage.port())?,
+        data: "",
+        keys: 0,
+        cursor: 0,
+        new_names: 0,
+    };
     let mut invalid = Vec::new();
     for command in &commands {
-        let data = DATA.iter().find(|(group, _)| *group == command.group);
+        let find = |name: &str| DATA.iter().find(|(known, _)| *known == name);
+        let data = find(&command.name).or_else(|| find(&command.group));
         let data = data.map_or("set <key> 1", |(_, data)| data);
         if std::mem::replace(&mut server.data, data) != data {
             server.flush()?;
@@ -164,15 +180,21 @@ impl FullServer<'_> {
 
     /// Queues `form`. Its first key has the number `key`, and any further ones the numbers below.
     fn queue(&mut self, form: &str, key: usize, text: &str) -> Outcome {
-        // Long names fill the server with fewer requests.
-        let names = [key, key.saturating_sub(1)].map(|number| format!("{number:0>100}"));
-        let mut names = names.iter().cycle();
+        let mut number = key;
         let fill_in = |word| match word {
-            KEY => names.next().map_or("", String::as_str),
-            TEXT => text,
-            word => word,
+            KEY => {
+                let name = [KEY_PREFIX, &number.to_string()].concat();
+                number = number.saturating_sub(1);
+                Cow::Owned(name)
+            }
+            NEW => {
+                self.new_names += 1;
+                Cow::Owned(format!("new{}", self.new_names))
+            }
+            TEXT => Cow::Borrowed(text),
+            word => Cow::Borrowed(word),
         };
-        let words: Vec<_> = form.split_whitespace().map(fill_in).map(str::as_bytes).collect();
-        self.load.queue(&words)
+        let words: Vec<_> = form.split_ascii_whitespace().map(fill_in).collect();
+        self.load.queue(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>())
     }
 }
