@@ -240,11 +240,9 @@ impl Cluster {
         self.end_taken_over();
         self.redirect_imports(claimant, &taken);
         self.moves.retain(|&slot, one| matches!(one, Move::From(_)) || !taken.contains(slot));
-        self.changed(if lost.is_empty() {
-            UnsavedChanges::Recoverable
-        } else {
-            UnsavedChanges::Critical
-        });
+        let importance =
+            if lost.is_empty() { UnsavedChanges::Recoverable } else { UnsavedChanges::Critical };
+        self.changed(importance);
         self.role_changed();
         // A replica would discard the keys of stranded slots in its full sync.
         let is_bare = stranded.is_empty()

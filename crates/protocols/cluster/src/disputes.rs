@@ -25,13 +25,13 @@ impl Cluster {
         let Some(ledger) = self.ledger() else { return SlotSet::default() };
         self.myself
             .slots
-            .without(&ledger.owned.without(&self.superseded.or(&self.contested_slots())))
+            .without(&ledger.owned.without(&self.disputes.superseded.or(&self.contested_slots())))
     }
 
     /// Returns whether this primary serves exactly the slots of its ledger, and no export can add any.
     pub(crate) fn is_ledger_settled(&self) -> bool {
-        self.contests.is_empty()
-            && self.superseded.is_empty()
+        self.disputes.contests.is_empty()
+            && self.disputes.superseded.is_empty()
             && self.ledger().is_some_and(|ledger| {
                 ledger.exports.is_empty() && ledger.owned == self.myself.slots
             })
@@ -80,9 +80,9 @@ impl Cluster {
     pub(crate) fn note_lossless_slots(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get(&id).filter(|peer| peer.is_lossless)
             && self.is_in_other_shard(peer)
-            && !peer.slots.without(&self.once_lossless).is_empty()
+            && !peer.slots.without(&self.disputes.once_lossless).is_empty()
         {
-            self.once_lossless = self.once_lossless.or(&peer.slots);
+            self.disputes.once_lossless = self.disputes.once_lossless.or(&peer.slots);
             self.changed(UnsavedChanges::Recoverable);
         }
     }
@@ -110,9 +110,9 @@ impl Cluster {
                     (1..theirs).contains(&own)
                 })
             });
-            each.fold(self.superseded.and(&ledger.owned), |all, slots| all.or(&slots))
+            each.fold(self.disputes.superseded.and(&ledger.owned), |all, slots| all.or(&slots))
         });
-        let new = slots.without(&self.superseded);
+        let new = slots.without(&self.disputes.superseded);
         if !new.is_empty() {
             self.log(
                 Level::Warning,
@@ -120,7 +120,7 @@ impl Cluster {
             );
             self.role_changed();
         }
-        self.superseded = slots;
+        self.disputes.superseded = slots;
     }
 
     /// Returns whether another primary of the shard of `node` has a higher epoch, which makes the claims of `node` stale.
@@ -134,7 +134,7 @@ impl Cluster {
     /// Returns the slots of `ledger` that `peer`, a node of another shard, contests.
     fn contested_by(&self, ledger: &Ledger, peer: &Node) -> SlotSet {
         let is_current = |node: &Node| node.is_lossless || !self.is_replaced(node);
-        let mut earlier = self.contests.get(&peer.id).cloned().unwrap_or_default();
+        let mut earlier = self.disputes.contests.get(&peer.id).cloned().unwrap_or_default();
         if ledger.is_recovering {
             // The ledger may have missed the export of these slots.
             earlier = earlier.or(&self.claims_of(peer));
@@ -170,7 +170,7 @@ impl Cluster {
         // A replica inherits the slots of its primary when it is promoted.
         let holder = self.my_primary().map_or(self.myself.id, |node| node.id);
         let mut ceded = SlotSet::default();
-        for (id, slots) in self.contests.clone() {
+        for (id, slots) in self.disputes.contests.clone() {
             // A node that has sent no heartbeat since this one started counts as asynchronous.
             let Some(rival) = self.peers.get(&id).filter(|peer| !peer.is_lossless) else {
                 continue;
@@ -209,7 +209,11 @@ impl Cluster {
             return SlotSet::default();
         }
         let slots = mine.slots.without(&self.unclaimed).without(&self.granted_up_to(u64::MAX));
-        if is_new || !self.may_be_replaced(now) { slots } else { slots.and(&self.once_lossless) }
+        if is_new || !self.may_be_replaced(now) {
+            slots
+        } else {
+            slots.and(&self.disputes.once_lossless)
+        }
     }
 
     /// Unassigns the slots that lossless shards have released, and that no node has claimed for twice the node timeout.
@@ -220,9 +224,9 @@ impl Cluster {
             let lossless = self.peers.values().filter(|peer| peer.is_lossless);
             slots = lossless.fold(slots, |all, peer| all.or(&peer.slots)).and(&self.unclaimed);
         }
-        if slots.is_empty() || slots != self.abandoned.0 {
-            self.abandoned = (slots, now);
-        } else if now.since(self.abandoned.1) > self.twice_the_timeout() {
+        if slots.is_empty() || slots != self.disputes.abandoned.0 {
+            self.disputes.abandoned = (slots, now);
+        } else if now.since(self.disputes.abandoned.1) > self.twice_the_timeout() {
             for peer in self.peers.values_mut() {
                 peer.slots = peer.slots.without(&slots);
             }
@@ -243,11 +247,11 @@ impl Cluster {
             let each = others.map(|peer| (peer.id, self.contested_by(&ledger, peer)));
             each.filter(|(_, slots)| !slots.is_empty()).collect()
         });
-        if contests == self.contests {
+        if contests == self.disputes.contests {
             return;
         }
         let before = self.contested_slots();
-        self.contests = contests;
+        self.disputes.contests = contests;
         self.role_changed();
         let new = self.contested_slots().without(&before);
         if !new.is_empty() {
@@ -263,7 +267,7 @@ impl Cluster {
 
     /// Returns the contested slots.
     pub fn contested_slots(&self) -> SlotSet {
-        self.contests.values().fold(SlotSet::default(), |all, slots| all.or(slots))
+        self.disputes.contests.values().fold(SlotSet::default(), |all, slots| all.or(slots))
     }
 
     /// Starts to give up `slots` in favor of the shard that contests them. Fails unless all are contested.
@@ -281,7 +285,7 @@ impl Cluster {
             .fold(self.contested_slots(), |all, slots| all.or(&slots))
             .and(&ledger.owned);
         if slots.without(&contested).is_empty() {
-            self.superseded = self.superseded.or(slots);
+            self.disputes.superseded = self.disputes.superseded.or(slots);
             return Ok(());
         }
         let contested =
@@ -293,7 +297,7 @@ impl Cluster {
 
     /// Returns the slots that the ledger of this primary must give up.
     pub fn superseded_slots(&self) -> Option<&SlotSet> {
-        Some(&self.superseded).filter(|slots| self.is_ledger_current && !slots.is_empty())
+        Some(&self.disputes.superseded).filter(|slots| self.is_ledger_current && !slots.is_empty())
     }
 
     /// Schedules the deletion of the keys in `slots`, before the ledger gives them up.

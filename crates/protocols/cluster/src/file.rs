@@ -354,8 +354,8 @@ impl Cluster {
         if !left.is_empty() {
             let _infallible = write!(text, " left {}", list(&left));
         }
-        if !self.once_lossless.is_empty() {
-            let _infallible = write!(text, " onceLossless {}", list(&self.once_lossless));
+        if !self.disputes.once_lossless.is_empty() {
+            let _infallible = write!(text, " onceLossless {}", list(&self.disputes.once_lossless));
         }
         let own = self.own_grants().map(|grant| ("granted", grant));
         let recorded = self.recorded_grants().map(|grant| ("peerGranted", grant));

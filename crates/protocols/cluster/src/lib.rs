@@ -16,6 +16,7 @@ mod command;
 mod confirmation;
 mod describe;
 mod desired_role;
+mod dispute_state;
 mod disputes;
 mod election;
 mod exits;

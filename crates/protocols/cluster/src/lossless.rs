@@ -33,7 +33,7 @@ impl Cluster {
         (self.shard_role, self.is_ledger_current) = (role, false);
         let contested = self.contested_slots();
         if let Some(ledger) = self.ledger().filter(|_| !was_primary) {
-            self.contests.clone_from(&ledger.contests);
+            self.disputes.contests.clone_from(&ledger.contests);
         }
         self.find_superseded();
         self.find_contested();
@@ -99,11 +99,11 @@ impl Cluster {
     /// Returns the ledger that this primary must log, because its contests have changed or its recovery is complete.
     pub fn revised_ledger(&self) -> Option<Ledger> {
         let ledger = self.ledger()?;
-        if ledger.contests == self.contests {
+        if ledger.contests == self.disputes.contests {
             return self.completed_recovery(&ledger);
         }
         let mut next = Ledger::clone(&ledger);
-        next.contests.clone_from(&self.contests);
+        next.contests.clone_from(&self.disputes.contests);
         Some(next)
     }
 
@@ -142,8 +142,8 @@ impl Cluster {
 
     fn claim_ledger(&mut self, now: Millis, ledger: &Ledger, may_claim: bool) {
         let (is_promotion, before) = (!self.myself.is_primary(), self.myself.slots.clone());
-        let mut owned = ledger.owned.without(&self.superseded);
-        if !self.contests.is_empty() || ledger.is_recovering {
+        let mut owned = ledger.owned.without(&self.disputes.superseded);
+        if !self.disputes.contests.is_empty() || ledger.is_recovering {
             // The other shard may have been forgotten, or a third one may have reported its claim.
             self.find_contested();
             owned = owned.without(&self.withdraw_contested());
@@ -194,7 +194,7 @@ impl Cluster {
             && header.primary.is_none()
             && !header.slots.is_empty()
         {
-            self.unknown_voter = Some((header.sender, now));
+            self.disputes.unknown_voter = Some((header.sender, now));
         }
     }
 
@@ -202,7 +202,7 @@ impl Cluster {
     /// slots supersede those of any shard that was abandoned before the Unix time `now_us`.
     pub fn first_ledger(&self, id: RunId, now_us: u64) -> Ledger {
         let ledger = Ledger::new(id, self.own_slots());
-        let has_others = !self.once_lossless.is_empty()
+        let has_others = !self.disputes.once_lossless.is_empty()
             || self.peers.values().any(|peer| !peer.slots.is_empty());
         if has_others { ledger.assigned(&ledger.owned, now_us) } else { ledger }
     }
@@ -217,11 +217,11 @@ impl Cluster {
                 peer.is_primary() || peer.primary().is_some_and(|id| self.node(id).is_some());
             peer.is_lossless && !peer.has_failed() && !has_primary
         };
-        self.peers
-            .values()
-            .find(is_orphaned)
-            .map(|peer| peer.id)
-            .or(self.unknown_voter.filter(is_running).map(|(id, _)| id))
+        self.peers.values().find(is_orphaned).map(|peer| peer.id).or(self
+            .disputes
+            .unknown_voter
+            .filter(is_running)
+            .map(|(id, _)| id))
     }
 
     /// Returns whether the shard whose primary was `id` may have been abandoned: that node is forgotten, and all others are

@@ -10,10 +10,11 @@
 //! input's changes.
 
 use crate::action::{Action, Level, LinkId};
+use crate::dispute_state::Disputes;
 use crate::election::Election;
 use crate::file::SavedConfig;
 use crate::health::ClusterHealth;
-use crate::ledger::{Contests, ShardRole};
+use crate::ledger::ShardRole;
 use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
@@ -91,18 +92,7 @@ pub struct Cluster {
     pub(crate) shard_role: Option<ShardRole>,
     /// This node is a lossless primary with a lease, and its ledger is committed.
     pub(crate) is_ledger_current: bool,
-    /// The slots of its ledger that another shard owns with a higher version.
-    pub(crate) superseded: SlotSet,
-    /// The slots of its ledger that another shard serves too, without a version that decides between them.
-    pub(crate) contests: Contests,
-    /// The slots that have ever belonged to another lossless shard.
-    pub(crate) once_lossless: SlotSet,
-    /// During a recovery, the slots that no shard reports, and since when.
-    pub(crate) unreported: Option<(SlotSet, Millis)>,
-    /// The slots that lossless shards have released and that no node has claimed, and since when.
-    pub(crate) abandoned: (SlotSet, Millis),
-    /// The last lossless primary with slots that has sent a heartbeat without being known, and when.
-    pub(crate) unknown_voter: Option<(NodeId, Millis)>,
+    pub(crate) disputes: Disputes,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
     /// When this node last received the stream of its shard or served as its primary; `None` if not since its start.
@@ -191,12 +181,7 @@ impl Cluster {
             transfers: Transfers::default(),
             shard_role: None,
             is_ledger_current: false,
-            superseded: SlotSet::default(),
-            contests: Contests::new(),
-            once_lossless: saved.once_lossless,
-            unreported: None,
-            abandoned: (SlotSet::default(), now),
-            unknown_voter: None,
+            disputes: Disputes { once_lossless: saved.once_lossless, ..Disputes::default() },
             last_contact: None,
             has_missed_import: false,
             current_epoch: saved.current_epoch,

@@ -60,17 +60,17 @@ impl Cluster {
     pub(crate) fn survey_shards(&mut self, now: Millis) {
         let ledger = self.ledger().filter(|ledger| ledger.is_recovering);
         let slots = ledger.and_then(|ledger| self.unreported_slots(now, &ledger));
-        if slots.as_ref() != self.unreported.as_ref().map(|(slots, _)| slots) {
-            self.unreported = slots.map(|slots| (slots, now));
+        if slots.as_ref() != self.disputes.unreported.as_ref().map(|(slots, _)| slots) {
+            self.disputes.unreported = slots.map(|slots| (slots, now));
         }
-        if self.unreported.is_some() {
+        if self.disputes.unreported.is_some() {
             self.ping_all(now, Node::is_primary);
         }
     }
 
     /// Returns `ledger` with the unreported slots, once all other shards have confirmed their reports.
     pub(crate) fn completed_recovery(&self, ledger: &Ledger) -> Option<Ledger> {
-        let (slots, since) = self.unreported.as_ref().filter(|_| ledger.is_recovering)?;
+        let (slots, since) = self.disputes.unreported.as_ref().filter(|_| ledger.is_recovering)?;
         let is_confirmed =
             self.reports().all(|(peer, _)| peer.lease_start > Some(*since + SURVEY_MIN))
                 && self.unreported_slots(self.learned, ledger).as_ref() == Some(slots);

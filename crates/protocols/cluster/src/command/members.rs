@@ -150,7 +150,7 @@ impl Cluster {
         (self.unclaimed, self.left) = (crate::SlotSet::default(), crate::SlotSet::default());
         self.moves.clear();
         self.transfers.recorded.clear();
-        self.once_lossless = crate::SlotSet::default();
+        self.disputes.once_lossless = crate::SlotSet::default();
         self.myself.slots = crate::SlotSet::default();
         self.lead(request.now);
         self.myself.shard = None;

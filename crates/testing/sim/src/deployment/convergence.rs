@@ -2,7 +2,7 @@
 //! data all replicas have.
 
 use super::connection::field;
-use super::setup::{PORT, SENTINEL_PORT, Shard};
+use super::setup::{PORT, SENTINEL_PORT, Shard, Topology};
 use super::workload::{CREATE_INDEX, SEARCH, expand};
 use super::world::{Checked, Violation, World, require};
 use crate::kernel::HostId;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The time within which the nodes must agree. It exceeds the 60 s for which a node waits for one with newer data.
 pub(super) const BOUND: Duration = Duration::from_secs(100);
-/// The interval at which the administrator intervenes in regions that do not agree.
+/// The interval at which the administrator intervenes in regions or shards that do not agree.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 impl World<'_> {
@@ -22,8 +22,12 @@ impl World<'_> {
         self.has_load.set(false);
         self.within(BOUND, async || {
             let mut primaries = Vec::new();
-            if topology.has_passive_region() && self.now() > intervened + PATIENCE {
-                self.restore_regions().await?;
+            if self.now() > intervened + PATIENCE {
+                if topology.has_passive_region() {
+                    self.restore_regions().await?;
+                } else if topology == Topology::LosslessCluster {
+                    self.resolve_contests().await;
+                }
                 intervened = self.now();
             }
             for shard in &self.setup.shards {

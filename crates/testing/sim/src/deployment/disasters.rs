@@ -26,7 +26,7 @@ impl World<'_> {
         let survivor = self.pick(&others().collect::<Vec<_>>());
         self.round.borrow_mut().push(format!("{:?} from {survivor}", Fault::FalseRecovery));
         self.history.borrow_mut().is_strict = false;
-        let source = self.pick(primaries);
+        let source = self.plan(|| self.pick(primaries));
         if source != primary {
             // The imported keys are lost with the other voters.
             self.history.borrow_mut().excuse_since(Duration::ZERO);
@@ -169,6 +169,20 @@ impl World<'_> {
         self.elections.borrow_mut().forget_terms();
         self.insist(owner, &Self::bootstrap(other)).await?;
         self.configure(&other.members, "appendfsync always").await
+    }
+
+    /// Gives up contested slots after a disaster. A slot that a shard has taken in an earlier recovery has no version.
+    pub(super) async fn resolve_contests(&self) {
+        if self.history.borrow().is_strict {
+            return;
+        }
+        for node in self.setup.nodes() {
+            let status = self.query(node, "INFO lossless").await;
+            let ranges = field(&status, "lossless_contested_slots").replace([',', '-'], " ");
+            if !ranges.is_empty() {
+                self.order(node, &format!("CLUSTER DELSLOTSRANGE {ranges}")).await;
+            }
+        }
     }
 
     /// Returns the primary of `shard`, once it reports contested slots.
