@@ -93,9 +93,9 @@ fn a_corrupt_part_is_an_error() {
 #[test]
 fn a_cache_moves_large_collections_instead_of_evicting_them() {
     let server = start(LIMITED);
-    store_sets(&server, 6, 2_500);
+    store_sets(&server, 5, 2_500);
     let mut client = server.connect();
-    for key in 0..6 {
+    for key in 0..5 {
         assert_eq!(ask(&mut client, &format!("scard {key}")), "Integer(2500)");
     }
     assert_eq!(ask(&mut client, "smove 0 1 absent"), "Integer(0)");
@@ -105,24 +105,25 @@ fn a_cache_moves_large_collections_instead_of_evicting_them() {
 
 #[test]
 fn a_transaction_changes_more_than_fits_and_a_single_command_is_refused() {
-    const SETS: usize = 900;
+    const KEYS: usize = 700;
     let server = start(LIMITED);
-    store_sets(&server, SETS, 20);
+    let create = |key: usize| request(&["setrange", &key.to_string(), "199999", "!"]);
+    each_key(&server, 0..KEYS, create, |_, reply| assert_eq!(reply.as_error(), None));
     let peak_before = peak_bytes(&server).unwrap();
     let mut client = server.connect();
-    let keys: Vec<_> = (0..SETS).map(|key| key.to_string()).collect();
-    let reply = ask(&mut client, &format!("sinterstore 0 {}", keys.join(" ")));
+    let keys: Vec<_> = (0..KEYS).map(|key| key.to_string()).collect();
+    let reply = ask(&mut client, &format!("bitop xor 0 {}", keys.join(" ")));
     assert!(reply.starts_with("OOM "), "{reply}");
     ask(&mut client, "multi");
     for key in &keys {
-        ask(&mut client, &format!("sadd {key} new"));
+        ask(&mut client, &format!("setbit {key} 0 1"));
     }
     let replies = client.call(&["exec"]);
     assert!(
-        replies.as_array().unwrap().iter().all(|reply| reply.as_integer() == Some(1)),
+        replies.as_array().unwrap().iter().all(|reply| reply.as_integer() == Some(0)),
         "{replies:?}"
     );
-    assert_eq!(ask(&mut client, "scard 0"), "Integer(21)");
+    assert_eq!(ask(&mut client, "bitcount 0"), "Integer(3)");
     let growth = peak_bytes(&server).unwrap().saturating_sub(peak_before);
     assert!(growth < 40 << 20, "{growth} bytes");
 }

@@ -39,6 +39,8 @@ pub(super) struct PartEncoder<'a> {
     capacity_bytes: usize,
     /// The next bucket, rank or byte, or `None` after the last part.
     cursor: Option<u64>,
+    /// The size of the part before the current bucket. The order within a bucket must not affect the boundaries.
+    earlier_bytes: usize,
     is_at_boundary: bool,
     is_truncated: bool,
     /// The current part.
@@ -55,6 +57,7 @@ impl<'a> PartEncoder<'a> {
             key,
             capacity_bytes: BYTES_MAX + excess_bytes,
             cursor: Some(0),
+            earlier_bytes: 0,
             is_at_boundary: false,
             is_truncated: false,
             bytes: Vec::new(),
@@ -73,6 +76,7 @@ impl<'a> PartEncoder<'a> {
         self.fingerprint = 0;
         self.is_at_boundary = false;
         while let Some(cursor) = self.cursor.filter(|_| !self.is_at_boundary) {
+            self.earlier_bytes = self.bytes.len();
             let next = match object {
                 Object::Hash(hash) => {
                     hash.as_ref().scan(cursor, Millis(0), |field, value| self.push(&[field, value]))
@@ -93,6 +97,7 @@ impl<'a> PartEncoder<'a> {
             if self.is_at_boundary {
                 return self.len as u64;
             }
+            self.earlier_bytes = self.bytes.len();
             self.push(&[member, Item::Bytes(&score.to_le_bytes())]);
         }
         0
@@ -131,7 +136,7 @@ impl<'a> PartEncoder<'a> {
         let hash = self.key.hash_one(member);
         self.fingerprint = self.fingerprint.wrapping_add(hash);
         self.len += 1;
-        let may_end = self.bytes.len() >= BYTES_MIN && hash % EXTRA_BYTES < member.len() as u64;
+        let may_end = self.earlier_bytes >= BYTES_MIN && hash % EXTRA_BYTES < member.len() as u64;
         self.is_at_boundary |= may_end || self.bytes.len() >= BYTES_MAX;
     }
 }

@@ -3,13 +3,14 @@
 //! Each part is encoded under its own lock, and the key is watched meanwhile: a value that changes stays in memory. The parts of a
 //! loaded value remain on disk as its *copy*. When the value leaves memory again, only the parts that the copy lacks are written.
 
-use super::TierKey;
 use super::codec::{self, Eligibility};
 use super::offload::{ValueWriter, WriteError};
 use super::part_codec::PartEncoder;
+use super::{Status, Tier, TierKey};
 use crate::node::Node;
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
+use conf::MaxmemoryPolicy;
 use keyspace::{DbId, Shard, WatchFlag};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -24,6 +25,8 @@ use values::parts::{Part, Parts};
 const CHANGES_BYTES: u64 = 1 << 20;
 /// Headers and padding add at most the size of a value divided by this number.
 const OVERHEAD_DIVISOR: u64 = 32;
+/// The percentage of the disk above which copies would cost a cache more writes in compactions than they save.
+const CACHE_LIVE_PERCENT_MAX: u64 = 80;
 /// The number of copies that one call of [`Copies::prune`] checks.
 const COPIES_PER_PRUNE: usize = 256;
 
@@ -90,12 +93,18 @@ impl Copies {
         copy
     }
 
-    /// Checks some copies, and drops those whose values have been deleted or cannot move in parts anymore.
-    pub(super) fn prune(&self, node: &Node, eligibility: Eligibility, cursor: &mut Option<CopyId>) {
+    /// Checks some copies, and drops those whose values have been deleted or cannot move in parts anymore, or that crowd a cache.
+    pub(super) fn prune(&self, tier: &Tier, node: &Node, cursor: &mut Option<CopyId>) {
+        let eligibility = Eligibility::current(tier, node);
+        let is_cache = node.settings().maxmemory_policy.get() != MaxmemoryPolicy::Noeviction;
+        let live_bytes_max = tier.store.capacity_bytes() / 100 * CACHE_LIVE_PERCENT_MAX;
         for DiskCopy { key, .. } in std::iter::from_fn(|| self.next(cursor)).take(COPIES_PER_PRUNE)
         {
             let shard = node.data().keyspace().lock(key.location.shard());
-            if key.find(&shard).and_then(|entry| eligibility.parts(entry)).is_none() {
+            let is_crowded = is_cache
+                && tier.status() == Status::Ok
+                && tier.store.stats().live_bytes.load(Relaxed) > live_bytes_max;
+            if is_crowded || key.find(&shard).and_then(|entry| eligibility.parts(entry)).is_none() {
                 self.remove(&key);
             }
         }

@@ -1,7 +1,6 @@
 //! Enables tiered storage on a node, and runs its threads.
 
 use super::attachment::Attachment;
-use super::codec::Eligibility;
 use super::offload::{Offloader, bytes_above};
 use super::volume::Volume;
 use super::{Status, Tier, TierKey, codec, readers, worker_reads};
@@ -156,7 +155,7 @@ impl Tier {
                 self.store.measure_capacity(volume.share_bytes(self, node).unwrap_or(u64::MAX));
                 // The values of a staging node are not in this keyspace.
                 if self.staging_nodes.load(Relaxed) == 0 {
-                    self.copies.prune(node, Eligibility::current(self, node), &mut copy_cursor);
+                    self.copies.prune(self, node, &mut copy_cursor);
                 }
                 self.tick(node, worked_at + TICK <= now);
                 offloader.compactor.remove_empty_files();
