@@ -9,12 +9,6 @@ use crate::node::Node;
 
 const STEPS: usize = 16;
 
-/// Returns the free memory that [`Node::enlarge_buffer`] needs for `len` bytes of contents. The allocator shrinks a buffer
-/// only to a size class, and those are up to 25% apart.
-pub fn growth_bytes(len: usize, capacity: usize) -> usize {
-    capacity.saturating_sub(len).max(len / 4)
-}
-
 impl Node {
     /// Returns whether a buffer can grow to `capacity` in the usual way, without a reservation. Measures nothing.
     pub fn has_ample_room(&self, capacity: usize) -> bool {
@@ -22,7 +16,7 @@ impl Node {
         self.fits_in_process(self.committed_bytes().saturating_add(bytes))
     }
 
-    /// Raises the capacity of `buffer`. The caller has reserved [`growth_bytes`].
+    /// Raises the capacity of `buffer`. The caller has reserved [`usage::growth_bytes`].
     pub fn enlarge_buffer(&self, buffer: &mut Vec<u8>, capacity: usize) {
         let _uncounted = Uncounted::new(self, capacity + capacity / 4);
         let mut larger = vec![0; capacity.max(buffer.len())];

@@ -91,6 +91,12 @@ pub fn sparse_bytes() -> u64 {
     (0..bins).filter_map(bin).sum::<usize>() as u64
 }
 
+/// Returns the free memory that `Node::enlarge_buffer` needs for `len` bytes of contents. The allocator shrinks a buffer
+/// only to a size class, and those are up to 25% apart.
+pub fn growth_bytes(len: usize, capacity: usize) -> usize {
+    capacity.saturating_sub(len).max(len / 4)
+}
+
 /// Reads a numeric allocator option by name, and sets it if `new` is given. Returns the old value.
 pub fn number(name: &[u8], new: Option<i64>) -> Option<i64> {
     if name.contains(&0) {

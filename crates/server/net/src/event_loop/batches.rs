@@ -1,6 +1,5 @@
 //! Phases 2 and 3 of an iteration: parses the requests of all ready connections into batches and executes them.
 
-use super::shortage::note_shortage;
 use super::slow_command::may_be_slow;
 use super::{LoopState, leaving, probation};
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, LARGE_BYTES, Suspension};
@@ -264,7 +263,7 @@ impl LoopState<'_> {
             connection.compact(&mut self.pool);
         }
         if let Some(bytes) = self.worker.take_shortage() {
-            note_shortage(self.node, connection, pending, bytes);
+            connection.note_shortage(self.node, pending, bytes);
             self.hold(pending.slot, Suspension::Memory);
         } else if is_loading {
             connection.hold = Suspension::Parked;

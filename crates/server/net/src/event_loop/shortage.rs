@@ -6,8 +6,8 @@ use crate::connection::{Connection, DeferredRequest, Suspension};
 use base::Millis;
 use engine::Node;
 use engine::budget::Uncounted;
-use engine::memory::buffers::growth_bytes;
 use engine::memory::demand::{Demand, Supply};
+use engine::memory::usage::growth_bytes;
 use engine::pipeline::PendingRequest;
 
 /// The capacity from which the growth of an input buffer is checked.
@@ -16,23 +16,20 @@ pub(super) const CHECKED_INPUT_BYTES: usize = 512 << 10;
 const POLL_INTERVAL: Millis = Millis(5);
 const PENDING_POLLS_MAX: usize = 4;
 
-/// Records that the next request of `connection` needs `bytes` of free memory.
-#[cold]
-pub(super) fn note_shortage(
-    node: &Node,
-    connection: &mut Connection,
-    pending: &PendingRequest,
-    bytes: usize,
-) {
-    let number = connection.session.info.commands();
-    let len = pending.end - connection.consumed;
-    let demand = match &connection.deferred {
-        Some(last) if last.number == number && last.len == len => last.demand.repeated(bytes),
-        _ => Demand::new(bytes),
-    };
-    let command = pending.prepared.command;
-    connection.deferred = Some(Box::new(DeferredRequest { demand, command, len, number }));
-    connection.exempt_unread(node, true);
+impl Connection {
+    /// Records that the next request needs `bytes` of free memory.
+    #[cold]
+    pub(super) fn note_shortage(&mut self, node: &Node, pending: &PendingRequest, bytes: usize) {
+        let number = self.session.info.commands();
+        let len = pending.end - self.consumed;
+        let demand = match &self.deferred {
+            Some(last) if last.number == number && last.len == len => last.demand.repeated(bytes),
+            _ => Demand::new(bytes),
+        };
+        let command = pending.prepared.command;
+        self.deferred = Some(Box::new(DeferredRequest { demand, command, len, number }));
+        self.exempt_unread(node, true);
+    }
 }
 
 /// Enlarges the input buffer. Its pages are written at once, so that they are measured and the client can fill them later.

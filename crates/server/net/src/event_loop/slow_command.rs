@@ -5,7 +5,6 @@
 //! such commands are parked, so the event loop always serves quick commands and health checks.
 
 use super::batches::{execute, is_runnable};
-use super::shortage::note_shortage;
 use super::spare::{Operation, Unmonitored};
 use super::{LoopState, SLOW_RETRY_MS};
 use crate::connection::{Connection, Suspension};
@@ -107,7 +106,7 @@ impl LoopState<'_> {
         self.worker.leave();
         let shortage = self.worker.take_shortage();
         if let Some(bytes) = shortage {
-            note_shortage(self.node, &mut connection, &batch.pending[run.last], bytes);
+            connection.note_shortage(self.node, &batch.pending[run.last], bytes);
         }
         let is_deferred = shortage.is_some();
         // The requests that have waited for this command run before the next one of its client.
