@@ -11,28 +11,32 @@ mod attachment;
 mod chunks;
 mod codec;
 mod compact;
+mod copies;
 pub(crate) mod demand;
 mod in_use;
+mod key;
 pub(crate) mod lease;
 mod load;
 mod offload;
 mod part_codec;
 mod parts;
+mod pinning;
 mod readers;
 mod start;
 mod volume;
 pub(crate) mod worker_reads;
 
 pub use codec::stub_bytes;
+pub(crate) use key::TierKey;
 pub use offload::Offloader;
 pub use part_codec::decode_part;
 
-use crate::data::key_location::KeyLocation;
 use base::Millis;
 use base::lock::{Mutex, Rank};
-use keyspace::{DbId, Shard, StoredEntry, Stub};
+use copies::Copies;
+use key::KeyId;
+use keyspace::Stub;
 use lease::LeaseJob;
-use parts::{Copies, CopyId};
 use std::any::Any;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::RandomState;
@@ -91,24 +95,6 @@ pub struct Counters {
     pub blocking_reads: AtomicU64,
     /// Failed reads and checksum mismatches.
     pub read_errors: AtomicU64,
-}
-
-/// A key in a database.
-#[derive(Clone, Debug)]
-pub(crate) struct TierKey {
-    pub(crate) db: DbId,
-    pub(crate) location: KeyLocation,
-    pub(crate) name: Box<[u8]>,
-}
-
-impl TierKey {
-    pub(crate) fn new(db: DbId, name: &[u8]) -> TierKey {
-        TierKey { db, location: KeyLocation::of(name), name: name.into() }
-    }
-
-    pub(crate) fn find<'s>(&self, shard: &'s Shard) -> Option<StoredEntry<'s>> {
-        shard.find(self.db, self.location.hash, &self.name)
-    }
 }
 
 /// A value that was recently moved into memory. If it is offloaded unchanged, its old record is used again.
@@ -177,7 +163,7 @@ pub struct Tier {
     next_staged_pass: AtomicU64,
     leases: Sender<LeaseJob>,
     /// The keys whose values must stay in memory, and how often they have been replaced.
-    pinned: Mutex<BTreeSet<CopyId>>,
+    pinned: Mutex<BTreeSet<KeyId>>,
     pin_changes: AtomicU64,
     /// The secret key of the fingerprints.
     fingerprints: RandomState,

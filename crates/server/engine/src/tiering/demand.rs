@@ -1,7 +1,7 @@
 //! The memory that a request needs for its cold values, which their stubs show before anything is read.
 
 use super::TierKey;
-use super::parts::CopyId;
+use super::key::KeyId;
 use super::readers::large_bytes;
 use crate::args::Request;
 use crate::command::CommandEntry;
@@ -26,7 +26,7 @@ pub(crate) struct ColdSize {
 pub(crate) struct Demand {
     /// The distinct values, in the order of their first use.
     pub(crate) values: Vec<(TierKey, ColdSize)>,
-    seen: BTreeSet<CopyId>,
+    seen: BTreeSet<KeyId>,
     pub(crate) total_bytes: u64,
     /// The values that commands may change. They stay in memory until their shards are unlocked.
     changed_bytes: u64,

@@ -3,7 +3,7 @@
 //! A value that moves in [parts](super::parts) is *in use* shortly after it was accessed, loaded, or changed during an attempt to
 //! offload it. It then leaves memory only if the sweep finds no other value and clients are waiting for memory.
 
-use super::parts::CopyId;
+use super::key::KeyId;
 use super::{Tier, TierKey};
 use crate::data::access::AccessClock;
 use base::{Millis, clock};
@@ -28,7 +28,7 @@ pub(super) enum Activity {
 #[derive(Debug, Default)]
 pub(super) struct ValuesInUse {
     /// The values that an attempt has left in memory, with the monotonic time of the attempt.
-    failures: BTreeMap<CopyId, (Activity, Millis)>,
+    failures: BTreeMap<KeyId, (Activity, Millis)>,
     /// The current pass of the sweep has freed memory, or has skipped a value in use.
     pub(super) has_freed: bool,
     pub(super) has_skipped: bool,

@@ -4,19 +4,18 @@
 //! loaded value remain on disk as its *copy*. When the value leaves memory again, only the parts that the copy lacks are written.
 
 use super::codec::{self, Eligibility};
+use super::copies::DiskCopy;
+use super::key::KeyId;
 use super::offload::{ValueWriter, WriteError};
 use super::part_codec::PartEncoder;
 use super::{Status, Tier, TierKey};
 use crate::node::Node;
-use base::lock::{Mutex, Rank};
-use base::{Millis, clock};
+use base::Millis;
 use conf::MaxmemoryPolicy;
-use keyspace::{DbId, Shard, WatchFlag};
-use std::collections::{BTreeMap, HashMap};
-use std::ops::Bound::{Excluded, Unbounded};
+use keyspace::{Shard, WatchFlag};
+use std::collections::HashMap;
 use std::ops::DerefMut;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tier::{Full, Purpose, Record, SegmentKind};
 use values::parts::{Part, Parts};
@@ -27,97 +26,26 @@ const CHANGES_BYTES: u64 = 1 << 20;
 const OVERHEAD_DIVISOR: u64 = 32;
 /// The percentage of the disk above which copies would cost a cache more writes in compactions than they save.
 const CACHE_LIVE_PERCENT_MAX: u64 = 80;
-/// The number of copies that one call of [`Copies::prune`] checks.
+/// The number of copies that one call of [`Tier::prune_copies`] checks.
 const COPIES_PER_PRUNE: usize = 256;
 
-/// The database and the hash of a key. A collision only costs writes, because parts are identified by their contents.
-pub(super) type CopyId = (DbId, u64);
-
-/// The parts from which a value was loaded.
-#[derive(Clone, Debug)]
-pub(super) struct DiskCopy {
-    pub(super) key: TierKey,
-    parts: Arc<Parts>,
-    pub(super) loaded_at: Millis,
-    /// The value is known to have changed.
-    is_outdated: bool,
-}
-
-/// The copies of the values in memory.
-#[derive(Debug)]
-pub(super) struct Copies {
-    by_id: Mutex<BTreeMap<CopyId, DiskCopy>>,
-    /// The total size of the copies, and of their values when they were loaded.
-    pub(super) disk_bytes: AtomicU64,
-    pub(super) memory_bytes: AtomicU64,
-}
-
-impl TierKey {
-    pub(super) fn id(&self) -> CopyId {
-        (self.db, self.location.hash)
-    }
-}
-
-impl Copies {
-    pub(super) fn new() -> Copies {
-        Copies {
-            by_id: Mutex::new(Rank::Leaf, BTreeMap::new()),
-            disk_bytes: AtomicU64::new(0),
-            memory_bytes: AtomicU64::new(0),
-        }
-    }
-
-    pub(super) fn insert(&self, key: TierKey, parts: Arc<Parts>) {
-        self.disk_bytes.fetch_add(parts.disk_bytes, Relaxed);
-        self.memory_bytes.fetch_add(parts.memory_bytes, Relaxed);
-        let copy = DiskCopy { key, parts, loaded_at: clock::monotonic(), is_outdated: false };
-        let old = self.by_id.lock().insert(copy.key.id(), copy);
-        self.discard(old);
-    }
-
-    pub(super) fn remove(&self, key: &TierKey) {
-        let old = self.by_id.lock().remove(&key.id());
-        self.discard(old);
-    }
-
-    /// Returns the monotonic time at which the value of `key` was loaded.
-    pub(super) fn loaded_at(&self, key: &TierKey) -> Option<Millis> {
-        self.by_id.lock().get(&key.id()).map(|copy| copy.loaded_at)
-    }
-
-    /// Returns the copy after `cursor`, and advances that. Both are `None` at the end.
-    pub(super) fn next(&self, cursor: &mut Option<CopyId>) -> Option<DiskCopy> {
-        let rest = (cursor.map_or(Unbounded, Excluded), Unbounded);
-        let copy = self.by_id.lock().range(rest).next().map(|(_, copy)| copy.clone());
-        *cursor = copy.as_ref().map(|copy| copy.key.id());
-        copy
-    }
-
+impl Tier {
     /// Checks some copies, and drops those whose values have been deleted or cannot move in parts anymore, or that crowd a cache.
-    pub(super) fn prune(&self, tier: &Tier, node: &Node, cursor: &mut Option<CopyId>) {
-        let eligibility = Eligibility::current(tier, node);
+    pub(super) fn prune_copies(&self, node: &Node, cursor: &mut Option<KeyId>) {
+        let eligibility = Eligibility::current(self, node);
         let is_cache = node.settings().maxmemory_policy.get() != MaxmemoryPolicy::Noeviction;
-        let live_bytes_max = tier.store.capacity_bytes() / 100 * CACHE_LIVE_PERCENT_MAX;
-        for DiskCopy { key, .. } in std::iter::from_fn(|| self.next(cursor)).take(COPIES_PER_PRUNE)
+        let live_bytes_max = self.store.capacity_bytes() / 100 * CACHE_LIVE_PERCENT_MAX;
+        for DiskCopy { key, .. } in
+            std::iter::from_fn(|| self.copies.next(cursor)).take(COPIES_PER_PRUNE)
         {
             let shard = node.data().keyspace().lock(key.location.shard());
             let is_crowded = is_cache
-                && tier.status() == Status::Ok
-                && tier.store.stats().live_bytes.load(Relaxed) > live_bytes_max;
+                && self.status() == Status::Ok
+                && self.store.stats().live_bytes.load(Relaxed) > live_bytes_max;
             if is_crowded || key.find(&shard).and_then(|entry| eligibility.parts(entry)).is_none() {
-                self.remove(&key);
+                self.copies.remove(&key);
             }
         }
-    }
-
-    /// Releasing parts takes locks, so the table must be unlocked.
-    fn discard(&self, copy: Option<DiskCopy>) {
-        let Some(DiskCopy { parts, .. }) = copy else { return };
-        let (disk_bytes, memory_bytes) = (parts.disk_bytes, parts.memory_bytes);
-        // Otherwise, the parts would briefly count as cold values, and a cache would evict keys for them.
-        drop(parts);
-        self.disk_bytes.fetch_sub(disk_bytes, Relaxed);
-        self.memory_bytes.fetch_sub(memory_bytes, Relaxed);
     }
 }
 
@@ -181,7 +109,7 @@ impl ValueWriter<'_> {
         lock: impl Fn() -> Option<S>,
     ) -> Result<bool, WriteError> {
         let copies = &self.tier.copies;
-        let copy = copies.by_id.lock().get(&key.id()).cloned();
+        let copy = copies.get(key);
         // An attempt that fails halfway would be repeated after each compaction of its own parts. Parts are smaller than their value.
         let needed =
             if copy.is_some() { CHANGES_BYTES.min(parts.memory_bytes) } else { parts.memory_bytes };
@@ -206,7 +134,7 @@ impl ValueWriter<'_> {
                 let segment = self.writer.append_segment(SegmentKind::Part, &encoder.bytes);
                 segment.inspect_err(|_| copies.remove(key))?
             } else {
-                copies.by_id.lock().entry(key.id()).and_modify(|copy| copy.is_outdated = true);
+                copies.mark_outdated(key);
                 return Err(Full.into());
             };
             parts.disk_bytes += encoder.bytes.len() as u64;

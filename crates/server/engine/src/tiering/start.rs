@@ -155,7 +155,7 @@ impl Tier {
                 self.store.measure_capacity(volume.share_bytes(self, node).unwrap_or(u64::MAX));
                 // The values of a staging node are not in this keyspace.
                 if self.staging_nodes.load(Relaxed) == 0 {
-                    self.copies.prune(self, node, &mut copy_cursor);
+                    self.prune_copies(node, &mut copy_cursor);
                 }
                 self.tick(node, worked_at + TICK <= now);
                 offloader.compactor.remove_empty_files();
