@@ -7,6 +7,7 @@
 //! Invariant: a connection belongs to one event loop at a time ([`moves`]) and has one index in its `slots`. The
 //! per-iteration lists contain these indexes. A killed connection keeps its slot until the end of the iteration.
 
+mod absence;
 mod accept;
 mod barrier;
 mod batches;
@@ -34,6 +35,7 @@ use crate::forwarding::Forwarder;
 use crate::listener::Listener;
 use crate::output_queue::Chunk;
 use crate::pool::Pool;
+use absence::DeferredMail;
 use base::{Millis, Offset};
 use engine::Node;
 use engine::connections::mailbox::Push;
@@ -45,7 +47,6 @@ use engine::role::barrier::Hold;
 use handshakes::HandshakePool;
 use moves::Balance;
 use resp::request::Arguments;
-use slow_command::DeferredMail;
 use spare::{Exit, LoopThreads};
 use std::collections::VecDeque;
 use std::io;

@@ -4,6 +4,7 @@
 //! connection stays reserved, and its messages are deferred until it returns. While all spare threads are in use, further
 //! such commands are parked, so the event loop always serves quick commands and health checks.
 
+use super::absence::{DeferredMail, FinishedCommand};
 use super::batches::{execute, is_runnable};
 use super::spare::{Operation, Unmonitored};
 use super::{LoopState, SLOW_RETRY_MS};
@@ -12,7 +13,6 @@ use base::Millis;
 use engine::connections::mailbox::{Message, Push};
 use engine::connections::tracking::flag;
 use engine::context::Outcome;
-use engine::forwarding::Forward;
 use engine::pipeline::{PendingRequest, RequestBatch};
 
 /// A connection is closed if more pushes than this arrive during its command. It is the default limit of a subscriber.
@@ -27,24 +27,6 @@ pub(super) struct Run {
     pub(super) outcome: Outcome,
     /// The offset of the last reply in the output buffer.
     pub(super) reply_at: usize,
-}
-
-/// A slow command that has finished on a replaced thread.
-pub(super) struct FinishedCommand {
-    slot: usize,
-    pub(super) connection: Box<Connection>,
-    outcome: Outcome,
-    forward: Option<Box<Forward>>,
-    /// The parked request waits for memory.
-    is_deferred: bool,
-}
-
-/// The messages for a connection whose command runs on a replaced thread.
-pub(super) struct DeferredMail {
-    slot: usize,
-    client: u64,
-    messages: Vec<Message>,
-    push_bytes: usize,
 }
 
 /// Returns whether the next request of `connection` may run or wait for long.

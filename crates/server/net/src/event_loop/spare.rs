@@ -9,9 +9,9 @@
 //! through its driver.
 
 use super::LoopState;
+use super::absence::{DeferredMail, FinishedCommand};
 use super::handle::EventLoop;
 use super::handshakes::HandshakePool;
-use super::slow_command::{DeferredMail, FinishedCommand};
 use super::waits::WaitLists;
 use crate::connection::Connection;
 use crate::driver::{self, Driver, SendCompletion};
