@@ -53,6 +53,15 @@ impl World<'_> {
             }
         }
         if self.setup.topology.has_passive_region() {
+            if self.setup.topology.is_cluster() {
+                // A cluster whose slots are not all known yet is refused.
+                for node in self.setup.shards.iter().flat_map(Shard::nodes) {
+                    let is_up = async || {
+                        self.check_field(node, "CLUSTER INFO", "cluster_state", "ok").await
+                    };
+                    self.within(STEP_BOUND, is_up).await?;
+                }
+            }
             let is_linked = self.link_regions(1, "").await?;
             require(is_linked, || "the regions cannot be linked".to_owned())?;
         }

@@ -95,7 +95,7 @@ impl World<'_> {
         Ok(primary)
     }
 
-    async fn check_field(
+    pub(super) async fn check_field(
         &self,
         node: HostId,
         command: &str,
