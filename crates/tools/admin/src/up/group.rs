@@ -17,6 +17,7 @@ use super::requirements;
 use super::shared::{self, SharedConfig};
 use client::Address;
 use client::tls::Connector;
+use rustix::process::{Resource, getrlimit};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
@@ -169,7 +170,7 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     let certificates = plan.is_encrypted.then_some(certificates);
     let note = shared.zip(options.conf.as_ref());
     let note = note.and_then(|(shared, path)| shared.note(path, options.password.is_some()));
-    let notes = note.into_iter().collect();
+    let notes = note.into_iter().chain(check_host(&mut nodes, &left_behind)).collect();
     Ok((Group { name: plan.name, dir, nodes, notes, certificates, _lock: lock }, left_behind))
 }
 
@@ -313,6 +314,29 @@ fn find_free_ports(ports: &[(u16, u16)], first: u16, is_free: impl Fn(u16) -> bo
     firsts.find(|&first| first.checked_add(count).is_some_and(|end| (first..end).all(is_usable)))
 }
 
+/// Returns warnings about the host that do not prevent a start. A console whose port is taken is not announced.
+fn check_host(nodes: &mut [Node], running: &[Option<Process>]) -> Vec<String> {
+    /// Below this limit, the nodes may have no descriptors left for their connections to each other.
+    const OPEN_FILES_MIN: u64 = 256;
+    let mut warnings = Vec::new();
+    if let Some(limit @ ..OPEN_FILES_MIN) = getrlimit(Resource::Nofile).maximum {
+        warnings.push(format!(
+            "the limit of {limit} open files may keep the nodes from accepting connections; raise it with `ulimit -n`"
+        ));
+    }
+    for (node, process) in nodes.iter_mut().zip(running) {
+        if let (Address::Tcp(server), port @ 1.., None) = (&node.server, node.metrics_port, process)
+            && let Err(error) = listen(&server.host, port)
+        {
+            warnings.push(format!(
+                "cannot serve the console and the metrics of {server} on port {port}: {error}; choose other ports with --port"
+            ));
+            node.metrics_port = 0;
+        }
+    }
+    warnings
+}
+
 /// Briefly listens on one address of the `bind` setting to test that it is available.
 fn listen(address: &str, port: u16) -> io::Result<()> {
     let host = address.strip_prefix('-').unwrap_or(address);
@@ -331,6 +355,17 @@ fn listen(address: &str, port: u16) -> io::Result<()> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+
+    #[test]
+    fn a_console_whose_port_is_taken_is_not_announced() {
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = other.local_addr().unwrap().port();
+        let mut nodes = group(6379, 1).nodes;
+        nodes[0].metrics_port = port;
+        let warnings = check_host(&mut nodes, &[None]);
+        assert!(warnings.iter().any(|text| text.contains(&format!("port {port}"))), "{warnings:?}");
+        assert_eq!(nodes[0].metrics_port, 0);
+    }
 
     /// Returns a group on the loopback interface that is not running.
     pub(crate) fn group(port: u16, nodes: u16) -> Group {
