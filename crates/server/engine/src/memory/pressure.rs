@@ -39,6 +39,10 @@ const SETTLING_US: u64 = 500_000;
 /// The bounds on the size at which a replication or snapshot buffer spills to disk, if `maxmemory` is set.
 const BUFFER_BYTES_MIN: u64 = 8 << 20;
 const BUFFER_MAXMEMORY_DIVISOR: u64 = 16;
+/// The least memory above the ceiling with tiered storage, which must allocate write buffers to free any.
+const TIER_MARGIN_BYTES: u64 = 7 << 20;
+/// What a process with tiered storage uses in addition to its data, regardless of its size.
+const TIER_OVERHEAD_BYTES: u64 = 12 << 20;
 
 thread_local! {
     /// The total allocations of this thread at which it measures again.
@@ -109,7 +113,11 @@ impl Node {
     }
 
     pub(crate) fn levels(&self) -> Levels {
-        Levels(self.process_limit_bytes())
+        let levels = Levels(self.process_limit_bytes());
+        if self.memory().cold_store().is_none() {
+            return levels;
+        }
+        Levels(levels.0 - TIER_MARGIN_BYTES.saturating_sub(levels.unit()).min(levels.0 / 8))
     }
 
     /// Applies `maxmemory` and the limit of the process.
@@ -134,7 +142,11 @@ impl Node {
     fn data_bytes_max(&self) -> u64 {
         let backlog_bytes = self.role().log().backlog().map_or(0, |window| window.capacity);
         let levels = self.levels();
-        levels.reclaim().min(levels.ceiling().saturating_sub(backlog_bytes)).max(levels.0 / 4)
+        let tier_bytes = if self.settings().has_tier() { TIER_OVERHEAD_BYTES } else { 0 };
+        levels
+            .reclaim()
+            .min(levels.ceiling().saturating_sub(backlog_bytes.max(tier_bytes)))
+            .max(levels.0 / 4)
     }
 
     /// Returns whether commands must check the memory: with `maxmemory`, or once the process uses half of its limit.
