@@ -39,7 +39,9 @@ const SETTLING_US: u64 = 500_000;
 /// The bounds on the size at which a replication or snapshot buffer spills to disk, if `maxmemory` is set.
 const BUFFER_BYTES_MIN: u64 = 8 << 20;
 const BUFFER_MAXMEMORY_DIVISOR: u64 = 16;
-/// The least memory above the ceiling with tiered storage, which must allocate write buffers to free any.
+/// The least memory above the ceiling in a container. Cgroup v1 charges page tables and stacks, which are not measured.
+const CONTAINER_MARGIN_BYTES: u64 = 5 << 20;
+/// The same with tiered storage, which must allocate write buffers to free any.
 const TIER_MARGIN_BYTES: u64 = 7 << 20;
 /// What a process with tiered storage uses in addition to its data, regardless of its size.
 const TIER_OVERHEAD_BYTES: u64 = 12 << 20;
@@ -114,10 +116,12 @@ impl Node {
 
     pub(crate) fn levels(&self) -> Levels {
         let levels = Levels(self.process_limit_bytes());
-        if self.memory().cold_store().is_none() {
-            return levels;
-        }
-        Levels(levels.0 - TIER_MARGIN_BYTES.saturating_sub(levels.unit()).min(levels.0 / 8))
+        let margin_bytes = match () {
+            () if self.memory().cold_store().is_some() => TIER_MARGIN_BYTES,
+            () if self.settings().maxmemory_process.count() == 0 => CONTAINER_MARGIN_BYTES,
+            () => 0,
+        };
+        Levels(levels.0 - margin_bytes.saturating_sub(levels.unit()).min(levels.0 / 8))
     }
 
     /// Applies `maxmemory` and the limit of the process.

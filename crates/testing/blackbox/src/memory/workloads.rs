@@ -245,9 +245,14 @@ fn unread_replies(stage: &mut Stage<'_>) -> Outcome {
         .try_for_each(|number| load.push(&[b"RPUSH", b"list", value(number, VALUE_BYTES)]))?;
     load.finish()?;
     stage.fill(VALUE_BYTES)?;
-    let _clients = (0..40)
-        .map(|_| stall(stage, &[b"LRANGE", b"list", b"0", b"-1"]))
-        .collect::<Outcome<Vec<_>>>()?;
+    let mut clients = (0..40).map(|_| Load::open(stage.port())).collect::<Outcome<Vec<_>>>()?;
+    for client in &mut clients {
+        client.queue(&[b"LRANGE", b"list", b"0", b"-1"])?;
+        client.send()?;
+    }
+    for client in &mut clients {
+        client.peek();
+    }
     stage.call(&["PING"]).map(drop)
 }
 
