@@ -4,7 +4,7 @@
 //! another, for as long as the memory grows. The first form also runs on a single key with long, distinct arguments.
 
 use super::command_forms::{self, KEY, NEW, TEXT, WriteCommand};
-use super::load::Load;
+use super::load::{Load, Replies};
 use super::stage::Stage;
 use harness::failure::{During, Outcome};
 use std::borrow::Cow;
@@ -57,6 +57,7 @@ struct FullServer<'a> {
     /// The number of the key that was used last. It counts down, because a cache has evicted the oldest keys.
     cursor: usize,
     new_names: usize,
+    disconnections: usize,
 }
 
 /// Runs the workload under the eviction `policy`.
@@ -70,6 +71,7 @@ pub(super) fn run(stage: &Stage<'_>, policy: &str) -> Outcome {
         keys: 0,
         cursor: 0,
         new_names: 0,
+        disconnections: 0,
     };
     let mut invalid = Vec::new();
     for command in &commands {
@@ -83,7 +85,11 @@ pub(super) fn run(stage: &Stage<'_>, policy: &str) -> Outcome {
             invalid.push(command.name.as_str());
         }
     }
-    println!("  {} write commands; without a valid request: {invalid:?}", commands.len());
+    println!(
+        "  {} write commands, {} disconnections; without a valid request: {invalid:?}",
+        commands.len(),
+        server.disconnections
+    );
     Ok(())
 }
 
@@ -113,7 +119,7 @@ impl FullServer<'_> {
                 self.cursor = self.cursor.checked_sub(1).unwrap_or(self.keys);
                 self.queue(form, self.cursor, "1")?;
             }
-            let replies = self.load.exchange()?;
+            let replies = self.exchange()?;
             is_valid |= replies.errors < count
                 || replies.first_error.is_some_and(|error| error.contains("OOM"));
             let used_bytes = self.used_bytes()?;
@@ -136,12 +142,12 @@ impl FullServer<'_> {
             for number in 0..BATCH_MIN {
                 self.queue(form, key, &format!("{batch}:{number}{padding}"))?;
             }
-            if self.load.exchange()?.errors >= BATCH_MIN {
+            if self.exchange()?.errors >= BATCH_MIN {
                 break;
             }
         }
         self.queue("del <key>", key, "")?;
-        self.load.finish()
+        self.exchange().map(drop)
     }
 
     /// Adds values until the server evicts or refuses them.
@@ -157,7 +163,7 @@ impl FullServer<'_> {
             for key in self.keys..self.keys + count {
                 self.data.split("; ").try_for_each(|form| self.queue(form, key, ""))?;
             }
-            if self.load.exchange()?.errors > 0 {
+            if self.exchange()?.errors > 0 {
                 return Ok(());
             }
             self.keys += count;
@@ -166,6 +172,18 @@ impl FullServer<'_> {
                 return Ok(());
             }
             count = BATCH_MAX.min(2 * count);
+        }
+    }
+
+    /// Runs the pipeline. A server above its ceiling disconnects its largest client, which counts as a refusal of all requests.
+    fn exchange(&mut self) -> Outcome<Replies> {
+        match self.load.exchange() {
+            Err(_) if self.stage.number(0, "evicted_clients")? > 0 => {
+                self.load = Load::open(self.stage.port())?;
+                self.disconnections += 1;
+                Ok(Replies { errors: usize::MAX, first_error: None })
+            }
+            result => result,
         }
     }
 
