@@ -122,7 +122,8 @@ impl Worker<'_> {
     }
 
     /// Evicts keys if needed before `command` runs, and evaluates the per-thread admission checks.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "it runs for every request")]
+    #[inline(always)]
     pub(super) fn update_own_gates(&mut self, command: &CommandEntry) {
         self.own_gates = 0;
         if self.node.active_gates() & gates::LIMITED != 0 {

@@ -118,7 +118,8 @@ impl<'n> Worker<'n> {
     }
 
     /// Like [`Worker::enter`], but returns false instead of waiting for a slow command.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "it runs for every batch")]
+    #[inline(always)]
     pub fn try_enter(&mut self) -> bool {
         let has_entered = self.reader_slot.enter_unless(|| self.node.has_slow_command());
         self.start_clock();

@@ -244,7 +244,15 @@ impl LoopState<'_> {
 
     /// Transfers detached connections to their new owners: replicas to the replication driver, slot migrations to the
     /// cluster driver, and debugging sessions to the script debugger.
+    #[inline]
     pub(super) fn detach_all(&mut self) {
+        if !self.detaching.is_empty() {
+            self.detach_each();
+        }
+    }
+
+    #[inline(never)]
+    fn detach_each(&mut self) {
         for slot in std::mem::take(&mut self.detaching) {
             let wanted = self.slots[slot].as_ref().is_some_and(|connection| {
                 connection.hold == Suspension::Blocked
