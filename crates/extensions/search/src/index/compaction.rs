@@ -3,7 +3,7 @@
 
 use super::contents::{Contents, Part};
 use super::postings::DocId;
-use super::segment::Segment;
+use super::segment::{Segment, Source};
 use super::vectors::Vectors;
 use super::writer::Writer;
 use std::ops::Range;
@@ -39,9 +39,19 @@ impl Merge {
         self.sources.iter().map(|(segment, _)| &**segment)
     }
 
+    /// Estimates the memory of [`Merge::build`].
+    pub(super) fn bytes(&self) -> usize {
+        self.live_sources().map(|(segment, _)| segment.merge_bytes()).sum()
+    }
+
     pub(super) fn build(&self) -> Segment {
+        Segment::merge(&self.live_sources().collect::<Vec<_>>())
+    }
+
+    /// Omits the segments without documents, so that freeing them takes no memory.
+    fn live_sources(&self) -> impl Iterator<Item = Source<'_>> {
         let sources = self.sources.iter().map(|(segment, numbers)| (&**segment, &numbers[..]));
-        Segment::merge(&sources.collect::<Vec<_>>())
+        sources.filter(|(_, numbers)| numbers.iter().any(Option::is_some))
     }
 }
 
@@ -50,13 +60,17 @@ impl Contents {
     pub(super) fn merge_candidate(&self, load: Load, bytes_max: usize) -> Option<Range<usize>> {
         let ratio = if load == Load::Scan { SCAN_WASTE_RATIO } else { WASTE_RATIO };
         let is_raw = |part: &Part| part.is_sealed && !part.segment.is_packed;
-        let is_wasteful =
-            |part: &Part| part.deleted_count > WASTE_MIN && part.deleted_count * ratio > part.len();
+        let is_wasteful = |part: &Part| {
+            // Few large documents can fill a segment.
+            let is_notable = part.deleted_count > WASTE_MIN
+                || part.is_sealed && part.deleted_count * 2 > part.len();
+            is_notable && part.deleted_count * ratio > part.len()
+        };
         // Raw segments come first, because queries can leave many small ones.
         let find = |is_due: &dyn Fn(&Part) -> bool, bytes_max: usize| {
-            self.parts
-                .iter()
-                .position(|part| is_due(part) && part.segment.merge_bytes() <= bytes_max)
+            self.parts.iter().position(|part| {
+                is_due(part) && (part.live() == 0 || part.segment.merge_bytes() <= bytes_max)
+            })
         };
         // A part that may have to wait for memory must not delay the others.
         let due = [bytes_max, usize::MAX].into_iter().find_map(|bytes_max| {

@@ -2,7 +2,6 @@
 
 use super::compaction::Load;
 use super::scan::scan;
-use super::segment::Segment;
 use super::view::SCAN_BATCH_BYTES;
 use super::{Applied, Index, Statistics, saved_graph};
 use crate::clock::{Clock, Thread};
@@ -82,7 +81,11 @@ impl Index {
         };
         // Linking would duplicate the work of a saved graph.
         let has_linked = self.restore_graphs(node) && self.link_vectors(node);
-        match (has_linked | self.merge_segments(node, load), load) {
+        // Near the limit, merges must keep up with the writes, whose new segments are several times larger.
+        let is_short = !node.has_ample_room(node.background_bytes_max() / 8);
+        let merges_max = if is_short { self.applied.read().writer.contents.parts.len() } else { 1 };
+        let merges = (0..merges_max).take_while(|_| self.merge_segments(node, load)).count();
+        match (has_linked || merges > 0, load) {
             (true, _) | (_, Load::Scan) => Activity::Work,
             (false, Load::Writes) => Activity::Writes,
             (false, Load::Idle) => Activity::Idle,
@@ -157,7 +160,7 @@ impl Index {
         else {
             return false;
         };
-        let bytes = merge.segments().map(Segment::merge_bytes).sum();
+        let bytes = merge.bytes();
         let Some(_reservation) = node.reserve_for_background(bytes) else { return false };
         // The old segments exist next to the new one, until the last query has finished. That must not cause evictions.
         merge.segments().for_each(|segment| segment.retire(&self.load));

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// The number of documents at which a segment stops growing.
 const GROWING_DOCUMENTS_MAX: usize = 16_384;
+/// How many new segments fit into one merge. A single one must fit even into a full process.
+const RAW_SEGMENTS_PER_MERGE: usize = 8;
 /// How often the size of a growing segment is checked.
 const DOCUMENTS_PER_CHECK: usize = 8;
 /// The size up to which a growing segment is copied if a snapshot has it. A larger one stops growing.
@@ -23,7 +25,7 @@ pub(super) struct Writer {
     pub(super) contents: Arc<Contents>,
     pub(super) documents: Documents,
     pub(super) analyzer: Analyzer,
-    /// A segment stops growing before merging it would take more memory than this.
+    /// The memory that a merge can expect.
     pub(super) merge_bytes_max: usize,
 }
 
@@ -115,7 +117,7 @@ impl Writer {
                 || Arc::strong_count(&part.segment) == 1 || part.heap_bytes() <= COPIED_BYTES_MAX;
             let is_mergeable = || {
                 !part.len().is_multiple_of(DOCUMENTS_PER_CHECK)
-                    || part.segment.merge_bytes() <= self.merge_bytes_max / 2
+                    || part.segment.merge_bytes() <= self.merge_bytes_max / RAW_SEGMENTS_PER_MERGE
             };
             !part.is_sealed
                 && part.len() < GROWING_DOCUMENTS_MAX

@@ -8,8 +8,9 @@ use conf::MaxmemoryPolicy;
 
 /// The fraction of `maxmemory` by which background work may exceed it.
 const EXCESS_DIVISOR: u64 = 16;
-/// An upper estimate of the memory that indexing takes for each byte of queued changes.
-const INDEX_BYTES_PER_BYTE: u64 = 16;
+/// An upper estimate of the memory that indexing takes for each byte of queued changes. It includes the previous
+/// batch, which has left the queue and may still be in progress.
+const INDEX_BYTES_PER_BYTE: u64 = 64;
 
 impl Node {
     /// Returns the memory that one step of background work can expect, even when the data has reached its limit.
@@ -31,7 +32,10 @@ impl Node {
         }
         match Demand::new(bytes).poll(self, 0) {
             Supply::Ready(reservation) => Some(reservation),
-            Supply::Pending | Supply::Refused => None,
+            // The work may be what frees the memory.
+            Supply::Pending | Supply::Refused => {
+                self.reserve_below(self.levels().emergency(), bytes)
+            }
         }
     }
 

@@ -318,6 +318,9 @@ impl Worker<'_> {
             return fail_eviction(node);
         }
         match self.evict(over) {
+            EvictionResult::None if self.evictor.sampler.was_locked_out() => {
+                EvictionResult::Waiting
+            }
             EvictionResult::None => fail_eviction(node),
             result => result,
         }

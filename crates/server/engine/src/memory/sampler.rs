@@ -101,6 +101,8 @@ pub(crate) struct Sampler {
     /// For each shard, its weight plus that of all shards before it.
     cumulative: Vec<usize>,
     keys: usize,
+    /// The number of shards that could not be weighed.
+    busy_shards: usize,
     counted_at: Millis,
     uses_left: usize,
     /// The position of the search for members that are too rare for runs.
@@ -115,6 +117,7 @@ impl Default for Sampler {
             run_len: 0,
             cumulative: Vec::new(),
             keys: 0,
+            busy_shards: 0,
             counted_at: Millis(0),
             uses_left: 0,
             search_cursor: 0,
@@ -160,6 +163,11 @@ impl Sampler {
         self.keys
     }
 
+    /// Returns whether other commands held most shards, so that an empty sample proves nothing.
+    pub(crate) fn was_locked_out(&self) -> bool {
+        self.busy_shards > usize::from(SHARD_COUNT / 2)
+    }
+
     fn total_weight(&self) -> usize {
         self.cumulative.last().copied().unwrap_or(0)
     }
@@ -181,6 +189,7 @@ impl Sampler {
             }
             *cumulative = weight;
         }
+        self.busy_shards = busy;
         let uses_max = if busy == 0 { USES_MAX } else { PARTIAL_USES_MAX };
         self.uses_left = (keys / KEYS_PER_USE).min(uses_max);
         (self.keys, self.counted_at) = (keys, clock::monotonic());
