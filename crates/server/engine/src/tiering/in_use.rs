@@ -26,6 +26,7 @@ pub(super) enum Activity {
 
 /// What one offloader knows about the values in use.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct ValuesInUse {
     /// The values that an attempt has left in memory, with the monotonic time of the attempt.
     failures: BTreeMap<KeyId, (Activity, Millis)>,

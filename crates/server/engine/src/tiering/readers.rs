@@ -97,7 +97,7 @@ impl Tier {
                 }
             }
             decode_part(parts.header.kind, &part.segment.read()?, |fragment| {
-                builder.add(fragment)
+                builder.add(fragment);
             })?;
         }
         Ok(builder.finish(key))
