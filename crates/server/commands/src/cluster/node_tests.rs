@@ -248,7 +248,7 @@ fn mail(server: &Server) -> Vec<String> {
     let text_of = |message| match message {
         Message::Answer(_, Answer::Refused(text), _) => Some(text),
         Message::EndShardChannel(_, name) => Some(String::from_utf8_lossy(&name).into_owned()),
-        Message::Push(push) if matches!(push.via, Via::Tracking(_)) => Some("invalidate".into()),
+        Message::Push(push) if matches!(push.via, Via::Tracking(..)) => Some("invalidate".into()),
         _ => None,
     };
     server.node().connections().loops().mailboxes()[0]
