@@ -8,7 +8,7 @@ macro_rules! tier_settings {
             Row::list("storage-provider", &[], flash::storage_provider).immutable().hidden();
         /// Size below which a value stays in memory, in bytes.
         tier_min_size: Number = Row::bytes("tier-min-size", 128, 32, 512 * MB).hidden();
-        /// Size above which a value stays in memory, in bytes.
+        /// Size above which a value stays in memory, in bytes. The default does not limit values that move in parts.
         tier_max_size: Number = Row::bytes("tier-max-size", 8 * MB, 32, 512 * MB).hidden();
     } } };
 }
