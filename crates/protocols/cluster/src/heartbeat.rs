@@ -41,6 +41,8 @@ impl Cluster {
                 | MessageFlags::CANDIDATE.when(self.can_win(self.learned))
                 | MessageFlags::FAST_FAILOVER.when(self.settings.fast_failover)
                 | MessageFlags::LEDGER_OWNS.when(self.is_ledger_settled())
+                | MessageFlags::RECOVERING
+                    .when(self.ledger().is_some_and(|ledger| ledger.is_recovering))
                 | MessageFlags::LOSSLESS.when(self.shard_role.is_some())
                 | MessageFlags::DATABASES.when(self.settings.has_databases)
                 | MessageFlags::PAUSED.when(self.is_write_paused())

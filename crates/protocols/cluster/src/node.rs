@@ -88,6 +88,8 @@ pub struct Node {
     pub is_lossless: bool,
     /// The node has reported that it claims exactly the slots of its ledger, and none is disputed or being handed over.
     pub ledger_owns: bool,
+    /// The node has reported that its shard was recovered, and may still adopt slots.
+    pub is_recovering: bool,
     /// The versions of the slots that its lossless shard has last reported.
     pub versions: crate::SlotVersions,
     /// All slots of its shard, if its last heartbeat has listed them as the primary and this node is in a lossless shard.
@@ -172,6 +174,7 @@ impl Node {
             knows_brief: false,
             is_lossless: false,
             ledger_owns: false,
+            is_recovering: false,
             reported_slots: None,
             versions: crate::SlotVersions::default(),
             internal_secret: None,

@@ -228,6 +228,7 @@ impl Cluster {
         peer.knows_moves = header.marks.has(MessageFlags::MOVES);
         peer.is_lossless = header.marks.has(MessageFlags::LOSSLESS);
         peer.ledger_owns = header.marks.has(MessageFlags::LEDGER_OWNS);
+        peer.is_recovering = header.marks.has(MessageFlags::RECOVERING);
         peer.knows_light = header.flags.has(Flags::LIGHT);
         peer.knows_extensions = shows_more || would || peer.knows_light;
         peer.no_failover = header.flags.has(Flags::NO_FAILOVER);

@@ -39,8 +39,14 @@ impl Cluster {
         )
     }
 
-    /// Returns the slots that no shard owns, or `None` while a shard is unreachable or is handing slots over.
+    /// Returns the slots that no shard owns, or `None` while a shard is unreachable, is handing slots over or may adopt them.
     fn unreported_slots(&self, now: Millis, ledger: &Ledger) -> Option<SlotSet> {
+        // Shards that are recovered together would adopt the same slots, so the one with the lowest ID goes first.
+        let goes_first =
+            |peer: &Node| peer.is_recovering && self.shard_of(peer) < self.shard_of(&self.myself);
+        if self.reports().any(|(peer, _)| goes_first(peer)) {
+            return None;
+        }
         let mut slots = SlotSet::all().without(&ledger.retained());
         let mut shards = BTreeSet::from([self.shard_of(&self.myself)]);
         for (peer, reported) in

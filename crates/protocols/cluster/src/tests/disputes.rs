@@ -216,3 +216,17 @@ fn a_recovered_shard_settles_its_slots_once_all_shards_have_reported_theirs() {
     assert_eq!(net.machine(0).own_slots().to_string(), "0-7");
     assert!(net.machine(2).is_up());
 }
+
+#[test]
+fn only_one_of_two_recovered_shards_adopts_a_slot() {
+    let ledgers = [1..8, 8..100, 100..16_384].map(ledger_of).map(|one| one.assigned(&one.owned, 9));
+    let mut net = cluster_of(&ledgers);
+    for (host, ledger) in ledgers.iter().enumerate().take(2) {
+        elect(&mut net, host, &ledger.recovered(&SlotSet::default()));
+    }
+    run(&mut net, &[0, 1, 2], 10_000);
+    let ledgers = [0, 1].map(|host| net.machine(host).ledger().unwrap());
+    assert_eq!(ledgers.iter().filter(|ledger| ledger.owned.contains(0)).count(), 1);
+    assert!(ledgers.iter().all(|ledger| !ledger.is_recovering));
+    assert!(net.machine(2).is_up());
+}
