@@ -9,6 +9,10 @@ use crate::message::{Heartbeat, Primary, Request, RequestBody, ResponseBody};
 use crate::vote::{Vote, VoteFile};
 use base::{Millis, Offset, RunId};
 
+/// How long after an empty start a server can be taken for a voter that has lost its disk. A running group reaches it within
+/// seconds. Later requests come from an abandoned voter, which must not stop a server that has taken over the address.
+const LOST_DISK_WINDOW: Millis = Millis(600_000);
+
 /// The delay of an election for each voter that precedes this one in the marker, which makes split votes rare.
 const STAGGER: u64 = 30;
 /// A learner leaves the group after this many election timeouts without a heartbeat.
@@ -196,7 +200,7 @@ impl Quorum {
             self.settings.log.check(primary)?;
         }
         host.prepare(Some(invitation))?;
-        self.may_have_lost_disk = false;
+        self.started_empty_at = None;
         self.end_departure(host)?;
         // An ID from the invitation could be one under which this server has voted before it lost its data.
         let (group, id) = (request.group, host.generate_id());
@@ -211,8 +215,10 @@ impl Quorum {
     pub(crate) fn detect_lost_disk(&mut self, host: &mut impl Host, request: &Request) {
         let is_for_voter =
             matches!(request.body, RequestBody::Heartbeat(_) | RequestBody::PreVote(_));
-        if self.may_have_lost_disk && is_for_voter && host.facts().is_primary {
-            self.may_have_lost_disk = false;
+        let is_recent =
+            self.started_empty_at.is_some_and(|at| host.now().since(at) < LOST_DISK_WINDOW);
+        if is_recent && is_for_voter && host.facts().is_primary {
+            self.started_empty_at = None;
             self.is_required = true;
             host.log(format!(
                 "The lossless group {} has a voter at this address, but this server has started without its files. It \

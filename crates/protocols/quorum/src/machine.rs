@@ -92,8 +92,8 @@ pub struct Quorum {
     pub(crate) is_voter: bool,
     /// Whether the server rejects data commands while it is not a member.
     pub(crate) is_required: bool,
-    /// The server has started in asynchronous mode without a log, and has not been a member since.
-    pub(crate) may_have_lost_disk: bool,
+    /// The time of a start in asynchronous mode without a log, unless the server has been a member since.
+    pub(crate) started_empty_at: Option<Millis>,
     pub(crate) role: Role,
     pub(crate) follower: Follower,
     /// The change of the voters that is in progress.
@@ -137,9 +137,10 @@ impl Quorum {
             vote: None,
             is_voter: false,
             is_required: is_required || *file != VoteFile::Absent,
-            may_have_lost_disk: !is_required
+            started_empty_at: (!is_required
                 && *file == VoteFile::Absent
-                && host.facts().end == Offset(0),
+                && host.facts().end == Offset(0))
+            .then_some(now),
             role: Role::Follower,
             follower: Follower::default(),
             change: None,

@@ -149,7 +149,7 @@ impl Quorum {
         }
         self.end_departure(host)?;
         host.prepare(None)?;
-        self.may_have_lost_disk = false;
+        self.started_empty_at = None;
         let (group, id) = (host.generate_id(), host.generate_id());
         Ok(Vote { term: facts.epoch + 1, voted_for: Some(id), ..Vote::new(group, id) })
     }
