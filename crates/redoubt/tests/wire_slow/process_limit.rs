@@ -101,6 +101,76 @@ fn a_full_cache_makes_room_for_a_request_and_for_a_reply() {
     }
 }
 
+/// Starts a full cache in which every key can be evicted, except for `key`, which has 20 KB.
+fn full_around_one_key() -> Server {
+    let server = full("--maxmemory-policy volatile-lru");
+    let mut client = server.connect();
+    let expire =
+        "for _, key in ipairs(redis.call('keys', '*')) do redis.call('expire', key, 1000) end";
+    assert_eq!(client.call(&["eval", expire, "0"]).as_error(), None);
+    assert!(client.call(&["set", "key", &"x".repeat(20_000)]).is_status("OK"));
+    server
+}
+
+#[test]
+fn a_full_cache_makes_room_for_a_transaction() {
+    // A script moves the transaction to the script thread.
+    for last in [&["del", "key"][..], &["eval", "return redis.call('del', 'key')", "0"]] {
+        let server = full_around_one_key();
+        let mut client = server.connect();
+        ask(&mut client, "watch key");
+        ask(&mut client, "multi");
+        for _ in 0..500 {
+            ask(&mut client, "get key");
+        }
+        client.call(last);
+        let reply = client.call(&["exec"]);
+        let replies = reply.as_array().unwrap_or_else(|| panic!("{reply:?}"));
+        assert!(
+            replies[..500]
+                .iter()
+                .all(|one| one.as_bytes().is_some_and(|text| text.len() == 20_000))
+        );
+        assert_eq!(replies[500].as_integer(), Some(1));
+        assert_eq!(server.info("watching_clients"), 0);
+        assert!(server.info("evicted_keys") < 1_200);
+    }
+}
+
+#[test]
+fn a_full_cache_makes_room_for_a_script() {
+    let server = full_around_one_key();
+    let script = "local all = {} for i = 1, 450 do all[i] = redis.call('get', 'key') .. i end
+                  return redis.call('incrby', 'count', #all)";
+    let reply = server.connect().call(&["eval", script, "0"]);
+    assert_eq!(reply.as_integer(), Some(450), "{reply:?}");
+    assert!(server.info("evicted_keys") < 1_200);
+}
+
+#[test]
+fn a_script_that_has_written_runs_only_once() {
+    let server = full_around_one_key();
+    let mut client = server.connect();
+    let script = "redis.call('incr', 'count')
+                  local all = {} for i = 1, 5000 do all[i] = redis.call('get', 'key') .. i end";
+    assert!(client.call(&["eval", script, "0"]).is_error());
+    assert_eq!(ask(&mut client, "incrby count 0"), "Integer(1)");
+}
+
+#[test]
+fn a_transaction_does_not_delete_what_it_cannot_return() {
+    let server = full_around_one_key();
+    let mut client = server.connect();
+    ask(&mut client, "multi");
+    client.call(&[&["mget"][..], &["key"; 2_000]].concat());
+    ask(&mut client, "del key");
+    assert!(
+        ask(&mut client, "exec").starts_with("EXECABORT Transaction discarded because of: OOM")
+    );
+    assert_eq!(ask(&mut client, "exists key"), "Integer(1)");
+    assert!(server.info("evicted_keys") < 200);
+}
+
 #[test]
 fn subscribers_share_a_large_message() {
     let server = full("");

@@ -224,6 +224,8 @@ pub struct Session {
     pub(crate) cold_parks: u8,
     /// The lease on those values, if they have to displace others.
     pub(crate) cold_lease: Option<Box<crate::tiering::lease::Lease>>,
+    /// The free memory that the current script or transaction waits for before it runs again, or 0.
+    pub(crate) rerun_bytes: usize,
     /// The primary could not run the current request with the user's rights, so it is not forwarded again.
     pub runs_locally: bool,
     /// Inside EXEC.
@@ -277,6 +279,7 @@ impl Session {
             postponed: false,
             cold_parks: 0,
             cold_lease: None,
+            rerun_bytes: 0,
             runs_locally: false,
             executing: false,
             served: false,

@@ -54,6 +54,12 @@ pub fn take_queue(session: &mut Session) -> Option<Box<Queue>> {
     session.queue.take()
 }
 
+/// Reopens the transaction of `queue`, whose `EXEC` runs again.
+pub(crate) fn restore_queue(session: &mut Session, queue: Box<Queue>) {
+    session.info.set_queue(Some(queue.requests.len()), queue.len_bytes);
+    session.queue = Some(queue);
+}
+
 /// Records that another node watches `key`, and other keys of its slot.
 pub(crate) fn watch_remotely(session: &mut Session, key: &[u8]) {
     let remote = &mut session.watched.get_or_insert_default().remote;

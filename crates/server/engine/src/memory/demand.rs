@@ -142,6 +142,14 @@ impl Node {
         self.memory().process().demanded_us.store(monotonic_us(), Relaxed);
     }
 
+    /// Returns the most room that is made for a request of unknown size: all that the limit leaves beyond `maxmemory`. No
+    /// server has more without evicting, and a request that can never succeed evicts little.
+    pub(crate) fn rerun_bytes_max(&self) -> usize {
+        let data_bytes = self.memory().process().maxmemory_bytes();
+        let bytes = self.process_limit_bytes().saturating_sub(data_bytes);
+        if self.lends_memory() { usize::try_from(bytes).unwrap_or(usize::MAX) } else { 0 }
+    }
+
     fn lends_memory(&self) -> bool {
         let process = self.memory().process();
         process.maxmemory_bytes() > 0

@@ -112,12 +112,14 @@ impl Call<'_, '_> {
     fn defer(&mut self, command: &CommandEntry, budget: &Budget<'_>) -> bool {
         let session = &*self.session;
         let is_request = !session.executing && !session.served && session.script_us.is_none();
-        // A subcommand without keys may have advanced a cursor.
         let is_repeatable = if command.flags.has(Flag::Write) {
             !self.worker.effects.has_unlogged_changes()
         } else {
-            command.flags.has(Flag::ReadOnly) && (command.name_words == 1 || command.is_one_key)
+            command.is_repeatable_read()
         };
+        if is_repeatable && session.executing {
+            self.worker.unmet_bytes = budget.needed_bytes();
+        }
         let is_deferred =
             is_request && is_repeatable && self.worker.defer_for_memory(budget.needed_bytes());
         self.worker.node.memory().process().refused_requests.add((!is_deferred).into());

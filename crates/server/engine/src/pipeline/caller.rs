@@ -57,6 +57,8 @@ pub(super) struct Caller<'c, 'n> {
     pub(super) only_reads: bool,
     /// Admission checks apply until the first write; after that, the script must be able to finish.
     pub(super) checks_admission: bool,
+    /// The script has called a command whose effect a rerun would repeat.
+    pub(super) has_effects: bool,
     /// The slots that the script may access in a cluster.
     pub(super) reach: SlotScope,
     /// ACL denials during speculative execution. They are logged once the script will not restart.
@@ -224,6 +226,7 @@ impl Caller<'_, '_> {
                 self.call.worker.effects.logged_bytes(),
             )?;
         }
+        self.has_effects |= writes || command.flags.has(Flag::MayReplicate);
         if self.checks_admission && writes {
             self.checks_admission = false;
             // A script that has written cannot be killed, and a killed script cannot write.
@@ -417,6 +420,7 @@ impl Host for Caller<'_, '_> {
         if !self.call.session.is_replaying {
             self.memory.reservation = node.reserve_memory(bytes);
             if self.memory.reservation.is_none() {
+                self.call.worker.unmet_bytes = self.memory.grown_bytes.max(grown_bytes) + bytes;
                 return false;
             }
         }

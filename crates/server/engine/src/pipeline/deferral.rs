@@ -1,5 +1,8 @@
 //! Defers a request for which the process has no memory. It has changed nothing, so its event loop parks it, polls a
 //! [demand](crate::memory::demand), and then runs it again or refuses it.
+//!
+//! Only running a script or transaction reveals what it needs. If it runs out of memory before its first change, it is
+//! *rerun* from its start, each time with more room.
 
 use super::PreparedRequest;
 use super::worker::Worker;
@@ -22,6 +25,20 @@ pub(super) fn log_copies(node: &Node) -> usize {
     if node.role().log().backlog().is_some() || node.settings().appendonly.get() { 2 } else { 0 }
 }
 
+/// Returns the room for the next run of a script or transaction that needed at least `needed_bytes`, and has waited for
+/// `awaited_bytes` before. The room grows up to `bytes_max`, which limits both the runs and the evictions.
+fn rerun_bytes(needed_bytes: usize, awaited_bytes: usize, bytes_max: usize) -> Option<usize> {
+    let bytes = needed_bytes.max(awaited_bytes);
+    (bytes < bytes_max).then(|| bytes.saturating_add(bytes / 4).min(bytes_max))
+}
+
+impl CommandEntry {
+    /// Returns whether the command is a read that can run twice. A subcommand without keys may advance a cursor.
+    pub(super) fn is_repeatable_read(&self) -> bool {
+        self.flags.has(Flag::ReadOnly) && (self.name_words == 1 || self.is_one_key)
+    }
+}
+
 impl Worker<'_> {
     /// Declares that the owner calls [`Worker::take_shortage`] after every parked request.
     pub fn enable_deferral(&mut self) {
@@ -37,6 +54,23 @@ impl Worker<'_> {
     pub(crate) fn defer_for_memory(&mut self, bytes: usize) -> bool {
         self.shortage_bytes = self.defers.then_some(bytes);
         self.defers
+    }
+
+    /// Returns whether a script or transaction that has changed nothing runs again once the process has more than
+    /// `needed_bytes` free. If so, the caller must park it.
+    #[cold]
+    pub(super) fn plan_rerun(&mut self, session: &mut Session, needed_bytes: usize) -> bool {
+        let bytes = rerun_bytes(needed_bytes, session.rerun_bytes, self.node.rerun_bytes_max())
+            .filter(|_| self.debugger.is_none());
+        session.rerun_bytes = bytes.unwrap_or(0);
+        bytes.is_some()
+    }
+
+    /// Returns whether a script or transaction must be parked until the room for its rerun is free.
+    #[inline]
+    pub(super) fn awaits_rerun(&mut self, session: &Session) -> bool {
+        // The request checks the memory as it runs, so the reservation is not retained.
+        session.rerun_bytes > 0 && self.reserve_or_defer(session.rerun_bytes).is_none()
     }
 
     /// Like [`Worker::execute`], but first reserves the memory for the copies of the request.
@@ -112,5 +146,23 @@ impl Worker<'_> {
             && matches!(command.command.spec.group, Group::String)
             && (2..request.len())
                 .any(|at| SharedBytes::within(buffer, request.argument(at)).is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_room_of_a_rerun_grows_up_to_its_limit() {
+        for (needed, awaited, expected) in [
+            (40, 0, Some(50)),
+            (40, 60, Some(75)),
+            (90, 60, Some(100)),
+            (40, 100, None),
+            (100, 0, None),
+        ] {
+            assert_eq!(rerun_bytes(needed, awaited, 100), expected, "{needed} {awaited}");
+        }
     }
 }

@@ -22,7 +22,9 @@ use crate::memory::pressure::Overdraft;
 use acl::{Context, Denial};
 use keyspace::LockSet;
 use resp::reply::Writer;
-use spec::Flag;
+
+/// The least free memory that a transaction needs, in bytes.
+struct Shortage(usize);
 
 impl Worker<'_> {
     pub(super) fn exec(
@@ -39,6 +41,9 @@ impl Worker<'_> {
         }
         if let Some(error) = self.exec_refusal(session) {
             return self.refuse(session, Some(command), &error, out);
+        }
+        if self.awaits_rerun(session) {
+            return Outcome::Parked;
         }
         let Some(queue) = &session.queue else { return Outcome::Done };
         // The commands check the memory as they run, so the room is not retained.
@@ -119,28 +124,22 @@ impl Call<'_, '_> {
         // ASKING before MULTI also applies to the scripts in the transaction.
         self.session.asks_until = asks_until;
         let watched = self.session.watched.take();
-        if let (Some(_), Some(watched)) = (self.program, &watched) {
-            let shards = watched.keys.iter().map(|(_, key)| KeyLocation::of(key).shard()).collect();
-            self.take(shards, || false);
-        }
-        let dirty = watched.as_deref().is_some_and(|watched| is_dirty(watched, self.locks));
-        if let Some(watched) = watched {
-            for (db, key) in &watched.keys {
-                if let Some(shard) = self.locks.shard(KeyLocation::of(key).shard()) {
-                    shard.unwatch(*db, key, &watched.flag);
-                }
-            }
-            self.session.info.set_watching(0);
-        }
-        if self.program.is_some() {
-            self.unlock_shards();
-        }
-        let outcome = if dirty {
+        let ran = if watched.as_deref().is_some_and(|watched| self.end_watch(watched)) {
             Writer::new(self.reply, self.session.protocol).null_array();
-            Outcome::Done
+            Ok(Outcome::Done)
         } else {
             self.run_queued(command, &queue)
         };
+        let outcome = match ran {
+            Ok(outcome) => outcome,
+            Err(Shortage(bytes)) => {
+                self.discard_reply(start, Exceeded::ProcessMemory, false);
+                // The reads may have deleted expired keys.
+                self.finish();
+                return self.rerun_or_refuse(command, queue, watched, bytes);
+            }
+        };
+        self.session.rerun_bytes = 0;
         if self.worker.node.connections().monitors().any() {
             self.worker.feed_exec(self.session);
         }
@@ -161,7 +160,75 @@ impl Call<'_, '_> {
         outcome
     }
 
-    fn run_queued(&mut self, command: &'static CommandEntry, queue: &Queue) -> Outcome {
+    /// Calls `action` while the shards of the watched keys are locked.
+    fn with_watched<T>(
+        &mut self,
+        watched: &WatchedKeys,
+        action: impl FnOnce(&mut LockSet<'_>) -> T,
+    ) -> T {
+        if self.program.is_none() {
+            return action(self.locks);
+        }
+        let shards = watched.keys.iter().map(|(_, key)| KeyLocation::of(key).shard()).collect();
+        self.take(shards, || false);
+        let result = action(self.locks);
+        self.unlock_shards();
+        result
+    }
+
+    /// Unwatches the keys, and returns whether one of them has changed.
+    fn end_watch(&mut self, watched: &WatchedKeys) -> bool {
+        self.session.info.set_watching(0);
+        self.with_watched(watched, |locks| {
+            let dirty = is_dirty(watched, locks);
+            for (db, key) in &watched.keys {
+                if let Some(shard) = locks.shard(KeyLocation::of(key).shard()) {
+                    shard.unwatch(*db, key, &watched.flag);
+                }
+            }
+            dirty
+        })
+    }
+
+    /// Handles a transaction that has run out of memory before its first change.
+    #[cold]
+    fn rerun_or_refuse(
+        &mut self,
+        command: &'static CommandEntry,
+        queue: Box<Queue>,
+        watched: Option<Box<WatchedKeys>>,
+        needed_bytes: usize,
+    ) -> Outcome {
+        if !self.worker.plan_rerun(self.session, needed_bytes) {
+            let error = Exceeded::ProcessMemory.into();
+            return self.worker.refuse(self.session, Some(command), &error, self.reply);
+        }
+        transaction::restore_queue(self.session, queue);
+        if let Some(watched) = watched {
+            // The shards have been locked or reserved since the keys were found unchanged, so no change is missed.
+            let now = self.worker.now;
+            self.with_watched(&watched, |locks| {
+                for (db, key) in &watched.keys {
+                    if let Some(shard) = locks.shard(KeyLocation::of(key).shard()) {
+                        shard.watch(*db, key, &watched.flag, now);
+                    }
+                }
+            });
+            self.session.info.set_watching(u32::try_from(watched.keys.len()).unwrap_or(u32::MAX));
+            self.session.watched = Some(watched);
+        }
+        Outcome::Parked
+    }
+
+    /// Runs the commands, and writes their replies.
+    ///
+    /// # Errors
+    /// Stops if memory runs out while nothing has changed. A later command might delete what a failed read should return.
+    fn run_queued(
+        &mut self,
+        command: &'static CommandEntry,
+        queue: &Queue,
+    ) -> Result<Outcome, Shortage> {
         let (start, budget) =
             (self.reply.len(), Budget::new(self.worker.node, self.session, command));
         Writer::new(self.reply, self.session.protocol).array(queue.requests.len());
@@ -169,6 +236,8 @@ impl Call<'_, '_> {
         self.session.executing = true;
         let mut outcome = Outcome::Done;
         let mut overdraft = Overdraft::default();
+        let mut has_only_read = true;
+        self.worker.unmet_bytes = 0;
         for owned in &queue.requests {
             // Release the shards that the previous command locked, so that the next one can lock them.
             self.locks.release();
@@ -185,29 +254,24 @@ impl Call<'_, '_> {
             if matches!(one, Outcome::Close | Outcome::Abort | Outcome::Overflow) {
                 outcome = one;
             }
-            if let Err(limit) = budget.check_replies(self.reply, start) {
+            if has_only_read && self.worker.unmet_bytes > 0 {
+                self.session.executing = false;
+                return Err(Shortage(self.worker.unmet_bytes));
+            }
+            has_only_read &= queued.is_repeatable_read();
+            match budget.check_replies(self.reply, start) {
+                Ok(()) => {}
+                Err(Exceeded::ProcessMemory) if has_only_read => {
+                    self.session.executing = false;
+                    return Err(Shortage(budget.needed_bytes()));
+                }
                 // The transaction still completes, but its reply is too large to send.
-                outcome = self.discard_reply(start, limit, true);
+                Err(limit) => outcome = self.discard_reply(start, limit, true),
             }
         }
         self.session.executing = false;
-        if budget.status() == Err(Exceeded::ProcessMemory) && self.only_reads(queue) {
-            outcome = self.discard_reply(start, Exceeded::ProcessMemory, false);
-            self.worker.refuse(self.session, None, &Exceeded::ProcessMemory.into(), self.reply);
-        }
         self.session.info.remove_tracking(tracking::flag::CACHING);
-        outcome
-    }
-}
-
-impl Call<'_, '_> {
-    fn only_reads(&self, queue: &Queue) -> bool {
-        let table = self.worker.node.table();
-        queue
-            .requests
-            .iter()
-            .filter_map(|owned| table.resolve(owned.request()))
-            .all(|queued| queued.flags.has(Flag::ReadOnly))
+        Ok(outcome)
     }
 
     /// Returns whether the process can survive a queued command. If not, writes the error as its reply.

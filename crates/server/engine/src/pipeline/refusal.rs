@@ -44,6 +44,9 @@ impl Worker<'_> {
         // A script that calls EXEC has not started a transaction, so there is none to discard.
         let is_exec = session.script_us.is_none()
             && command.is_some_and(|command| command.flags.has(Flag::RunsQueued));
+        if !session.executing {
+            session.rerun_bytes = 0;
+        }
         if session.queue.is_none() && session.script_us.is_none() {
             session.asks_until = 0;
         }

@@ -16,7 +16,7 @@ use super::key_checks::ExecutionPath;
 use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
 use crate::args::{Args, Request};
-use crate::budget::Budget;
+use crate::budget::{Budget, Exceeded};
 use crate::command::CommandEntry;
 use crate::connections::session::Session;
 use crate::connections::tracking;
@@ -41,6 +41,8 @@ const REPLY_BYTES_RETAINED: usize = 16 << 10;
 enum Halt {
     /// Roll back and restart on the script thread. With `true`, later runs start there too.
     Restart(bool),
+    /// The script has failed before its first change, and needs at least this much free memory. Its reply is the error.
+    Shortage(usize),
     /// The script was rejected.
     Refused(CommandError),
 }
@@ -63,6 +65,9 @@ impl Worker<'_> {
     ) -> Outcome {
         if session.debug.is_some() && !command.flags.has(Flag::CallsFunction) {
             return self.leave_with_script(session, command, request, out);
+        }
+        if self.awaits_rerun(session) {
+            return Outcome::Parked;
         }
         let found = self.find_script(command, request);
         let starts_on_script_thread =
@@ -87,7 +92,7 @@ impl Worker<'_> {
         }
         let speculation = call.speculate();
         let ran = speculation.call.script(command, request, first, &found);
-        if ran.is_err() {
+        if matches!(ran, Err(Halt::Restart(_) | Halt::Refused(_))) {
             speculation.roll_back();
         } else {
             drop(speculation);
@@ -97,9 +102,9 @@ impl Worker<'_> {
             drop(locks);
             return self.send_to_script_thread(session, command, request, out);
         }
-        call.conclude(command, request, ran, mark);
+        let outcome = call.conclude(command, request, ran, mark);
         call.finish();
-        Outcome::Done
+        outcome
     }
 
     /// Frees the memory of flushed scripts and functions.
@@ -190,8 +195,7 @@ impl Call<'_, '_> {
         let mark = (self.reply.len(), self.worker.clock_us);
         let found = self.worker.find_script(command, request);
         let ran = self.script(command, request, first, &found);
-        self.conclude(command, request, ran, mark);
-        Outcome::Done
+        self.conclude(command, request, ran, mark)
     }
 
     /// Runs a script and appends its reply. Returns the slot that it accessed, if it is restricted to one slot.
@@ -230,7 +234,7 @@ impl Call<'_, '_> {
         let (start, budget) = (self.reply.len(), Budget::for_script(node, command));
         let ran =
             self.interpret(&mut interpreter, script, (only_reads, reach), (keys, args), &budget);
-        if let (Ok(_), Err(limit)) = (&ran, budget.status()) {
+        if let (Ok(_) | Err(Halt::Shortage(_)), Err(limit)) = (&ran, budget.status()) {
             // Like any other error of a script, this one does not undo its writes.
             self.discard_reply(start, limit, false);
             Writer::new(self.reply, self.session.protocol).error(limit.to_string());
@@ -249,6 +253,7 @@ impl Call<'_, '_> {
         budget: &Budget<'_>,
     ) -> Result<Option<Slot>, Halt> {
         self.worker.effects.begin_transaction();
+        self.worker.unmet_bytes = 0;
         let (node, start) = (self.worker.node, self.reply.len());
         let mut own = self.session.for_script();
         let mut reply = std::mem::take(&mut self.worker.script_reply);
@@ -271,6 +276,7 @@ impl Call<'_, '_> {
             only_reads,
             // A replica must run whatever its primary has run.
             checks_admission: !self.session.info.primary,
+            has_effects: false,
             reach,
             refused: Vec::new(),
             began_us,
@@ -294,6 +300,7 @@ impl Call<'_, '_> {
         if host.call.reply.capacity() <= REPLY_BYTES_RETAINED {
             host.call.worker.script_reply = std::mem::take(host.call.reply);
         }
+        let is_repeatable = !host.has_effects && host.end.is_none();
         if host.end == Some(AbortReason::Killed) {
             tracing::warn!("SCRIPT KILL terminated the running Lua script");
             if !self.reply[start..].starts_with(b"-") {
@@ -307,7 +314,19 @@ impl Call<'_, '_> {
         if ending.is_some_and(|ending| ending.has_new_error) {
             self.count_script_error(start);
         }
-        Ok(slot)
+        match self.take_unmet_bytes(start, budget) {
+            Some(bytes) if is_repeatable => Err(Halt::Shortage(bytes)),
+            _ => Ok(slot),
+        }
+    }
+
+    /// Returns the least free memory that a script needs, if the lack of it has caused the reply at `start` to be an error.
+    fn take_unmet_bytes(&mut self, start: usize, budget: &Budget<'_>) -> Option<usize> {
+        let bytes = std::mem::take(&mut self.worker.unmet_bytes);
+        if budget.status() == Err(Exceeded::ProcessMemory) {
+            return Some(budget.needed_bytes());
+        }
+        (bytes > 0 && self.reply.get(start) == Some(&b'-')).then_some(bytes)
     }
 
     /// Counts the error in the reply that begins at `start`.
@@ -317,25 +336,41 @@ impl Call<'_, '_> {
         self.worker.stats.errors.add(1);
     }
 
-    /// Finishes `EVAL`: replies with the error if the script did not run, and records statistics. The last argument
-    /// holds the start of the reply and the start time.
+    /// Finishes `EVAL`: replies with the error if the script did not run, and records statistics. Parks a script that is
+    /// rerun instead. The last argument holds the start of the reply and the start time.
     fn conclude(
         &mut self,
         command: &'static CommandEntry,
         request: Request<'_>,
         ran: Result<Option<Slot>, Halt>,
         (start, began_us): (usize, u64),
-    ) {
+    ) -> Outcome {
         let touched = ran.as_ref().ok().copied().flatten();
-        if let Err(halt) = ran {
-            let error = match halt {
-                Halt::Refused(error) => error,
-                Halt::Restart(_) => CommandError::Internal,
-            };
+        // Inside a transaction, only that can run again.
+        let is_request = !self.session.executing;
+        let refusal = match ran {
+            Err(Halt::Shortage(bytes))
+                if is_request && self.worker.plan_rerun(self.session, bytes) =>
+            {
+                self.reply.truncate(start);
+                return Outcome::Parked;
+            }
+            Err(Halt::Shortage(bytes)) => {
+                self.worker.unmet_bytes = bytes;
+                None
+            }
+            Ok(_) => None,
+            Err(Halt::Refused(error)) => Some(error),
+            Err(Halt::Restart(_)) => Some(CommandError::Internal),
+        };
+        if let Some(error) = refusal {
             self.reply.truncate(start);
             self.worker.answer_refusal(self.session, Some(command), &error, self.reply);
         }
-        let ends = !self.session.executing && self.session.info.tracks(tracking::flag::ON);
+        if is_request {
+            self.session.rerun_bytes = 0;
+        }
+        let ends = is_request && self.session.info.tracks(tracking::flag::ON);
         if ends {
             self.session.info.remove_tracking(tracking::flag::CACHING);
         }
@@ -344,12 +379,13 @@ impl Call<'_, '_> {
         let (failed, reply_bytes) =
             (self.reply.get(start) == Some(&b'-'), self.reply.len() - start);
         self.worker.account(self.session, command, request, (failed, reply_bytes));
-        if self.worker.node.telemetry().counts_slots() && !self.session.executing {
+        if self.worker.node.telemetry().counts_slots() && is_request {
             let slot = touched.or_else(|| Node::slot_of(command, request));
             let spent = self.worker.clock_us.saturating_sub(began_us);
             let cost = (spent, request.encoded_bytes());
             self.worker.note_slot(self.session, slot, cost, reply_bytes);
         }
+        Outcome::Done
     }
 }
 

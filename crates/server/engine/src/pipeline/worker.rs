@@ -52,6 +52,8 @@ pub struct Worker<'n> {
     /// Whether requests can [wait for memory](super::deferral), and what the last one waits for.
     pub(super) defers: bool,
     pub(super) shortage_bytes: Option<usize>,
+    /// The free memory for lack of which a part of the running script or transaction has failed, or 0.
+    pub(super) unmet_bytes: usize,
     pub(super) now: Millis,
     pub(super) timing: Timing,
     pub(super) clock_us: u64,
@@ -93,6 +95,7 @@ impl<'n> Worker<'n> {
             own_gates: 0,
             defers: false,
             shortage_bytes: None,
+            unmet_bytes: 0,
             now: read.0,
             timing: Timing::default(),
             clock_us: read.1,

@@ -48,14 +48,19 @@ pub(super) fn large_strings(stage: &mut Stage<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn large_replies(stage: &mut Stage<'_>) -> Outcome {
+/// Fills the cache around a list that no eviction removes, and that is as long as the largest request.
+fn fill_around_list(stage: &mut Stage<'_>) -> Outcome {
     stage.set_policy("volatile-lru")?;
     let mut load = Load::open(stage.port())?;
     for number in 0..values_in(stage, PERCENTS[PERCENTS.len() - 1]) {
         load.push(&[b"RPUSH", b"list", value(number, VALUE_BYTES)])?;
     }
     load.finish()?;
-    stage.fill(VALUE_BYTES)?;
+    stage.fill(VALUE_BYTES).map(drop)
+}
+
+pub(super) fn large_replies(stage: &mut Stage<'_>) -> Outcome {
+    fill_around_list(stage)?;
     for percent in PERCENTS {
         let last = values_in(stage, percent).to_string();
         attempt(
@@ -63,6 +68,34 @@ pub(super) fn large_replies(stage: &mut Stage<'_>) -> Outcome {
             &format!("LRANGE of {percent}%"),
             &[b"LRANGE", b"list", b"0", last.as_bytes()],
         )?;
+    }
+    Ok(())
+}
+
+/// A transaction reads many strings, as the default pipeline of redis-py does, and then writes.
+pub(super) fn large_transactions(stage: &mut Stage<'_>) -> Outcome {
+    let count = stage.fill(VALUE_BYTES)?;
+    let mut load = Load::open(stage.port())?;
+    for percent in PERCENTS {
+        load.queue(&[b"MULTI"])?;
+        for number in count - values_in(stage, percent)..count {
+            load.queue(&[b"GET", key(number).as_bytes()])?;
+        }
+        load.queue(&[b"INCR", b"transactions"])?;
+        load.queue(&[b"EXEC"])?;
+        stage.attempt(&format!("transaction of {percent}%"), &mut load)?;
+    }
+    Ok(())
+}
+
+/// A script reads a part of a list, and returns it.
+pub(super) fn large_scripts(stage: &mut Stage<'_>) -> Outcome {
+    fill_around_list(stage)?;
+    let script = b"return redis.call('LRANGE', KEYS[1], 0, ARGV[1])";
+    for percent in PERCENTS {
+        let last = values_in(stage, percent).to_string();
+        let words = [b"EVAL", &script[..], b"1", b"list", last.as_bytes()];
+        attempt(stage, &format!("script of {percent}%"), &words)?;
     }
     Ok(())
 }

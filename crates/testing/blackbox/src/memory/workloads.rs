@@ -39,6 +39,11 @@ const fn displacing(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> W
     Workload { evicted_percent_max: 40, ..evicting(name, run) }
 }
 
+/// Returns a workload of scripts or transactions, which get at most the memory that the limit leaves beyond `maxmemory`.
+const fn rerunning(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
+    Workload { evicted_percent_max: 15, ..evicting(name, run) }
+}
+
 /// Returns a workload that may evict only for the small buffers that count toward `maxmemory`.
 const fn retaining(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
     Workload { evicted_percent_max: 5, ..evicting(name, run) }
@@ -76,14 +81,16 @@ pub(super) const WORKLOADS: &[Workload] = &[
     retaining("unread-pipeline", unread_pipeline),
     displacing("connections", connections),
     retaining("many-scripts", many_scripts),
-    retaining("collecting-script", collecting_script),
+    rerunning("collecting-script", collecting_script),
     displacing("large-batches", requests::large_batches),
     displacing("large-strings", requests::large_strings),
     displacing("large-replies", requests::large_replies),
+    rerunning("large-transactions", requests::large_transactions),
+    rerunning("large-scripts", requests::large_scripts),
     displacing("write-pipeline", requests::write_pipeline),
     displacing("many-readers", requests::many_readers),
     retaining("broadcast", requests::broadcast),
-    retaining("json-script", requests::json_script),
+    rerunning("json-script", requests::json_script),
     resident("vector-index", vector_index),
     resident("text-index", text_index),
     Workload {
