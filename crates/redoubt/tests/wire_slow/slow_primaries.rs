@@ -44,6 +44,21 @@ fn a_cluster_replaces_a_hung_primary() {
 }
 
 #[test]
+fn a_failover_that_may_be_refused_aborts_no_script() {
+    let servers = lossless::group(3);
+    let mut runner = servers[0].connect();
+    runner.set("busy-reply-threshold", "50");
+    runner.set("hang-timeout", "600000");
+    runner.send(&request(&["eval", "redis.call('set', 'k', 'new') while true do end", "0"]));
+    servers[0].wait_for_log("Slow script detected");
+    for line in ["failover abort", "failover to 127.0.0.1 1", "failover now", "script kill"] {
+        let reply = say(&servers[0], line);
+        assert!(reply.contains("BUSY") || reply.contains("UNKILLABLE"), "{line}: {reply}");
+    }
+    assert_eq!(lossless::field(&servers[0], "state"), "primary");
+}
+
+#[test]
 fn sentinel_failover_discards_an_endless_script_that_has_written() {
     for is_lossless in [false, true] {
         let options = ["--busy-reply-threshold", "50", "--repl-diskless-sync-delay", "0"];

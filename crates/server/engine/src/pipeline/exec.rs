@@ -76,8 +76,9 @@ impl Worker<'_> {
                     .call(session, &mut locks, Some(exclusive), out)
                     .prepare_and_exec(path, command, request)
             });
-            return ran
-                .unwrap_or_else(|| self.hold_back(ReservedBy::Script, session, command, out));
+            return ran.unwrap_or_else(|| {
+                self.hold_back(ReservedBy::Script, session, command, request, out)
+            });
         }
         let Some(mut locks) = LockSet::keys(keyspace, &mut shards) else { return Outcome::Parked };
         self.call(session, &mut locks, None, out).prepare_and_exec(path, command, request)

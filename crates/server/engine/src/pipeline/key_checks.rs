@@ -99,7 +99,9 @@ impl Call<'_, '_> {
         match obstacle {
             Obstacle::Pending | Obstacle::Linked => Outcome::Parked,
             Obstacle::Oversized => worker.send_to_script_thread(session, command, request, reply),
-            Obstacle::Reserved(holder) => worker.hold_back(holder, session, command, reply),
+            Obstacle::Reserved(holder) => {
+                worker.hold_back(holder, session, command, request, reply)
+            }
             // Only an event loop can forward a request.
             Obstacle::Refused(error) if program.is_some() => {
                 worker.refuse_on_script_thread(session, command, &error, reply)

@@ -230,7 +230,7 @@ impl Worker<'_> {
             }
             call.run_and_finish(command, request, None)
         });
-        ran.unwrap_or_else(|| self.hold_back(ReservedBy::Script, session, command, out))
+        ran.unwrap_or_else(|| self.hold_back(ReservedBy::Script, session, command, request, out))
     }
 }
 

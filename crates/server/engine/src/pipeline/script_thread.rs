@@ -81,11 +81,12 @@ impl<'n> Worker<'n> {
         reserved_by: ReservedBy,
         session: &mut Session,
         command: &'static CommandEntry,
+        request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let is_killed = reserved_by == ReservedBy::Script
             && self.changes_role(session, command)
-            && self.make_way(session, command);
+            && self.make_way(session, command, request);
         if reserved_by == ReservedBy::Script
             && !is_killed
             && let Some(busy) = self.node.scripts().long_scripts().refusal()
@@ -100,12 +101,26 @@ impl<'n> Worker<'n> {
 
     /// Makes way for a role change, and returns whether the script will stop. One that has written stops only if another
     /// node takes over, because its changes cannot be undone.
-    fn make_way(&self, session: &Session, command: &CommandEntry) -> bool {
+    fn make_way(
+        &self,
+        session: &Session,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+    ) -> bool {
         let role = self.node.role();
         let is_failover = if role.is_voter() {
-            command.full_name == "failover" && role.lossless().status().in_sync > 1
+            // With arguments, the command may still be refused.
+            command.full_name == "failover"
+                && request.len() == 1
+                && role.lossless().status().in_sync > 1
         } else {
+            let is_promotion = |(command, request): (&CommandEntry, Request<'_>)| {
+                command.flags.has(Flag::ChangesRole)
+                    && request.len() == 3
+                    && request.argument(1).eq_ignore_ascii_case(b"no")
+            };
             session.info.is_sentinel()
+                && !self.node.commands_of(session, command, request).any(is_promotion)
         };
         let scripts = self.node.scripts().long_scripts();
         if is_failover && !role.is_replica() { scripts.abandon() } else { scripts.make_way() }
