@@ -3,6 +3,7 @@
 use crate::support::budget::peak_bytes;
 use crate::support::server::{Client, Server, ask, request, wait_until};
 use crate::support::tier::{ALL_COLD, compare, corrupt, each_key, options, start, value};
+use resp::value::Value;
 use std::net::TcpStream;
 
 /// A cache in a container of 96 MB.
@@ -50,6 +51,37 @@ fn values_in_parts_behave_like_values_in_memory() {
          config set rdbcompression yes; debug reload; debug digest; flushall",
     );
     servers[0].wait_for_info("tier_disk_bytes", 0);
+}
+
+#[test]
+fn indexes_and_sort_read_fields_without_loading_the_hash() {
+    let server = start_cold();
+    let mut client = server.connect();
+    ask(&mut client, "hset hash kind large price 17");
+    ask(&mut client, "expire hash 9999");
+    ask(&mut client, "rpush names hash set absent");
+    let field = |text: &str| Value::Bulk(text.as_bytes().to_vec());
+    let sorted = client.call(&["sort", "names", "by", "nosort", "get", "*->price"]);
+    assert_eq!(sorted.as_array().unwrap()[0], field("17"));
+    assert!(sorted.as_array().unwrap()[1..].iter().all(|value| value.as_bytes().is_none()));
+    let loaded = server.info("tier_loaded_values");
+    assert_eq!(
+        ask(&mut client, "ft.create index filter @kind=='large' schema price numeric"),
+        "OK"
+    );
+    let found = client.call(&["ft.search", "index", "@price:[17 17]", "nocontent"]);
+    assert_eq!(found.as_array().unwrap(), [Value::Integer(1), field("hash")]);
+    assert_eq!(server.info("tier_loaded_values"), loaded);
+}
+
+#[test]
+fn an_aof_rewrite_converts_no_large_value_to_commands() {
+    let server = start_cold();
+    let mut client = server.connect();
+    client.set("aof-use-rdb-preamble", "no");
+    client.set("appendonly", "yes");
+    let base = format!("/proc/{}/cwd/appendonlydir/appendonly.aof.1.base.rdb", server.pid());
+    wait_until(|| std::fs::exists(&base).unwrap(), || "the base file is no snapshot".to_owned());
 }
 
 #[test]

@@ -165,7 +165,13 @@ impl CommandError {
 
     /// Returns the error for a value that cannot be read from tiered storage.
     pub fn unreadable(error: &keyspace::ReadError) -> CommandError {
-        CommandError::Text(format!("IOERR Cannot read a value from tiered storage: {error}"))
+        let code = match error {
+            keyspace::ReadError::Io(error) if error.kind() == std::io::ErrorKind::OutOfMemory => {
+                "OOM"
+            }
+            _ => "IOERR",
+        };
+        CommandError::Text(format!("{code} Cannot read a value from tiered storage: {error}"))
     }
 
     /// Returns the error for a command that has unwound with `payload`.

@@ -29,7 +29,7 @@ pub(crate) mod worker_reads;
 pub use codec::stub_bytes;
 pub(crate) use key::TierKey;
 pub use offload::Offloader;
-pub use part_codec::decode_part;
+pub use part_codec::{decode_part, read_fields};
 
 use base::Millis;
 use base::lock::{Mutex, Rank};

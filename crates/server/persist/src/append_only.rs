@@ -132,7 +132,7 @@ fn begin(node: &Node, exclusive: &Exclusive<'_>, opens: bool) -> Result<(), Rewr
     // No command can express module auxiliary data, and the conversion to commands holds each value in memory.
     let is_snapshot = node.settings().aof_use_rdb_preamble.get()
         || point.has_module_data()
-        || node.memory().cold_store().is_some_and(ColdStore::has_chunks);
+        || node.memory().cold_store().is_some_and(ColdStore::has_large_values);
     let reader = opens.then_some(reader);
     writer.send(Request::Rewrite { number, point: Box::new(point), reader, is_snapshot });
     Ok(())

@@ -96,10 +96,15 @@ impl Place {
         }
     }
 
+    fn part_bytes(&self) -> u64 {
+        if self.kind == SegmentKind::Part { self.address.len.into() } else { 0 }
+    }
+
     fn occupy(&self, segment: &Arc<Segment>) {
         let owner = &self.file.owner;
         self.address.retain();
         self.counter().fetch_add(1, Relaxed);
+        owner.stats.part_bytes.fetch_add(self.part_bytes(), Relaxed);
         owner.segments.by_address.lock().insert(self.address, Arc::downgrade(segment));
     }
 
@@ -107,6 +112,7 @@ impl Place {
         let owner = &self.file.owner;
         owner.segments.by_address.lock().remove(&self.address);
         self.counter().fetch_sub(1, Relaxed);
+        owner.stats.part_bytes.fetch_sub(self.part_bytes(), Relaxed);
         self.address.release();
     }
 }

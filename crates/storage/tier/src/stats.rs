@@ -14,6 +14,8 @@ pub struct Stats {
     pub segments: AtomicU64,
     /// The number of retained segments of [`crate::SegmentKind::Part`].
     pub parts: AtomicU64,
+    /// The size of those segments.
+    pub part_bytes: AtomicU64,
     /// The number of open files.
     pub files: AtomicU64,
     /// The size of the open files, including their buffers.

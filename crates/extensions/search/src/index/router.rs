@@ -12,6 +12,7 @@ use keyspace::{ColdEntry, Db, DbId, Entry, KeyObserver, Keyspace, Residence, Sto
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use values::parts::Parts;
 
 pub(super) struct Route {
     pub(super) index: Arc<Index>,
@@ -85,6 +86,21 @@ impl Router {
         })
     }
 
+    /// Reads the fields that any index needs from the hash in `parts`, which may not fit into memory as a whole.
+    pub(super) fn read_fields(&self, key: &[u8], parts: &Parts) -> Option<Entry> {
+        let is_needed =
+            |name: &[u8]| self.routes.iter().any(|route| route.definition.reads_field(name));
+        engine::tiering::read_fields(key, parts, is_needed).ok()
+    }
+
+    /// Reads the document of a cold `entry` while its shard is locked.
+    fn read_blocking(&self, entry: StoredEntry<'_>, cold: ColdEntry<'_>) -> Option<Entry> {
+        let Some(parts) = cold.parts() else { return cold.read_blocking().ok() };
+        let mut document = self.read_fields(entry.key(), parts)?;
+        document.set_expire_at(entry.expire_at());
+        Some(document)
+    }
+
     fn each_route(&self, db: DbId, entry: StoredEntry<'_>, visit: impl FnMut(&Route)) {
         self.routes_of(db, entry).map(|(_, route)| route).for_each(visit);
     }
@@ -107,7 +123,7 @@ impl KeyObserver for Router {
                 Residence::Resident(entry) => Some(entry),
                 // A slot import can publish keys whose values were offloaded while they were staged.
                 Residence::Cold(cold) => {
-                    loaded.get_or_insert_with(|| cold.read_blocking().ok()).as_ref()
+                    loaded.get_or_insert_with(|| self.read_blocking(entry, cold)).as_ref()
                 }
             };
             let Some(entry) = document else {

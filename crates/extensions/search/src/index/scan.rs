@@ -60,9 +60,16 @@ impl Scanner<'_> {
     fn step(&mut self) -> bool {
         let mut loaded = Loaded::new();
         while let Err(cold) = self.try_step(&loaded) {
-            loaded.extend(cold.iter().map(|value| (value.stub(), value.read().ok())));
+            loaded.extend(cold.iter().map(|value| (value.stub(), self.read(value))));
         }
         self.position.shard < SHARD_COUNT
+    }
+
+    fn read(&self, value: &ColdValue) -> Option<Entry> {
+        match value.entry().parts() {
+            Some(parts) => self.router.read_fields(value.key(), parts),
+            None => value.read().ok(),
+        }
     }
 
     /// Performs a step or, if some of its documents are on disk and not in `loaded`, returns these instead.

@@ -69,6 +69,14 @@ pub(crate) struct Definition {
 }
 
 impl Definition {
+    /// Returns whether the record of a hash depends on its field `name`.
+    pub(crate) fn reads_field(&self, name: &[u8]) -> bool {
+        let options = [&self.language_field, &self.score_field, &self.payload_field];
+        let properties = self.filter.iter().flat_map(|filter| &filter.properties);
+        let indexed = self.fields.iter().map(|field| &field.locator);
+        options.into_iter().chain(properties).flatten().chain(indexed).any(|one| one.text == name)
+    }
+
     /// Parses the arguments of FT.CREATE.
     pub(crate) fn parse(mut arguments: Arguments<'_>) -> Result<Definition> {
         let name = arguments.word("index name")?.to_vec();

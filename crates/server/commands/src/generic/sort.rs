@@ -11,13 +11,15 @@ mod elements;
 use crate::hash::field_expiry::remove_expired;
 use elements::Elements;
 use engine::effects::Event;
-use engine::keys::{Text, kind_of};
+use engine::keys::{Text, kind_of, view};
+use engine::tiering::read_fields;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Slot;
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::cmp::Ordering;
 use structures::listpack::Item;
 use values::list::End;
+use values::parts::Parts;
 use values::string::parse_double;
 use values::{Hash, Kind, List, Set, SortedSet};
 
@@ -223,6 +225,10 @@ fn lookup_pattern(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Optio
     let key = [head, element, tail].concat();
     let cold = cx.keys.cold_value(&key);
     if let Some(cold) = &cold {
+        if let Some(parts) = cold.entry().parts().filter(|parts| parts.header.kind != Kind::String)
+        {
+            return lookup_in_parts(cx, &key, parts, field?);
+        }
         // The command fails once its budget is exceeded.
         cx.budget
             .reserve_if_large(usize::try_from(cold.entry().memory_bytes()).unwrap_or(usize::MAX))
@@ -231,6 +237,20 @@ fn lookup_pattern(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Optio
     let value = lookup(cx, &key, field);
     cx.keys.unload(cold);
     value
+}
+
+/// Returns a field of a large hash on disk. A replica has no budget that would keep the entire hash out of its memory.
+fn lookup_in_parts(
+    cx: &mut Context<'_>,
+    key: &[u8],
+    parts: &Parts,
+    field: &[u8],
+) -> Option<Vec<u8>> {
+    cx.keys.find_metadata(key, true).filter(|_| parts.header.kind == Kind::Hash)?;
+    // As for any cold value, a failed read unwinds to the pipeline, and must not count as a missing field.
+    let entry = read_fields(key, parts, |name| name == field)
+        .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)));
+    view::<Hash>(&entry).ok()?.get(field, cx.keys.fields_now()).map(Item::to_vec)
 }
 
 /// Returns the string at `key`, or a field of the hash there.

@@ -32,8 +32,11 @@ pub trait ColdStore: Any + fmt::Debug + Send + Sync {
     /// Returns whether the store holds so much that a cache should evict cold keys.
     fn needs_eviction(&self) -> bool;
 
-    /// Returns whether the store holds parts of values, whose keys count as resident.
+    /// Returns whether the store holds chunks of lists or streams, whose keys count as resident.
     fn has_chunks(&self) -> bool;
+
+    /// Returns whether the store holds a value in chunks or parts, which may not fit into the free memory.
+    fn has_large_values(&self) -> bool;
 
     /// Reports that a cold key was evicted, so that a full store may have room again.
     fn key_evicted(&self);

@@ -202,10 +202,7 @@ impl Call<'_, '_> {
         }
         if node.has_room_for(demand.peak_bytes()) {
             Ok(())
-        } else if !had_lease
-            && !tier.can_free()
-            && self.worker.defer_for_memory(demand.peak_bytes())
-        {
+        } else if tier.status() != Status::Ok && self.worker.defer_for_memory(demand.peak_bytes()) {
             // A cache can still evict.
             Err(Obstacle::Pending)
         } else {

@@ -7,6 +7,7 @@
 use super::script_thread::POLL_INTERVAL;
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
+use crate::budget::Exceeded;
 use crate::command::{CommandEntry, Scope};
 use crate::connections::session::Session;
 use crate::context::Outcome;
@@ -97,6 +98,11 @@ impl CopySource {
             let entry = match entry.residence() {
                 Residence::Resident(entry) => entry,
                 Residence::Cold(cold) => {
+                    if !self.node.has_room_for(
+                        usize::try_from(2 * cold.memory_bytes()).unwrap_or(usize::MAX),
+                    ) {
+                        return Err(Exceeded::ProcessMemory.into());
+                    }
                     loaded =
                         cold.read_blocking().map_err(|error| CommandError::unreadable(&error))?;
                     &loaded

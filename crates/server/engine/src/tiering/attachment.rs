@@ -9,6 +9,7 @@ use base::lock::Mutex;
 use base::random::Random;
 use keyspace::{DbId, Shard};
 use std::any::Any;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use values::chunks::Chunked;
@@ -54,18 +55,24 @@ impl ColdStore for Attachment {
 
     fn needs_eviction(&self) -> bool {
         let store = &self.tier.store;
-        let copied_bytes = self.tier.copies.disk_bytes.load(Relaxed);
-        let cold_bytes = store.stats().live_bytes.load(Relaxed).saturating_sub(copied_bytes);
-        // The parts of an evicted value stay on disk until a running snapshot has saved them.
-        let is_unknown = || {
-            store.stats().parts.load(Relaxed) > 0
-                && self.node.upgrade().is_some_and(|node| node.data().keyspace().scans() > 0)
+        let is_full_without = |bytes: &AtomicU64| {
+            let live_bytes = store.stats().live_bytes.load(Relaxed);
+            live_bytes.saturating_sub(bytes.load(Relaxed))
+                > store.capacity_bytes() / 100 * CACHED_PERCENT_MAX
         };
-        cold_bytes > store.capacity_bytes() / 100 * CACHED_PERCENT_MAX && !is_unknown()
+        let is_saving = |node: Arc<Node>| node.data().keyspace().scans() > 0;
+        // The parts of an evicted value stay on disk until a running snapshot has saved them, so they do not count meanwhile.
+        is_full_without(&self.tier.copies.disk_bytes)
+            && (is_full_without(&store.stats().part_bytes)
+                || !self.node.upgrade().is_some_and(is_saving))
     }
 
     fn has_chunks(&self) -> bool {
         self.tier.store.stats().segments.load(Relaxed) > 0
+    }
+
+    fn has_large_values(&self) -> bool {
+        self.has_chunks() || self.tier.store.stats().parts.load(Relaxed) > 0
     }
 
     fn key_evicted(&self) {

@@ -78,13 +78,8 @@ impl Eligibility {
         let bytes_max = configured.bytes_max.min(buffer_bytes_max);
         let parts_bytes_max = |divisor: u64| {
             let of_memory = node.memory().process().maxmemory_bytes() / divisor;
-            let bytes =
-                size(of_memory.min(tier.store.capacity_bytes() / DISK_DIVISOR)).max(bytes_max);
-            if configured.bytes_max == DEFAULT_BYTES_MAX {
-                bytes
-            } else {
-                bytes.min(configured.bytes_max)
-            }
+            let bytes = size(of_memory.min(tier.store.capacity_bytes() / DISK_DIVISOR));
+            bytes.max(bytes_max).min(configured.collection_bytes_max)
         };
         Eligibility {
             bytes_max,
@@ -102,11 +97,12 @@ impl Eligibility {
             (settings.tier_min_size.size(), CHUNKS_MIN)
         };
         let bytes_max = settings.tier_max_size.size();
+        let parts_bytes_max = if bytes_max == DEFAULT_BYTES_MAX { usize::MAX } else { bytes_max };
         Eligibility {
             bytes_min,
             bytes_max,
-            collection_bytes_max: bytes_max,
-            text_bytes_max: bytes_max,
+            collection_bytes_max: parts_bytes_max,
+            text_bytes_max: parts_bytes_max,
             buffer_bytes_max: bytes_max,
             chunks_min,
             types,

@@ -21,6 +21,7 @@ use std::hash::{BuildHasher, RandomState};
 use structures::listpack::Item;
 use structures::{KeyHash, NewValue, SortedBuilder};
 use values::fragment::{CollectionHeader, Fragment};
+use values::parts::Parts;
 use values::{Collection, Hash, Kind, Object, Set, SortedSet};
 
 /// The size below which a part of a collection does not end.
@@ -154,6 +155,30 @@ pub fn decode_part(
         visit(take_fragment(kind, &mut part).ok_or(ReadError::Corrupt)?);
     }
     Ok(())
+}
+
+/// Reads the hash in `parts` without the fields that the caller does not need, so a hash of any size takes little memory. The
+/// entry has no expiry.
+///
+/// # Errors
+/// Returns the error of a read, which has failed the node.
+pub fn read_fields(
+    key: &[u8],
+    parts: &Parts,
+    is_needed: impl Fn(&[u8]) -> bool,
+) -> Result<Entry, ReadError> {
+    let mut builder = ValueBuilder::new(parts.header);
+    // No stored hash is empty.
+    let mut is_first = true;
+    for part in &parts.list {
+        decode_part(Kind::Hash, &part.segment.read()?, |fragment| {
+            let is_selected = matches!(fragment, Fragment::Field(field, ..) if is_needed(field));
+            if std::mem::take(&mut is_first) || is_selected {
+                builder.add(fragment);
+            }
+        })?;
+    }
+    Ok(builder.finish(key))
 }
 
 fn take_fragment<'a>(kind: Kind, part: &mut &'a [u8]) -> Option<Fragment<'a>> {

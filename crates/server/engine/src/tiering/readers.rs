@@ -171,11 +171,16 @@ impl Tier {
         let levels = node.levels();
         let mut progress = self.progress();
         let mut progressed_at = clock::monotonic();
+        let mut lowest_bytes = u64::MAX;
         node.room();
         while node.process_bytes() > levels.critical() + levels.unit() / 2 {
             let is_defragmenting = node.memory().defrag().is_urgent();
-            if std::mem::replace(&mut progress, self.progress()) != progress {
+            let has_moved = std::mem::replace(&mut progress, self.progress()) != progress;
+            // On a full disk, the small values of other reads return to their records forever, which frees nothing on balance.
+            let has_freed = self.status() == Status::Ok || node.process_bytes() < lowest_bytes;
+            if has_moved && has_freed {
                 progressed_at = clock::monotonic();
+                lowest_bytes = lowest_bytes.min(node.process_bytes());
             }
             let timeout = match self.status() {
                 // The caller may hold a lock that the other threads need.

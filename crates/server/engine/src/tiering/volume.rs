@@ -22,6 +22,8 @@ pub(super) struct Volume {
     /// The value of `dir` that was last examined. Another volume is not accessed again, because it may hang.
     dir: Option<String>,
     is_shared: bool,
+    /// Whether the configured size fitted into that volume when it was first measured. Files of others do not revoke it later.
+    is_configured: Option<bool>,
     has_logged: bool,
 }
 
@@ -46,7 +48,8 @@ impl Volume {
         let memory_bytes = node.memory().process().maxmemory_bytes();
         let share = divide(usable_bytes, memory_bytes, percent);
         // A size that leaves room is the administrator's division, which may rely on compression.
-        let is_configured = tier.store.limit_bytes() < usable_bytes;
+        let is_configured =
+            *self.is_configured.get_or_insert(tier.store.limit_bytes() < usable_bytes);
         if share < tier.store.limit_bytes() && !std::mem::replace(&mut self.has_logged, true) {
             log(share, is_configured);
         }
@@ -62,6 +65,7 @@ impl Volume {
             let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
             self.is_shared = device(Path::new(dir)) == device(tier.store.directory());
             self.dir = Some(dir.to_owned());
+            self.is_configured = None;
         }
         self.is_shared
     }
@@ -86,7 +90,9 @@ fn persistence_percent(settings: &Settings) -> u64 {
     let saves = !settings.save.get().is_empty() || !settings.snapshot_cron.is_empty();
     let snapshots = if saves { 200 } else { 0 };
     let growth = settings.auto_aof_rewrite_percentage.count();
-    snapshots + if settings.appendonly.get() { 200 + growth } else { 0 }
+    // The commands of a rewrite are converted from a temporary snapshot.
+    let conversion = if settings.aof_use_rdb_preamble.get() { 0 } else { 100 };
+    snapshots + if settings.appendonly.get() { 200 + growth + conversion } else { 0 }
 }
 
 /// Returns the largest tier that fits into `volume_bytes` next to `percent` of itself and of `memory_bytes`.

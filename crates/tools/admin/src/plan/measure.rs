@@ -157,9 +157,7 @@ fn load(((began, before), (ended, after)): (Sample, Sample)) -> Load {
     let (data, keys) = (in_memory + now("tier_live_bytes"), keys.sum::<u64>());
     // INFO has no sizes of individual values, so all keys count as average ones.
     let value_bytes = data.saturating_sub(keys * COLD_KEY_BYTES);
-    let defaults = Settings::new();
-    let sizes = defaults.tier_min_size.count()..=defaults.tier_max_size.count();
-    let is_eligible = sizes.contains(&(value_bytes / keys.max(1)));
+    let is_eligible = value_bytes / keys.max(1) >= Settings::new().tier_min_size.count();
     Load {
         data,
         keys,
