@@ -6,7 +6,7 @@ use crate::{run, workspace};
 use std::fs;
 
 /// The commit of the previous release.
-const COMMIT: &str = "2bae06af";
+const COMMIT: &str = "3c9c94a3";
 
 /// Returns the server of the previous release, and builds it from the repository's history if necessary.
 ///
