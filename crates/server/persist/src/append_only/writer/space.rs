@@ -74,9 +74,22 @@ impl Usage {
         self.free.checked_sub(self.base * self.copies + SLACK_BYTES)
     }
 
+    /// Returns whether the log has taken a third of the surplus. The deletion of a short key takes more space in the log than it
+    /// frees in the base file, so a rewrite that waited until the surplus is gone would never fit again.
+    fn has_spent_surplus(self) -> bool {
+        self.surplus().is_some_and(|surplus| self.size.saturating_sub(self.base) >= surplus / 2)
+    }
+
     /// Returns the growth of the AOF that justifies a rewrite, which is also the space for deletions during a shortage.
     fn step(self) -> u64 {
         self.size / 16 + SLACK_BYTES / 4
+    }
+
+    /// Returns the writes after which the next measurement is due. They must not use up the surplus.
+    fn measure_bytes(self) -> u64 {
+        let of_surplus =
+            self.surplus().map_or(u64::MAX, |surplus| (surplus / 8).max(SLACK_BYTES / 16));
+        (self.free / MEASURE_DIVISOR + 1).min(of_surplus)
     }
 
     fn is_low(self) -> bool {
@@ -88,8 +101,13 @@ impl Usage {
     }
 
     /// Returns the size that the AOF may reach during a rewrite, unless that would probably fail anyway.
-    fn size_max(self) -> Option<u64> {
-        let growth = self.free.checked_sub(self.needed()).or(self.surplus().map(|bytes| bytes / 4));
+    fn size_max(self, is_voter: bool) -> Option<u64> {
+        // The growth may be new data, for which a voter must retain the space of the next rewrite and of deletions.
+        let share = |spare: u64| {
+            if is_voter { spare.saturating_sub(self.step()) / (1 + self.copies) } else { spare }
+        };
+        let spare = self.free.checked_sub(self.needed());
+        let growth = spare.map(share).or(self.surplus().map(|bytes| bytes / 4));
         Some(self.size.saturating_add(growth?))
     }
 }
@@ -125,12 +143,13 @@ impl Writer {
         let is_rewriting = self.shared().status().is_rewriting();
         let usage = self.measure(now, is_rewriting);
         self.space.measure_at = now + MEASURE_INTERVAL;
-        let step = usage.map_or(u64::MAX, |usage| usage.free / MEASURE_DIVISOR + 1);
+        let step = usage.map_or(u64::MAX, Usage::measure_bytes);
         self.space.measure_offset = Offset(end.0.saturating_add(step));
         self.update_reserve(now, usage);
         let must_wait = match usage {
             Some(usage) if is_rewriting => {
-                self.space.idle.size_max().is_some_and(|most| usage.size + step > most)
+                let size_max = self.space.idle.size_max(self.node.role().is_voter());
+                size_max.is_some_and(|most| usage.size + step > most)
             }
             Some(usage) => self.plan_rewrite(now, usage),
             None => {
@@ -210,7 +229,7 @@ impl Writer {
             && now.since(self.space.requested_at) < START_TIMEOUT
             && !self.node.persistence().saves().is_running();
         self.publish_shortage(now, Some(usage).filter(|_| is_short && (was_short || !starts_soon)));
-        starts_soon && usage.is_short() && !was_short
+        starts_soon && usage.is_short() && (!was_short || usage.surplus().is_some())
     }
 
     fn is_early_rewrite_due(&self, now: Millis, usage: Usage) -> bool {
@@ -230,7 +249,9 @@ impl Writer {
         // Heartbeats make the AOF grow without any change.
         let has_changed = self.node.data().changes() != self.space.tried_changes
             || usage.size > self.space.tried_size + usage.step() / 2;
-        has_changed && now >= self.space.retry_at && usage.free > SLACK_BYTES / 4
+        let is_due = now >= self.space.retry_at
+            || self.shared().status().last_rewrite_ok && usage.has_spent_surplus();
+        has_changed && is_due && usage.free > SLACK_BYTES / 4
     }
 
     fn publish_shortage(&self, now: Millis, shortage: Option<Usage>) {
@@ -246,6 +267,41 @@ impl Writer {
             );
         } else {
             tracing::warn!("The disk has enough free space for more data again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MEGABYTE: u64 = 1 << 20;
+
+    #[test]
+    fn a_voter_can_rewrite_again_if_all_writes_add_data() {
+        for copies in [1, 2] {
+            for size in (10..100 / (1 + copies)).map(|size| size * MEGABYTE) {
+                let before = Usage { free: 100 * MEGABYTE - size, size, base: size / 2, copies };
+                let size = before.size_max(true).unwrap();
+                let after = Usage { free: 100 * MEGABYTE - size, size, base: before.size, copies };
+                assert!(after.free >= after.needed(), "{before:?} {after:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn deletions_cause_a_rewrite_while_that_still_fits() {
+        let base = 100 * MEGABYTE;
+        let after = |logged: u64| Usage {
+            free: 103 * MEGABYTE - logged,
+            size: base + logged,
+            base,
+            copies: 1,
+        };
+        let mut logged = 0;
+        while !after(logged).has_spent_surplus() {
+            logged += after(logged).measure_bytes();
+            assert!(after(logged).surplus().is_some_and(|bytes| bytes > MEGABYTE), "{logged}");
         }
     }
 }
