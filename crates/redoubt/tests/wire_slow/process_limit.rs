@@ -103,12 +103,13 @@ fn a_full_cache_makes_room_for_a_request_and_for_a_reply() {
 
 /// Starts a full cache in which every key can be evicted, except for `key`, which has 20 KB.
 fn full_around_one_key() -> Server {
-    let server = full("--maxmemory-policy volatile-lru");
+    let server = start("--maxmemory 81mb --maxmemory-policy volatile-lru");
     let mut client = server.connect();
-    let expire =
-        "for _, key in ipairs(redis.call('keys', '*')) do redis.call('expire', key, 1000) end";
-    assert_eq!(client.call(&["eval", expire, "0"]).as_error(), None);
-    assert!(client.call(&["set", "key", &"x".repeat(20_000)]).is_status("OK"));
+    let value = "x".repeat(20_000);
+    for key in (0..).take_while(|key| key % 50 != 0 || server.info("evicted_keys") == 0) {
+        assert!(client.call(&["set", &format!("key:{key}"), &value, "ex", "1000"]).is_status("OK"));
+    }
+    assert!(client.call(&["set", "key", &value]).is_status("OK"));
     server
 }
 
@@ -145,6 +146,22 @@ fn a_full_cache_makes_room_for_a_script() {
     let reply = server.connect().call(&["eval", script, "0"]);
     assert_eq!(reply.as_integer(), Some(450), "{reply:?}");
     assert!(server.info("evicted_keys") < 1_200);
+}
+
+#[test]
+fn a_full_cache_stores_all_values_of_a_transaction_or_script() {
+    let value = "x".repeat(100_000);
+    let store = "for i = 1, #ARGV do redis.call('set', 'new:' .. i, ARGV[i]) end";
+    let script = request(&[&["eval", store, "0"][..], &[&value[..]; 20]].concat());
+    let writes = (0..40).flat_map(|key| request(&["set", &format!("new:{key}"), &value]));
+    let transaction = [request(&["multi"]), writes.collect(), request(&["exec"])].concat();
+    for (requests, replies, keys) in [(script, 1, 20), (transaction, 42, 40)] {
+        let server = full_around_one_key();
+        let mut client = server.connect();
+        client.send(&requests);
+        (0..replies).for_each(|_| assert_eq!(client.reply().as_error(), None));
+        assert_eq!(client.call(&["keys", "new:*"]).as_array().unwrap().len(), keys);
+    }
 }
 
 #[test]

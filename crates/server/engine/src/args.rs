@@ -93,17 +93,25 @@ pub struct OwnedRequest {
 impl OwnedRequest {
     /// Copies `request`.
     pub fn copy_of(request: Request<'_>) -> OwnedRequest {
-        OwnedRequest::from_arguments((0..request.len()).map(|at| request.argument(at)))
+        let words = (0..request.len()).map(|at| request.argument(at));
+        let mut owned = OwnedRequest {
+            bytes: Vec::with_capacity(words.clone().map(<[u8]>::len).sum()),
+            ranges: Vec::with_capacity(request.len()),
+        };
+        words.for_each(|word| owned.push(word));
+        owned
+    }
+
+    fn push(&mut self, word: &[u8]) {
+        let start = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX);
+        self.bytes.extend_from_slice(word);
+        self.ranges.push((start, u32::try_from(self.bytes.len()).unwrap_or(u32::MAX)));
     }
 
     /// Creates a request from the given arguments.
     pub fn from_arguments<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> OwnedRequest {
         let mut owned = OwnedRequest::default();
-        for word in words {
-            let start = u32::try_from(owned.bytes.len()).unwrap_or(u32::MAX);
-            owned.bytes.extend_from_slice(word);
-            owned.ranges.push((start, u32::try_from(owned.bytes.len()).unwrap_or(u32::MAX)));
-        }
+        words.into_iter().for_each(|word| owned.push(word));
         owned
     }
 

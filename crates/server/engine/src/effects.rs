@@ -499,7 +499,12 @@ impl Effects {
         self.propagation.choose_all();
     }
 
-    /// Returns the number of pending log bytes, which are only buffered if the log has readers.
+    /// Makes room for `bytes` in the batch of a transaction.
+    pub(crate) fn reserve_batch(&mut self, bytes: usize) {
+        self.batch.reserve(bytes);
+    }
+
+    /// Returns the number of pending log bytes.
     pub(crate) fn logged_bytes(&self) -> usize {
         self.batch.bytes().len()
     }

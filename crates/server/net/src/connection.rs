@@ -273,6 +273,12 @@ impl Connection {
         Some(end.saturating_sub(self.input.len()).max(1))
     }
 
+    /// Returns whether at least `bytes` of one argument have yet to arrive.
+    #[inline]
+    pub(crate) fn awaits_argument(&self, bytes: usize) -> bool {
+        self.missing_bytes().is_some_and(|missing| missing >= bytes)
+    }
+
     /// Returns the capacity that a large input buffer needs before the next read, if it must grow.
     pub(crate) fn needed_capacity(&self) -> Option<usize> {
         let bytes = self.missing_bytes().unwrap_or(0) + READ_SPARE_BYTES;

@@ -82,6 +82,11 @@ impl Batch {
         self.last_db = None;
     }
 
+    /// Makes room for `bytes` of commands, so that the buffer is not copied as it grows.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
     /// Adds a command that acts on database `db`. O(bytes).
     pub fn command(&mut self, db: u32, args: &[&[u8]]) {
         self.start_command(Some(db), args.len());

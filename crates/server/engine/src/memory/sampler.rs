@@ -163,9 +163,9 @@ impl Sampler {
         self.keys
     }
 
-    /// Returns whether other commands held most shards, so that an empty sample proves nothing.
+    /// Returns whether other commands held shards, so that an empty sample proves nothing. Hash tags can put all keys into a few.
     pub(crate) fn was_locked_out(&self) -> bool {
-        self.busy_shards > usize::from(SHARD_COUNT / 2)
+        self.busy_shards > 0
     }
 
     fn total_weight(&self) -> usize {

@@ -6,10 +6,10 @@
 
 use super::PreparedRequest;
 use super::worker::Worker;
-use crate::args::Request;
+use crate::args::{OwnedRequest, Request};
 use crate::budget::{Exceeded, Uncounted};
 use crate::command::CommandEntry;
-use crate::connections::session::{ReplyMode, Session};
+use crate::connections::session::{Queue, ReplyMode, Session};
 use crate::context::Outcome;
 use crate::large_values::SharedBytes;
 use crate::node::Node;
@@ -23,6 +23,12 @@ const ARGUMENT_BYTES: usize = 32;
 /// Returns how often the bytes of a write are copied for the log: into its effects, and from there into the log.
 pub(super) fn log_copies(node: &Node) -> usize {
     if node.role().log().backlog().is_some() || node.settings().appendonly.get() { 2 } else { 0 }
+}
+
+/// Returns the memory with which a transaction or script can store `bytes` and log them. Its batch is buffered even if the log
+/// has no reader, and the allocator rounds a value up by at most a quarter.
+pub(super) fn batch_write_bytes(node: &Node, bytes: usize) -> usize {
+    bytes + bytes / 4 + bytes * log_copies(node).max(1)
 }
 
 /// Returns the room for the next run of a script or transaction that needed at least `needed_bytes`, and has waited for
@@ -100,13 +106,32 @@ impl Worker<'_> {
         match () {
             () if session.queue.is_some() => len,
             // The script thread and Lua each get a copy.
-            () if command.flags.has(Flag::RunsScript) => len + stored_bytes,
+            () if command.flags.has(Flag::RunsScript) && command.flags.has(Flag::ReadOnly) => {
+                len + stored_bytes + len / 4
+            }
+            // A script that has started to store its arguments cannot wait. Its batch is copied as it grows.
+            () if command.flags.has(Flag::RunsScript) => {
+                2 * len + stored_bytes + len / 4 + batch_write_bytes(self.node, len)
+            }
             () if command.may_allocate() && self.stores_buffer(command, request) => logged_bytes,
             () if command.may_allocate() => stored_bytes + logged_bytes,
             // A message is an effect, and is then encoded for both protocols.
             () if command.flags.has(Flag::MayReplicate) => 3 * len + logged_bytes,
             () => 0,
         }
+    }
+
+    /// Returns whether `request` must be parked before it joins `queue`. Short requests add up, so the room is checked in steps.
+    #[inline]
+    pub(super) fn awaits_queue_room(&mut self, queue: &Queue, request: Request<'_>) -> bool {
+        if queue.len_bytes < UNRESERVED_REQUEST_BYTES / 4 || queue.broken {
+            return false;
+        }
+        let step_bytes = self.node.levels().unreserved();
+        let len = usize::try_from(request.encoded_bytes()).unwrap_or(usize::MAX);
+        let ends_step =
+            queue.len_bytes % step_bytes + len + size_of::<OwnedRequest>() >= step_bytes;
+        ends_step && self.reserve_or_defer(len + 2 * step_bytes).is_none()
     }
 
     /// Reserves `bytes`. Returns `None` if the caller must park the request.

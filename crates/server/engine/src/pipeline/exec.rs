@@ -2,7 +2,7 @@
 //! script.
 
 use super::call::Call;
-use super::deferral::{UNRESERVED_REQUEST_BYTES, log_copies};
+use super::deferral::{UNRESERVED_REQUEST_BYTES, batch_write_bytes};
 use super::key_checks::ExecutionPath;
 use super::prepare;
 use super::worker::Worker;
@@ -22,6 +22,7 @@ use crate::memory::pressure::Overdraft;
 use acl::{Context, Denial};
 use keyspace::LockSet;
 use resp::reply::Writer;
+use spec::Flag;
 
 /// The least free memory that a transaction needs, in bytes.
 struct Shortage(usize);
@@ -48,8 +49,10 @@ impl Worker<'_> {
         let Some(queue) = &session.queue else { return Outcome::Done };
         // The commands check the memory as they run, so the room is not retained.
         if queue.len_bytes > UNRESERVED_REQUEST_BYTES
-            && gates::runs_any(self.node, session, command, CommandEntry::may_allocate)
-            && self.reserve_or_defer(queue.len_bytes * (1 + log_copies(self.node))).is_none()
+            && gates::runs_any(self.node, session, command, |queued| {
+                queued.may_allocate() || queued.flags.has(Flag::RunsScript)
+            })
+            && self.reserve_or_defer(batch_write_bytes(self.node, queue.len_bytes)).is_none()
         {
             return Outcome::Parked;
         }
@@ -234,6 +237,9 @@ impl Call<'_, '_> {
             (self.reply.len(), Budget::new(self.worker.node, self.session, command));
         Writer::new(self.reply, self.session.protocol).array(queue.requests.len());
         self.worker.effects.begin_transaction();
+        if queue.writes && queue.len_bytes > UNRESERVED_REQUEST_BYTES {
+            self.worker.effects.reserve_batch(queue.len_bytes + queue.len_bytes / 16);
+        }
         self.session.executing = true;
         let mut outcome = Outcome::Done;
         let mut overdraft = Overdraft::default();

@@ -97,7 +97,7 @@ impl Worker<'_> {
                 return passed.unwrap_or_else(|| self.refuse(session, Some(command), &error, out));
             }
         }
-        if session.queue.is_some() {
+        if let Some(queue) = &session.queue {
             if command.flags.has(Flag::RunsQueued) {
                 let previous = session.info.last_command();
                 show_command(session, command.index);
@@ -108,6 +108,9 @@ impl Worker<'_> {
                 return outcome;
             }
             if !command.flags.has(Flag::NotQueued) {
+                if self.awaits_queue_room(queue, request) {
+                    return Outcome::Parked;
+                }
                 show_command(session, command.index);
                 return match transaction::enqueue(session, command, request) {
                     Ok(()) => {

@@ -12,6 +12,7 @@
 use super::PreparedRequest;
 use super::call::Call;
 use super::caller::{AbortReason, Caller, KILLED, ScriptMemory};
+use super::deferral::UNRESERVED_REQUEST_BYTES;
 use super::key_checks::ExecutionPath;
 use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
@@ -72,8 +73,10 @@ impl Worker<'_> {
         let found = self.find_script(command, request);
         let starts_on_script_thread =
             found.as_ref().is_ok_and(|program| program.starts_on_script_thread());
+        // A restart would leave a second copy of the arguments in this thread's interpreter.
+        let is_large = request.encoded_bytes() > UNRESERVED_REQUEST_BYTES as u64;
         // Monitors must see each command once, and none that is rolled back.
-        if starts_on_script_thread || self.node.connections().monitors().any() {
+        if starts_on_script_thread || is_large || self.node.connections().monitors().any() {
             return self.start_on_script_thread(session, command, request, out);
         }
         let first = prepared.first(request);
@@ -302,11 +305,7 @@ impl Call<'_, '_> {
         }
         let is_repeatable = !host.has_effects && host.end.is_none();
         if host.end == Some(AbortReason::Killed) {
-            tracing::warn!("SCRIPT KILL terminated the running Lua script");
-            if !self.reply[start..].starts_with(b"-") {
-                self.reply.truncate(start);
-                Writer::new(self.reply, self.session.protocol).error(KILLED);
-            }
+            self.report_kill(start);
         }
         if on_script_thread && base::clock::monotonic_us() < began_us + SPECULATION_US_MAX {
             program.record_fast_run();
@@ -314,9 +313,16 @@ impl Call<'_, '_> {
         if ending.is_some_and(|ending| ending.has_new_error) {
             self.count_script_error(start);
         }
-        match self.take_unmet_bytes(start, budget) {
-            Some(bytes) if is_repeatable => Err(Halt::Shortage(bytes)),
-            _ => Ok(slot),
+        let unmet_bytes = self.take_unmet_bytes(start, budget).filter(|_| is_repeatable);
+        unmet_bytes.map_or(Ok(slot), |bytes| Err(Halt::Shortage(bytes)))
+    }
+
+    /// Makes the reply that begins at `start` an error, even if the killed script has caught it.
+    fn report_kill(&mut self, start: usize) {
+        tracing::warn!("SCRIPT KILL terminated the running Lua script");
+        if !self.reply[start..].starts_with(b"-") {
+            self.reply.truncate(start);
+            Writer::new(self.reply, self.session.protocol).error(KILLED);
         }
     }
 

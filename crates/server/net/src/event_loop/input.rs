@@ -1,7 +1,6 @@
 //! Phase 1 of an iteration: reads the input of connections.
 
 use super::LoopState;
-use super::shortage::CHECKED_INPUT_BYTES;
 use crate::connection::{READ_BYTES, Suspension};
 use std::os::fd::AsFd;
 use transport::Read;
@@ -22,7 +21,7 @@ impl LoopState<'_> {
             }
             return;
         }
-        if connection.input.capacity() >= CHECKED_INPUT_BYTES {
+        if connection.needs_admission() {
             self.admit_input(slot, len);
             let Some(same) = self.slots[slot].as_mut() else { return };
             connection = same;
@@ -59,7 +58,7 @@ impl LoopState<'_> {
             }
             return;
         }
-        if connection.input.capacity() >= CHECKED_INPUT_BYTES {
+        if connection.needs_admission() {
             let is_admitted = self.admit_input(slot, 0);
             match self.slots[slot].as_mut() {
                 Some(same) if is_admitted => connection = same,

@@ -11,12 +11,20 @@ use engine::memory::usage::growth_bytes;
 use engine::pipeline::PendingRequest;
 
 /// The capacity from which the growth of an input buffer is checked.
-pub(super) const CHECKED_INPUT_BYTES: usize = 512 << 10;
+const CHECKED_INPUT_BYTES: usize = 512 << 10;
+/// The same for the missing part of an argument, for which a small buffer grows in one step.
+const CHECKED_ARGUMENT_BYTES: usize = 256 << 10;
 /// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
 const POLL_INTERVAL: Millis = Millis(5);
 const PENDING_POLLS_MAX: usize = 4;
 
 impl Connection {
+    /// Returns whether [`LoopState::admit_input`] must precede the next read.
+    #[inline]
+    pub(super) fn needs_admission(&self) -> bool {
+        self.input.capacity() >= CHECKED_INPUT_BYTES || self.awaits_argument(CHECKED_ARGUMENT_BYTES)
+    }
+
     /// Records that the next request needs `bytes` of free memory.
     #[cold]
     pub(super) fn note_shortage(&mut self, node: &Node, pending: &PendingRequest, bytes: usize) {
@@ -64,7 +72,9 @@ impl LoopState<'_> {
             let bytes = growth_bytes(len, capacity);
             let reservation = self.node.try_reserve(bytes);
             // A pipeline is throttled at about half this size, and may consist of commands that free memory.
-            if reservation.is_some() || capacity <= 4 * CHECKED_INPUT_BYTES {
+            let is_pipeline = capacity <= 4 * CHECKED_INPUT_BYTES
+                && !connection.awaits_argument(CHECKED_ARGUMENT_BYTES);
+            if reservation.is_some() || is_pipeline {
                 enlarge_input(self.node, connection, capacity);
                 return true;
             }

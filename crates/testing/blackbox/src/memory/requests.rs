@@ -88,6 +88,23 @@ pub(super) fn large_transactions(stage: &mut Stage<'_>) -> Outcome {
     Ok(())
 }
 
+/// A transaction and a script store values of 100 KB.
+pub(super) fn atomic_writes(stage: &mut Stage<'_>) -> Outcome {
+    const BYTES: usize = 100 * VALUE_BYTES;
+    stage.fill(VALUE_BYTES)?;
+    let mut load = Load::open(stage.port())?;
+    load.queue(&[b"MULTI"])?;
+    for number in 0..values_in(stage, 4) / 100 {
+        load.queue(&[b"SET", key(number).as_bytes(), value(number, BYTES)])?;
+    }
+    load.queue(&[b"EXEC"])?;
+    stage.attempt("transaction of 4%", &mut load)?;
+    let script = b"for i = 1, #ARGV do redis.call('SET', 'argument:' .. i, ARGV[i]) end";
+    let mut words = vec![b"EVAL", &script[..], b"0"];
+    words.extend((0..values_in(stage, 2) / 100).map(|number| value(number, BYTES)));
+    attempt(stage, "script of 2%", &words)
+}
+
 /// A script reads a part of a list, and returns it.
 pub(super) fn large_scripts(stage: &mut Stage<'_>) -> Outcome {
     fill_around_list(stage)?;

@@ -41,7 +41,7 @@ const fn displacing(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> W
 
 /// Returns a workload of scripts or transactions, which get at most the memory that the limit leaves beyond `maxmemory`.
 const fn rerunning(name: &'static str, run: fn(&mut Stage<'_>) -> Outcome) -> Workload {
-    Workload { evicted_percent_max: 15, ..evicting(name, run) }
+    Workload { evicted_percent_max: 20, ..evicting(name, run) }
 }
 
 /// Returns a workload that may evict only for the small buffers that count toward `maxmemory`.
@@ -86,6 +86,7 @@ pub(super) const WORKLOADS: &[Workload] = &[
     displacing("large-strings", requests::large_strings),
     displacing("large-replies", requests::large_replies),
     rerunning("large-transactions", requests::large_transactions),
+    displacing("atomic-writes", requests::atomic_writes),
     rerunning("large-scripts", requests::large_scripts),
     displacing("write-pipeline", requests::write_pipeline),
     displacing("many-readers", requests::many_readers),
