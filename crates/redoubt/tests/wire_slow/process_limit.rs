@@ -78,7 +78,8 @@ fn a_request_that_cannot_fit_gets_an_error_and_evicts_little() {
         assert!(ask(&mut client, "exec").starts_with("EXECABORT"));
         client.call(&["set", "key", &"x".repeat(100_000)]);
         client.send(
-            &[request(&[&["mget"][..], &["key"; 2_000]].concat()), request(&["ping"])].concat(),
+            &[request(&[&["mget"][..], &["key"].repeat(2_000)].concat()), request(&["ping"])]
+                .concat(),
         );
         assert!(client.reply().as_error().unwrap().starts_with("OOM"));
         assert!(client.reply().is_status("PONG"));
@@ -179,7 +180,7 @@ fn a_transaction_does_not_delete_what_it_cannot_return() {
     let server = full_around_one_key();
     let mut client = server.connect();
     ask(&mut client, "multi");
-    client.call(&[&["mget"][..], &["key"; 2_000]].concat());
+    client.call(&[&["mget"][..], &["key"].repeat(2_000)].concat());
     ask(&mut client, "del key");
     assert!(
         ask(&mut client, "exec").starts_with("EXECABORT Transaction discarded because of: OOM")
