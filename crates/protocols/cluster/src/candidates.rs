@@ -121,9 +121,14 @@ impl Cluster {
                 peer.lease_start < Some(at) && now.since(at) <= self.twice_the_timeout()
             })
         };
+        let offset = self.offset_in_shard(&self.myself);
         let may_be_ahead = |peer: &Node| {
-            let offset = self.offset_in_shard(&self.myself);
-            peer.last_received.is_none() || self.offset_in_shard(peer) > offset
+            // The peer may have received writes after its last heartbeat, but none since it has stopped replying to pings.
+            // An offset that the primary has reported later is an upper bound.
+            let is_bounded = peer.last_received.is_some()
+                && peer.pinged.is_some()
+                && primary.lease_start > peer.pinged;
+            !is_bounded || primary.position().offset.max(self.offset_in_shard(peer)) > offset
         };
         self.replicas(primary.id)
             .filter(is_loading)

@@ -5,8 +5,8 @@
 //! ahead of an eligible one. The target of a completed switchover (`external_switchover.rs`) takes precedence over all others.
 //!
 //! Among the rest, Redis prefers the lowest priority, then the highest offset, then the smallest run ID. A manual
-//! failover uses the same order, because the primary is available to bring the replica up to date. If the primary is
-//! down, the offset comes first, so that writes acknowledged by one replica (WAIT) are not lost because of a priority.
+//! failover uses the same order among the connected replicas, which the primary can bring up to date. If none is
+//! connected, or the primary is down, the offset comes first, so that writes acknowledged by one replica (WAIT) are not lost because of a priority.
 //!
 //! Unlike in Redis, a replica that never completed its initial sync is excluded as long as the primary or another
 //! replica may have the data. That includes nodes that became unreachable recently: they may return with the data, and
@@ -20,6 +20,7 @@ use crate::machine::Sentinel;
 use base::{Millis, Offset, RunId};
 use lineage::promotion::{ABSENCE_MAX, offset_in_group};
 use lineage::{Position, Relation, compare};
+use std::cmp::Ordering;
 
 /// The number of ping periods without a valid reply after which a replica is not promoted.
 pub const PING_PERIODS_MAX: u64 = 5;
@@ -33,6 +34,7 @@ pub const RETURN_MAX_MS: u64 = 60_000;
 
 /// The state of a replica that is relevant to the selection.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the conditions are independent")]
 pub(crate) struct Candidate<T> {
     pub(crate) id: T,
     pub(crate) down: bool,
@@ -42,6 +44,8 @@ pub(crate) struct Candidate<T> {
     pub(crate) unresponsive_for: Millis,
     /// The time since the last INFO, or `None` if the replica has never replied.
     pub(crate) info_age: Option<Millis>,
+    /// The replica's link to the primary was up in that INFO.
+    pub(crate) is_linked: bool,
     pub(crate) link_down_for: Option<Millis>,
     /// The offset up to which the replica has the group's history, which makes all candidates comparable.
     pub(crate) offset: u64,
@@ -94,7 +98,7 @@ impl Sentinel {
     pub(crate) fn never_synced(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
         let Some(state) = replica.replica() else { return false };
-        if replica.info_at.is_none() || replica.loading {
+        if replica.info_at.is_none() || replica.is_loading() {
             return false;
         }
         if replica.role == Role::Primary {
@@ -135,6 +139,19 @@ impl Sentinel {
             state.is_some_and(|state| state.link_down_for.is_some())
         };
         group.replicas.values().filter(is_linked).chain([&group.primary]).map(|id| self.at(*id))
+    }
+
+    /// Returns whether the replica `id` is loading data that may be newer than that of `chosen`.
+    pub(crate) fn may_load_newer_data(&self, id: InstanceId, chosen: InstanceId) -> bool {
+        let replica = self.at(id);
+        let Some((since, group)) = replica.loading_since.zip(self.groups.get(&replica.group))
+        else {
+            return false;
+        };
+        // The replica has received no write since it began to load, so a later offset of the primary is an upper bound.
+        let primary = self.at(group.primary);
+        let is_bounded = group.reboot.is_none() && primary.info_at > Some(since);
+        !is_bounded || self.group_offset(chosen) < primary.position.offset.0
     }
 
     /// Returns the offset up to which a replica has the group's history.
@@ -192,10 +209,13 @@ pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLim
             let by_data = compare(&first.position(), &second.position()).newest_first();
             let by_priority = first.priority.cmp(&second.priority);
             let run_id = |candidate: &Candidate<T>| (candidate.run_id.is_none(), candidate.run_id);
-            // While the primary is up, any replica can catch up, so priority comes first.
-            let order = match bounds.primary_down_for {
-                Some(_) => by_data.then(by_priority),
-                None => by_priority.then(by_data),
+            let can_catch_up =
+                |one: &Candidate<T>| one.is_linked && bounds.primary_down_for.is_none();
+            let order = match (can_catch_up(first), can_catch_up(second)) {
+                (true, true) => by_priority.then(by_data),
+                (true, false) => Ordering::Less,
+                (false, true) => Ordering::Greater,
+                (false, false) => by_data.then(by_priority),
             };
             order.then_with(|| run_id(first).cmp(&run_id(second)))
         })
@@ -240,6 +260,7 @@ mod tests {
             priority: 100,
             unresponsive_for: Millis(100),
             info_age: Some(Millis(100)),
+            is_linked: true,
             link_down_for: Some(Millis(1000)),
             offset: 500,
             run_id: RunId::parse(&[b'a' + (id as u8 - b'a') % 6; 40]),

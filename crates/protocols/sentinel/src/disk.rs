@@ -8,6 +8,7 @@ use crate::group::Reboot;
 use crate::info::Report;
 use crate::instance::{DiskFault, Instance, InstanceId, Role};
 use crate::machine::Sentinel;
+use crate::switchover::WRITE_PAUSE_MAX;
 use base::{HostPort, Millis};
 
 /// The number of ping periods without any reply after which the disk no longer explains why a primary is down.
@@ -96,7 +97,7 @@ impl Sentinel {
             && let Some(target) = self.replica_at(name, successor)
             && self.at(target).is_reachable()
         {
-            self.request_switchover(name, target, now);
+            self.request_switchover(name, target, WRITE_PAUSE_MAX, now);
         }
     }
 }

@@ -13,14 +13,15 @@
 //!
 //! Before the selection, INFO is requested from every healthy replica, so that the compared offsets are from after the
 //! primary's failure. A slow replica may be the only one that has confirmed a write, so the wait lasts until it replies
-//! or is down, for at most [`REPLICA_WAIT_MAX`].
+//! or is down, and until it has loaded its data, for at most [`REPLICA_WAIT_MAX`].
 
 use crate::action::{Action, Level};
 use crate::choose::{Candidate, SelectionLimits, choose};
-use crate::group::{Cause, Failover, Reboot, Step};
+use crate::group::{Cause, Failover, Group, Reboot, Step};
 use crate::instance::{InstanceId, Reconf, Role};
 use crate::machine::Sentinel;
 use crate::scripts::Caller;
+use crate::switchover::WRITE_PAUSE_MAX;
 use crate::vote::{DESYNC_MS, Tally, VOTER_MARGIN_MS};
 use base::Millis;
 use lineage::promotion::REPLICA_WAIT_MAX;
@@ -37,6 +38,8 @@ pub const RETRY_DOUBLINGS_MAX: u32 = 5;
 pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
 /// How long to wait for fresh INFO if no write depends on it: the primary is up, or the slow replicas have priority 0.
 const INFO_WAIT_SHORT_MS: u64 = 300;
+/// The interval between INFO requests to a replica whose load delays the selection.
+const LOADING_POLL_PERIOD: Millis = Millis(100);
 /// The downtime assumed for a primary when the actual downtime is unknown.
 const UNKNOWN_SPAN: Millis = Millis(u64::MAX);
 /// The maximum number of steps in one call. Each step advances the failover, and there are 7.
@@ -101,6 +104,7 @@ impl Sentinel {
             step_since: now,
             cause,
             promoted: None,
+            rejected_at: None,
             is_old_reconfigured: false,
         });
         group.start_at = None;
@@ -135,7 +139,7 @@ impl Sentinel {
                 Step::Reconfigure => self.reconfigure(name, failover, now),
                 Step::UpdateConfig => self.finish_failover(name, failover, now),
             }
-            let step = self.groups.get(name).and_then(crate::group::Group::step);
+            let step = self.groups.get(name).and_then(Group::step);
             if step == Some(failover.step) {
                 return;
             }
@@ -244,8 +248,7 @@ impl Sentinel {
             && self.at(primary).is_reachable()
             && group.reboot != Some(Reboot::LostData);
         let wait_max = if is_primary_unchecked || !can_catch_up && stale.iter().any(is_promotable) {
-            // The voters start their own elections after the failover timeout.
-            REPLICA_WAIT_MAX.min(group.settings.failover_timeout)
+            replica_wait_max(group)
         } else {
             Millis(INFO_WAIT_SHORT_MS)
         };
@@ -256,7 +259,11 @@ impl Sentinel {
             }
             return;
         }
-        let Some(chosen) = self.chosen_replica(name, now) else {
+        let chosen = self.chosen_replica(name, now);
+        if !can_catch_up && chosen.is_some_and(|id| self.await_loading(name, failover, id, now)) {
+            return;
+        }
+        let Some(chosen) = chosen else {
             let Some(group) = self.groups.get_mut(name) else { return };
             // Another sentinel may know a replica, but every election postpones its own. Redis waits the longest.
             let deferral = group.settings.failover_timeout.0 * 2;
@@ -273,12 +280,38 @@ impl Sentinel {
         {
             failover.promoted = Some(chosen);
         }
-        if may_switch_over && self.request_switchover(name, chosen, now) {
+        if may_switch_over && self.request_switchover(name, chosen, WRITE_PAUSE_MAX, now) {
             self.event(Level::Notice, "+failover-state-wait-promotion", chosen);
             self.enter(name, Step::Switchover, now);
         } else {
             self.enter(name, Step::SendPromotion, now);
         }
+    }
+
+    /// Polls the promotable replicas that are loading, and may be ahead of `chosen`. Returns whether the selection must wait.
+    fn await_loading(
+        &mut self,
+        name: &str,
+        failover: Failover,
+        chosen: InstanceId,
+        now: Millis,
+    ) -> bool {
+        let waited = now.since(failover.step_since);
+        if self.groups.get(name).is_none_or(|group| waited >= replica_wait_max(group)) {
+            return false;
+        }
+        let mut loading = self.replicas_of(name);
+        loading.retain(|&id| {
+            self.at(id).is_reachable()
+                && self.effective_priority(id, now) != 0
+                && self.may_load_newer_data(id, chosen)
+        });
+        for &id in &loading {
+            if self.at(id).info_sent.is_none_or(|at| now.since(at) >= LOADING_POLL_PERIOD) {
+                self.request_info(id, now);
+            }
+        }
+        !loading.is_empty()
     }
 
     /// Returns the replica that would be promoted now.
@@ -309,7 +342,7 @@ impl Sentinel {
             // INFO from an earlier connection may describe a process that has exited, and a loading server has no offset.
             let responded = replica
                 .info_at
-                .filter(|&at| at >= replica.command.connected_at && !replica.loading);
+                .filter(|&at| at >= replica.command.connected_at && !replica.is_loading());
             Some(Candidate {
                 id,
                 down: replica.down_since.is_some(),
@@ -317,6 +350,7 @@ impl Sentinel {
                 priority: self.effective_priority(id, now),
                 unresponsive_for: now.since(replica.last_available),
                 info_age: responded.map(|at| now.since(at)),
+                is_linked: state.link_up,
                 link_down_for: state.link_down_for,
                 offset: self.group_offset(id),
                 run_id: replica.run_id,
@@ -449,4 +483,9 @@ impl Sentinel {
     pub(crate) fn replicas_of(&self, name: &str) -> Vec<InstanceId> {
         self.groups.get(name).map(|g| g.replicas.values().copied().collect()).unwrap_or_default()
     }
+}
+
+/// Returns how long the selection waits for a replica. The voters start their own elections after the failover timeout.
+fn replica_wait_max(group: &Group) -> Millis {
+    REPLICA_WAIT_MAX.min(group.settings.failover_timeout)
 }

@@ -68,6 +68,8 @@ pub(crate) struct Failover {
     pub(crate) step_since: Millis,
     pub(crate) cause: Cause,
     pub(crate) promoted: Option<InstanceId>,
+    /// When the primary rejected the switchover because the replica was not connected, unless it has been requested again.
+    pub(crate) rejected_at: Option<Millis>,
     /// Whether the old primary has been reconfigured as a replica of the promoted one.
     pub(crate) is_old_reconfigured: bool,
 }

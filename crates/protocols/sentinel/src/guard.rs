@@ -46,7 +46,7 @@ impl Sentinel {
                 let waited = now.since(since);
                 let responded =
                     group.replicas.values().all(|&id| self.has_reported_since(id, since));
-                let loading = self.at(group.primary).loading;
+                let loading = self.at(group.primary).is_loading();
                 let limit = if loading { LOADING_WAIT_MAX_MS } else { RESTART_CHECK_WAIT_MS };
                 let undecided = (loading || !responded) && waited < Millis(limit);
                 if undecided {
@@ -69,7 +69,7 @@ impl Sentinel {
             for id in self.replicas_of(name) {
                 let replica = self.at_mut(id);
                 let is_missing =
-                    !replica.is_reachable() || replica.loading || replica.info_at < since;
+                    !replica.is_reachable() || replica.is_loading() || replica.info_at < since;
                 if let Some(state) = replica.replica_mut() {
                     state.missed_check_at = is_missing.then_some(now);
                 }
@@ -81,7 +81,7 @@ impl Sentinel {
     pub(crate) fn repeat_missed_check(&mut self, id: InstanceId, now: Millis) {
         let replica = self.at_mut(id);
         let has_reported = replica.is_reachable()
-            && !replica.loading
+            && !replica.is_loading()
             && replica.role == Role::Replica
             && replica.position.group.is_some();
         let state = replica.replica_mut().filter(|_| has_reported);

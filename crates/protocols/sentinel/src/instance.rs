@@ -194,7 +194,8 @@ pub(crate) struct Instance {
     pub(crate) position: Position,
     /// The total number of keys in all databases, from the last INFO.
     pub(crate) keys: u64,
-    pub(crate) loading: bool,
+    /// The time since which INFO has shown that the server is loading.
+    pub(crate) loading_since: Option<Millis>,
     /// The number of changes since the start of the process, if the last INFO shows it.
     pub(crate) changes: Option<u64>,
     /// The state of lossless mode in the last INFO reply.
@@ -235,6 +236,10 @@ impl Instance {
         self.command.up && self.down_since.is_none()
     }
 
+    pub(crate) fn is_loading(&self) -> bool {
+        self.loading_since.is_some()
+    }
+
     /// Creates an instance first seen at `now`. It is considered available until it is detected as down.
     pub(crate) fn new(kind: Kind, group: &str, address: HostPort, now: Millis) -> Instance {
         let role = if matches!(kind, Kind::Primary) { Role::Primary } else { Role::Replica };
@@ -265,7 +270,7 @@ impl Instance {
             uptime_seconds: None,
             position: Position::default(),
             keys: 0,
-            loading: false,
+            loading_since: None,
             changes: None,
             lossless: None,
             disk_fault: None,

@@ -33,7 +33,8 @@ impl Sentinel {
         instance.keys = report.keys;
         instance.changes = report.changes_since_save.filter(|_| report.saves == Some(0));
         instance.lossless = Some(report.lossless);
-        (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
+        instance.loading_since = report.loading.then(|| instance.loading_since.unwrap_or(now));
+        instance.uptime_seconds = report.uptime_seconds;
         instance.position = report.position(report.primary_offset.unwrap_or(0));
         if let Some(requested_at) = instance.info_at.filter(|_| !report.loading) {
             instance.exit.record_offset(requested_at, instance.position.offset);

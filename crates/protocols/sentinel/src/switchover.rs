@@ -2,7 +2,7 @@
 //!
 //! Redis promotes the replica immediately, and writes that the old primary accepts until it is reconfigured are lost.
 //! Redoubt sends the primary `FAILOVER TO` (Redis 6.2 and later), which pauses writes until the replica has caught up.
-//! If the primary rejects the command or the replica does not catch up in time, the failover proceeds as in Redis,
+//! If the primary rejects the command or the replica does not connect and catch up in time, the failover proceeds as in Redis,
 //! if a user requested it. Otherwise a primary that serves retains its role.
 //!
 //! The old primary's clients are disconnected once every sentinel that they may query reports the new primary. Redis
@@ -15,9 +15,13 @@ use crate::machine::Sentinel;
 use base::{Millis, RunId};
 
 /// How long the primary may pause writes.
-const WRITE_PAUSE_MAX_MS: u64 = 3_000;
+pub(crate) const WRITE_PAUSE_MAX: Millis = Millis(3_000);
 /// The additional time allowed for the replica to report its new role.
-const MARGIN_MS: u64 = 500;
+const MARGIN: Millis = Millis(500);
+/// The errors with which a primary rejects a replica that is not connected, and the delay before the next attempt.
+const NOT_CONNECTED: [&str; 3] =
+    ["requires connected replicas", "is not a replica", "is not online"];
+const RETRY_DELAY: Millis = Millis(100);
 /// How long to wait for the other sentinels to confirm the new configuration.
 const PROPAGATION_MAX: Millis = Millis(200);
 /// The polling interval during a switchover. It is short because clients cannot find the new primary until it is
@@ -54,6 +58,7 @@ impl Sentinel {
         &mut self,
         name: &str,
         failover_target: InstanceId,
+        timeout: Millis,
         now: Millis,
     ) -> bool {
         let Some(group) = self.groups.get(name) else { return false };
@@ -70,7 +75,7 @@ impl Sentinel {
             failover_target.host.into_bytes(),
             failover_target.port.to_string().into_bytes(),
             b"TIMEOUT".to_vec(),
-            WRITE_PAUSE_MAX_MS.to_string().into_bytes(),
+            timeout.0.to_string().into_bytes(),
         ];
         self.send(id, Purpose::Switchover, command)
     }
@@ -83,18 +88,43 @@ impl Sentinel {
             return;
         }
         let name = self.at(id).group.clone();
-        if self.groups.get(&name).is_some_and(|group| group.step() == Some(Step::Switchover)) {
-            self.log(Level::Warning, format!("The primary of '{name}' rejected FAILOVER: {error}"));
-            self.give_up_switchover(&name, now);
-            self.advance_failover(&name, now);
+        let Some(failover) = self.switchover_mut(&name) else { return };
+        // A replica that is reconnecting gets the same time as one that lags, before it is promoted without the newest writes.
+        let may_retry = failover.cause == Cause::Manual
+            && now.since(failover.step_since) + RETRY_DELAY < WRITE_PAUSE_MAX
+            && NOT_CONNECTED.iter().any(|text| error.contains(text));
+        if may_retry {
+            failover.rejected_at = Some(now);
+            return;
         }
+        self.log(Level::Warning, format!("The primary of '{name}' rejected FAILOVER: {error}"));
+        self.give_up_switchover(&name, now);
+        self.advance_failover(&name, now);
+    }
+
+    /// Returns the failover of a group if it is waiting for a switchover.
+    fn switchover_mut(&mut self, name: &str) -> Option<&mut Failover> {
+        self.groups.get_mut(name)?.failover.as_mut().filter(|one| one.step == Step::Switchover)
     }
 
     /// Waits for the replica to report the primary role.
     pub(crate) fn await_switchover(&mut self, name: &str, failover: Failover, now: Millis) {
-        if now.since(failover.step_since) > Millis(WRITE_PAUSE_MAX_MS + MARGIN_MS) {
+        let waited = now.since(failover.step_since);
+        if waited > WRITE_PAUSE_MAX + MARGIN {
             self.give_up_switchover(name, now);
         } else if let Some(failover_target) = failover.promoted {
+            if waited < WRITE_PAUSE_MAX
+                && failover.rejected_at.is_some_and(|at| now.since(at) >= RETRY_DELAY)
+                && self.request_switchover(
+                    name,
+                    failover_target,
+                    WRITE_PAUSE_MAX.since(waited),
+                    now,
+                )
+                && let Some(failover) = self.switchover_mut(name)
+            {
+                failover.rejected_at = None;
+            }
             self.request_info(failover_target, now);
             self.next_tick = self.next_tick.min(now + POLL_PERIOD);
         }

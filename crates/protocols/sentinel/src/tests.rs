@@ -10,6 +10,7 @@ mod names;
 pub(crate) mod net;
 mod recovery;
 mod scripts;
+mod selection;
 mod untrusted_input;
 mod unverified;
 

@@ -141,6 +141,31 @@ fn an_election_waits_a_limited_time_for_a_replica_that_is_loading() {
 }
 
 #[test]
+fn an_election_waits_for_a_loading_replica_that_has_not_announced_its_last_writes() {
+    let mut net = cluster(4);
+    net.hosts[3].is_link_broken = true;
+    net.kill(6);
+    net.loading.insert(6);
+    net.kill(0);
+    net.run(REPLICA_WAIT_MAX.0 * 3 / 4);
+    assert!(!serves(&mut net, 3));
+    net.loading.clear();
+    boot(&mut net, 6, 2_000);
+    net.wait(REPLICA_WAIT_MAX.0, |net| serves(net, 6));
+}
+
+#[test]
+fn an_election_does_not_wait_for_a_loading_replica_that_cannot_be_ahead() {
+    let mut net = cluster(4);
+    net.kill(6);
+    net.loading.insert(6);
+    write(&mut net, 2_000);
+    write(&mut net, 3_000);
+    net.kill(0);
+    net.wait(REPLICA_WAIT_MAX.0 * 3 / 4, |net| serves(net, 3));
+}
+
+#[test]
 fn the_discarded_writes_of_an_earlier_primary_do_not_win_an_election() {
     for (stale, current) in [(3, 6), (6, 3)] {
         let mut net = cluster(4);

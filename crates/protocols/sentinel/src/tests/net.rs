@@ -429,11 +429,18 @@ impl Net {
             let is_known = self.moved_from(port);
             self.kills.push((port, is_known));
         }
+        let target = command.get(3).and_then(|word| std::str::from_utf8(word).ok()?.parse().ok());
+        let is_target_syncing = target
+            .and_then(|target| self.servers.get(&target))
+            .is_some_and(|target| target.synced_at > self.now);
         let server = self.servers.get_mut(&port).unwrap();
         if !server.alive || server.paused {
             return;
         }
         let reply = match command[0].as_slice() {
+            b"FAILOVER" if server.supports_switchover && is_target_syncing => {
+                Reply::Error("ERR FAILOVER target HOST and PORT is not a replica.".to_owned())
+            }
             name if server.loads && name != b"INFO" => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
             }
