@@ -9,6 +9,7 @@ pub mod check;
 pub mod file_locks;
 pub mod inventory;
 pub mod kept;
+pub mod sector;
 pub mod snapshot;
 mod tick;
 mod volume;

@@ -17,7 +17,6 @@ use engine::services::SaveIdentityError;
 use persist::file_locks;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// The name of the identity file.
@@ -107,7 +106,7 @@ impl Identity {
         if let Some((path, held)) = &mut self.storage {
             let saved = replace(path, held, &text);
             saved
-                .or_else(|error| overwrite(held, &text).map_err(|_| error))
+                .or_else(|error| persist::sector::overwrite(held, &text).map_err(|_| error))
                 .map_err(|source| SaveIdentityError { epoch, path: path.clone(), source })?;
         }
         (self.group, self.epoch) = (group, epoch);
@@ -117,15 +116,6 @@ impl Identity {
 
 fn encode(node: RunId, group: RunId, epoch: u64) -> String {
     format!("node {node}\ngroup {group}\nepoch {epoch}\n")
-}
-
-/// Overwrites the file in place. This needs no free space, and the text is smaller than a disk sector.
-fn overwrite(file: &File, text: &str) -> io::Result<()> {
-    // Padding instead of truncation keeps this a single write.
-    let width = usize::try_from(file.metadata()?.len()).unwrap_or(0);
-    let padding = "\n".repeat(width.saturating_sub(text.len()));
-    file.write_all_at(format!("{text}{padding}").as_bytes(), 0)?;
-    file.sync_all()
 }
 
 /// Replaces the file at `path` atomically, and moves the lock in `held` to the new file.

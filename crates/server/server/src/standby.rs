@@ -80,7 +80,18 @@ pub(crate) fn prepare(node: &Arc<Node>, path: PathBuf) -> Result<(), StartError>
 
 impl StandbyService for Service {
     fn save(&self, state: &RegionState) -> io::Result<()> {
-        crate::state_file::replace(&self.path, &state.to_string()).map_err(|error| {
+        let text = state.to_string();
+        let overwrite = || {
+            let file = fs::File::options().write(true).open(&self.path)?;
+            persist::sector::overwrite(&file, &text)
+        };
+        // A full disk must not prevent a promotion. The new primary then switches over to a replica that can save.
+        let saved = crate::state_file::replace(&self.path, &text).or_else(|error| {
+            let is_full =
+                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+            if is_full && overwrite().is_ok() { Ok(()) } else { Err(error) }
+        });
+        saved.map_err(|error| {
             io::Error::other(format!("{}: {}", self.path.display(), base::reason(&error)))
         })
     }
