@@ -86,6 +86,9 @@ impl Quorum {
         }
         let (now, facts) = (host.now(), host.facts());
         let (sender, address) = match &change {
+            Change::Bootstrap { others, .. } if let Some(address) = repeated(others) => {
+                return Err(ChangeError::SharedAddress(address.clone()));
+            }
             Change::Bootstrap { own, others } => {
                 (self.found(host, &facts, others.len())?, own.clone())
             }
@@ -415,10 +418,18 @@ impl Quorum {
             |voter: &&Voter| marker.as_ref().is_some_and(|marker| marker.voter(voter.id).is_some());
         let servers = change.learners.iter().map(|learner| &learner.voter).chain(&change.removed);
         let Vote { group, id: from, term, .. } = change.sender;
-        for Voter { id: to, address } in servers.filter(|voter| is_settled && !is_listed(voter)) {
-            let body = RequestBody::Leave;
-            host.send(address, Request { group, from, to: *to, term, body });
+        for Voter { id, address } in servers.filter(|voter| is_settled && !is_listed(voter)) {
+            // Without a marker, the group has no voters. A server that was listed under two addresses can leave, and then
+            // join again under a new ID through the invitation to its other address, so the request names no ID.
+            let to = if marker.is_some() { *id } else { RunId::zero() };
+            host.send(address, Request { group, from, to, term, body: RequestBody::Leave });
         }
         host.finish_change(result);
     }
+}
+
+/// Returns an address that occurs twice.
+fn repeated(addresses: &[HostPort]) -> Option<&HostPort> {
+    let count = |address| addresses.iter().filter(|&other| other == address).count();
+    addresses.iter().find(|address| count(*address) > 1)
 }

@@ -39,7 +39,7 @@ fn a_bootstrap_needs_3_or_5_distinct_servers() {
     assert_eq!(bootstrap(&[1]), refusal(&ChangeError::Size(2)));
     assert_eq!(bootstrap(&[1, 2, 3]), refusal(&ChangeError::Size(4)));
     assert_eq!(bootstrap(&[0, 1]), refusal(&ChangeError::Size(2)));
-    assert!(bootstrap(&[1, 1]).is_err());
+    assert_eq!(bootstrap(&[1, 1]), refusal(&ChangeError::SharedAddress(address(1))));
     assert_eq!(bootstrap(&[0, 1, 2]), Ok(()), "the list may include the primary");
 }
 
@@ -50,6 +50,28 @@ fn a_failed_bootstrap_dismisses_its_learners() {
     let unreachable = ChangeError::Learner(address(2), "it does not respond".to_owned());
     assert_eq!(group.bootstrap(3), refusal(&unreachable));
     assert!((0..3).all(|index| group.host(index).membership == Membership::New));
+}
+
+#[test]
+fn a_failed_bootstrap_dismisses_a_learner_that_has_joined_twice() {
+    let mut group = Group::new(3, LEASE);
+    let Server { machine, host } = group.server(0);
+    let others = vec![address(1), address(2)];
+    machine.begin_change(host, Change::Bootstrap { own: address(0), others }).unwrap();
+    // Server 1 receives the requests for both addresses.
+    let invitations = std::mem::take(&mut host.outbox);
+    for (to, invitation) in &invitations {
+        let response = group.request(1, invitation);
+        group.respond(0, *to, &response);
+    }
+    let Server { machine, host } = group.server(0);
+    machine.advance_change(host);
+    assert!(host.change.take().unwrap().unwrap_err().ends_with("it is listed twice"));
+    let dismissals = host.outbox.split_off(host.outbox.len() - 2);
+    for (_, request) in [&dismissals[0], &invitations[1], &dismissals[1]] {
+        group.request(1, request);
+    }
+    assert_eq!(group.host(1).membership, Membership::New);
 }
 
 #[test]
