@@ -166,12 +166,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has discarded writes that the primary may not have; check its kept files"
       - alert: RedisNotSaved
-        expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
+        expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0 or redis_lossless_short_of_space == 1
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} failed to write its RDB or AOF file"
+          summary: "{{ $labels.instance }} failed to write its RDB or AOF file, or has no disk space for more data"
       - alert: RedisBackupOld
         expr: time() - (redoubt_backup_recovery_point_timestamp_seconds > 0) > 120
         for: 1m

@@ -176,6 +176,7 @@ tests:
       - { series: 'redis_rejected_connections_total{instance="a"}', values: '0x20 1x20' }
       - { series: 'redis_evicted_keys_total{instance="a"}', values: '0+3000x40' }
       - { series: 'redis_replica_resyncs_full{instance="a"}', values: '0+1x40' }
+      - { series: 'redis_lossless_short_of_space{instance="voter"}', values: '1x40' }
     alert_rule_test:
       - eval_time: 8m
         alertname: RedisClusterDown
@@ -186,7 +187,9 @@ tests:
         alertname: RedisNotSaved
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
-            exp_annotations: { summary: "a failed to write its RDB or AOF file" }
+            exp_annotations: { summary: "a failed to write its RDB or AOF file, or has no disk space for more data" }
+          - exp_labels: { severity: critical, instance: voter }
+            exp_annotations: { summary: "voter failed to write its RDB or AOF file, or has no disk space for more data" }
       - eval_time: 8m
         alertname: RedisConnectionsNearLimit
         exp_alerts:

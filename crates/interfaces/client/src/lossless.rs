@@ -137,6 +137,8 @@ pub struct Status {
     pub disabling_primary: Option<HostPort>,
     /// A primary can commit writes; a replica has a live primary.
     pub has_quorum: bool,
+    /// The server needs its free disk space for AOF rewrites, or is the primary of a majority that does.
+    pub is_short_of_space: bool,
     /// The replication offset up to which a majority has the log on disk.
     pub commit_offset: u64,
     /// The size of the log after that offset.
@@ -168,6 +170,7 @@ impl Status {
             primary: address(text("lossless_primary")),
             disabling_primary: address(text("lossless_disabling_primary")),
             has_quorum: number("lossless_has_quorum") == 1,
+            is_short_of_space: number("lossless_short_of_space") == 1,
             commit_offset: number("lossless_commit_offset"),
             uncommitted_bytes: number("lossless_uncommitted_bytes"),
             voters: info.lines().filter_map(voter).collect(),

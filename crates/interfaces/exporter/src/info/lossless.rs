@@ -4,11 +4,16 @@ use crate::page::{Kind, Page};
 use client::lossless::{State, Status};
 
 /// The name, type and help text of each series.
-pub(crate) const SERIES: [(&str, Kind, &str); 11] = [
+pub(crate) const SERIES: [(&str, Kind, &str); 12] = [
     (
         "lossless_has_quorum",
         Kind::Gauge,
         "Whether a primary can commit writes, or a replica has a live primary.",
+    ),
+    (
+        "lossless_short_of_space",
+        Kind::Gauge,
+        "Whether a voter has no disk space for more data, or a primary rejects new data for that reason.",
     ),
     ("lossless_term", Kind::Gauge, "The current election term."),
     ("lossless_voters", Kind::Gauge, "Number of voters in the group or shard."),
@@ -48,6 +53,7 @@ pub(crate) fn collect(page: &mut Page, status: &Status) {
     // In the order of `SERIES`.
     let values = [
         u64::from(status.has_quorum),
+        u64::from(status.is_short_of_space),
         status.term,
         status.voters.len() as u64,
         status.voters_in_sync,
@@ -79,6 +85,7 @@ mod tests {
     fn each_field_has_its_series_and_only_the_primary_reports_voters() {
         let info = "lossless_enabled:1\nlossless_state:primary\nlossless_has_quorum:1\nlossless_term:2\n\
             lossless_voters_in_sync:3\nlossless_commit_offset:4\nlossless_uncommitted_bytes:5\nlossless_elections:6\n\
+            lossless_short_of_space:1\n\
             lossless_dropped_connections:7\nlossless_voter0:id=a,address=h:1,state=syncing,lag_bytes=8\n";
         let metrics = |info: &str| {
             let mut page = Page::new("redis");
@@ -86,7 +93,7 @@ mod tests {
             page.to_string()
         };
         let expected = "has_quorum 1;term 2;voters 1;voters_in_sync 3;commit_offset 4;uncommitted_bytes 5;\
-            elections_total 6;dropped_connections_total 7;voter_lag_bytes{voter=\"h:1\"} 8";
+            short_of_space 1;elections_total 6;dropped_connections_total 7;voter_lag_bytes{voter=\"h:1\"} 8";
         for line in expected.split(';') {
             assert!(metrics(info).contains(&format!("\nredis_lossless_{line}\n")), "{line}");
         }

@@ -7,7 +7,7 @@ use crate::connections::session::Session;
 use crate::error::CommandError;
 use crate::node::Node;
 use keyspace::{DbId, DbKind, Keyspace};
-use spec::Flag;
+use spec::{Flag, KeyFlag};
 
 /// Returns whether a command accesses data that this node may serve only as the primary.
 pub(crate) fn needs_primary(node: &Node, session: &Session, command: &CommandEntry) -> bool {
@@ -76,12 +76,18 @@ pub(super) fn require_primary(case: &Admission<'_>) -> Result<(), CommandError> 
 /// Rejects a write that a voter could not apply, or that would take the disk space that deletions need.
 pub(super) fn check_limits(case: &Admission<'_>) -> Result<(), CommandError> {
     case.node.check_voters_have(case.session.next_db())?;
-    if case.command.flags.has(Flag::DenyOom) && case.node.voter_limits().is_short_of_space {
+    if adds_data(case.command) && case.node.voter_limits().is_short_of_space {
         return Err(CommandError::text(
             "MISCONF Cannot add data: the voters need their free disk space to rewrite the AOF. Delete keys, or enlarge the disks",
         ));
     }
     Ok(())
+}
+
+/// Returns whether a command stores new data. A move such as `BLMOVE` does not, and workers need it to drain a queue.
+fn adds_data(command: &CommandEntry) -> bool {
+    let has_key = |flag| command.command.spec.keys.iter().any(|key| key.flags.contains(&flag));
+    command.flags.has(Flag::DenyOom) && !(has_key(KeyFlag::Delete) && has_key(KeyFlag::Insert))
 }
 
 impl Node {

@@ -88,7 +88,7 @@ impl Node {
     }
 
     /// Returns the writes that this node rejects as a lossless primary, because of any voter.
-    pub(crate) fn voter_limits(&self) -> quorum::Limits {
+    pub fn voter_limits(&self) -> quorum::Limits {
         let mut limits = self.role().lossless.status.lock().limits;
         limits.is_short_of_space |= self.persistence().append_only().status().short_since.is_some();
         limits

@@ -16,6 +16,9 @@ use std::time::Duration;
 const KEYS: usize = 10;
 /// The size of their values.
 const VALUE_BYTES: usize = 24 << 10;
+/// The number of short keys that exceeds the volumes, and the number in one request.
+const SHORT_KEYS: usize = 100_000;
+const SHORT_KEYS_PER_REQUEST: usize = 500;
 /// The time within which a shard must recover.
 const BOUND: Duration = Duration::from_secs(45);
 /// The time within which a voter recreates a small AOF.
@@ -41,10 +44,18 @@ impl World<'_> {
         for _ in 0..3 {
             self.write_large(primary, tag, 0..KEYS).await?;
         }
-        let excess = KEYS..10 * KEYS;
-        let is_refused = self.write_large(primary, tag, excess.clone()).await.is_err();
-        self.count("full volumes", is_refused.into());
-        self.delete_large(primary, tag, excess).await?;
+        self.query(primary, &format!("RPUSH {tag}queue job")).await;
+        // The deletion of a short key adds more to the AOF than it removes from the next base file.
+        let excess = if self.one_in(2) {
+            self.fill_with_short_keys(primary, tag).await
+        } else {
+            self.fill_with_large_keys(primary, tag).await
+        };
+        let key = format!("{tag}queue");
+        self.run_on_full_volume(primary, &format!("RPOPLPUSH {key} {key}")).await?;
+        for names in excess.chunks(SHORT_KEYS_PER_REQUEST).chain([&[key][..]]) {
+            self.run_on_full_volume(primary, &format!("DEL {}", names.join(" "))).await?;
+        }
         self.within(BOUND, async || {
             let primary = self.find_primary(self.setup.shard_of(primary)).await.unwrap_or(primary);
             self.write_large(primary, tag, 0..1).await
@@ -53,7 +64,8 @@ impl World<'_> {
         for &node in members {
             self.kernel().hosts[node].disk.aof_capacity = None;
         }
-        self.delete_large(primary, tag, 0..KEYS).await?;
+        let names = large_keys(tag, 0..KEYS).join(" ");
+        self.run_on_full_volume(primary, &format!("DEL {names}")).await?;
         // Later rounds require voters that have noticed their free space.
         self.sleep(REWRITE_MS).await;
         Ok(())
@@ -85,20 +97,44 @@ impl World<'_> {
         let value: String = (0..VALUE_BYTES).map(|_| self.pick(&letters)).collect();
         let mut connection = self.connect(self.setup.admin(), node, PORT);
         connection.timeout = BOUND;
-        for key in keys {
-            let reply = connection.text(&format!("SET {tag}large{key} {value}")).await;
+        for key in large_keys(tag, keys) {
+            let reply = connection.text(&format!("SET {key} {value}")).await;
             require(reply == "OK", || format!("a write to a small volume fails: '{reply}'"))?;
         }
         Ok(())
     }
 
-    async fn delete_large(&self, member: HostId, tag: &str, keys: Range<usize>) -> Checked {
-        let names: Vec<_> = keys.map(|key| format!("{tag}large{key}")).collect();
+    /// Adds large keys until one is refused. Returns the names of all that may exist.
+    async fn fill_with_large_keys(&self, node: HostId, tag: &str) -> Vec<String> {
+        let excess = KEYS..10 * KEYS;
+        let is_refused = self.write_large(node, tag, excess.clone()).await.is_err();
+        self.count("full volumes", is_refused.into());
+        large_keys(tag, excess)
+    }
+
+    /// Adds short keys until some are refused. Returns the names of all that may exist.
+    async fn fill_with_short_keys(&self, node: HostId, tag: &str) -> Vec<String> {
+        let mut names = Vec::new();
+        let mut connection = self.connect(self.setup.admin(), node, PORT);
+        connection.timeout = BOUND;
+        for first in (0..SHORT_KEYS).step_by(SHORT_KEYS_PER_REQUEST) {
+            let numbers = first..first + SHORT_KEYS_PER_REQUEST;
+            names.extend(numbers.map(|number| format!("{tag}short{number}")));
+            if connection.text(&format!("MSET {} 1", names[first..].join(" 1 "))).await != "OK" {
+                self.count("full volumes", 1);
+                break;
+            }
+        }
+        names
+    }
+
+    /// Sends a command that adds no data to the primary of the shard of `member`.
+    async fn run_on_full_volume(&self, member: HostId, command: &str) -> Checked {
         self.within(BOUND, async || {
             let primary = self.find_primary(self.setup.shard_of(member)).await.unwrap_or(member);
-            let reply = self.query(primary, &format!("DEL {}", names.join(" "))).await;
-            require(reply.parse::<u64>().is_ok(), || {
-                format!("DEL fails on a full volume: '{reply}'")
+            let reply = self.query(primary, command).await;
+            require(!reply.is_empty() && !reply.starts_with('-'), || {
+                format!("{command:.20} fails on a full volume: '{reply}'")
             })
         })
         .await
@@ -168,4 +204,8 @@ impl World<'_> {
         self.replace_disk(node);
         Ok(())
     }
+}
+
+fn large_keys(tag: &str, numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|number| format!("{tag}large{number}")).collect()
 }

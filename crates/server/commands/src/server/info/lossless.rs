@@ -16,6 +16,7 @@ pub(super) const FIELDS: &[Field] = &[Lines(
         "lossless_disabling_primary",
         "lossless_has_quorum",
         "lossless_read_only",
+        "lossless_short_of_space",
         "lossless_commit_offset",
         "lossless_uncommitted_bytes",
         "lossless_voters",
@@ -31,6 +32,7 @@ pub(super) const FIELDS: &[Field] = &[Lines(
 /// Returns the lines of the section, which all describe one published status.
 pub(crate) fn section(node: &Node) -> String {
     let lossless = node.role().lossless();
+    let is_short_of_space = node.voter_limits().is_short_of_space;
     let status = lossless.status();
     let (id, group) = match status.membership {
         Membership::Off if !node.settings().lossless.get() => {
@@ -57,6 +59,7 @@ pub(crate) fn section(node: &Node) -> String {
         ),
         ("has_quorum", u8::from(status.has_quorum).to_string()),
         ("read_only", u8::from(status.is_group_read_only).to_string()),
+        ("short_of_space", u8::from(is_short_of_space).to_string()),
         ("commit_offset", commit.to_string()),
         ("uncommitted_bytes", node.role().log().end().0.saturating_sub(commit.0).to_string()),
         ("voters", status.voters.len().to_string()),

@@ -298,6 +298,7 @@ mod tests {
             base,
             copies: 1,
         };
+        assert!(!after(MEGABYTE / 2).has_spent_surplus(), "a rewrite would free little");
         let mut logged = 0;
         while !after(logged).has_spent_surplus() {
             logged += after(logged).measure_bytes();

@@ -72,7 +72,7 @@ pub(super) fn groups(topology: &Topology, findings: &mut Vec<Finding>) {
     let owners = topology.members().filter(|member| !member.slots.is_empty());
     let owners = owners.map(|member| member.id.as_str()).collect();
     for Family { current, others } in Family::all(topology) {
-        findings.extend(quorum::read_only(&current));
+        findings.extend(quorum::read_only(&current).or_else(|| quorum::short_of_space(&current)));
         let Some(primary) = current.primary() else {
             let mut finding = quorum::missing(topology, &current);
             if !others.is_empty() {

@@ -1,4 +1,4 @@
-//! Rules for a lossless group in which no primary can commit.
+//! Rules for a lossless group that rejects writes.
 
 use super::group::Group;
 use super::{Finding, Step};
@@ -28,6 +28,28 @@ pub(super) fn read_only(group: &Group<'_>) -> Option<Finding> {
         evidence,
         fix: vec![Step::manual(
             "free disk space on a majority of the voters, or wait for their disks and full syncs; writes then resume",
+        )],
+    })
+}
+
+/// Reports voters whose disks have no room for more data.
+pub(super) fn short_of_space(group: &Group<'_>) -> Option<Finding> {
+    let short: Vec<_> =
+        group.servers().filter(|server| server.number("lossless_short_of_space") == 1).collect();
+    let cause = match short.iter().find(|server| server.is_primary()) {
+        Some(primary) => format!("the lossless group of {} rejects new data", primary.at()),
+        None => format!("the voter {} has no disk space for more data", short.first()?.at()),
+    };
+    let evidence = short.iter().map(|server| {
+        let bytes = server.number("aof_current_size");
+        format!("{} reports lossless_short_of_space, with an AOF of {bytes} bytes", server.at())
+    });
+    Some(Finding {
+        name: "lossless-short-of-space",
+        cause,
+        evidence: evidence.collect(),
+        fix: vec![Step::manual(
+            "delete keys, or enlarge the voters' disks to 4 times the dataset; AOF rewrites need the free space",
         )],
     })
 }

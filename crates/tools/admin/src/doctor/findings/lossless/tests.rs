@@ -332,6 +332,15 @@ fn a_read_only_group_is_reported() {
 }
 
 #[test]
+fn a_shortage_of_disk_space_is_reported_on_any_voter() {
+    for index in [0, 2] {
+        let mut topology = group(&["primary", "in-sync", "in-sync"]);
+        topology.servers[index].info.push_str("lossless_short_of_space:1\n");
+        assert_eq!(report(&topology), "lossless-short-of-space []");
+    }
+}
+
+#[test]
 fn no_command_is_proposed_for_both_sides_of_a_contest() {
     let contesting = |port| primary(port, "lossless_contested_slots:0-9", &[]);
     let mut topology = Topology { servers: vec![contesting(1)], ..Topology::default() };
