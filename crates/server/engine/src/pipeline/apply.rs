@@ -56,7 +56,7 @@ enum ApplyError {
     ExecWithoutMulti,
     #[error("the transaction exceeds the queue size limit")]
     TransactionTooLarge,
-    #[error("no such database; {0} are configured")]
+    #[error("no such database (only {0} are configured; raise the setting databases)")]
     Database(u32),
     #[error("unknown command '{0}'")]
     UnknownCommand(String),

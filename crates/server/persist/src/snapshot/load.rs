@@ -390,7 +390,7 @@ impl Metadata {
                 self.db = databases.stored(number).ok_or_else(|| {
                     let count = databases.stored_count();
                     io::Error::other(format!(
-                        "the snapshot contains database {number}, but only {count} are configured"
+                        "the snapshot contains database {number}, but only {count} are configured. Raise the setting databases"
                     ))
                 })?;
             }
