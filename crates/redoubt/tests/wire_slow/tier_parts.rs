@@ -54,6 +54,46 @@ fn values_in_parts_behave_like_values_in_memory() {
 }
 
 #[test]
+fn a_hash_in_parts_retains_the_expiries_of_its_fields() {
+    let servers = [start_cold(), start("")];
+    let mut clients = servers.each_ref().map(Server::connect);
+    create_large_values(&mut clients[1]);
+    compare(
+        &mut clients,
+        "hexpireat hash 9000000000 fields 2 7 8; hexpireat hash 8000000000 fields 1 9",
+    );
+    for format in ["redis", "valkey"] {
+        servers[0].wait_for_info("tier_keys", 4);
+        compare(
+            &mut clients,
+            &format!(
+                "config set rdb-format {format}; debug reload; hexpiretime hash fields 4 7 8 9 10; debug digest"
+            ),
+        );
+    }
+}
+
+#[test]
+fn a_cache_moves_large_hashes_whose_fields_then_expire() {
+    const HASHES: usize = 12;
+    const FIELDS: usize = 1_200;
+    let server = start(LIMITED);
+    let mut client = server.connect();
+    ask(&mut client, "debug set-active-expire 0");
+    for key in (0..HASHES).map(|key| key.to_string()) {
+        let set = |field: usize| request(&["hset", &key, &field.to_string(), &value(field, 0)]);
+        each_key(&server, 0..FIELDS, set, |_, reply| assert_eq!(reply.as_error(), None));
+        assert_eq!(client.call(&["hpexpire", &key, "1", "fields", "1", "0"]).as_error(), None);
+    }
+    let loaded = server.info("tier_blocking_reads");
+    ask(&mut client, "debug set-active-expire 1");
+    let expired = format!("expired_subkeys:{HASHES}");
+    base::poll::until(|| ask(&mut client, "info stats").contains(&expired));
+    assert_eq!(server.infos(["evicted_keys", "tier_blocking_reads"]), [0, loaded]);
+    assert_eq!(ask(&mut client, "hlen 0"), format!("Integer({})", FIELDS - 1));
+}
+
+#[test]
 fn indexes_and_sort_read_fields_without_loading_the_hash() {
     let server = start_cold();
     let mut client = server.connect();

@@ -151,6 +151,8 @@ pub struct Tier {
     reads: Mutex<ReadQueue>,
     /// The size of the records that the reader threads are loading.
     reading_bytes: AtomicU64,
+    /// A load for active expiration holds a clone. Only one runs at a time, because each can take half of `maxmemory`.
+    expiry_token: Arc<()>,
     loaded: Mutex<VecDeque<LoadedValue>>,
     /// The size of the records in `loaded`.
     loaded_bytes: AtomicU64,
@@ -183,6 +185,7 @@ impl Tier {
             outdated_shards: AtomicU16::new(0),
             reads: Mutex::new(Rank::Leaf, ReadQueue::default()),
             reading_bytes: AtomicU64::new(0),
+            expiry_token: Arc::new(()),
             loaded: Mutex::new(Rank::Leaf, VecDeque::new()),
             loaded_bytes: AtomicU64::new(0),
             recent_loads: (0..RECENT_LOADS).map(|_| AtomicU64::new(0)).collect(),

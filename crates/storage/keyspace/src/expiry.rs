@@ -18,8 +18,10 @@ use values::{Kind, Object};
 const KEY_BUCKETS: usize = 16;
 /// The maximum number of buckets of a collection that one step visits.
 const FIELD_BUCKETS: usize = 256;
+/// How long after [`ExpiredItem::ColdHash`] the hash is visited again.
+const COLD_HASH_INTERVAL: Millis = Millis(100);
 
-/// An item that was removed because it expired.
+/// An item that has expired.
 #[derive(Debug)]
 pub enum ExpiredItem<'a> {
     /// A removed key. The caller frees the entry.
@@ -35,6 +37,9 @@ pub enum ExpiredItem<'a> {
         /// Whether the collection became empty, in which case the key was removed too.
         emptied: bool,
     },
+    /// The key of a hash with expired fields that is on disk, and too large to load under the lock. The caller loads it in the
+    /// background. It is reported repeatedly until then.
+    ColdHash(&'a [u8]),
 }
 
 impl Shard {
@@ -98,6 +103,12 @@ impl Shard {
         let mut expire = |entry: &mut Entry| {
             let has_expired = has_passed(entry.expire_at());
             if !has_expired && !has_passed(next_field_expiry(entry)) {
+                return false;
+            }
+            if !has_expired && let ValueMut::Boxed(Object::Stub(stub)) = entry.value_mut() {
+                // Commands load the hash and skip its expired fields, so only this index depends on the time.
+                stub.field_expiry = Some(now + COLD_HASH_INTERVAL);
+                on_expired(ExpiredItem::ColdHash(entry.key()));
                 return false;
             }
             // After a failed read, the node has failed and removes nothing more.

@@ -82,7 +82,9 @@ impl Stub {
         bytes.extend([(self.type_index << 4) | self.kind.tag(0), self.size_class]);
         bytes.extend(self.field_expiry.into_iter().flat_map(|at| at.0.to_le_bytes()));
         let value = parts.map_or(NewValue::Bytes(&bytes), |parts| {
-            NewValue::Boxed(Object::Stub(Box::new(BoxedStub { encoded: bytes[..].into(), parts })))
+            let field_expiry = self.field_expiry;
+            let stub = BoxedStub { encoded: bytes[..].into(), parts, field_expiry };
+            NewValue::Boxed(Object::Stub(Box::new(stub)))
         });
         let mut entry = Entry::new(key, value, None);
         entry.set_tag(Kind::TIERED_TAG);

@@ -5,6 +5,7 @@
 
 use crate::fragment::CollectionHeader;
 use crate::{Kind, Value};
+use base::Millis;
 use std::sync::Arc;
 use structures::Mover;
 use tier::Segment;
@@ -38,6 +39,8 @@ pub struct BoxedStub {
     pub encoded: Box<[u8]>,
     /// The value.
     pub parts: Arc<Parts>,
+    /// For a hash with expiring fields, the time at which it must be loaded to remove some.
+    pub field_expiry: Option<Millis>,
 }
 
 impl PartialEq for BoxedStub {
@@ -60,6 +63,10 @@ impl Value for Box<BoxedStub> {
 
     fn is_empty(&self) -> bool {
         false
+    }
+
+    fn soonest(&self) -> Option<Millis> {
+        self.field_expiry
     }
 
     fn relocate(&mut self, _reached: u128, _elements: usize, _mover: &mut Mover) -> u128 {

@@ -177,6 +177,7 @@ impl Expirer {
         let Some(db) = next_due(&shard, self.db.unwrap_or(DbId::ZERO)) else {
             return ScanProgress::Skipped;
         };
+        let mut cold_hash = None;
         shard.drain_expired(db, now, |item| match item {
             ExpiredItem::Key(entry) => {
                 worker.effects.expired(node, db, entry.key());
@@ -185,11 +186,16 @@ impl Expirer {
             ExpiredItem::Fields { key, kind, fields, emptied } => {
                 worker.effects.fields_expired(node, (db, key, kind), fields, emptied);
             }
+            ExpiredItem::ColdHash(key) => cold_hash = Some(key.to_vec()),
         });
         self.db = next_due(&shard, db);
         worker.effects.record_removals(node, &mut shard);
         // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
         worker.effects.perform_in(node, Written::Shard(self.shard));
+        drop(shard);
+        if let Some((key, store)) = cold_hash.zip(node.memory().cold_store()) {
+            store.load_for_expiry(db, &key);
+        }
         if self.db.is_some() { ScanProgress::More } else { ScanProgress::Done }
     }
 }

@@ -51,6 +51,9 @@ pub trait ColdStore: Any + fmt::Debug + Send + Sync {
     /// lock.
     fn await_memory(&self, purpose: MemoryUse);
 
+    /// Starts to load a large hash whose fields have expired, unless it is still loading another. Never blocks.
+    fn load_for_expiry(&self, db: DbId, key: &[u8]);
+
     /// Reports that a load is about to replace the dataset.
     fn begin_load(&self);
 

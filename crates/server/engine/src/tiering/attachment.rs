@@ -2,7 +2,7 @@
 
 use super::offload::bytes_above;
 use super::readers::READ_PERCENT_MAX;
-use super::{COLD_KEY_BYTES, Status, Tier};
+use super::{COLD_KEY_BYTES, Status, Tier, TierKey};
 use crate::memory::cold_store::{ColdStore, MemoryUse};
 use crate::node::Node;
 use base::lock::Mutex;
@@ -95,6 +95,13 @@ impl ColdStore for Attachment {
             MemoryUse::Reads => READ_PERCENT_MAX,
         };
         self.node.upgrade().inspect(|node| self.tier.await_memory(node, percent));
+    }
+
+    fn load_for_expiry(&self, db: DbId, key: &[u8]) {
+        let token = Arc::clone(&self.tier.expiry_token);
+        if Arc::strong_count(&token) == 2 {
+            self.tier.load(std::iter::once(TierKey::new(db, key)), token);
+        }
     }
 
     fn begin_load(&self) {

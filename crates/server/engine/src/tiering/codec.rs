@@ -122,7 +122,7 @@ impl Eligibility {
         self.chunks(entry).is_some_and(|chunks| chunks.movable_bytes() > self.bytes_max)
     }
 
-    /// Returns the value of `entry` if it moves in parts. One with expiring members does not, because expiry loads it under a lock.
+    /// Returns the value of `entry` if it moves in parts.
     pub(super) fn parts(self, entry: StoredEntry<'_>) -> Option<&Object> {
         let ValueRef::Boxed(object) = entry.resident()?.value() else { return None };
         let sizes = match object {
@@ -135,8 +135,8 @@ impl Eligibility {
             _ => return None,
         };
         let is_eligible = sizes.contains(&object.heap_bytes())
-            && object.soonest().is_none()
-            && object.fragmented()?.sinks().is_empty()
+            && object.fragmented().is_some()
+            && is_movable(object)
             && entry.key().len() <= self.bytes_max;
         is_eligible.then_some(object)
     }
@@ -170,8 +170,8 @@ impl Eligibility {
     }
 }
 
-/// Returns whether `object` can be encoded completely, and no snapshot scan needs it. The payloads of sets and sorted sets lack the
-/// expiries of their members.
+/// Returns whether `object` can be encoded completely, and no snapshot scan needs it. The payloads and parts of sets and sorted sets
+/// lack the expiries of their members.
 fn is_movable(object: &Object) -> bool {
     (object.soonest().is_none() || object.kind() == Kind::Hash)
         && object.fragmented().is_none_or(|collection| collection.sinks().is_empty())

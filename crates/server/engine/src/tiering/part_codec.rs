@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!  set         | text: member |
-//!  hash        | text: field  | text: value |
+//!  hash        | text: field  | text: value | text: expiry, 0 or 8 bytes |
 //!  sorted set  | text: member | text: score, 8 bytes |
 //!
 //!  text        | len: u8 below 255 | bytes |   or   | 255 | len: u32 | bytes |
@@ -22,7 +22,7 @@ use structures::listpack::Item;
 use structures::{KeyHash, NewValue, SortedBuilder};
 use values::fragment::{CollectionHeader, Fragment};
 use values::parts::Parts;
-use values::{Collection, Hash, Kind, Object, Set, SortedSet};
+use values::{Collection, Hash, HashRef, Kind, Object, Set, SortedSet};
 
 /// The size below which a part of a collection does not end.
 const BYTES_MIN: usize = 16 << 10;
@@ -79,9 +79,7 @@ impl<'a> PartEncoder<'a> {
         while let Some(cursor) = self.cursor.filter(|_| !self.is_at_boundary) {
             self.earlier_bytes = self.bytes.len();
             let next = match object {
-                Object::Hash(hash) => {
-                    hash.as_ref().scan(cursor, Millis(0), |field, value| self.push(&[field, value]))
-                }
+                Object::Hash(hash) => self.push_fields(hash.as_ref(), cursor),
                 Object::Set(set) => set.as_ref().scan(cursor, |member| self.push(&[member])),
                 Object::SortedSet(set) => self.push_ranks(set),
                 Object::Text(text) => self.push_range(text.get(self.len..)?),
@@ -90,6 +88,17 @@ impl<'a> PartEncoder<'a> {
             self.cursor = (next != 0).then_some(next);
         }
         (!self.is_truncated).then_some(())
+    }
+
+    fn push_fields(&mut self, hash: HashRef<'_>, cursor: u64) -> u64 {
+        let mut digits = itoa::Buffer::new();
+        // At time zero, no field has expired.
+        hash.scan(cursor, Millis(0), |field, value| {
+            let expiry =
+                hash.soonest().and_then(|_| hash.expire_at(field.bytes(&mut digits), Millis(0))?);
+            let expiry = expiry.map(|at| at.0.to_le_bytes());
+            self.push(&[field, value, Item::Bytes(expiry.as_slice().as_flattened())]);
+        })
     }
 
     fn push_ranks(&mut self, set: &SortedSet) -> u64 {
@@ -183,7 +192,15 @@ pub fn read_fields(
 
 fn take_fragment<'a>(kind: Kind, part: &mut &'a [u8]) -> Option<Fragment<'a>> {
     Some(match kind {
-        Kind::Hash => Fragment::Field(take_text(part)?, take_text(part)?, None),
+        Kind::Hash => {
+            let field = take_text(part)?;
+            let value = take_text(part)?;
+            let expiry = match take_text(part)? {
+                [] => None,
+                bytes => Some(Millis(u64::from_le_bytes(bytes.try_into().ok()?))),
+            };
+            Fragment::Field(field, value, expiry)
+        }
         Kind::Set => Fragment::Member(take_text(part)?, None),
         Kind::SortedSet => {
             let member = take_text(part)?;
@@ -222,8 +239,8 @@ impl ValueBuilder {
     pub(super) fn add(&mut self, fragment: Fragment<'_>) {
         match (self, fragment) {
             (ValueBuilder::Text(text), Fragment::Chunk(_, bytes)) => text.extend_from_slice(bytes),
-            (ValueBuilder::Hash(hash), Fragment::Field(field, value, _)) => {
-                hash.set(field, value, None, UNPACKED_HASH);
+            (ValueBuilder::Hash(hash), Fragment::Field(field, value, expiry)) => {
+                hash.set(field, value, expiry, UNPACKED_HASH);
             }
             (ValueBuilder::Set(set), Fragment::Member(member, _)) => {
                 set.add(member, UNPACKED_SET);

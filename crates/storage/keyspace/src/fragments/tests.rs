@@ -532,6 +532,7 @@ impl World {
                         .expect("exists in the value and the model");
                     assert!(at.is_some_and(|at| at <= now));
                 }
+                ExpiredItem::ColdHash(_) => panic!("no value is on disk"),
                 ExpiredItem::Fields { key, fields, emptied, .. } => {
                     let db_key = (db, key.to_vec());
                     let ((_, members), _) =
