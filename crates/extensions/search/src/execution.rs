@@ -15,6 +15,7 @@ use crate::settings;
 use crate::state::State;
 use crate::table::Table;
 use crate::value::Value;
+use crate::workers::Rerun;
 use base::Millis;
 use base::clock::monotonic_us;
 use base::lock::{Mutex, Rank};
@@ -117,7 +118,7 @@ pub(crate) fn execute(
             return Ok(result?);
         }
         let waiter = cx.answer_later(request);
-        state.workers.answer(cx.node, waiter, move |budget, thread, out| {
+        state.workers.answer(cx.node, waiter, Rerun::Allowed, move |budget, thread, out| {
             job.run(budget, thread, None, out)?;
             Ok(budget.node().check_coverage(&job.scope.coverage)?)
         });

@@ -9,7 +9,7 @@ use crate::settings;
 use base::clock::monotonic_us;
 use base::lock::{Mutex, Rank};
 use base::thread::OnPanic;
-use engine::budget::{Budget, reply_later};
+use engine::budget::{Budget, Exceeded, reply_later};
 use engine::connections::blocking::Waiter;
 use engine::connections::mailbox::Answer;
 use engine::{CommandError, CommandResult, Node};
@@ -24,6 +24,14 @@ const IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// Returns whether it is complete. It may only be incomplete on a [`Thread::ShortWorker`].
 type Task = Box<dyn FnMut(Thread) -> bool + Send>;
+
+/// Whether a query can start again after it has run out of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rerun {
+    Allowed,
+    /// It consumes its state.
+    Forbidden,
+}
 
 #[derive(Default)]
 struct Pool {
@@ -79,22 +87,36 @@ impl Workers {
         &self,
         node: &Node,
         waiter: Arc<Waiter>,
+        rerun: Rerun,
         mut write: impl FnMut(&Budget<'_>, Thread, &mut Writer<'_>) -> Result<()> + Send + 'static,
     ) {
         let (shared, client) = (node.shared(), Arc::clone(&waiter));
         let task = move |thread| {
             let Some(node) = shared.as_ref().filter(|_| client.is_waiting()) else { return true };
-            let (start_us, mut is_busy) = (monotonic_us(), false);
-            let reply = reply_later(node, &client, |budget, out| {
-                let result = write(budget, thread, out);
-                is_busy = thread == Thread::ShortWorker && result == Err(Error::Busy);
-                Ok(result?)
-            });
-            if !is_busy {
-                node.log_if_slow(&client, monotonic_us().saturating_sub(start_us));
-                send(node, Arc::clone(&client), reply, base::Offset(0));
-            }
-            !is_busy
+            let start_us = monotonic_us();
+            let mut awaited_bytes = 0;
+            let reply = loop {
+                let mut is_busy = false;
+                let mut needed_bytes = None;
+                let reply = reply_later(node, &client, |budget, out| {
+                    let result = write(budget, thread, out);
+                    is_busy = result == Err(Error::Busy);
+                    if rerun == Rerun::Allowed && budget.status() == Err(Exceeded::ProcessMemory) {
+                        needed_bytes = Some(budget.needed_bytes());
+                    }
+                    Ok(result?)
+                });
+                if thread == Thread::ShortWorker && (is_busy || needed_bytes.is_some()) {
+                    return false;
+                }
+                match needed_bytes.and_then(|bytes| node.await_rerun(bytes, awaited_bytes)) {
+                    Some(bytes) => awaited_bytes = bytes,
+                    None => break reply,
+                }
+            };
+            node.log_if_slow(&client, monotonic_us().saturating_sub(start_us));
+            send(node, Arc::clone(&client), reply, base::Offset(0));
+            true
         };
         if !self.push(node, Box::new(task)) {
             answer(node, waiter, |_, _| Err(no_thread()));

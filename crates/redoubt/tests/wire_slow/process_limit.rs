@@ -30,6 +30,17 @@ fn without_maxmemory_writes_are_refused_at_the_limit() {
 }
 
 #[test]
+fn debug_populate_stops_at_the_limit() {
+    for arguments in ["10000 key 20000", "3 key 50000000"] {
+        let server = start("");
+        assert!(
+            ask(&mut server.connect(), &format!("debug populate {arguments}")).starts_with("OOM")
+        );
+        assert!(server.info("used_memory_process") < 96 * MEGABYTE, "{arguments}");
+    }
+}
+
+#[test]
 fn a_maxmemory_above_the_limit_is_lowered() {
     let server = start("--maxmemory 1gb --maxmemory-policy allkeys-lru");
     assert_eq!(overfill(&server), None);
@@ -146,6 +157,22 @@ fn a_full_cache_makes_room_for_a_script() {
                   return redis.call('incrby', 'count', #all)";
     let reply = server.connect().call(&["eval", script, "0"]);
     assert_eq!(reply.as_integer(), Some(450), "{reply:?}");
+    assert!(server.info("evicted_keys") < 1_200);
+}
+
+#[test]
+fn a_full_cache_makes_room_for_a_search() {
+    let server = start("--maxmemory 81mb --maxmemory-policy allkeys-lru");
+    let mut client = server.connect();
+    assert_eq!(ask(&mut client, "ft.create index schema number numeric"), "OK");
+    let value = "x".repeat(20_000);
+    for key in (0..).take_while(|key| key % 50 != 0 || server.info("evicted_keys") == 0) {
+        let key = key.to_string();
+        assert_eq!(client.call(&["hset", &key, "number", &key, "body", &value]).as_error(), None);
+    }
+    let reply = client.call(&["ft.search", "index", "*", "limit", "0", "200"]);
+    assert_eq!(reply.as_error(), None);
+    assert_eq!(reply.as_array().unwrap().len(), 1 + 2 * 200);
     assert!(server.info("evicted_keys") < 1_200);
 }
 

@@ -222,7 +222,7 @@ impl<'a> Budget<'a> {
     }
 
     /// After [`Exceeded::ProcessMemory`], estimates the free memory with which the command would have succeeded.
-    pub(crate) fn needed_bytes(&self) -> usize {
+    pub fn needed_bytes(&self) -> usize {
         let bytes = self.meter().needed_bytes.get();
         bytes.saturating_add(bytes / 16)
     }

@@ -8,6 +8,7 @@ use crate::error::{Code, Error, Result};
 use crate::state::State;
 use crate::table::Table;
 use crate::value::Value;
+use crate::workers::Rerun;
 use base::lock::{Mutex, Rank};
 use engine::args::Request;
 use engine::budget::Budget;
@@ -72,7 +73,7 @@ pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         (Rest::Local(_), Thread::EventLoop) => {
             let (waiter, mut cursor) = (cx.answer_later(request), Some(cursor));
             // A read cannot start again, and is limited by its count or its timeout.
-            state.workers.answer(cx.node, waiter, move |budget, _, out| {
+            state.workers.answer(cx.node, waiter, Rerun::Forbidden, move |budget, _, out| {
                 reply(cursor.take().ok_or(Error::Busy)?, budget, Thread::Worker, out)
             });
             Ok(())

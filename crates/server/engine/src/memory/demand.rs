@@ -9,6 +9,7 @@ use crate::budget::Uncounted;
 use crate::node::Node;
 use base::clock::monotonic_us;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// The fraction of `maxmemory` that the data can lend.
 const LOAN_DIVISOR: u64 = 4;
@@ -20,6 +21,8 @@ const WAIT_US_MAX: u64 = 30_000_000;
 /// How long a loan outlasts the last demand, and how long if buffers still hold the memory.
 const LOAN_US: u64 = 2_000_000;
 const OCCUPIED_LOAN_US: u64 = 30_000_000;
+/// The interval at which a thread that can block polls its demand.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The memory that one request waits for.
 #[derive(Clone, Copy, Debug)]
@@ -142,9 +145,31 @@ impl Node {
         self.memory().process().demanded_us.store(monotonic_us(), Relaxed);
     }
 
+    /// Returns the room for the next run of a request of unknown size, or `None` if it gets no more. It needed at least
+    /// `needed_bytes`, and has waited for `awaited_bytes` before.
+    pub(crate) fn rerun_bytes(&self, needed_bytes: usize, awaited_bytes: usize) -> Option<usize> {
+        grow(needed_bytes.max(awaited_bytes), self.rerun_bytes_max())
+    }
+
+    /// Blocks until the process has room for the next run of such a request, and returns that room. The caller holds no lock.
+    pub fn await_rerun(&self, needed_bytes: usize, awaited_bytes: usize) -> Option<usize> {
+        let bytes = self.rerun_bytes(needed_bytes, awaited_bytes)?;
+        let demand = Demand::new(bytes);
+        loop {
+            match demand.poll(self, 0) {
+                // The request checks the memory as it runs, so the reservation is not retained.
+                Supply::Ready(_) => return Some(bytes),
+                Supply::Refused => return None,
+                // The event loops evict.
+                Supply::Pending => self.connections().loops().wake(),
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
     /// Returns the most room that is made for a request of unknown size: all that the limit leaves beyond `maxmemory`. No
     /// server has more without evicting, and a request that can never succeed evicts little.
-    pub(crate) fn rerun_bytes_max(&self) -> usize {
+    fn rerun_bytes_max(&self) -> usize {
         let data_bytes = self.memory().process().maxmemory_bytes();
         let bytes = self.process_limit_bytes().saturating_sub(data_bytes);
         if self.lends_memory() { usize::try_from(bytes).unwrap_or(usize::MAX) } else { 0 }
@@ -167,9 +192,21 @@ impl Node {
     }
 }
 
+/// Returns the room after `bytes`. It grows up to `bytes_max`, which limits both the runs and the evictions.
+fn grow(bytes: usize, bytes_max: usize) -> Option<usize> {
+    (bytes < bytes_max).then(|| bytes.saturating_add(bytes / 4).min(bytes_max))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_room_of_a_rerun_grows_up_to_its_limit() {
+        for (bytes, expected) in [(40, Some(50)), (90, Some(100)), (100, None)] {
+            assert_eq!(grow(bytes, 100), expected, "{bytes}");
+        }
+    }
 
     #[test]
     fn keys_are_evicted_last_and_only_if_that_suffices() {

@@ -271,7 +271,7 @@ impl Node {
     /// Returns whether the process is so full that work in progress must stop. Usually costs two comparisons. The caller
     /// may hold shard locks.
     #[inline]
-    pub(crate) fn is_exhausted(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         if usage::allocated_by_thread() >= NEXT_MEASUREMENT.get() {
             self.measure_memory();
         }

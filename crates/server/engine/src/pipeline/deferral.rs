@@ -31,13 +31,6 @@ pub(super) fn batch_write_bytes(node: &Node, bytes: usize) -> usize {
     bytes + bytes / 4 + bytes * log_copies(node).max(1)
 }
 
-/// Returns the room for the next run of a script or transaction that needed at least `needed_bytes`, and has waited for
-/// `awaited_bytes` before. The room grows up to `bytes_max`, which limits both the runs and the evictions.
-fn rerun_bytes(needed_bytes: usize, awaited_bytes: usize, bytes_max: usize) -> Option<usize> {
-    let bytes = needed_bytes.max(awaited_bytes);
-    (bytes < bytes_max).then(|| bytes.saturating_add(bytes / 4).min(bytes_max))
-}
-
 impl CommandEntry {
     /// Returns whether the command is a read that can run twice. A subcommand without keys may advance a cursor.
     pub(super) fn is_repeatable_read(&self) -> bool {
@@ -66,8 +59,8 @@ impl Worker<'_> {
     /// `needed_bytes` free. If so, the caller must park it.
     #[cold]
     pub(super) fn plan_rerun(&mut self, session: &mut Session, needed_bytes: usize) -> bool {
-        let bytes = rerun_bytes(needed_bytes, session.rerun_bytes, self.node.rerun_bytes_max())
-            .filter(|_| self.debugger.is_none());
+        let bytes = self.node.rerun_bytes(needed_bytes, session.rerun_bytes);
+        let bytes = bytes.filter(|_| self.debugger.is_none());
         session.rerun_bytes = bytes.unwrap_or(0);
         bytes.is_some()
     }
@@ -171,23 +164,5 @@ impl Worker<'_> {
             && matches!(command.command.spec.group, Group::String)
             && (2..request.len())
                 .any(|at| SharedBytes::within(buffer, request.argument(at)).is_some())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_room_of_a_rerun_grows_up_to_its_limit() {
-        for (needed, awaited, expected) in [
-            (40, 0, Some(50)),
-            (40, 60, Some(75)),
-            (90, 60, Some(100)),
-            (40, 100, None),
-            (100, 0, None),
-        ] {
-            assert_eq!(rerun_bytes(needed, awaited, 100), expected, "{needed} {awaited}");
-        }
     }
 }

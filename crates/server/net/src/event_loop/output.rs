@@ -147,18 +147,18 @@ impl LoopState<'_> {
         if self.node.active_gates() & CLIENTS != 0
             && let Some(limit) = self.node.clients_limit()
         {
-            self.evict_clients(limit);
+            self.evict_clients(limit, "clients use more memory than maxmemory-clients");
         }
     }
 
     /// Evicts clients, largest first, until the others use at most `limit` bytes.
     #[inline(never)]
-    pub(super) fn evict_clients(&mut self, limit: usize) {
+    pub(super) fn evict_clients(&mut self, limit: usize, cause: &str) {
         if self.node.connections().clients().memory() <= limit {
             return;
         }
         for client in self.node.connections().clients().evict(limit) {
-            tracing::info!("Evicting client: id={} addr={}", client.id, client.address);
+            tracing::info!("Evicting client: id={} addr={}: {cause}", client.id, client.address);
             match self.slot_of(client.id) {
                 Some(slot) => self.abort(slot),
                 None => {

@@ -6,12 +6,16 @@ use engine::connections::client::ClientFlag;
 use engine::gates::LIMITED;
 use engine::memory::pressure::Pressure;
 
+/// The cause of an eviction that protects the process.
+const PROCESS_IS_FULL: &str = "its buffers are among the largest, and the process has reached its memory limit. Read the \
+                               replies earlier, or lower maxmemory";
+
 impl LoopState<'_> {
     /// Disconnects the largest clients if the process requires that, whatever their memory is for.
     #[inline]
     pub(super) fn protect_process(&mut self) {
         if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
-            self.evict_clients(client_bytes_max);
+            self.evict_clients(client_bytes_max, PROCESS_IS_FULL);
         }
     }
 
@@ -56,7 +60,7 @@ impl LoopState<'_> {
             _ => {}
         }
         if let Pressure::Critical(client_bytes_max) = pressure {
-            self.evict_clients(client_bytes_max);
+            self.evict_clients(client_bytes_max, PROCESS_IS_FULL);
         }
     }
 }

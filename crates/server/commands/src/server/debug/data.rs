@@ -3,6 +3,7 @@
 use crate::generic::object::references;
 use base::Millis;
 use base::thread::OnPanic;
+use engine::budget::Exceeded;
 use engine::data::image;
 use engine::debug_switches::DebugSwitch;
 use engine::keys::{KeyLocation, kind_of};
@@ -156,6 +157,10 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
         return Err(CommandError::TooLong);
     }
     for number in 0..count {
+        // The value exists twice while it is stored.
+        if cx.node.is_exhausted() || !cx.node.has_room_for(2 * size.unwrap_or(0)) {
+            return Err(Exceeded::ProcessMemory.into());
+        }
         let key = format!("{prefix}:{number}");
         if cx.keys.peek_metadata(key.as_bytes()).is_none() {
             let mut value = format!("value:{number}").into_bytes();
