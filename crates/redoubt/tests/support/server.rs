@@ -1,7 +1,7 @@
 //! The test harness: a server process and client connections to it.
 
 use resp::value::{Decoder, Value};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -22,10 +22,22 @@ pub struct Process(pub Child);
 impl Process {
     /// Sends the signal `name`, such as `TERM` or `INT`.
     pub fn signal(&self, name: &str) {
-        let process = self.0.id().to_string();
-        let sent = Command::new("kill").args([&format!("-{name}"), &process]).status().unwrap();
-        assert!(sent.success());
+        let signal = match name {
+            "CONT" => Signal::CONT,
+            "HUP" => Signal::HUP,
+            "INT" => Signal::INT,
+            "KILL" => Signal::KILL,
+            "STOP" => Signal::STOP,
+            "TERM" => Signal::TERM,
+            _ => panic!("unknown signal {name}"),
+        };
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
+}
+
+/// Sends a signal to a process that a test has started indirectly. `process_id` is its ID from `INFO` or a PID file.
+pub fn send_signal(process_id: &str, signal: Signal) -> rustix::io::Result<()> {
+    kill_process(Pid::from_raw(process_id.trim().parse().unwrap()).unwrap(), signal)
 }
 
 impl Drop for Process {

@@ -1,7 +1,8 @@
 //! Helpers for the tests of `redoubt up`.
 
-use crate::support::server::{Client, Process, Server, wait_until};
+use crate::support::server::{Client, Process, Server, send_signal, wait_until};
 use resp::value::Value;
+use rustix::process::Signal;
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -45,7 +46,8 @@ impl Up {
             options.extend(["--down-after", NO_FAILOVER_MS]);
         }
         for _ in 0..STARTS_MAX {
-            let dir = tempfile::tempdir().unwrap();
+            // `TMPDIR` may be mounted with `noexec`.
+            let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
             let program = dir.path().join("redoubt");
             // A link avoids writing the large binary, which stalls the fsyncs of other tests.
             if fs::hard_link(Server::program(), &program).is_err() {
@@ -177,8 +179,7 @@ impl Up {
     /// Kills a node. Its port is free when this returns.
     pub fn kill(&self, index: u16) {
         let process = self.process(index);
-        let sent = Command::new("kill").args(["-KILL", &process]).status().unwrap();
-        assert!(sent.success());
+        send_signal(&process, Signal::KILL).unwrap();
         let has_ended = || {
             let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
             stat.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with('Z'))
@@ -215,7 +216,7 @@ impl Drop for Up {
             let process = fs::read_to_string(directory.join("redoubt.pid")).unwrap_or_default();
             let works_in = fs::read_link(format!("/proc/{}/cwd", process.trim()));
             if works_in.is_ok_and(|works_in| Some(works_in) == directory.canonicalize().ok()) {
-                let _ = Command::new("kill").args(["-KILL", process.trim()]).status();
+                let _ = send_signal(&process, Signal::KILL);
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The basic cases of `redoubt up`.
 
-use crate::support::server::{Server, wait_until};
+use crate::support::server::{Server, send_signal, wait_until};
 use crate::support::up::Up;
+use rustix::process::Signal;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -42,7 +43,7 @@ fn a_tls_group_fails_over() {
     assert_eq!(call(&args, &["wait", "2", "0"]), "2\n");
     let info = call(&args, &["info", "server"]);
     let process = info.lines().find_map(|line| line.strip_prefix("process_id:")).unwrap().trim();
-    assert!(Command::new("kill").args(["-KILL", process]).status().unwrap().success());
+    send_signal(process, Signal::KILL).unwrap();
     wait_until(|| up.output_text().contains(" failover: node-"), || up.output_text());
     let others = (1..3).map(|index| {
         let port = (up.port + index).to_string();

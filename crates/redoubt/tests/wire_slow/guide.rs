@@ -1,8 +1,9 @@
 //! Runs the backup scripts of a well-known Redis guide. Apart from addresses, directories and names, only `aws` and
 //! `systemctl` are replaced: by a local directory and by direct control of the server process.
 
-use crate::support::server::{Client, wait_until};
+use crate::support::server::{Client, send_signal, wait_until};
 use resp::value::Value;
+use rustix::process::Signal;
 use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -91,7 +92,7 @@ impl Drop for TestHost {
         let process = fs::read_to_string(self.at("data/pid")).unwrap_or_default();
         let works_in = fs::read_link(format!("/proc/{}/cwd", process.trim()));
         if works_in.is_ok_and(|works_in| Some(works_in) == self.at("data").canonicalize().ok()) {
-            let _ = Command::new("kill").args(["-KILL", process.trim()]).status();
+            let _ = send_signal(&process, Signal::KILL);
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The tools in lossless mode: `up`, `doctor`, `drill`, `cli --cluster`, `backup`, metrics and the console.
 
 use crate::support::backup::{self, backup};
-use crate::support::server::{Process, Server, TIMEOUT, wait_until};
+use crate::support::server::{Process, Server, TIMEOUT, send_signal, wait_until};
 use client::lossless::Status;
 use client::{Address, Client};
+use rustix::process::Signal;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -153,7 +154,7 @@ impl Up {
 
     fn kill(&self, index: u16) {
         let process = fs::read_to_string(self.node(index).join("redoubt.pid")).unwrap();
-        assert!(Command::new("kill").args(["-KILL", process.trim()]).status().unwrap().success());
+        send_signal(&process, Signal::KILL).unwrap();
     }
 
     fn wait_for_page(&self, index: u16, path: &str, expected: &str) {

@@ -1,7 +1,8 @@
 //! Running under systemd: the notifications of a server and of a sentinel, and system call filters.
 
-use crate::support::server::{Client, Process, Server, wait_until};
+use crate::support::server::{Client, Process, Server, send_signal, wait_until};
 use resp::value::Value;
+use rustix::process::Signal;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -104,7 +105,7 @@ fn without_a_manager_a_server_goes_into_the_background() {
     let serves = || UnixStream::connect(&socket).is_ok();
     wait_until(serves, || "there is no server".to_owned());
     let process = std::fs::read_to_string(&pid_file).unwrap();
-    assert!(Command::new("kill").args(["-TERM", process.trim()]).status().unwrap().success());
+    send_signal(&process, Signal::TERM).unwrap();
     wait_until(|| !pid_file.exists(), || "the server does not exit".to_owned());
 }
 

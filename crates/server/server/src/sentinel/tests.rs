@@ -332,7 +332,10 @@ fn info_has_the_redis_fields_with_current_values() {
 #[test]
 fn a_script_receives_its_arguments_unchanged() {
     let fixture = Fixture::new();
-    let script = fixture.file("notify.sh");
+    // `TMPDIR` may be mounted with `noexec`, unlike the directory of this executable.
+    let directory =
+        tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+    let script = directory.path().join("notify.sh");
     // A separate process writes the script, because a file that this process has open for writing cannot be executed.
     let text = "printf '#!/bin/sh\\nprintf \"%%s\\\\n\" \"$@\" >> \"$0.calls\"\\n' > \"$0\"; chmod +x \"$0\"";
     let written = std::process::Command::new("sh").arg("-c").arg(text).arg(&script).status();
@@ -340,7 +343,7 @@ fn a_script_receives_its_arguments_unchanged() {
     let name = "$(id);`id`|'\"";
     let notify = format!("notification-script {name} {}", script.display());
     let handle = start(fixture.options(&[&fixture.monitor(name, 2), &notify])).unwrap();
-    let calls = fixture.file("notify.sh.calls");
+    let calls = directory.path().join("notify.sh.calls");
     let expected = format!("+monitor\nmaster {name} 127.0.0.1 {} quorum 2\n", fixture.port());
     let read = || std::fs::read_to_string(&calls).unwrap_or_default();
     wait_until(|| read().starts_with(&expected), read);
