@@ -95,7 +95,9 @@ fn join(
             }
             if slots.len() == views.len() && views.iter().all(|view| view.serves) {
                 let is_lossless = views.iter().any(|view| view.lossless.is_some());
-                return assign_slots(&options.with_lossless_defaults(is_lossless), group);
+                let result = assign_slots(&options.with_lossless_defaults(is_lossless), group);
+                // Ctrl-C also interrupts the command that assigns the slots.
+                return if stop.load(Ordering::Acquire) { Ok(()) } else { result };
             }
         } else if now.since(began) > READY_MAX {
             return Err(
