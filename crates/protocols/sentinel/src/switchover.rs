@@ -95,6 +95,9 @@ impl Sentinel {
             && NOT_CONNECTED.iter().any(|text| error.contains(text));
         if may_retry {
             failover.rejected_at = Some(now);
+            for replica in self.replicas_of(&name) {
+                self.request_info(replica, now);
+            }
             return;
         }
         self.log(Level::Warning, format!("The primary of '{name}' rejected FAILOVER: {error}"));
@@ -113,20 +116,25 @@ impl Sentinel {
         if waited > WRITE_PAUSE_MAX + MARGIN {
             self.give_up_switchover(name, now);
         } else if let Some(failover_target) = failover.promoted {
-            if waited < WRITE_PAUSE_MAX
-                && failover.rejected_at.is_some_and(|at| now.since(at) >= RETRY_DELAY)
-                && self.request_switchover(
-                    name,
-                    failover_target,
-                    WRITE_PAUSE_MAX.since(waited),
-                    now,
-                )
-                && let Some(failover) = self.switchover_mut(name)
-            {
-                failover.rejected_at = None;
+            let is_due = failover.rejected_at.is_some_and(|at| now.since(at) >= RETRY_DELAY);
+            if is_due && waited < WRITE_PAUSE_MAX {
+                self.repeat_switchover(name, WRITE_PAUSE_MAX.since(waited), now);
             }
             self.request_info(failover_target, now);
             self.next_tick = self.next_tick.min(now + POLL_PERIOD);
+        }
+    }
+
+    /// Repeats a rejected switchover. The replica is selected again, because another one may have reconnected first.
+    fn repeat_switchover(&mut self, name: &str, timeout: Millis, now: Millis) {
+        let Some(chosen) = self.chosen_replica(name, now) else { return };
+        if self.request_switchover(name, chosen, timeout, now)
+            && let Some(failover) = self.switchover_mut(name)
+        {
+            failover.rejected_at = None;
+            if failover.promoted.replace(chosen) != Some(chosen) {
+                self.event(Level::Warning, "+selected-slave", chosen);
+            }
         }
     }
 

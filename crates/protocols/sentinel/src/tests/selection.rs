@@ -31,6 +31,7 @@ fn a_manual_failover_prefers_a_connected_replica() {
 #[test]
 fn a_manual_failover_waits_a_limited_time_for_a_replica_to_reconnect() {
     assert_eq!(switch_over([2_000, 2_000]), (2, 500));
+    assert_eq!(switch_over([60_000, 1_000]), (3, 500));
     assert_eq!(switch_over([60_000, 60_000]), (2, 100));
 }
 
