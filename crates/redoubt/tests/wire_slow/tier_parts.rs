@@ -115,6 +115,18 @@ fn indexes_and_sort_read_fields_without_loading_the_hash() {
 }
 
 #[test]
+fn sort_deletes_an_expired_field_of_a_hash_in_parts() {
+    let server = start_cold();
+    let mut client = server.connect();
+    ask(&mut client, "debug set-active-expire 0");
+    ask(&mut client, "rpush names hash");
+    ask(&mut client, "hpexpire hash 1 fields 1 7");
+    let get = ["sort", "names", "by", "nosort", "get", "*->7"];
+    base::poll::until(|| client.call(&get).as_array().unwrap()[0].as_bytes().is_none());
+    assert_eq!(server.info("expired_subkeys"), 1);
+}
+
+#[test]
 fn an_aof_rewrite_converts_no_large_value_to_commands() {
     let server = start_cold();
     let mut client = server.connect();

@@ -14,7 +14,7 @@ use engine::effects::Event;
 use engine::keys::{Text, kind_of, view};
 use engine::tiering::read_fields;
 use engine::{Args, Command, CommandError, CommandResult, Context};
-use keyspace::Slot;
+use keyspace::{ColdValue, Entry, Slot};
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::cmp::Ordering;
 use structures::listpack::Item;
@@ -227,46 +227,56 @@ fn lookup_pattern(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Optio
     if let Some(cold) = &cold {
         if let Some(parts) = cold.entry().parts().filter(|parts| parts.header.kind != Kind::String)
         {
-            return lookup_in_parts(cx, &key, parts, field?);
+            let field = field?;
+            let entry = read_field_in_parts(cx, &key, parts, field)?;
+            let hash = view::<Hash>(&entry).ok()?;
+            let now = cx.keys.fields_now();
+            // Replicas see an expired field until its deletion arrives, and that requires the entire hash.
+            if !(cx.keys.expires() && hash.has_expired(field, now)) {
+                return hash.get(field, now).map(Item::to_vec);
+            }
         }
         // The command fails once its budget is exceeded.
         cx.budget
             .reserve_if_large(usize::try_from(cold.entry().memory_bytes()).unwrap_or(usize::MAX))
             .ok()?;
     }
-    let value = lookup(cx, &key, field);
-    cx.keys.unload(cold);
-    value
+    lookup(cx, &key, field, cold)
 }
 
-/// Returns a field of a large hash on disk. A replica has no budget that would keep the entire hash out of its memory.
-fn lookup_in_parts(
+/// Reads one field of a large hash on disk. A replica has no budget that would keep the entire hash out of its memory.
+fn read_field_in_parts(
     cx: &mut Context<'_>,
     key: &[u8],
     parts: &Parts,
     field: &[u8],
-) -> Option<Vec<u8>> {
+) -> Option<Entry> {
     cx.keys.find_metadata(key, true).filter(|_| parts.header.kind == Kind::Hash)?;
     // As for any cold value, a failed read unwinds to the pipeline, and must not count as a missing field.
-    let entry = read_fields(key, parts, |name| name == field)
-        .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)));
-    view::<Hash>(&entry).ok()?.get(field, cx.keys.fields_now()).map(Item::to_vec)
+    let entry = read_fields(key, parts, |name| name == field);
+    Some(entry.unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error))))
 }
 
-/// Returns the string at `key`, or a field of the hash there.
-fn lookup(cx: &mut Context<'_>, key: &[u8], field: Option<&[u8]>) -> Option<Vec<u8>> {
-    match field {
-        Some(field) => {
-            let now = cx.keys.fields_now();
-            let hash = cx.keys.read::<Hash>(key).ok()??;
-            let value = hash.get(field, now).map(Item::to_vec);
-            if value.is_none() {
-                remove_expired(cx, key, std::iter::once(field)).ok()?;
-            }
-            value
+/// Returns the string at `key`, or a field of the hash there. A value that was `cold` returns to the disk unless it has changed.
+fn lookup(
+    cx: &mut Context<'_>,
+    key: &[u8],
+    field: Option<&[u8]>,
+    cold: Option<ColdValue>,
+) -> Option<Vec<u8>> {
+    let value = if let Some(field) = field {
+        let now = cx.keys.fields_now();
+        let hash = cx.keys.read::<Hash>(key).ok().flatten();
+        if hash.is_some_and(|hash| hash.has_expired(field, now)) {
+            remove_expired(cx, key, std::iter::once(field)).ok()?;
+            return None;
         }
-        None => Text::of(cx.keys.find(key)?).ok().map(|text| text.to_vec()),
-    }
+        hash.and_then(|hash| hash.get(field, now)).map(Item::to_vec)
+    } else {
+        cx.keys.find(key).and_then(|entry| Text::of(entry).ok()).map(|text| text.to_vec())
+    };
+    cx.keys.unload(cold);
+    value
 }
 
 /// Parses `text` as a number, ignoring leading whitespace.
