@@ -157,10 +157,13 @@ impl Query for Aggregate {
         let first = page.split_off(options.count);
         let cursor = Cursor::new(id.unwrap_or_else(cursors::new_id), page, rest, options);
         let id = if cursor.is_open() { cursor.id } else { 0 };
-        if cursor.is_open() {
-            cursors.open(clock.budget().ok_or(CommandError::Internal)?.node(), [cursor])?;
-        }
         first.write_with_cursor(id, out);
+        if cursor.is_open() {
+            // The client would never receive the ID of a cursor whose first page has exceeded the budget.
+            let budget = clock.budget().ok_or(CommandError::Internal)?;
+            budget.status().map_err(CommandError::from)?;
+            cursors.open(budget.node(), [cursor])?;
+        }
         Ok(())
     }
 
