@@ -44,16 +44,19 @@ impl World<'_> {
         for _ in 0..3 {
             self.write_large(primary, tag, 0..KEYS).await?;
         }
-        self.query(primary, &format!("RPUSH {tag}queue job")).await;
+        let queue = format!("{tag}queue");
+        let reply = self.query(primary, &format!("RPUSH {queue} job")).await;
+        require(reply.parse::<u64>().is_ok(), || {
+            format!("RPUSH fails on a small volume: '{reply}'")
+        })?;
         // The deletion of a short key adds more to the AOF than it removes from the next base file.
         let excess = if self.one_in(2) {
             self.fill_with_short_keys(primary, tag).await
         } else {
             self.fill_with_large_keys(primary, tag).await
         };
-        let key = format!("{tag}queue");
-        self.run_on_full_volume(primary, &format!("RPOPLPUSH {key} {key}")).await?;
-        for names in excess.chunks(SHORT_KEYS_PER_REQUEST).chain([&[key][..]]) {
+        self.run_on_full_volume(primary, &format!("RPOPLPUSH {queue} {queue}")).await?;
+        for names in excess.chunks(SHORT_KEYS_PER_REQUEST).chain([&[queue][..]]) {
             self.run_on_full_volume(primary, &format!("DEL {}", names.join(" "))).await?;
         }
         self.within(BOUND, async || {
