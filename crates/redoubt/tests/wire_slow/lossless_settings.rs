@@ -1,7 +1,7 @@
 //! Voters retain their mode and their files, and agree on the settings that the log depends on.
 
 use crate::support::lossless::{
-    TIMEOUTS, address, assert_refused, elected, group, restart, say, start, wait_for,
+    TIMEOUTS, address, assert_refused, bootstrap, elected, group, restart, say, start, wait_for,
 };
 use crate::support::server::{Server, ask};
 use std::fs;
@@ -47,6 +47,26 @@ fn a_voter_that_has_lost_its_disk_does_not_serve() {
     wait_for(&empty, "state", "new");
     assert_refused(&empty, "set k v", "MASTERDOWN");
     assert_eq!(say(&servers[0], &format!("lossless add {}", address(&empty))), "OK");
+}
+
+#[test]
+fn a_replica_that_has_started_from_a_copy_of_a_snapshot_can_join() {
+    let primary = start(&["--repl-diskless-sync-delay", "0"]);
+    assert_eq!(say(&primary, "set k v"), "OK");
+    let port = primary.port.to_string();
+    let options = [&TIMEOUTS[..], &["--replicaof", "127.0.0.1", &port]].concat();
+    let follow = |dir| {
+        let replica = Server::start_in(dir, &options).unwrap();
+        base::poll::until(|| say(&replica, "info replication").contains("master_link_status:up"));
+        replica
+    };
+    let first = follow(tempfile::tempdir().unwrap());
+    assert_eq!(say(&first, "save"), "OK");
+    let dir = tempfile::tempdir().unwrap();
+    fs::copy(first.dir.path().join("dump.rdb"), dir.path().join("dump.rdb")).unwrap();
+    let second = follow(dir);
+    assert_eq!(primary.info("sync_full"), 1);
+    bootstrap(&[primary, first, second]);
 }
 
 #[test]

@@ -128,7 +128,11 @@ fn a_replica_that_resumes_its_history_keeps_its_file() {
     // A server does this at startup, and reverts it when its primary accepts a partial resync.
     node.role().restart_history();
     become_replica(&node);
-    node.role().continue_history(&node.data().keyspace().global_lock.exclusive(), before.replid);
+    node.role().continue_history(
+        &node.data().keyspace().global_lock.exclusive(),
+        before.replid,
+        None,
+    );
     node.role().log().append_raw(SET_K_2);
     check_file_continues(&node);
     let end = node.role().log().end();

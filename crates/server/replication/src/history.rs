@@ -44,11 +44,16 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     }
 }
 
-/// Continues the history after a partial resync, possibly under a new replication ID.
-pub fn resume(node: &Node, exclusive: &Exclusive<'_>, replid: RunId) {
+/// Continues the history after a partial resync from `primary`, possibly under a new replication ID.
+pub fn resume(
+    node: &Node,
+    exclusive: &Exclusive<'_>,
+    primary: Option<PeerIdentity>,
+    replid: RunId,
+) {
     node.advance_users(Stage::Ready);
     let role = node.role();
-    role.continue_history(exclusive, replid);
+    role.continue_history(exclusive, replid, primary);
     role.log().retain(settings::backlog_bytes(node));
 }
 

@@ -12,7 +12,7 @@ mod loading;
 mod staging;
 mod truncate;
 
-use super::{Shared, checksums, history, log_line, settings, status};
+use super::{Shared, checksums, history, log_line, outbound, settings, status};
 use crate::stream::{FeedResult, Stream};
 use base::thread;
 use base::{HostPort, Millis, Offset, RunId};
@@ -320,11 +320,15 @@ impl Inbound<'_> {
         if !self.is_current() {
             return;
         }
-        history::resume(self.node, &exclusive, replid);
+        let group = self.node.role().identity().group;
+        history::resume(self.node, &exclusive, self.machine.syncing_with(), replid);
         if self.machine.has_asynchronous_primary() {
             self.node.detach_non_voter(&exclusive);
         }
         drop(exclusive);
+        if self.node.role().identity().group != group {
+            self.adopt_identity();
+        }
         self.shared.outbound.wake.wake();
     }
 
@@ -353,6 +357,13 @@ impl Inbound<'_> {
             }
             Err(error) => self.machine.handle_loaded(now, Err(error.into())),
         }
+    }
+
+    /// Saves the identity after a sync may have changed it, and passes it to both state machines.
+    fn adopt_identity(&mut self) {
+        self.persist_identity();
+        self.machine.set_settings(settings::of_replica(self.node));
+        self.shared.outbound.send(outbound::Message::Settings);
     }
 
     fn persist_identity(&mut self) {

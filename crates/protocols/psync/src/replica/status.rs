@@ -129,18 +129,17 @@ impl Replica {
         matches!(self.last_fault, Some(Fault::PrimaryLostData { .. }))
     }
 
-    /// Returns the identity that the primary of the running full sync reported.
+    /// Returns the identity that the primary of the running full sync or stream has reported.
     pub fn syncing_with(&self) -> Option<PeerIdentity> {
         match &self.state {
             State::Transfer { sync, .. } | State::Loading { sync, .. } => sync.peer,
-            _ => None,
+            _ => self.followed.filter(|_| self.is_link_up()),
         }
     }
 
     /// Returns whether the primary has reported that its stream is not that of a lossless group.
     pub fn has_asynchronous_primary(&self) -> bool {
-        let peer = if self.is_link_up() { self.followed } else { self.syncing_with() };
-        peer.is_some_and(|peer| peer.is_asynchronous)
+        self.syncing_with().is_some_and(|peer| peer.is_asynchronous)
     }
 
     /// Returns whether the link is up and receiving the stream.

@@ -57,6 +57,13 @@ impl Ancestry {
         self.epoch = epoch;
     }
 
+    /// Makes the node with the ID `node` a member of the group of `primary`, whose data it has.
+    fn join(&mut self, node: RunId, primary: Option<PeerIdentity>) {
+        let own = psync::Identity { group: self.group(), node, epoch: self.epoch };
+        let joined = own.joined(primary);
+        self.set_epoch(joined.group, joined.epoch);
+    }
+
     /// Returns the history, so that the caller can end it at `end`.
     fn ending_at(&mut self, end: Offset) -> &mut History {
         // A file can specify an offset so high that the log wraps around.
@@ -110,11 +117,18 @@ impl Role {
         ancestry.ending_at(end).reload(end, new_replid());
     }
 
-    /// Continues the history under the primary's ID `replid`, after a partial resync.
-    pub fn continue_history(&self, _exclusive: &Exclusive<'_>, replid: RunId) {
+    /// Continues the history under the ID `replid` after a partial resync, and joins the group of `primary`. The groups differ if
+    /// both nodes have replicated from Redis, or this one has started from a copy of the data files.
+    pub fn continue_history(
+        &self,
+        _exclusive: &Exclusive<'_>,
+        replid: RunId,
+        primary: Option<PeerIdentity>,
+    ) {
         invariant!(self.is_replica(), "a primary continues the history {replid} of another node");
         let mut state = self.replication.state();
         let end = self.log.end();
+        state.ancestry.join(self.node_id, primary);
         state.ancestry.ending_at(end).continue_as(end, replid);
         state.link.ever_synced = true;
     }
@@ -131,10 +145,7 @@ impl Role {
     ) {
         invariant!(self.is_replica(), "a snapshot of {replid} replaces the history of a primary");
         let mut state = self.replication.state();
-        let own =
-            psync::Identity { group: state.group(), node: self.node_id, epoch: state.epoch() };
-        let joined = own.joined(primary);
-        state.ancestry.set_epoch(joined.group, joined.epoch);
+        state.ancestry.join(self.node_id, primary);
         state.ancestry.reset(History::new(replid));
         state.link.ever_synced = true;
         self.log.reset(offset);
@@ -200,7 +211,7 @@ mod tests {
         let id = new_replid();
         check("history after startup", |role, lock| role.load_history(lock, id, Offset(0)));
         check("group after startup", |role, _| role.load_identity(id, 9));
-        check("a primary continues", |role, lock| role.continue_history(lock, id));
+        check("a primary continues", |role, lock| role.continue_history(lock, id, None));
         check("of a primary", |role, lock| role.replace_history(lock, id, Offset(0), None, || {}));
         check("a primary is promoted", |role, _| role.start_epoch());
         check("from 5 to 4", |role, _| {

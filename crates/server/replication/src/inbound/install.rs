@@ -9,7 +9,7 @@
 
 use super::loading::{LoadFailure, Received};
 use super::{Inbound, Message};
-use crate::{history, outbound, settings};
+use crate::history;
 use base::disk::Scratch;
 use base::thread::{self, OnPanic};
 use base::{Millis, Offset, RunId};
@@ -84,10 +84,8 @@ impl Inbound<'_> {
             drop(old);
         };
         let _ = thread::spawn("freer", OnPanic::ExitThread, free);
-        self.persist_identity();
-        self.machine.set_settings(settings::of_replica(self.node));
         self.stream.select_database(stream_db);
-        self.shared.outbound.send(outbound::Message::Settings);
+        self.adopt_identity();
     }
 
     /// Drops the keys, and runs `load` on another thread.
