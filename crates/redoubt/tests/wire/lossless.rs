@@ -22,8 +22,11 @@ fn a_server_serves_no_data_until_it_has_a_group() {
         "3 or 5 voters, not 2",
     );
     let twice = format!("lossless bootstrap {0} {0}", address(&other));
+    assert_refused(&server, &twice, "two voters would have the address");
     assert_eq!(say(&other, "set precious data"), "OK");
-    assert_refused(&server, &twice, "it has other data");
+    let empty = start(&[]);
+    let both = format!("lossless bootstrap {} {}", address(&other), address(&empty));
+    assert_refused(&server, &both, "it has other data");
     assert_eq!(say(&other, "get precious"), "data");
 }
 
