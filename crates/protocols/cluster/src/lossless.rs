@@ -87,13 +87,32 @@ impl Cluster {
     /// Makes a non-voter follow the new primary of its shard. The claim may have arrived before that node's shard ID.
     pub(crate) fn follow_successor(&mut self, now: Millis) {
         if self.shard_role.is_none()
-            && self.my_primary().is_some_and(|primary| primary.slots.is_empty())
-            && self.has_lossless_primary()
-            && let Some(primary) = self.primary_of_own_shard()
+            && let Some(primary) = self.successor_by_claim().or_else(|| self.successor_by_epoch())
         {
             self.log(Level::Notice, format!("Replicating from the elected primary {primary}"));
             self.follow(now, primary);
         }
+    }
+
+    /// Returns the node of this lossless shard that has taken the slots of this node's primary.
+    fn successor_by_claim(&self) -> Option<NodeId> {
+        self.my_primary()
+            .filter(|primary| primary.slots.is_empty() && self.has_lossless_primary())?;
+        self.primary_of_own_shard()
+    }
+
+    /// Returns the voter that has replaced this node's failed primary. No claim reveals it if the shard has no slots, or
+    /// has released some.
+    fn successor_by_epoch(&self) -> Option<NodeId> {
+        let failed = self.my_primary().filter(|primary| primary.has_failed())?;
+        let is_successor = |peer: &&Node| {
+            peer.is_primary()
+                && peer.is_lossless
+                && !peer.has_failed()
+                && peer.epoch > failed.epoch
+                && self.shard_of(peer) == self.shard_of(failed)
+        };
+        self.peers.values().filter(is_successor).max_by_key(|peer| peer.epoch).map(|peer| peer.id)
     }
 
     /// Returns the ledger that this primary must log, because its contests have changed or its recovery is complete.

@@ -102,6 +102,26 @@ fn a_non_voter_stays_in_a_shard_that_loses_all_slots_on_the_bus() {
 }
 
 #[test]
+fn a_non_voter_follows_an_election_in_a_shard_without_slots() {
+    let mut net = Net::new(4);
+    net.ok(0, "addslotsrange 0 16383");
+    set_ledger(&mut net, 1, &SlotSet::default());
+    for host in [0, 2, 3] {
+        net.ok(host, "meet 127.0.0.1 7001");
+    }
+    run(&mut net, &[1], 3_000);
+    let (old, new) = (net.id(1), net.id(2));
+    for host in [2, 3] {
+        net.ok(host, &format!("replicate {old}"));
+    }
+    run(&mut net, &[1], 3_000);
+    net.kill(1);
+    set_ledger(&mut net, 2, &SlotSet::default());
+    run(&mut net, &[2], 30_000);
+    assert!(net.machine(3).myself.follows(new));
+}
+
+#[test]
 fn a_concession_is_confirmed_by_its_commit() {
     let mut net = contest_with_asynchronous(0, 9);
     assert!(net.answer(2, "delslotsrange 7 8").contains("contests (now: 7)"));
