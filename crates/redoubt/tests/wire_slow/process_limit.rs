@@ -180,10 +180,10 @@ fn a_full_cache_makes_room_for_a_search() {
 fn a_full_cache_stores_all_values_of_a_transaction_or_script() {
     let value = "x".repeat(100_000);
     let store = "for i = 1, #ARGV do redis.call('set', 'new:' .. i, ARGV[i]) end";
-    let script = request(&[&["eval", store, "0"][..], &[&value[..]; 20]].concat());
-    let writes = (0..40).flat_map(|key| request(&["set", &format!("new:{key}"), &value]));
+    let script = request(&[&["eval", store, "0"][..], &[&value[..]; 60]].concat());
+    let writes = (0..120).flat_map(|key| request(&["set", &format!("new:{key}"), &value]));
     let transaction = [request(&["multi"]), writes.collect(), request(&["exec"])].concat();
-    for (requests, replies, keys) in [(script, 1, 20), (transaction, 42, 40)] {
+    for (requests, replies, keys) in [(script, 1, 60), (transaction, 122, 120)] {
         let server = full_around_one_key();
         let mut client = server.connect();
         client.send(&requests);

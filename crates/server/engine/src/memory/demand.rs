@@ -2,7 +2,8 @@
 //!
 //! The work waits, and polls its demand. The cheapest remedy comes first: other requests finish, defragmentation frees
 //! pages, and finally the data *lends* memory. A loan lowers the limit of the data, which eviction and tiered storage then
-//! enforce as usual. The limit has a floor, so no number of requests can empty a cache.
+//! enforce as usual. The limit has a floor, so no number of requests can empty a cache. The floor is lower for a large
+//! request that has arrived completely, because its client could displace as many keys with small writes.
 
 use super::{evict, usage};
 use crate::budget::Uncounted;
@@ -13,6 +14,10 @@ use std::time::Duration;
 
 /// The fraction of `maxmemory` that the data can lend.
 const LOAN_DIVISOR: u64 = 4;
+/// What the data lends in addition for each byte of a complete request, which is stored, batched and logged.
+const LOAN_PER_RECEIVED_BYTE: u64 = 4;
+/// The fraction of `maxmemory` that the data never lends.
+const RETAINED_DIVISOR: u64 = 4;
 /// How long a demand waits for other requests before keys are evicted for it, and before it is refused.
 const PATIENCE_US: u64 = 1_000_000;
 const DRAIN_US_MAX: u64 = 5_000_000;
@@ -28,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Clone, Copy, Debug)]
 pub struct Demand {
     bytes: usize,
+    /// The size of the request or transaction, if all of it has arrived.
+    received_bytes: usize,
     since_us: u64,
 }
 
@@ -78,7 +85,19 @@ impl Shortage {
 impl Demand {
     /// Starts to wait for `bytes`.
     pub fn new(bytes: usize) -> Demand {
-        Demand { bytes, since_us: monotonic_us() }
+        Demand::for_request(bytes, 0)
+    }
+
+    /// Starts to wait for `bytes` with which to run a complete request or transaction of `received_bytes`.
+    pub fn for_request(bytes: usize, received_bytes: usize) -> Demand {
+        Demand { bytes, received_bytes, since_us: monotonic_us() }
+    }
+
+    /// Returns the size below which the data lends nothing.
+    fn floor_bytes(&self, maxmemory: u64) -> u64 {
+        let loan_bytes =
+            maxmemory / LOAN_DIVISOR + LOAN_PER_RECEIVED_BYTE * self.received_bytes as u64;
+        maxmemory.saturating_sub(loan_bytes).max(maxmemory / RETAINED_DIVISOR)
     }
 
     /// Returns the demand of a request that has failed again, and now needs at least `bytes`.
@@ -112,7 +131,7 @@ impl Demand {
         let margin_bytes = levels.unit() / 4;
         memory.usage().confirm();
         let data_bytes = evict::excess(node, 0);
-        let floor_bytes = process.maxmemory_bytes() - process.maxmemory_bytes() / LOAN_DIVISOR;
+        let floor_bytes = self.floor_bytes(process.maxmemory_bytes());
         let lends = node.lends_memory();
         let needed_bytes = node.committed_bytes().saturating_add(self.bytes as u64);
         let shortage = Shortage {
@@ -205,6 +224,13 @@ mod tests {
     fn the_room_of_a_rerun_grows_up_to_its_limit() {
         for (bytes, expected) in [(40, Some(50)), (90, Some(100)), (100, None)] {
             assert_eq!(grow(bytes, 100), expected, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn only_received_bytes_lower_the_floor() {
+        for (received_bytes, expected) in [(0, 750), (100, 350), (125, 250), (900, 250)] {
+            assert_eq!(Demand::for_request(900, received_bytes).floor_bytes(1_000), expected);
         }
     }
 

@@ -9,6 +9,7 @@ use engine::budget::Uncounted;
 use engine::memory::demand::{Demand, Supply};
 use engine::memory::usage::growth_bytes;
 use engine::pipeline::PendingRequest;
+use spec::Flag;
 
 /// The capacity from which the growth of an input buffer is checked.
 const CHECKED_INPUT_BYTES: usize = 512 << 10;
@@ -25,6 +26,18 @@ impl Connection {
         self.input.capacity() >= CHECKED_INPUT_BYTES || self.awaits_argument(CHECKED_ARGUMENT_BYTES)
     }
 
+    /// Returns the size of the work that the next request of `len` bytes completes. An open transaction may never fit, so
+    /// it counts only with its EXEC.
+    fn received_bytes(&self, pending: &PendingRequest, len: usize) -> usize {
+        let is_exec =
+            pending.prepared.command.is_some_and(|command| command.flags.has(Flag::RunsQueued));
+        match &self.session.queue {
+            Some(queue) if is_exec => queue.len_bytes,
+            Some(_) => 0,
+            None => len,
+        }
+    }
+
     /// Records that the next request needs `bytes` of free memory.
     #[cold]
     pub(super) fn note_shortage(&mut self, node: &Node, pending: &PendingRequest, bytes: usize) {
@@ -32,7 +45,7 @@ impl Connection {
         let len = pending.end - self.consumed;
         let demand = match &self.deferred {
             Some(last) if last.number == number && last.len == len => last.demand.repeated(bytes),
-            _ => Demand::new(bytes),
+            _ => Demand::for_request(bytes, self.received_bytes(pending, len)),
         };
         let command = pending.prepared.command;
         self.deferred = Some(Box::new(DeferredRequest { demand, command, len, number }));

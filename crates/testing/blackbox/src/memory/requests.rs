@@ -4,6 +4,8 @@ use super::load::{Load, value};
 use super::stage::{Stage, key};
 use super::workloads::VALUE_BYTES;
 use harness::failure::Outcome;
+use std::panic::resume_unwind;
+use std::thread;
 
 /// The sizes of the requests, as percentages of the limit.
 const PERCENTS: [usize; 4] = [1, 3, 6, 10];
@@ -93,16 +95,41 @@ pub(super) fn atomic_writes(stage: &mut Stage<'_>) -> Outcome {
     const BYTES: usize = 100 * VALUE_BYTES;
     stage.fill(VALUE_BYTES)?;
     let mut load = Load::open(stage.port())?;
-    load.queue(&[b"MULTI"])?;
-    for number in 0..values_in(stage, 4) / 100 {
-        load.queue(&[b"SET", key(number).as_bytes(), value(number, BYTES)])?;
-    }
-    load.queue(&[b"EXEC"])?;
-    stage.attempt("transaction of 4%", &mut load)?;
     let script = b"for i = 1, #ARGV do redis.call('SET', 'argument:' .. i, ARGV[i]) end";
-    let mut words = vec![b"EVAL", &script[..], b"0"];
-    words.extend((0..values_in(stage, 2) / 100).map(|number| value(number, BYTES)));
-    attempt(stage, "script of 2%", &words)
+    for percent in PERCENTS {
+        let values = (0..values_in(stage, percent) / 100).map(|number| value(number, BYTES));
+        load.queue(&[b"MULTI"])?;
+        for (number, value) in values.clone().enumerate() {
+            load.queue(&[b"SET", key(number).as_bytes(), value])?;
+        }
+        load.queue(&[b"EXEC"])?;
+        stage.attempt(&format!("transaction of {percent}%"), &mut load)?;
+        let words: Vec<_> = [b"EVAL", &script[..], b"0"].into_iter().chain(values).collect();
+        attempt(stage, &format!("script of {percent}%"), &words)?;
+    }
+    Ok(())
+}
+
+/// 50 clients store values at the same time, which together take 20% of the limit.
+pub(super) fn many_writers(stage: &mut Stage<'_>) -> Outcome {
+    const CLIENTS: usize = 50;
+    stage.fill(VALUE_BYTES)?;
+    let text = value(0, VALUE_BYTES).repeat(values_in(stage, 20) / CLIENTS);
+    let port = stage.port();
+    let write = |client: usize| {
+        let mut load = Load::open(port)?;
+        (0..4).try_for_each(|_| {
+            load.queue(&[b"SET", format!("large:{client}").as_bytes(), &text])?;
+            load.finish()
+        })
+    };
+    thread::scope(|scope| {
+        let writers: Vec<_> =
+            (0..CLIENTS).map(|client| scope.spawn(move || write(client))).collect();
+        writers
+            .into_iter()
+            .try_for_each(|writer| writer.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 /// A script reads a part of a list, and returns it.
