@@ -27,6 +27,8 @@ pub enum Action {
     Disconnect(LinkId),
     /// Deliver a Pub/Sub message from another node to local subscribers.
     Publish(crate::wire::Publication),
+    /// Handle a step in moving subscribers, which the given node has sent.
+    Subscribers(base::NodeId, crate::wire::SubscriberMove),
     /// Log a line.
     Log(Level, String),
 }

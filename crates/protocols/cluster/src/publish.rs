@@ -2,7 +2,9 @@
 
 use crate::action::LinkId;
 use crate::machine::Cluster;
-use crate::wire::{Body, Message, Publication};
+use crate::node::Node;
+use crate::wire::{Body, Message, Publication, SubscriberMove};
+use base::NodeId;
 use std::sync::Arc;
 
 impl Cluster {
@@ -10,8 +12,7 @@ impl Cluster {
     pub fn publish(&mut self, publication: Publication) {
         let shard = self.my_primary().map_or(self.myself.id, |primary| primary.id);
         let is_sharded = publication.is_sharded;
-        let is_meant =
-            |peer: &&crate::node::Node| !is_sharded || peer.id == shard || peer.follows(shard);
+        let is_meant = |peer: &&Node| !is_sharded || peer.id == shard || peer.follows(shard);
         // A node that has connected back has already identified this node.
         let links: Vec<(LinkId, bool)> = (self.peers.values().filter(is_meant))
             .filter_map(|peer| Some((peer.outbound?, peer.knows_light && peer.inbound.is_some())))
@@ -31,5 +32,23 @@ impl Cluster {
             self.send_bytes(link, kind, Arc::clone(bytes));
         }
         self.finish();
+    }
+
+    /// Sends `step` to the connected Redoubt nodes that `is_recipient` selects, and returns those that have not failed. It arrives
+    /// after the messages that were published before.
+    pub fn send_subscriber_move(
+        &mut self,
+        step: SubscriberMove,
+        is_recipient: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
+        let is_redoubt = |link| self.links.get(&link).is_some_and(|link| link.is_redoubt);
+        let is_receiver =
+            |peer: &Node| is_recipient(peer.id) && peer.outbound.is_some_and(is_redoubt);
+        let running = self.peers.values().filter(|peer| is_receiver(peer) && !peer.has_failed());
+        let running = running.map(|peer| peer.id).collect();
+        let links = self.links_to(is_receiver);
+        self.send_to_all(&links, &Message::Full(Box::new(self.header()), Body::Subscribers(step)));
+        self.finish();
+        running
     }
 }

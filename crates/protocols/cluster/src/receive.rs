@@ -153,6 +153,7 @@ impl Cluster {
                 self.process_update(now, node, epoch, &slots);
             }
             Body::ManualFailoverStart => self.process_failover_start(now, id),
+            Body::Subscribers(step) => self.cause(Action::Subscribers(id, step)),
             Body::Module => {}
         }
     }

@@ -9,6 +9,7 @@
 //!             2214 extensions   2216 zeros   2246 other port   2248 bus port   2250 flags   2252 state
 //!             2253 message flags, 3 bytes   2256 body
 //!     light   0 "RCmb"   4 length   8 version, 1   10 zero   12 type | 0x8000   14 zero   16 body
+//!     module  as full, with 2256 module ID   2264 payload length   2268 module's type, 1 byte   2269 payload
 //!     brief   as light, with 14 gossip entries   16 baseline   20 offset   28 digest   36 replied   44 nodes   48 gossip
 //!
 //! Untrusted input never causes a panic. A message that cannot be parsed is skipped, and the reason is reported. Only a
@@ -46,6 +47,8 @@ const ADDRESS_BYTES: usize = 46;
 /// The maximum length of a name, as in DNS.
 const NAME_BYTES_MAX: usize = 255;
 const GOSSIP_BYTES: usize = 104;
+/// The module ID of [`Body::Subscribers`].
+const MODULE_ID: u64 = u64::from_be_bytes(*b"Redoubt\0");
 
 /// The sender's state, which is included in every full message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +152,17 @@ pub struct Publication {
     pub message: Vec<u8>,
 }
 
+/// A step in moving the subscribers of a node that shuts down. Specific to Redoubt. The text summarizes subscriptions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SubscriberMove {
+    /// The sender is about to disconnect these subscribers. The receiver must delay messages for them.
+    Leaving(Vec<u8>),
+    /// The reply to `Leaving`. It follows the last message that the sender has not delayed.
+    Delaying,
+    /// These subscribers now receive their messages from the sender.
+    Arrived(Vec<u8>),
+}
+
 /// The body of a full message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
@@ -181,6 +195,8 @@ pub enum Body {
     /// MFSTART: a replica requests that its primary pause writes for a manual failover. From the primary, it
     /// requests that the replica start one, which is specific to Redoubt.
     ManualFailoverStart,
+    /// A module message with Redoubt's own module ID, which Redis, Valkey and earlier releases ignore.
+    Subscribers(SubscriberMove),
     /// A message between modules, which Redoubt does not support.
     Module,
 }
@@ -211,7 +227,7 @@ impl Body {
             Body::Vote => 6,
             Body::Update { .. } => 7,
             Body::ManualFailoverStart => 8,
-            Body::Module => 9,
+            Body::Subscribers(_) | Body::Module => 9,
         }
     }
 }

@@ -92,6 +92,21 @@ impl GlobalLock {
         self.pause(|| ());
     }
 
+    /// Returns the threads that are inside. All others will see what the caller has stored before.
+    pub fn readers(&self) -> Readers {
+        fence(Ordering::SeqCst);
+        let mut readers = Readers((0..self.slots.len()).collect());
+        self.have_left(&mut readers);
+        readers
+    }
+
+    /// Like [`GlobalLock::wait_for_readers`], for a thread that polls instead of waiting. It keeps no thread out.
+    pub fn have_left(&self, readers: &mut Readers) -> bool {
+        let is_inside = |slot: &SlotState| slot.inside.load(Ordering::Acquire);
+        readers.0.retain(|&index| self.slots.get(index).is_some_and(is_inside));
+        readers.0.is_empty()
+    }
+
     /// Runs `action` while no thread is inside, even if the lock is reserved. The script that has reserved it may be
     /// between two of its commands.
     pub fn pause<T>(&self, action: impl FnOnce() -> T) -> T {
@@ -126,6 +141,10 @@ impl GlobalLock {
         }
     }
 }
+
+/// The reader slots that have not been seen outside since [`GlobalLock::readers`].
+#[derive(Debug)]
+pub struct Readers(Vec<usize>);
 
 /// One thread's reader slot in the global keyspace lock.
 #[derive(Debug)]

@@ -37,7 +37,7 @@ pub use cold::{ColdValue, ValueDecoder};
 pub use db::Db;
 pub use db_id::{DbId, DbKind, DbLayout, DbOwner, first_stage};
 pub use expiry::ExpiredItem;
-pub use global_lock::{Exclusive, GlobalLock, ReaderSlot, Reservation};
+pub use global_lock::{Exclusive, GlobalLock, ReaderSlot, Readers, Reservation};
 pub use keyspace::Keyspace;
 pub use lockset::LockSet;
 pub use observer::KeyObserver;

@@ -426,6 +426,7 @@ impl Net {
                 }
                 Action::Disconnect(link) => self.close(End { host, link }),
                 Action::Publish(publication) => entry.published.push(publication),
+                Action::Subscribers(..) => {}
                 Action::Log(_, text) => entry.log.push(format!("{now} {text}")),
             }
         }

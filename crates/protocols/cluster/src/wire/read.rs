@@ -2,8 +2,9 @@
 
 use super::{
     ADDRESS_BYTES, Address, Body, Brief, Dialect, Extension, Flags, GOSSIP_BYTES, Gossip,
-    HEADER_BYTES, Header, Heartbeat, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Message,
-    MessageFlags, NAME_BYTES_MAX, Publication, SIGNATURE, Summary, VERSION,
+    HEADER_BYTES, Header, Heartbeat, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, MODULE_ID,
+    Message, MessageFlags, NAME_BYTES_MAX, Publication, SIGNATURE, SubscriberMove, Summary,
+    VERSION,
 };
 use crate::slots::{SET_BYTES, SlotSet};
 use base::id::ID_LEN;
@@ -124,10 +125,7 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
             Body::Update { node: input.id()?, epoch, slots: input.slots()? }
         }
         8 => Body::ManualFailoverStart,
-        9 => {
-            input.rest();
-            Body::Module
-        }
+        9 => subscriber_move(Input::new(input.rest())).map_or(Body::Module, Body::Subscribers),
         _ => return None,
     };
     Some(Message::Full(Box::new(header), body))
@@ -159,6 +157,20 @@ fn publication(input: &mut Input<'_>, kind: u16) -> Option<Publication> {
     let message = usize::try_from(input.u32()?).ok()?;
     let channel = input.take(channel)?.to_vec();
     Some(Publication { is_sharded, channel, message: input.take(message)?.to_vec() })
+}
+
+/// Returns `None` for the message of a module, and for a type that a later release has added.
+fn subscriber_move(mut input: Input<'_>) -> Option<SubscriberMove> {
+    input.u64().filter(|&module| module == MODULE_ID)?;
+    let len = usize::try_from(input.u32()?).ok()?;
+    let [kind] = input.array()?;
+    let summary = input.take(len)?.to_vec();
+    match kind {
+        0 => Some(SubscriberMove::Leaving(summary)),
+        1 => Some(SubscriberMove::Delaying),
+        2 => Some(SubscriberMove::Arrived(summary)),
+        _ => None,
+    }
 }
 
 /// A cursor that consumes bytes from the front of a slice.

@@ -145,6 +145,12 @@ fn bodies() -> impl Strategy<Value = Body> {
             slots: SlotSet::all()
         }),
         Just(Body::ManualFailoverStart),
+        prop_oneof![
+            any::<Vec<u8>>().prop_map(SubscriberMove::Leaving),
+            Just(SubscriberMove::Delaying),
+            any::<Vec<u8>>().prop_map(SubscriberMove::Arrived),
+        ]
+        .prop_map(Body::Subscribers),
     ]
 }
 

@@ -1,8 +1,8 @@
 //! Encoding of bus messages.
 
 use super::{
-    ADDRESS_BYTES, Body, Brief, Gossip, HEADER_BYTES, Header, LIGHT, LIGHT_HEADER_BYTES, Message,
-    Publication, SIGNATURE, VERSION,
+    ADDRESS_BYTES, Body, Brief, Gossip, HEADER_BYTES, Header, LIGHT, LIGHT_HEADER_BYTES, MODULE_ID,
+    Message, Publication, SIGNATURE, SubscriberMove, VERSION,
 };
 use base::NodeId;
 
@@ -100,6 +100,7 @@ impl Body {
                 id(out, node);
                 out.extend_from_slice(&slots.to_bytes());
             }
+            Body::Subscribers(step) => step.write(out),
             Body::VoteRequest | Body::Vote | Body::ManualFailoverStart | Body::Module => {}
         }
     }
@@ -125,6 +126,20 @@ impl Publication {
         }
         out.extend(&self.channel);
         out.extend(&self.message);
+    }
+}
+
+impl SubscriberMove {
+    fn write(&self, out: &mut Vec<u8>) {
+        let (kind, summary): (u8, &[u8]) = match self {
+            SubscriberMove::Leaving(summary) => (0, summary),
+            SubscriberMove::Delaying => (1, &[]),
+            SubscriberMove::Arrived(summary) => (2, summary),
+        };
+        out.extend(MODULE_ID.to_be_bytes());
+        out.extend(u32::try_from(summary.len()).unwrap_or(u32::MAX).to_be_bytes());
+        out.push(kind);
+        out.extend(summary);
     }
 }
 

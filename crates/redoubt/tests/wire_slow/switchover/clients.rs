@@ -1,7 +1,7 @@
 //! Publishers, subscribers and readers during a switchover, and reads after forwarded writes.
 
 use super::{INCREMENT, reconfigure, rest, switch_over};
-use crate::support::cluster::cluster;
+use crate::support::cluster::{cluster, sharded};
 use crate::support::failover::{SCALE, pair, pose_as_sentinel, role};
 use crate::support::server::{Client, Server, ask, request, wait_until};
 use std::net::TcpStream;
@@ -90,6 +90,32 @@ fn without_sentinels_a_publisher_stays_and_reaches_all_subscribers() {
         assert_eq!([(); 3].map(|()| next_message(subscriber)), ["a", "b", "c"]);
     }
     assert!(ask(&mut publisher, "set k w").starts_with("READONLY"));
+}
+
+#[test]
+fn all_nodes_delay_messages_for_the_subscribers_of_a_node_that_shuts_down() {
+    for (leaving, command) in [(0, "shutdown failover"), (3, "shutdown")] {
+        let mut nodes = sharded(&[&[0, 3], &[1, 4], &[2]], &["--debug-switchover-scale", "1000"]);
+        let mut old = nodes.remove(leaving).server;
+        let mut subscribers = ["subscribe room", "psubscribe r*"].map(|line| connect(&old, line));
+        nodes[1].ask("publish room before");
+        old.connect().send(format!("{command}\r\n").as_bytes());
+        for subscriber in &mut subscribers {
+            assert_eq!(next_message(subscriber), "before");
+            assert_eq!(rest(subscriber), "");
+        }
+        assert_eq!(old.code(), Some(0));
+        let mut publishers: Vec<_> = nodes.iter().map(|node| node.server.connect()).collect();
+        for (publisher, node) in publishers.iter_mut().zip(&nodes) {
+            publisher.send(b"PUBLISH room after\r\n");
+            node.server.wait_for_parked(1);
+        }
+        let subscribers = [(1, "subscribe room"), (2, "psubscribe r*")]
+            .map(|(at, line)| connect(&nodes[at].server, line));
+        for mut subscriber in subscribers {
+            assert_eq!([(); 4].map(|()| next_message(&mut subscriber)), ["after"; 4], "{command}");
+        }
+    }
 }
 
 #[test]

@@ -54,6 +54,12 @@ fn is_client(subscriber: &Subscriber) -> bool {
     subscriber.audience != Audience::Mirror
 }
 
+/// Returns whether a channel or pattern is for the messages of one node, which are never delayed: those of its sentinels, its
+/// keyspace notifications and its invalidations.
+fn is_node_channel(name: &[u8]) -> bool {
+    name == HELLO_CHANNEL.as_bytes() || name.starts_with(b"__key") || name.starts_with(b"__redis__")
+}
+
 /// Selects the receivers of a message that stays in its shard.
 fn of_shard(is_primary: bool) -> impl Fn(&Subscriber) -> bool + Copy {
     move |subscriber| is_primary || subscriber.audience == Audience::Client
@@ -131,29 +137,35 @@ impl PubSub {
         }
         session.subscriptions.len_bytes += name_bytes(name.len());
         let subscriber = Subscriber::new(&session.info, session.info.loop_index());
+        let is_mirror = !is_client(&subscriber);
         self.registry.lock().add(kind, name, subscriber);
         self.subscribers.fetch_add(1, Ordering::AcqRel);
-        self.resubscriptions.note(name, kind == Kind::Pattern);
+        if !is_mirror {
+            self.resubscriptions.note(name, kind == Kind::Pattern);
+        }
         note(session);
         true
     }
 
-    /// Returns the subscriptions that this node expects after a switchover.
+    /// Returns the subscriptions that this node expects after a switchover or a shutdown.
     pub fn resubscriptions(&self) -> &Resubscriptions {
         &self.resubscriptions
     }
 
-    /// Summarizes the subscriptions that a switchover moves. Those of sentinels stay. O(channels + patterns).
-    pub(crate) fn summary(&self) -> Summary {
+    /// Summarizes the subscriptions that a switchover or a shutdown moves. Those of mirrors do not move. O(subscriptions).
+    pub fn summary(&self) -> Summary {
         let registry = self.registry.lock();
+        let clients = |list: &[Subscriber]| list.iter().filter(|one| is_client(one)).count();
         let mut summary = Summary::default();
         for (name, list) in registry.channels.iter().chain(&registry.shards) {
-            if &**name != HELLO_CHANNEL.as_bytes() {
-                summary.add(name, false, list.len());
+            if !is_node_channel(name) {
+                summary.add(name, false, clients(list));
             }
         }
         for (pattern, list) in &registry.patterns {
-            summary.add(pattern, true, list.len());
+            if !is_node_channel(pattern) {
+                summary.add(pattern, true, clients(list));
+            }
         }
         summary
     }

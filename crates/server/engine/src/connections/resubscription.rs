@@ -1,4 +1,4 @@
-//! The subscriptions that a new primary expects after a switchover.
+//! The subscriptions that a node expects after a switchover, or after the shutdown of another cluster node.
 //!
 //! A subscriber of the old primary is disconnected, and would miss every message until it has subscribed on the new one. So
 //! the old primary ends its log with a summary of its subscriptions, and the new one delays messages until those exist again.
@@ -9,6 +9,9 @@
 //! ```
 //!
 //! Redis, Valkey and earlier releases ignore the argument. A bucket is the hash slot of a name, which limits the size.
+//!
+//! In a cluster, subscribers are disconnected only by a shutdown, and can reconnect to any node. So all nodes delay their
+//! messages, and exchange the summaries over the bus (`server/src/cluster/subscribers.rs`).
 
 use base::Millis;
 use base::lock::{Mutex, Rank};
@@ -26,28 +29,48 @@ const DELAY_MAX: Millis = Millis(1_500);
 
 /// The number of subscriptions in each bucket that has any.
 #[derive(Debug, Default)]
-pub(crate) struct Summary(BTreeMap<u16, usize>);
+pub struct Summary(BTreeMap<u16, usize>);
 
-/// The subscriptions that have yet to move to this node.
+/// The subscriptions that have yet to move.
 #[derive(Debug)]
-pub struct Resubscriptions(Mutex<State>);
+pub struct Resubscriptions {
+    state: Mutex<State>,
+    /// The expected subscriptions that were made on this node, until the other nodes of a cluster are notified.
+    arrivals: Mutex<Summary>,
+}
 
 #[derive(Debug)]
 enum State {
     None,
     /// This replica has received a summary at this monotonic time.
     Announced(Summary, Millis),
-    /// This node was promoted at this monotonic time.
+    /// Messages have been delayed since this monotonic time.
     Awaited(Summary, Millis),
 }
 
 impl Summary {
     pub(super) fn add(&mut self, name: &[u8], is_pattern: bool, count: usize) {
-        *self.0.entry(bucket(name, is_pattern)).or_default() += count;
+        self.add_to(bucket(name, is_pattern), count);
     }
 
-    /// Returns the argument for the log, or `None` if there are no subscriptions.
-    pub(crate) fn encode(&self) -> Option<String> {
+    fn add_to(&mut self, bucket: u16, count: usize) {
+        if count > 0 {
+            let total = self.0.entry(bucket).or_default();
+            *total = total.saturating_add(count);
+        }
+    }
+
+    /// Removes up to `count` subscriptions from a bucket, and returns whether it had any.
+    fn remove(&mut self, bucket: u16, count: usize) -> bool {
+        let Some(before) = self.0.remove(&bucket) else { return false };
+        if before > count {
+            self.0.insert(bucket, before - count);
+        }
+        true
+    }
+
+    /// Returns the text for the log or the bus, or `None` if there are no subscriptions.
+    pub fn encode(&self) -> Option<String> {
         let mut text = PREFIX.to_owned();
         for (bucket, count) in &self.0 {
             // Writing to a string cannot fail.
@@ -56,7 +79,8 @@ impl Summary {
         (!self.0.is_empty()).then_some(text)
     }
 
-    fn parse(argument: &[u8]) -> Option<Summary> {
+    /// Parses the result of [`Summary::encode`].
+    pub fn parse(argument: &[u8]) -> Option<Summary> {
         let entries = str::from_utf8(argument).ok()?.strip_prefix(PREFIX)?;
         let mut summary = Summary::default();
         for entry in entries.split_ascii_whitespace() {
@@ -69,7 +93,10 @@ impl Summary {
 
 impl Default for Resubscriptions {
     fn default() -> Resubscriptions {
-        Resubscriptions(Mutex::new(Rank::Leaf, State::None))
+        Resubscriptions {
+            state: Mutex::new(Rank::Leaf, State::None),
+            arrivals: Mutex::new(Rank::Leaf, Summary::default()),
+        }
     }
 }
 
@@ -77,15 +104,25 @@ impl Resubscriptions {
     /// Records the argument of a `REPLCONF GETACK` from the primary, if it is a summary. Returns whether it is.
     pub fn accept_summary(&self, argument: &[u8], now: Millis) -> bool {
         let Some(summary) = Summary::parse(argument) else { return false };
-        *self.0.lock() = State::Announced(summary, now);
+        *self.state.lock() = State::Announced(summary, now);
         true
     }
 
-    /// Returns whether this primary still waits for a subscription. The first call after a promotion starts the wait.
+    /// Starts to wait for the subscriptions of `summary`, in addition to those that are still missing.
+    pub(crate) fn expect(&self, mut summary: Summary, now: Millis) {
+        let mut state = self.state.lock();
+        if let State::Awaited(missing, _) = &*state {
+            missing.0.iter().for_each(|(&bucket, &count)| summary.add_to(bucket, count));
+        }
+        *state = State::Awaited(summary, now);
+    }
+
+    /// Returns whether this node still waits for a subscription. The first call after a promotion starts the wait.
     /// Tests extend it by the factor `scale`.
-    pub(crate) fn advance(&self, now: Millis, scale: u64) -> bool {
-        let mut state = self.0.lock();
+    pub(crate) fn advance(&self, now: Millis, scale: u64, is_primary: bool) -> bool {
+        let mut state = self.state.lock();
         *state = match std::mem::replace(&mut *state, State::None) {
+            announced @ State::Announced(..) if !is_primary => announced,
             State::Announced(summary, at) if now.since(at).0 < SUMMARY_AGE_MAX.0 * scale => {
                 State::Awaited(summary, now)
             }
@@ -101,17 +138,32 @@ impl Resubscriptions {
 
     /// Counts a subscription that already receives messages.
     pub(super) fn note(&self, name: &[u8], is_pattern: bool) {
-        if let State::Awaited(Summary(missing), _) = &mut *self.0.lock() {
-            let bucket = bucket(name, is_pattern);
-            if let Some(count @ 2..) = missing.remove(&bucket) {
-                missing.insert(bucket, count - 1);
+        let was_missing = match &mut *self.state.lock() {
+            State::Awaited(missing, _) => missing.remove(bucket(name, is_pattern), 1),
+            State::None | State::Announced(..) => false,
+        };
+        if was_missing {
+            self.arrivals.lock().add(name, is_pattern, 1);
+        }
+    }
+
+    /// Counts the subscriptions that have arrived on another node.
+    pub fn note_remote(&self, arrivals: &Summary) {
+        if let State::Awaited(missing, _) = &mut *self.state.lock() {
+            for (&bucket, &count) in &arrivals.0 {
+                missing.remove(bucket, count);
             }
         }
     }
 
+    /// Returns the expected subscriptions that have arrived on this node since the last call.
+    pub fn take_arrivals(&self) -> Summary {
+        std::mem::take(&mut self.arrivals.lock())
+    }
+
     /// Returns whether a missing subscription may match `channel`. Any may match an unknown channel.
-    pub(crate) fn may_match(&self, channel: Option<&[u8]>) -> bool {
-        let state = self.0.lock();
+    pub fn may_match(&self, channel: Option<&[u8]>) -> bool {
+        let state = self.state.lock();
         let State::Awaited(Summary(missing), _) = &*state else { return false };
         let Some(channel) = channel else { return !missing.is_empty() };
         missing.contains_key(&bucket(channel, false)) || missing.range(PATTERNS..).next().is_some()

@@ -4,7 +4,7 @@ use super::part::{Destination, LinkKind, Needs, Part, Route, Shape};
 use crate::args::Request;
 use crate::command::CommandEntry;
 use crate::connections::client::ClientFlag;
-use crate::gates::Admission;
+use crate::gates::{self, Admission, publishers};
 use spec::{Flag, Forwarding, KeyFlag};
 
 /// Returns the part that runs a command, or a transaction with all its queued commands, on `destination`.
@@ -25,10 +25,13 @@ pub(super) fn route(case: &Admission<'_>, destination: Destination) -> Route {
         command.flags.has(Flag::Write) || command.flags.has(Flag::MayReplicate)
     };
     let restriction = !session.info.login.is_free() && needs_remote_checks(case);
+    // The other node delays a message too, which must not delay the requests of other clients.
+    let is_delayed =
+        node.active_gates() & gates::RESUBSCRIBING != 0 && publishers::may_publish(case);
     let route = Route {
         writes: may_write(command),
         needs: Needs { restriction, ..Needs::default() },
-        ..Route::new(destination, LinkKind::Shared)
+        ..Route::new(destination, if is_delayed { LinkKind::Private } else { LinkKind::Shared })
     };
     if command.flags.has(Flag::RunsQueued) {
         let queued = || node.queued_commands(session, command);

@@ -5,6 +5,7 @@ use super::failover;
 use super::pause::Extent;
 use super::replication::{Link, ReplicaRow};
 use super::state::{Control, Duty, State};
+use crate::connections::resubscription::Summary;
 use crate::gates::{self, when};
 use crate::node::Node;
 use base::Millis;
@@ -27,7 +28,13 @@ impl Node {
             Some(Extent::Writes) => gates::PAUSED_WRITES,
             Some(Extent::All) => gates::PAUSED,
         };
+        let awaits_subscribers = self.connections().pubsub().resubscriptions().advance(
+            now,
+            self.settings().debug_switchover_scale.count(),
+            matches!(state.duty, Duty::Primary),
+        );
         of_duty & !when(role.pause.is_failing_over(), undecided)
+            | when(awaits_subscribers, gates::RESUBSCRIBING)
             | self.control_gates(&state)
             | of_pause
     }
@@ -36,13 +43,9 @@ impl Node {
         let (role, settings, failure) = (self.role(), self.settings(), self.data().failure());
         let has_few_replicas = settings.min_replicas_max_lag.get() > 0
             && (role.replication.good_replicas() as u64) < settings.min_replicas_to_write.count();
-        let resubscriptions = self.connections().pubsub().resubscriptions();
-        let awaits_subscribers =
-            resubscriptions.advance(now, settings.debug_switchover_scale.count());
         when(self.has_snapshot_error(), gates::DISK)
             | when(self.persistence().append_only().refuses(), gates::FILE)
             | when(has_few_replicas, gates::FEW_REPLICAS)
-            | when(awaits_subscribers, gates::RESUBSCRIBING)
             | when(
                 failure.has_failed(),
                 gates::FAILED | when(failure.has_resigned(), gates::RESIGNED),
@@ -128,6 +131,12 @@ impl Node {
         if is_paused {
             self.link_standby(exclusive, None);
         }
+        self.derive_gates();
+    }
+
+    /// Delays the messages for subscribers that are about to be disconnected. Commands that are running may still publish one.
+    pub fn await_subscribers(&self, summary: Summary) {
+        self.connections().pubsub().resubscriptions().expect(summary, base::clock::monotonic());
         self.derive_gates();
     }
 

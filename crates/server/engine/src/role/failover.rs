@@ -132,7 +132,7 @@ fn assign(node: &Node, exclusive: &Exclusive<'_>, primary: Option<base::HostPort
 }
 
 /// Logs the [subscriptions](crate::connections::resubscription) that the next primary should wait for. Without sentinels or
-/// voters, and in a cluster, subscribers stay connected and continue to receive messages.
+/// voters, and in a cluster, a switchover leaves subscribers connected, and they continue to receive messages.
 pub(super) fn announce_subscriptions(node: &Node, _exclusive: &Exclusive<'_>) {
     let disconnects = !node.data().slots().is_on() && (is_watched(node) || node.role().is_voter());
     if disconnects

@@ -68,7 +68,6 @@ impl Node {
     pub fn is_paused(&self, now: Millis) -> bool {
         let is_fenced = self.active_gates() & gates::FENCED != 0;
         self.role().pause.is_running(now)
-            || self.active_gates() & gates::RESUBSCRIBING != 0
             || self.awaits_election(now)
             || is_fenced && self.role().fence.has_lease_ended(now)
     }

@@ -183,6 +183,7 @@ impl LoopState<'_> {
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
             let is_pausing = self.node.is_paused(self.now)
+                || self.node.active_gates() & engine::gates::RESUBSCRIBING != 0
                 || self.node.role().is_replica()
                 || self.node.is_full()
                 || self.node.memory().process().is_full()

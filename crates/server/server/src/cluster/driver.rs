@@ -4,6 +4,7 @@ use super::links::Links;
 use super::movers::Movers;
 use super::shared::Shared;
 use super::slot_keys::SlotKeys;
+use super::subscribers::{self, SubscriberMoves};
 use super::{Counts, unsaved};
 use ::cluster::{Action, CommandOutput, Level};
 use base::{Millis, Offset, clock};
@@ -27,7 +28,9 @@ const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
 pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: WatchSet) {
     let (links, keys) = (Links::new(shared, sockets), SlotKeys::new(shared));
     let movers = Movers::new(shared);
-    let mut driver = Driver { shared, listeners, links, keys, movers, has_pending_role: false };
+    let subscribers = SubscriberMoves::default();
+    let mut driver =
+        Driver { shared, listeners, links, keys, movers, subscribers, has_pending_role: false };
     while !shared.stopping.load(Ordering::Acquire) {
         if is_hung_primary(&shared.node) {
             // The other nodes detect a failure only by the lack of messages.
@@ -36,6 +39,7 @@ pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: Watch
             driver.run_once();
         }
     }
+    driver.publish();
     let mut machine = shared.machine.lock();
     let now = shared.learn(&mut machine);
     machine.handle_stopping(now);
@@ -58,6 +62,7 @@ struct Driver<'s> {
     links: Links<'s>,
     keys: SlotKeys,
     movers: Movers,
+    subscribers: SubscriberMoves,
     /// The server has not yet applied the role and routes that the state machine requires.
     has_pending_role: bool,
 }
@@ -82,6 +87,7 @@ impl Driver<'_> {
             self.movers.yield_slots(now);
         }
         self.publish();
+        subscribers::report_arrivals(self.shared);
         self.try_apply_role();
         // The fence must not be lifted before the routes of a primary that is down or demoted are applied.
         self.perform();
@@ -132,7 +138,8 @@ impl Driver<'_> {
         }
     }
 
-    fn publish(&self) {
+    fn publish(&mut self) {
+        self.subscribers.poll_publishers(self.shared);
         let (mut queue, mut waiting) = (self.shared.publications.lock(), Vec::new());
         while let Some((hold, _)) = queue.front() {
             match hold.map_or(Release::Send, |hold| self.shared.node.check_message(hold)) {
@@ -143,12 +150,16 @@ impl Driver<'_> {
                 Release::Drop => drop(queue.pop_front()),
             }
         }
+        let is_complete = queue.is_empty();
         drop(queue);
         if !waiting.is_empty() {
             let mut machine = self.shared.machine.lock();
             for publication in waiting {
                 machine.publish(publication);
             }
+        }
+        if is_complete {
+            self.subscribers.reply(self.shared);
         }
     }
 
@@ -174,6 +185,9 @@ impl Driver<'_> {
                     } else {
                         node.connections().publish(channel, message);
                     }
+                }
+                Action::Subscribers(from, step) => {
+                    self.subscribers.handle(self.shared, from, &step)
                 }
                 Action::Log(level, text) => log(level, &text),
             }
@@ -201,7 +215,9 @@ impl Driver<'_> {
     fn wait(&mut self) {
         let now = clock::monotonic();
         let due = self.shared.machine.lock().poll_timeout();
-        let is_polling = self.has_pending_role || !self.shared.publications.lock().is_empty();
+        let is_polling = self.has_pending_role
+            || !self.shared.publications.lock().is_empty()
+            || subscribers::awaits_subscribers(self.shared);
         let longest = if is_polling { PENDING_ROLE_SLEEP_MAX } else { SLEEP_MAX };
         let sleep = due.since(now).min(longest);
 

@@ -26,6 +26,7 @@ mod settings;
 mod shared;
 mod slot_keys;
 mod standby;
+mod subscribers;
 mod syncslots;
 
 use ::cluster::wire::Publication;
@@ -128,6 +129,7 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         config_file: Mutex::new(Rank::ClusterFile, config_file),
         machine: Mutex::new(Rank::Cluster, machine),
         publications: Mutex::new(Rank::Mailbox, VecDeque::new()),
+        departure: Mutex::new(Rank::Leaf, None),
         unanswered: Mutex::new(Rank::Mailbox, Vec::new()),
         history_before: Mutex::new(Rank::Leaf, history),
         import_threads: Mutex::new(Rank::Leaf, syncslots::Threads::default()),

@@ -4,8 +4,8 @@ use super::config_file::ConfigFile;
 use super::syncslots;
 use ::cluster::wire::Publication;
 use ::cluster::{Cluster, CommandOutput};
-use base::RunId;
 use base::lock::Mutex;
+use base::{NodeId, RunId};
 use engine::Node;
 use engine::connections::blocking::Waiter;
 use net::wake::Wake;
@@ -20,6 +20,8 @@ pub(super) struct Shared {
     pub(super) machine: Mutex<Cluster>,
     /// Messages for the other nodes, each with the commit that it waits for.
     pub(super) publications: Mutex<VecDeque<(Option<engine::role::barrier::Hold>, Publication)>>,
+    /// During a shutdown, the nodes that do not yet delay the messages for this node's subscribers.
+    pub(super) departure: Mutex<Option<Vec<NodeId>>>,
     /// Clients whose commands changed the cluster state, with their pending replies.
     pub(super) unanswered: Mutex<Vec<(Arc<Waiter>, CommandOutput)>>,
     /// The replication ID at the last role change.

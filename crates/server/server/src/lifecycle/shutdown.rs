@@ -4,8 +4,10 @@ use crate::{cluster, sentinel};
 use base::Millis;
 use engine::Node;
 use engine::changes::ChangeListener;
+use engine::connections::client::{Class, ClientFlag};
 use engine::connections::mailbox::Message;
 use engine::debug_switches::DebugSwitch;
+use engine::role::failover::scaled;
 use engine::services::ShutdownRequest;
 use persist::append_only::{self, WriterError};
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use std::time::Duration;
 
 /// Polling interval during shutdown, in milliseconds.
 const POLL_INTERVAL_MS: u64 = 10;
-/// Time allowed for clients to receive their last replies after a switchover.
+/// Time allowed for clients to receive their last replies and messages.
 const DRAIN_TIMEOUT: Millis = Millis(500);
 
 /// Tracks shutdown requests by sequence number, and which of them were aborted (SHUTDOWN ABORT).
@@ -93,9 +95,37 @@ fn disconnect_forwarded_clients(node: &Node) {
     {
         client.mark_leaving();
     }
+    wait_until(DRAIN_TIMEOUT, || have_clients_left(node));
+}
+
+/// Disconnects the subscribers of a cluster node, once all nodes delay their messages until they have reconnected.
+pub(crate) fn release_subscribers(node: &Node, cluster: &cluster::Handle) {
+    // The replicas have caught up, and nothing waits for them again.
+    node.pause_for_shutdown(true);
+    if node.settings().shutdown_timeout.get() == 0 || !cluster.announce_departure() {
+        return;
+    }
+    let timeout = scaled(node, DRAIN_TIMEOUT);
+    // Earlier releases do not confirm.
+    wait_until(timeout, || cluster.is_departure_confirmed());
+    for client in node.connections().clients().all() {
+        // The other nodes would reopen their mirrors, and disconnect their own subscribers because of the gap.
+        if client.class() == Class::PubSub && !client.has(ClientFlag::Forwarder) {
+            client.mark_leaving();
+            node.close_subscriber(&client);
+        }
+    }
+    wait_until(timeout, || have_clients_left(node));
+}
+
+fn have_clients_left(node: &Node) -> bool {
+    !node.connections().clients().all().iter().any(|client| client.is_leaving())
+}
+
+/// Waits until `is_done` returns true, for at most `timeout`.
+fn wait_until(timeout: Millis, is_done: impl Fn() -> bool) {
     let began = base::clock::monotonic();
-    let are_there = || node.connections().clients().all().iter().any(|client| client.is_leaving());
-    while are_there() && base::clock::monotonic().since(began) < DRAIN_TIMEOUT {
+    while !is_done() && base::clock::monotonic().since(began) < timeout {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
 }

@@ -421,6 +421,9 @@ fn serve(running: &mut RunningServer) {
         drop(busy);
         if may_end {
             running.supervisor.stopping();
+            if let Some(cluster) = cluster.filter(|_| !request.now) {
+                shutdown::release_subscribers(&running.node, cluster);
+            }
             // Stop the sentinel before the sockets close, so that this shutdown does not make it report
             // instances as down.
             if let Some(sentinel) = running.sentinel.take() {

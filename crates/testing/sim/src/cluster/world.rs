@@ -457,7 +457,7 @@ impl World {
                     }
                 }
                 Action::Disconnect(link) => self.close(End { host, link }),
-                Action::Publish(_) => {}
+                Action::Publish(_) | Action::Subscribers(..) => {}
                 Action::Log(_, text) => self.trace.note(now, format_args!("{host}: {text}")),
             }
         }
