@@ -2,6 +2,7 @@
 
 use crate::support::lossless::{bootstrap, group, restart, say, start};
 use crate::support::server::{Server, wait_until};
+use std::fs;
 
 const DUAL_CHANNEL: [&str; 2] = ["--dual-channel-replication-enabled", "yes"];
 
@@ -36,6 +37,29 @@ fn replicas_and_logins_wait_for_the_commit() {
     cache.expect(b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n");
     wait_for_value(&streaming, "new");
     wait_for_value(&syncing, "new");
+}
+
+#[test]
+fn snapshots_wait_for_the_commit() {
+    let servers = group(3);
+    let saved_value = || {
+        let dir = tempfile::tempdir().unwrap();
+        fs::copy(servers[0].dir.path().join("dump.rdb"), dir.path().join("dump.rdb")).unwrap();
+        say(&Server::start_in(dir, &["--appendonly", "no"]).unwrap(), "get k")
+    };
+    assert_eq!(say(&servers[0], "set k old"), "OK");
+    servers.iter().for_each(|voter| assert_eq!(say(voter, "save"), "OK"));
+    servers[1..].iter().for_each(Server::freeze);
+    let mut writer = servers[0].connect();
+    writer.send(format!("multi\r\nset k new\r\nset padding {:0>100}\r\nexec\r\n", 0).as_bytes());
+    servers[0].wait_for_info_that("lossless_uncommitted_bytes", |bytes| bytes > 100);
+    assert!(say(&servers[0], "save").contains("has not committed the data"));
+    say(&servers[0], "bgsave");
+    servers[0].wait_for_log("Background saving aborted");
+    assert_eq!(saved_value(), "old");
+    servers[1..].iter().for_each(|voter| voter.signal("CONT"));
+    servers[0].wait_for_log("Background saving terminated with success");
+    assert_eq!(saved_value(), "new");
 }
 
 #[test]

@@ -86,8 +86,9 @@ fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 /// aborted save is still running, the new one is scheduled to follow it. A disk failure does not undo the flush.
 fn save(cx: &mut Context<'_>) {
     let is_running = cx.node.persistence().saves().is_running();
-    // The recorded deletions enter the journal, which is part of the snapshot, only when the command ends.
-    match cx.exclusive.filter(|_| !is_running && !cx.node.records_changes()) {
+    // Only when the command ends do its deletions enter the journal, which is part of the snapshot, or can they be committed.
+    let is_pending = cx.node.records_changes() || cx.node.role().is_voter();
+    match cx.exclusive.filter(|_| !is_running && !is_pending) {
         Some(exclusive) => {
             if save_now(cx.node, exclusive).is_ok() {
                 // Include the flush itself, which is counted when the command finishes.

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// The interval at which a thread that waits for the barrier checks it.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How long a snapshot waits for the commit of its point. The commit may depend on a voter that needs this scan or the next.
+const SNAPSHOT_WAIT_MAX: Millis = Millis(3_000);
 
 impl Node {
     /// Returns whether the watermarks hold a reply for `offset` at the monotonic time `now`.
@@ -100,6 +102,22 @@ impl Node {
             Release::Drop
         } else {
             Release::Send
+        }
+    }
+
+    /// Blocks until the group has committed the point of a snapshot, which [`Node::hold_for_message`] has returned. Returns false
+    /// if that takes too long, or once `is_needed` returns false.
+    pub fn await_snapshot_commit(&self, hold: Hold, is_needed: impl Fn() -> bool) -> bool {
+        self.flush_log();
+        let deadline = clock::monotonic() + SNAPSHOT_WAIT_MAX;
+        loop {
+            match self.check_message(hold) {
+                Release::Send => return true,
+                Release::Wait if is_needed() && clock::monotonic() < deadline => {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+                Release::Wait | Release::Drop => return false,
+            }
         }
     }
 

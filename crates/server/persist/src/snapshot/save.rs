@@ -1,4 +1,6 @@
 //! Saves snapshots to disk for SAVE, BGSAVE, save rules and shutdown.
+//!
+//! Scripts copy the file as a backup, so a running voter of a lossless group saves only committed writes.
 
 use super::{SnapshotPoint, catch};
 use crate::inventory;
@@ -6,7 +8,9 @@ use base::thread::OnPanic;
 use conf::{RdbFormat, Settings};
 use engine::Node;
 use engine::persistence::saves::SaveOutcome;
+use engine::role::barrier::Hold;
 use engine::services::DataFiles;
+use keyspace::SnapshotScan;
 use rdb::Dialect;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -112,18 +116,43 @@ fn store(
     saved.map(drop)
 }
 
-fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb::SaveError> {
+/// Waits until `hold` is committed. Otherwise, the save counts as aborted, and one in the background is scheduled again.
+fn await_commit(
+    node: &Node,
+    hold: Option<Hold>,
+    scan: &SnapshotScan,
+    mode: SaveMode,
+) -> Result<(), rdb::SaveError> {
+    if hold.is_none_or(|hold| node.await_snapshot_commit(hold, || !scan.is_aborted())) {
+        return Ok(());
+    }
+    if mode == SaveMode::Background && !scan.is_aborted() {
+        node.persistence().saves().schedule();
+    }
+    let (dir, name) = target(node.settings());
+    let cause = "the lossless group has not committed the data. Check the voters";
+    let source = io::Error::new(io::ErrorKind::Interrupted, cause);
+    Err(rdb::SaveError { action: "Cannot replace", path: dir.join(name), source })
+}
+
+fn run_save(
+    node: &Node,
+    point: SnapshotPoint,
+    hold: Option<Hold>,
+    mode: SaveMode,
+) -> Result<(), rdb::SaveError> {
     let (changes, scan) = (point.changes, Arc::clone(point.scan()));
     let options = options(node.settings(), &point);
     let mut point = Some(point);
-    let save = || store(node, &mut point, options);
+    let save =
+        || await_commit(node, hold, &scan, mode).and_then(|()| store(node, &mut point, options));
     let result = catch(&scan, save).unwrap_or_else(|| {
         let source = io::Error::other("the save panicked");
         let (dir, name) = target(node.settings());
         Err(rdb::SaveError { action: "Cannot write", path: dir.join(name), source })
     });
     if let Some(point) = point {
-        // The file could not be created, but the scan must still be unregistered from the shards.
+        // The file was not created, but the scan must still be unregistered from the shards.
         point.discard(node);
     }
     node.finish_save(match &result {
@@ -148,14 +177,15 @@ pub fn save_in_background(
     exclusive: &keyspace::Exclusive<'_>,
 ) -> Result<(), SaveRefusal> {
     let point = begin(node, exclusive)?;
+    let hold = node.hold_for_message();
     let (saver, scan) = (Arc::clone(node), Arc::clone(point.scan()));
     tracing::info!("Background saving started");
     let spawned = base::thread::spawn("saver", OnPanic::ExitProcess, move || {
         saver.place_saver(&saver.settings().bgsave_cpulist);
-        match run_save(&saver, point, SaveMode::Background) {
+        match run_save(&saver, point, hold, SaveMode::Background) {
             Ok(()) => tracing::info!("Background saving terminated with success"),
             Err(error) if error.source.kind() == io::ErrorKind::Interrupted => {
-                tracing::warn!("Background saving aborted");
+                tracing::warn!("Background saving aborted: {error}");
             }
             Err(error) => tracing::error!("Background saving error: {error}"),
         }
@@ -175,7 +205,7 @@ pub fn save_in_background(
 /// # Errors
 /// Returns an error if the save cannot start or the file cannot be written.
 pub fn save_now(node: &Node, exclusive: &keyspace::Exclusive<'_>) -> Result<(), SaveFailure> {
-    finish(node, begin(node, exclusive))
+    finish(node, begin(node, exclusive), node.hold_for_message())
 }
 
 /// Saves synchronously at shutdown, while writes are paused and reads continue. Aborts any save that is running or
@@ -189,7 +219,8 @@ pub fn save_at_exit(node: &Node) -> Result<(), SaveFailure> {
         let point = begin(node, &exclusive);
         drop(exclusive);
         if !matches!(point, Err(SaveRefusal::Running)) {
-            return finish(node, point);
+            // The last voters of a group must be able to stop.
+            return finish(node, point, None);
         }
         while node.persistence().saves().is_running() {
             node.persistence().saves().abort();
@@ -227,9 +258,13 @@ pub fn save_copy(node: &Node, name: &str) -> Result<(), SaveFailure> {
     Ok(())
 }
 
-fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), SaveFailure> {
+fn finish(
+    node: &Node,
+    point: Result<SnapshotPoint, SaveRefusal>,
+    hold: Option<Hold>,
+) -> Result<(), SaveFailure> {
     let point = point.map_err(SaveFailure::Refused)?;
-    run_save(node, point, SaveMode::Foreground)
+    run_save(node, point, hold, SaveMode::Foreground)
         .inspect_err(|error| tracing::error!("Error saving DB to disk: {error}"))?;
     tracing::info!("DB saved on disk");
     Ok(())

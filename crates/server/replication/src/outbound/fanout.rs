@@ -7,13 +7,12 @@ use crate::Shared;
 use crate::outbound::Message;
 use base::Millis;
 use base::lock::{Mutex, Rank};
-use engine::role::barrier::{Hold, Release};
+use engine::role::barrier::Hold;
 use net::wake::{Watch, wait};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 use transport::Socket;
 
 /// Time beyond `repl-timeout` after which this writer drops a replica that reads nothing. The replicas thread detects
@@ -22,11 +21,6 @@ const TIMEOUT_MARGIN: Millis = Millis(1000);
 
 /// How often a writer that is waiting for replicas checks for cancellation.
 const POLL_INTERVAL_MS: Millis = Millis(100);
-
-/// How long a snapshot waits for the commit of its point. The commit may depend on a voter that needs this scan or the next.
-const COMMIT_WAIT_MAX: Millis = Millis(3_000);
-/// How often it checks for that commit.
-const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A replica that is receiving a snapshot.
 pub(super) struct Target {
@@ -113,14 +107,9 @@ impl Fanout {
 
     /// Drops the replicas outside the lossless group, unless the snapshot point is committed in time.
     fn await_commit(&mut self, hold: Hold) {
-        let deadline = base::clock::monotonic() + COMMIT_WAIT_MAX;
         let is_outsider = |target: &Arc<Target>| !target.is_member.load(Ordering::Acquire);
-        while self.targets.iter().any(is_outsider) && base::clock::monotonic() < deadline {
-            match self.shared.node.check_message(hold) {
-                Release::Send => return,
-                Release::Wait => std::thread::sleep(COMMIT_POLL_INTERVAL),
-                Release::Drop => break,
-            }
+        if self.shared.node.await_snapshot_commit(hold, || self.targets.iter().any(is_outsider)) {
+            return;
         }
         for target in self.targets.clone().into_iter().filter(is_outsider) {
             self.leave_out(
