@@ -236,6 +236,19 @@ fn subscribers_share_a_large_message() {
 }
 
 #[test]
+fn no_evict_does_not_let_a_subscriber_fill_the_process() {
+    let server = full("");
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| server.connect());
+    publisher.set("client-output-buffer-limit", "pubsub 0 0 0");
+    ask(&mut subscriber, "client no-evict on");
+    ask(&mut subscriber, "subscribe events");
+    let message = "x".repeat(10_000);
+    let is_unheard = |_| publisher.call(&["publish", "events", &message]).as_integer() == Some(0);
+    assert!((0..10_000).any(is_unheard));
+    assert_eq!(server.info("evicted_clients"), 1);
+}
+
+#[test]
 fn clients_that_do_not_read_cannot_empty_a_full_cache() {
     let server = full("--maxmemory-policy allkeys-lru");
     let mut client = server.connect();

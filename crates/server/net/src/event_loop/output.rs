@@ -147,17 +147,17 @@ impl LoopState<'_> {
         if self.node.active_gates() & CLIENTS != 0
             && let Some(limit) = self.node.clients_limit()
         {
-            self.evict_clients(limit, "clients use more memory than maxmemory-clients");
+            self.evict_clients(limit, usize::MAX, "clients use more memory than maxmemory-clients");
         }
     }
 
-    /// Evicts clients, largest first, until the others use at most `limit` bytes.
+    /// Evicts clients, largest first, until the others use at most `limit` bytes. `CLIENT NO-EVICT` protects up to `exempt_limit` bytes.
     #[inline(never)]
-    pub(super) fn evict_clients(&mut self, limit: usize, cause: &str) {
+    pub(super) fn evict_clients(&mut self, limit: usize, exempt_limit: usize, cause: &str) {
         if self.node.connections().clients().memory() <= limit {
             return;
         }
-        for client in self.node.connections().clients().evict(limit) {
+        for client in self.node.connections().clients().evict(limit, exempt_limit) {
             tracing::info!("Evicting client: id={} addr={}: {cause}", client.id, client.address);
             match self.slot_of(client.id) {
                 Some(slot) => self.abort(slot),

@@ -15,8 +15,13 @@ impl LoopState<'_> {
     #[inline]
     pub(super) fn protect_process(&mut self) {
         if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
-            self.evict_clients(client_bytes_max, PROCESS_IS_FULL);
+            self.relieve_process(client_bytes_max);
         }
+    }
+
+    /// Evicts clients until they use at most `bytes_max`. `CLIENT NO-EVICT` must not get the process killed.
+    fn relieve_process(&mut self, bytes_max: usize) {
+        self.evict_clients(bytes_max, bytes_max, PROCESS_IS_FULL);
     }
 
     /// Exempts the unread replies of a connection from `maxmemory`, and suspends or resumes it as the memory of the process
@@ -60,7 +65,7 @@ impl LoopState<'_> {
             _ => {}
         }
         if let Pressure::Critical(client_bytes_max) = pressure {
-            self.evict_clients(client_bytes_max, PROCESS_IS_FULL);
+            self.relieve_process(client_bytes_max);
         }
     }
 }

@@ -71,6 +71,7 @@ pub(super) const WORKLOADS: &[Workload] = &[
     evicting("hash-reply", hash_reply),
     retaining("second-full-sync", second_full_sync),
     retaining("stalled-subscribers", stalled_subscribers),
+    retaining("exempt-subscribers", exempt_subscribers),
     displacing("unread-replies", unread_replies),
     retaining("limited-subscribers", |stage| {
         limit_clients(stage).and_then(|()| stalled_subscribers(stage))
@@ -239,6 +240,22 @@ fn stalled_subscribers(stage: &mut Stage<'_>) -> Outcome {
     stage.fill(VALUE_BYTES)?;
     let _subscribers =
         (0..20).map(|_| stall(stage, &[b"SUBSCRIBE", b"news"])).collect::<Outcome<Vec<_>>>()?;
+    publish_news(stage)
+}
+
+/// The same with `CLIENT NO-EVICT`.
+fn exempt_subscribers(stage: &mut Stage<'_>) -> Outcome {
+    stage.fill(VALUE_BYTES)?;
+    let mut subscribers = (0..20).map(|_| Load::open(stage.port())).collect::<Outcome<Vec<_>>>()?;
+    for subscriber in &mut subscribers {
+        subscriber.queue(&[b"CLIENT", b"NO-EVICT", b"ON"])?;
+        subscriber.queue(&[b"SUBSCRIBE", b"news"])?;
+        subscriber.finish()?;
+    }
+    publish_news(stage)
+}
+
+fn publish_news(stage: &Stage<'_>) -> Outcome {
     let mut load = Load::open(stage.port())?;
     (0..40_000)
         .try_for_each(|number| load.push(&[b"PUBLISH", b"news", value(number, VALUE_BYTES)]))?;

@@ -67,16 +67,19 @@ impl Clients {
     }
 
     /// Evicts connections, largest first, until the rest use at most `limit` bytes. Their event loops must close them.
-    /// `CLIENT NO-EVICT` connections and replication links are exempt.
-    pub fn evict(&self, limit: usize) -> Vec<Arc<ClientInfo>> {
+    /// Replication links are exempt. So are the `CLIENT NO-EVICT` connections, while they use at most `exempt_limit` bytes together.
+    pub fn evict(&self, limit: usize, exempt_limit: usize) -> Vec<Arc<ClientInfo>> {
         // Only one thread may evict at a time; otherwise each would evict the full amount.
         let mut by_id = self.by_id.lock();
         let mut all: Vec<Arc<ClientInfo>> = by_id.values().cloned().collect();
         all.retain(|client| {
-            let spared = client.has(ClientFlag::NoEvict);
-            let closing = client.is_closing();
-            !spared && !closing && matches!(client.class(), Class::Normal | Class::PubSub)
+            !client.is_closing() && matches!(client.class(), Class::Normal | Class::PubSub)
         });
+        let exempt = all.iter().filter(|client| client.has(ClientFlag::NoEvict));
+        if exempt.map(|client| client.memory.load(Ordering::Relaxed)).sum::<usize>() <= exempt_limit
+        {
+            all.retain(|client| !client.has(ClientFlag::NoEvict));
+        }
         all.sort_by_key(|client| std::cmp::Reverse(client.memory.load(Ordering::Relaxed)));
         let mut evicted = Vec::new();
         for client in all {

@@ -118,7 +118,7 @@ mod tests {
         other.mark_replica();
         assert_eq!(counts(), [1, 1, 2, 5]);
         clients.set_memory(&one, 100);
-        assert_eq!(clients.evict(0).len(), 1);
+        assert_eq!(clients.evict(0, 0).len(), 1);
         assert_eq!(counts(), [1, 0, 1, 2]);
         one.set_watching(7);
         clients.remove(one.id);
