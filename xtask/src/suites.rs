@@ -111,6 +111,8 @@ pub const LONG: &[Suite] = &[
     suite("lossless-without-lease", "lossless --histories --lease 0 --seed 2 --program SERVER"),
     suite("lossless-five-voters", "lossless --histories --voters 5 --seed 3 --program SERVER"),
     suite("lossless-cluster", "lossless --histories --cluster --seed 4 --program SERVER"),
+    suite("lossless-upgrade", "lossless --histories --upgrade --program SERVER"),
+    suite("lossless-cluster-upgrade", "lossless --histories --cluster --upgrade --program SERVER"),
     suite("lossless-control", "lossless --histories --asynchronous --faults 39 --program SERVER"),
     suite("lossless-restarts", "lossless --restarts 10 --program SERVER"),
     suite("lossless-failovers", "lossless --failovers 50 --program SERVER"),

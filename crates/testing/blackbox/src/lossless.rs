@@ -21,12 +21,12 @@ use deployment::{Layout, Testbed};
 use faults::Injector;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::firewall::{self, Firewall};
-use harness::program::{Kind, Program};
+use harness::program::Program;
 use harness::subject::Binary;
 use harness::verdicts::Verdicts;
 use harness::{run, setup, workspace};
 use objects::{KINDS, Objects};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, ScopedJoinHandle};
@@ -49,9 +49,9 @@ pub struct Arguments {
     /// The size of the dataset for --restarts
     #[arg(long, default_value_t = 1024)]
     megabytes: usize,
-    /// With --histories, start this older binary, and upgrade one server at a time instead of injecting faults
-    #[arg(long, value_name = "PATH")]
-    upgrade_from: Option<PathBuf>,
+    /// With --histories, start the previous release, and upgrade one server at a time instead of injecting faults
+    #[arg(long)]
+    upgrade: bool,
     /// Disable lossless mode; porcupine must then reject the histories
     #[arg(long)]
     asynchronous: bool,
@@ -82,14 +82,7 @@ pub struct Arguments {
 pub fn task(arguments: Arguments) -> Outcome {
     let Arguments { binary, records_histories, kills, faults, seed, is_inside, .. } = arguments;
     let Arguments {
-        asynchronous,
-        is_cluster,
-        voters,
-        lease_ms,
-        restarts,
-        megabytes,
-        upgrade_from,
-        ..
+        asynchronous, is_cluster, voters, lease_ms, restarts, megabytes, upgrade, ..
     } = arguments;
     let layout = Layout { is_lossless: !asynchronous, is_cluster, voters, lease_ms };
     ensure(
@@ -101,12 +94,13 @@ pub fn task(arguments: Arguments) -> Outcome {
     let mut verdicts = Verdicts::default();
     if records_histories {
         let checker = setup::lossless::checker()?;
+        // The namespace has no network for a build.
+        let older = upgrade.then(setup::previous::program).transpose()?;
         if !is_inside {
             return firewall::rerun_in_namespace();
         }
         let directory = workspace::scratch(&format!("histories-{layout}"))?;
         println!("{layout}: {faults} faults, seed {seed}, logs in {}", directory.display());
-        let older = upgrade_from.map(|path| Program::at(Kind::Redoubt, &path)).transpose()?;
         let tally =
             record((&program, older.as_ref()), layout, &directory, (faults, seed), &mut verdicts)?;
         judge(&checker, layout, &directory, &tally, &mut verdicts)?;
