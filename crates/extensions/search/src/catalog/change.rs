@@ -81,6 +81,15 @@ impl Catalog {
         })
     }
 
+    /// Returns the size of the dictionary that the command `words` must copy, because a snapshot or a query is using it.
+    pub(crate) fn copied_bytes(&self, words: &[&[u8]]) -> usize {
+        let [command, name, ..] = words else { return 0 };
+        let is_edit = verb(command).0.starts_with("DICT");
+        let shared =
+            self.dictionaries.get(*name).filter(|one| is_edit && Arc::strong_count(one) > 1);
+        shared.map_or(0, |terms| terms.iter().map(|term| term.len() + 2 * size_of_val(term)).sum())
+    }
+
     /// Applies the command `words` in database `db`.
     pub(crate) fn apply(&mut self, db: DbId, words: &[&[u8]]) -> Result<Change> {
         let [command, arguments @ ..] = words else {

@@ -86,16 +86,20 @@ impl<W: io::Write> Writer<W> {
     /// # Errors
     /// Returns any error from the output.
     pub fn extension_aux(&mut self, value: &ExtensionRef) -> io::Result<()> {
-        self.record(|encoder, out| {
-            out.push(opcode::MODULE_AUX);
-            push_length(out, value.module_type().0);
-            let when = if value.follows_keys() {
-                module_field::AFTER_KEYS
-            } else {
-                module_field::BEFORE_KEYS
-            };
-            encoder.push_field(out, Field::Unsigned(when), &mut |_| {});
-            encoder.push_fields(out, value, &mut |_| {});
-        })
+        let when =
+            if value.follows_keys() { module_field::AFTER_KEYS } else { module_field::BEFORE_KEYS };
+        let (mut encoder, mut part) = (std::mem::take(&mut self.encoder), vec![opcode::MODULE_AUX]);
+        push_length(&mut part, value.module_type().0);
+        encoder.push_field(&mut part, Field::Unsigned(when), &mut |_| {});
+        // The data can be too large for a copy.
+        let mut result = Ok(());
+        encoder.push_fields(&mut part, value, &mut |part: &mut Vec<u8>| {
+            if result.is_ok() {
+                result = self.records(part);
+            }
+            part.clear();
+        });
+        self.encoder = encoder;
+        result.and_then(|()| self.records(&part))
     }
 }
