@@ -2,6 +2,7 @@
 
 use crate::support::budget::peak_bytes;
 use crate::support::server::{Server, ask, request};
+use std::thread;
 
 const MEGABYTE: u64 = 1 << 20;
 
@@ -190,6 +191,47 @@ fn a_full_cache_stores_all_values_of_a_transaction_or_script() {
         (0..replies).for_each(|_| assert_eq!(client.reply().as_error(), None));
         assert_eq!(client.call(&["keys", "new:*"]).as_array().unwrap().len(), keys);
     }
+}
+
+#[test]
+fn a_transaction_that_cannot_fit_is_discarded_on_an_open_connection() {
+    let server = full_around_one_key();
+    let mut client = server.connect();
+    let write = request(&["set", "new", &"x".repeat(100_000)]);
+    client.send(&[request(&["multi"]), write.repeat(1_000), request(&["exec"])].concat());
+    let errors: Vec<_> =
+        (0..1_002).filter_map(|_| Some(client.reply().as_error()?.into_owned())).collect();
+    assert!(errors[0].starts_with("OOM"), "{errors:?}");
+    assert!(errors[errors.len() - 1].starts_with("EXECABORT"), "{errors:?}");
+    assert_eq!(ask(&mut client, "exists new key"), "1");
+}
+
+#[test]
+fn many_writers_wait_for_room() {
+    let server = full("--maxmemory-policy allkeys-lru");
+    let write = request(&["set", "key", &"x".repeat(200_000)]);
+    thread::scope(|scope| {
+        for mut client in [(); 100].map(|()| server.connect()) {
+            let (start, rest) = write.split_at(1_000);
+            client.send(start);
+            scope.spawn(move || {
+                client.send(rest);
+                client.expect(b"+OK\r\n");
+            });
+        }
+    });
+}
+
+#[test]
+fn a_dictionary_is_not_copied_beyond_the_limit() {
+    let server = start("--rdb-key-save-delay 1000000");
+    let mut client = server.connect();
+    for term in 0..600 {
+        client.call(&["ft.dictadd", "terms", &format!("{term}{}", "x".repeat(100_000))]);
+    }
+    ask(&mut client, "debug populate 1000");
+    ask(&mut client, "bgsave");
+    assert!(ask(&mut client, "ft.dictadd terms new").starts_with("OOM"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Memory management: measuring usage, evicting keys, freeing in the background and defragmenting.
 
 mod background;
-mod buffers;
+pub mod buffers;
 pub mod cold_store;
 pub mod defrag;
 pub mod demand;

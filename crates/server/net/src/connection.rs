@@ -5,11 +5,13 @@ use crate::output_queue::{Chunk, OutputQueue};
 use crate::pool::{KEPT_BYTES_MAX, Pool};
 use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
-use engine::args::Request;
+use engine::args::{OwnedRequest, Request};
 use engine::budget::Uncounted;
 use engine::connections::client::line::REPLY_BUFFER_BYTES;
 use engine::connections::client::registry::Clients;
+use engine::connections::session::Queue;
 use engine::large_values::{SHARED_BYTES_MIN, SharedBytes};
+use engine::memory::buffers::SMALL_BUFFER_BYTES;
 use engine::memory::demand::Demand;
 use engine::role::barrier::Hold;
 use engine::{CommandEntry, Node, Session};
@@ -24,7 +26,7 @@ use transport::{Read, Socket};
 /// The number of bytes read from one socket per iteration, unless a large argument is arriving.
 pub(crate) const READ_BYTES: usize = 16 << 10;
 /// The maximum size of one read while a large argument is arriving.
-const READ_BYTES_MAX: usize = 1 << 20;
+const READ_BYTES_MAX: usize = SMALL_BUFFER_BYTES;
 /// The minimum length of an argument for which buffer space is reserved exactly.
 pub(crate) const LARGE_BYTES: usize = SHARED_BYTES_MIN;
 /// The space reserved after a large argument, for options such as an expiry.
@@ -86,7 +88,7 @@ pub(crate) struct DeferredRequest {
     pub(crate) command: Option<&'static CommandEntry>,
     /// The length of the request in the input.
     pub(crate) len: usize,
-    /// The number of commands that the client had run before.
+    /// The number of commands that the client had run or queued before.
     pub(crate) number: u64,
 }
 
@@ -279,10 +281,16 @@ impl Connection {
         self.missing_bytes().is_some_and(|missing| missing >= bytes)
     }
 
-    /// Returns the capacity that a large input buffer needs before the next read, if it must grow.
+    /// Returns the capacity that a large argument or input buffer needs before the next read, if it must grow.
     pub(crate) fn needed_capacity(&self) -> Option<usize> {
-        let bytes = self.missing_bytes().unwrap_or(0) + READ_SPARE_BYTES;
         let len = self.input.len() - self.consumed;
+        // It does no harm if the last read moves a small buffer.
+        if let Some(end) = self.missing_bytes().map(|bytes| len + bytes)
+            && end + OPTIONS_BYTES <= SMALL_BUFFER_BYTES
+        {
+            return (self.input.capacity() < end).then_some(end + OPTIONS_BYTES);
+        }
+        let bytes = self.missing_bytes().unwrap_or(0) + READ_SPARE_BYTES;
         if self.input.capacity() - len >= bytes {
             return None;
         }
@@ -333,12 +341,14 @@ impl Connection {
         Some(Arc::new(std::mem::take(&mut self.input)))
     }
 
-    /// Takes the input buffer back. If a value has taken it over, allocates another one for the next such request.
+    /// Takes the input buffer back. If a value has taken it over, allocates another one for the next such request,
+    /// unless memory is short.
     #[cold]
-    pub(crate) fn restore_input(&mut self, lent: Arc<Vec<u8>>) {
+    pub(crate) fn restore_input(&mut self, node: &Node, lent: Arc<Vec<u8>>) {
         self.input_peak = self.input_peak.max(lent.len());
         self.input = Arc::try_unwrap(lent).unwrap_or_else(|taken| {
-            let mut input = Vec::with_capacity(taken.capacity());
+            let is_ample = node.has_ample_input_room(taken.capacity());
+            let mut input = Vec::with_capacity(if is_ample { taken.capacity() } else { 0 });
             input.extend_from_slice(taken.get(self.consumed..).unwrap_or_default());
             self.parsed -= std::mem::take(&mut self.consumed);
             input
@@ -579,10 +589,12 @@ impl Connection {
         self.input_bytes() > HELD_INPUT_BYTES
     }
 
-    /// Returns the memory of the requests that have not run. A queued one has allocations besides its bytes.
+    /// Returns the memory of the requests that have not run. The list of queued ones has spare capacity.
     #[inline]
     fn input_bytes(&self) -> usize {
-        self.input.capacity() + self.session.queue.as_ref().map_or(0, |queue| 2 * queue.len_bytes)
+        let queued_bytes =
+            |queue: &Queue| queue.len_bytes + queue.requests.capacity() * size_of::<OwnedRequest>();
+        self.input.capacity() + self.session.queue.as_deref().map_or(0, queued_bytes)
     }
 
     /// Returns whether [`Connection::exempt_unread`] may have something to update.

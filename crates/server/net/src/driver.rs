@@ -103,6 +103,10 @@ pub(crate) trait Driver {
     /// into their final allocation.
     fn choose_reads(&mut self, _slot: usize, _connection: &mut Connection) {}
 
+    /// Does the same for all connections, while `is_forced`. A completed read has taken all that the socket held, before the size
+    /// of the request is known and memory is reserved for it.
+    fn force_direct_reads(&mut self, _is_forced: bool) {}
+
     /// Stops reporting events for a connection. A send in progress continues.
     fn ignore(&mut self, slot: usize, fd: BorrowedFd<'_>);
 

@@ -17,13 +17,13 @@ use spec::Flag;
 /// The maximum size of a transaction's queue, in bytes.
 pub const QUEUE_BYTES_MAX: usize = 1 << 30;
 
-/// Queues `request`.
+/// Queues `request`. As in Redis, a transaction that will abort stores no more.
 pub(crate) fn enqueue(
     session: &mut Session,
     command: &CommandEntry,
     request: Request<'_>,
 ) -> Result<(), CommandError> {
-    let Some(queue) = &mut session.queue else { return Ok(()) };
+    let Some(queue) = session.queue.as_mut().filter(|queue| !queue.broken) else { return Ok(()) };
     let owned = OwnedRequest::copy_of(request);
     if queue.len_bytes + owned.len_bytes() > QUEUE_BYTES_MAX {
         queue.broken = true;

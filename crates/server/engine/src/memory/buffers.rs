@@ -3,10 +3,14 @@
 //! The pages of a new allocation become resident only when they are written. The contents therefore move from the end, and
 //! the old buffer shrinks after each step.
 
+use super::process::Room;
 use super::usage;
 use crate::budget::Uncounted;
 use crate::node::Node;
 
+/// The size up to which a buffer is moved at once, and which a client can allocate merely by announcing an argument.
+pub const SMALL_BUFFER_BYTES: usize = 1 << 20;
+const INPUT_MARGIN_BYTES_MAX: usize = 32 << 20;
 const STEPS: usize = 16;
 
 impl Node {
@@ -16,8 +20,33 @@ impl Node {
         self.fits_in_process(self.committed_bytes().saturating_add(bytes))
     }
 
+    /// Like [`Node::has_ample_room`], for an input buffer whose pages are not written yet. No measurement shows those, and
+    /// all clients may fill theirs at the same time.
+    pub fn has_ample_input_room(&self, capacity: usize) -> bool {
+        let small_bytes = capacity.min(SMALL_BUFFER_BYTES) * self.connections().clients().count();
+        let unwritten_bytes = small_bytes as u64 + self.memory().usage().request_bytes();
+        let bytes = (capacity as u64).saturating_mul(4).saturating_add(unwritten_bytes);
+        self.fits_in_process(self.committed_bytes().saturating_add(bytes))
+    }
+
+    /// Returns whether a small buffer can grow to `capacity` without a reservation, if its pages are written at once. Usually
+    /// measures nothing.
+    pub fn has_small_room(&self, capacity: usize) -> bool {
+        capacity <= SMALL_BUFFER_BYTES
+            && self.room() == Room::Enough
+            && 4 * capacity + self.input_margin_bytes() <= self.free_bytes()
+    }
+
+    /// Returns what must stay free beside an input buffer, for the input that other clients have sent before theirs is checked.
+    pub fn input_margin_bytes(&self) -> usize {
+        usize::try_from(self.levels().unit() / 2).unwrap_or(usize::MAX).min(INPUT_MARGIN_BYTES_MAX)
+    }
+
     /// Raises the capacity of `buffer`. The caller has reserved [`usage::growth_bytes`].
     pub fn enlarge_buffer(&self, buffer: &mut Vec<u8>, capacity: usize) {
+        if buffer.len() <= self.levels().unreserved() && capacity <= SMALL_BUFFER_BYTES {
+            return buffer.reserve_exact(capacity.saturating_sub(buffer.len()));
+        }
         let _uncounted = Uncounted::new(self, capacity + capacity / 4);
         let mut larger = vec![0; capacity.max(buffer.len())];
         larger.truncate(buffer.len());

@@ -74,6 +74,8 @@ pub(crate) struct Ring {
     epoll: Ready,
     /// Whether a poll of the epoll descriptor must be queued before the next wait.
     is_to_be_polled: bool,
+    /// Whether all connections are polled, regardless of what they want.
+    polls_all: bool,
     wake: RawFd,
     /// The descriptor of the links, and whether a poll of it must be queued before the next wait.
     links: (RawFd, bool),
@@ -111,6 +113,7 @@ impl Ring {
             slots: Vec::new(),
             epoll: Ready::open()?,
             is_to_be_polled: true,
+            polls_all: false,
             wake: -1,
             links: (-1, false),
             queued_sends,
@@ -151,7 +154,7 @@ impl Ring {
 
     fn arm(&mut self, slot: usize) {
         let Some(state) = self.slots.get_mut(slot).filter(|state| !state.is_armed) else { return };
-        (state.is_armed, state.is_polled) = (true, state.wants_poll);
+        (state.is_armed, state.is_polled) = (true, state.wants_poll || self.polls_all);
         let (fd, tag) = (Fd(state.fd), encode_tag(RECEIVE, state.generation, slot));
         let request = if state.is_polled {
             opcode::PollAdd::new(fd, POLLIN).build()
@@ -240,6 +243,7 @@ impl Ring {
                 self.events.push_back((event, generation));
             }
             (Ok(len), Some(buffer)) if len > 0 => {
+                state.unreported += 1;
                 self.events.push_back((Event::Received { slot, buffer, len }, generation));
             }
             (result, buffer) => {
@@ -353,13 +357,13 @@ impl Driver for Ring {
             let (event, generation) = self.events.pop_front()?;
             let Some(slot) = event.slot() else { return Some(event) };
             // The connection may have been closed in the meantime. A direct read must not overtake a receive.
-            let is_valid = |state: &SlotState| {
-                let is_readable = state.is_polled || state.is_encrypted;
-                state.generation == generation
-                    && (is_readable || !matches!(event, Event::Ready { .. }))
-            };
-            if self.slots.get(slot).is_some_and(is_valid) {
-                return Some(event);
+            if let Some(state) = self.slots.get_mut(slot).filter(|one| one.generation == generation)
+            {
+                let is_readable = state.is_polled && state.unreported == 0 || state.is_encrypted;
+                state.unreported -= usize::from(matches!(event, Event::Received { .. }));
+                if is_readable || !matches!(event, Event::Ready { .. }) {
+                    return Some(event);
+                }
             }
             if let Event::Received { buffer, .. } = event {
                 self.buffers.recycle(buffer);
@@ -433,6 +437,18 @@ impl Driver for Ring {
             // The completion of the canceled request queues the other kind.
             let tag = encode_tag(RECEIVE, state.generation, slot);
             self.cancel(tag);
+        }
+    }
+
+    fn force_direct_reads(&mut self, is_forced: bool) {
+        if std::mem::replace(&mut self.polls_all, is_forced) || !is_forced {
+            return;
+        }
+        for slot in 0..self.slots.len() {
+            let state = self.slots[slot];
+            if state.is_armed && !state.is_polled {
+                self.cancel(encode_tag(RECEIVE, state.generation, slot));
+            }
         }
     }
 

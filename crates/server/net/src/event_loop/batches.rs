@@ -434,7 +434,7 @@ fn execute_large(
     }
     if let Some(lent) = lent {
         worker.large_values.request = None;
-        connection.restore_input(lent);
+        connection.restore_input(worker.node(), lent);
     }
     outcome
 }

@@ -22,9 +22,13 @@ impl LoopState<'_> {
             return;
         }
         if connection.needs_admission() {
-            self.admit_input(slot, len);
+            let is_admitted = self.admit_input(slot, len);
             let Some(same) = self.slots[slot].as_mut() else { return };
             connection = same;
+            if !is_admitted {
+                connection.input.extend_from_slice(self.driver.bytes(buffer, len));
+                return self.after_read(slot, &Read::Some(len));
+            }
         }
         let taken = connection.append_input(self.driver.bytes(buffer, len), &mut self.pool);
         self.after_read(slot, &taken);

@@ -2,7 +2,7 @@
 //! made, the request gets an error and the connection stays open.
 
 use super::LoopState;
-use crate::connection::{Connection, DeferredRequest, Suspension};
+use crate::connection::{Connection, DeferredRequest, LARGE_BYTES, Suspension};
 use base::Millis;
 use engine::Node;
 use engine::budget::Uncounted;
@@ -13,8 +13,8 @@ use spec::Flag;
 
 /// The capacity from which the growth of an input buffer is checked.
 const CHECKED_INPUT_BYTES: usize = 512 << 10;
-/// The same for the missing part of an argument, for which a small buffer grows in one step.
-const CHECKED_ARGUMENT_BYTES: usize = 256 << 10;
+/// The missing part of an argument from which a request is refused if no room can be made. A smaller one may free memory.
+const REFUSED_ARGUMENT_BYTES: usize = 256 << 10;
 /// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
 const POLL_INTERVAL: Millis = Millis(5);
 const PENDING_POLLS_MAX: usize = 4;
@@ -23,7 +23,15 @@ impl Connection {
     /// Returns whether [`LoopState::admit_input`] must precede the next read.
     #[inline]
     pub(super) fn needs_admission(&self) -> bool {
-        self.input.capacity() >= CHECKED_INPUT_BYTES || self.awaits_argument(CHECKED_ARGUMENT_BYTES)
+        self.input.capacity() >= CHECKED_INPUT_BYTES || self.awaits_argument(LARGE_BYTES)
+    }
+
+    /// Returns whether the input buffer may grow to `capacity` although the process has no room. A pipeline is throttled at about
+    /// half this size, and may consist of commands that free memory.
+    fn is_pipeline(&self, capacity: usize) -> bool {
+        capacity <= 4 * CHECKED_INPUT_BYTES
+            && !self.awaits_argument(REFUSED_ARGUMENT_BYTES)
+            && self.hold != Suspension::Memory
     }
 
     /// Returns the size of the work that the next request of `len` bytes completes. An open transaction may never fit, so
@@ -41,7 +49,8 @@ impl Connection {
     /// Records that the next request needs `bytes` of free memory.
     #[cold]
     pub(super) fn note_shortage(&mut self, node: &Node, pending: &PendingRequest, bytes: usize) {
-        let number = self.session.info.commands();
+        let queued = self.session.queue.as_ref().map_or(0, |queue| queue.requests.len());
+        let number = self.session.info.commands() + queued as u64;
         let len = pending.end - self.consumed;
         let demand = match &self.deferred {
             Some(last) if last.number == number && last.len == len => last.demand.repeated(bytes),
@@ -71,23 +80,23 @@ fn held_bytes(connection: &Connection) -> usize {
 
 impl LoopState<'_> {
     /// Prepares a large input buffer for a read, and for the `received_bytes` that cannot stay in the socket. Returns false if
-    /// reading must wait. Must not be called during a request batch.
+    /// reading must wait; the buffer then has room only for those bytes. Must not be called during a request batch.
     #[cold]
     pub(super) fn admit_input(&mut self, slot: usize, received_bytes: usize) -> bool {
         let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
         let Some(capacity) = connection.needed_capacity() else { return true };
-        if self.node.has_ample_room(capacity) {
+        if self.node.has_ample_input_room(capacity) {
             return true;
         }
         self.driver.choose_reads(slot, connection);
         let len = connection.input.len() - connection.consumed;
         if connection.input_demand.is_none() {
-            let bytes = growth_bytes(len, capacity);
-            let reservation = self.node.try_reserve(bytes);
-            // A pipeline is throttled at about half this size, and may consist of commands that free memory.
-            let is_pipeline = capacity <= 4 * CHECKED_INPUT_BYTES
-                && !connection.awaits_argument(CHECKED_ARGUMENT_BYTES);
-            if reservation.is_some() || is_pipeline {
+            let bytes = growth_bytes(len, capacity) + self.node.input_margin_bytes();
+            let is_small = self.node.has_small_room(capacity);
+            let reservation = if is_small { None } else { self.node.try_reserve(bytes) };
+            let never_waits =
+                connection.is_pipeline(capacity) && !connection.awaits_argument(LARGE_BYTES);
+            if is_small || reservation.is_some() || never_waits {
                 enlarge_input(self.node, connection, capacity);
                 return true;
             }
@@ -95,10 +104,9 @@ impl LoopState<'_> {
             self.node.note_demand();
             self.waits.await_memory(slot);
         }
-        if connection.input.capacity() < len + received_bytes + CHECKED_INPUT_BYTES / 4
-            && received_bytes > 0
-        {
-            enlarge_input(self.node, connection, len + received_bytes + CHECKED_INPUT_BYTES);
+        if connection.input.capacity() - connection.input.len() < received_bytes {
+            let spare_bytes = CHECKED_INPUT_BYTES.min(len / 4);
+            enlarge_input(self.node, connection, len + received_bytes + spare_bytes);
         }
         self.watch_input(slot);
         false
@@ -149,7 +157,10 @@ impl LoopState<'_> {
     fn poll_input(&mut self, slot: usize) -> bool {
         let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
         let Some(demand) = connection.input_demand.take() else { return false };
-        if connection.needed_capacity().is_some() && !connection.ends() && !connection.ended {
+        if let Some(capacity) = connection.needed_capacity()
+            && !connection.ends()
+            && !connection.ended
+        {
             match demand.poll(self.node, held_bytes(connection)) {
                 Supply::Pending => {
                     connection.input_demand = Some(demand);
@@ -159,6 +170,9 @@ impl LoopState<'_> {
                     // More input may have arrived since the demand was made.
                     drop(reservation);
                     self.admit_input(slot, 0);
+                }
+                Supply::Refused if connection.is_pipeline(capacity) => {
+                    enlarge_input(self.node, connection, capacity);
                 }
                 Supply::Refused => self.refuse_input(slot),
             }

@@ -4,6 +4,7 @@ use super::LoopState;
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
 use engine::connections::client::ClientFlag;
 use engine::gates::LIMITED;
+use engine::memory::buffers::SMALL_BUFFER_BYTES;
 use engine::memory::pressure::Pressure;
 
 /// The cause of an eviction that protects the process.
@@ -14,7 +15,10 @@ impl LoopState<'_> {
     /// Disconnects the largest clients if the process requires that, whatever their memory is for.
     #[inline]
     pub(super) fn protect_process(&mut self) {
-        if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
+        let pressure = self.node.watch_memory();
+        let is_short = pressure.is_some() && !self.node.has_small_room(SMALL_BUFFER_BYTES);
+        self.driver.force_direct_reads(is_short);
+        if let Some(Pressure::Critical(client_bytes_max)) = pressure {
             self.relieve_process(client_bytes_max);
         }
     }

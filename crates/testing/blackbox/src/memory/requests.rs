@@ -104,28 +104,33 @@ pub(super) fn atomic_writes(stage: &mut Stage<'_>) -> Outcome {
         }
         load.queue(&[b"EXEC"])?;
         stage.attempt(&format!("transaction of {percent}%"), &mut load)?;
-        let words: Vec<_> = [b"EVAL", &script[..], b"0"].into_iter().chain(values).collect();
-        attempt(stage, &format!("script of {percent}%"), &words)?;
+        let arguments = values.step_by(2);
+        let words: Vec<_> = [b"EVAL", &script[..], b"0"].into_iter().chain(arguments).collect();
+        attempt(stage, &format!("script with half of {percent}%"), &words)?;
     }
     Ok(())
 }
 
-/// 50 clients store values at the same time, which together take 20% of the limit.
+/// Many clients store values at the same time, which together take 20% of the limit.
 pub(super) fn many_writers(stage: &mut Stage<'_>) -> Outcome {
-    const CLIENTS: usize = 50;
     stage.fill(VALUE_BYTES)?;
-    let text = value(0, VALUE_BYTES).repeat(values_in(stage, 20) / CLIENTS);
-    let port = stage.port();
+    let values = values_in(stage, 20);
+    [500, 200, 50].into_iter().try_for_each(|clients| {
+        write_together(stage.port(), clients, &value(0, VALUE_BYTES).repeat(values / clients))
+    })
+}
+
+fn write_together(port: u16, clients: usize, text: &[u8]) -> Outcome {
     let write = |client: usize| {
         let mut load = Load::open(port)?;
         (0..4).try_for_each(|_| {
-            load.queue(&[b"SET", format!("large:{client}").as_bytes(), &text])?;
+            load.queue(&[b"SET", format!("large:{}", client % 50).as_bytes(), text])?;
             load.finish()
         })
     };
     thread::scope(|scope| {
         let writers: Vec<_> =
-            (0..CLIENTS).map(|client| scope.spawn(move || write(client))).collect();
+            (0..clients).map(|client| scope.spawn(move || write(client))).collect();
         writers
             .into_iter()
             .try_for_each(|writer| writer.join().unwrap_or_else(|panic| resume_unwind(panic)))

@@ -38,6 +38,8 @@ pub(super) struct SlotState {
     pub(super) wants_poll: bool,
     /// Whether the last request was a poll.
     pub(super) is_polled: bool,
+    /// The number of completed receives that the event loop has yet to take.
+    pub(super) unreported: usize,
     /// The index of the send in flight.
     pub(super) send: Option<usize>,
     /// Whether the connection is being released, so that a partial send must not continue.
