@@ -56,6 +56,7 @@ fn snapshots_wait_for_the_commit() {
     assert!(say(&servers[0], "save").contains("has not committed the data"));
     say(&servers[0], "bgsave");
     servers[0].wait_for_log("Background saving aborted");
+    assert_eq!(servers[0].info("rdb_bgsave_in_progress"), 1);
     assert_eq!(saved_value(), "old");
     servers[1..].iter().for_each(|voter| voter.signal("CONT"));
     servers[0].wait_for_log("Background saving terminated with success");

@@ -202,8 +202,10 @@ fn when_open(
     file.is_open.then(|| field(&file))
 }
 
+/// A voter's save that awaits a commit is scheduled again, and a script must not copy the old file in between.
 fn is_saving(info: &InfoContext<'_>) -> bool {
-    info.node.persistence().saves().is_running()
+    let state = info.node.persistence().saves().state();
+    state.running.is_some() || state.scheduled && info.node.role().is_voter()
 }
 
 /// Returns the bytes that writers have saved ahead of the running snapshot scan.
