@@ -29,6 +29,12 @@ impl Node {
         self.fits_in_process(self.committed_bytes().saturating_add(bytes))
     }
 
+    /// Like [`Node::has_ample_room`], if the large buffers of all other requests are filled too.
+    pub fn has_ample_room_beside_requests(&self, capacity: usize) -> bool {
+        let request_bytes = usize::try_from(self.memory().usage().request_bytes());
+        self.has_ample_room(capacity.saturating_add(request_bytes.unwrap_or(usize::MAX)))
+    }
+
     /// Returns whether a small buffer can grow to `capacity` without a reservation, if its pages are written at once. Usually
     /// measures nothing.
     pub fn has_small_room(&self, capacity: usize) -> bool {

@@ -97,6 +97,7 @@ impl Worker<'_> {
         let logged_bytes = len * log_copies(self.node);
         let stored_bytes = len + request.len() * ARGUMENT_BYTES;
         match () {
+            () if session.queue.as_ref().is_some_and(|queue| queue.broken) => 0,
             () if session.queue.is_some() => len,
             // The script thread and Lua each get a copy.
             () if command.flags.has(Flag::RunsScript) && command.flags.has(Flag::ReadOnly) => {

@@ -6,6 +6,8 @@ use crate::connection::{Connection, DeferredRequest, LARGE_BYTES, Suspension};
 use base::Millis;
 use engine::Node;
 use engine::budget::Uncounted;
+use engine::connections::client::ClientFlag;
+use engine::memory::buffers::SMALL_BUFFER_BYTES;
 use engine::memory::demand::{Demand, Supply};
 use engine::memory::usage::growth_bytes;
 use engine::pipeline::PendingRequest;
@@ -15,6 +17,10 @@ use spec::Flag;
 const CHECKED_INPUT_BYTES: usize = 512 << 10;
 /// The missing part of an argument from which a request is refused if no room can be made. A smaller one may free memory.
 const REFUSED_ARGUMENT_BYTES: usize = 256 << 10;
+/// What the driver can receive from many clients before their requests are checked.
+const BURST_BYTES: usize = 16 << 20;
+/// How long all connections are read directly after a large argument has arrived without room for such a burst.
+const DIRECT_READS_TIME: Millis = Millis(1_000);
 /// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
 const POLL_INTERVAL: Millis = Millis(5);
 const PENDING_POLLS_MAX: usize = 4;
@@ -84,9 +90,19 @@ impl LoopState<'_> {
     #[cold]
     pub(super) fn admit_input(&mut self, slot: usize, received_bytes: usize) -> bool {
         let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
-        let Some(capacity) = connection.needed_capacity() else { return true };
+        let Some(mut capacity) = connection.needed_capacity() else { return true };
         if self.node.has_ample_input_room(capacity) {
             return true;
+        }
+        // Only the number of clients is a risk. Beyond its first part, a buffer grows with the bytes that have arrived.
+        if capacity > SMALL_BUFFER_BYTES && self.node.has_ample_room_beside_requests(capacity) {
+            if connection.input.capacity() >= SMALL_BUFFER_BYTES {
+                return true;
+            }
+            capacity = SMALL_BUFFER_BYTES;
+        }
+        if !self.node.has_ample_room(BURST_BYTES) {
+            self.waits.reads_directly_until = self.now + DIRECT_READS_TIME;
         }
         self.driver.choose_reads(slot, connection);
         let len = connection.input.len() - connection.consumed;
@@ -94,8 +110,10 @@ impl LoopState<'_> {
             let bytes = growth_bytes(len, capacity) + self.node.input_margin_bytes();
             let is_small = self.node.has_small_room(capacity);
             let reservation = if is_small { None } else { self.node.try_reserve(bytes) };
-            let never_waits =
-                connection.is_pipeline(capacity) && !connection.awaits_argument(LARGE_BYTES);
+            // A forwarder's link carries the requests of many clients.
+            let never_waits = connection.is_pipeline(capacity)
+                && (!connection.awaits_argument(LARGE_BYTES)
+                    || connection.session.info.has(ClientFlag::Forwarder));
             if is_small || reservation.is_some() || never_waits {
                 enlarge_input(self.node, connection, capacity);
                 return true;
@@ -171,10 +189,16 @@ impl LoopState<'_> {
                     drop(reservation);
                     self.admit_input(slot, 0);
                 }
-                Supply::Refused if connection.is_pipeline(capacity) => {
-                    enlarge_input(self.node, connection, capacity);
+                Supply::Refused => {
+                    // The request may fit without the margin.
+                    let len = connection.input.len() - connection.consumed;
+                    let reservation = self.node.try_reserve(growth_bytes(len, capacity));
+                    if reservation.is_some() || connection.is_pipeline(capacity) {
+                        enlarge_input(self.node, connection, capacity);
+                    } else {
+                        self.refuse_input(slot);
+                    }
                 }
-                Supply::Refused => self.refuse_input(slot),
             }
         }
         self.watch_input(slot);

@@ -4,7 +4,6 @@ use super::LoopState;
 use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
 use engine::connections::client::ClientFlag;
 use engine::gates::LIMITED;
-use engine::memory::buffers::SMALL_BUFFER_BYTES;
 use engine::memory::pressure::Pressure;
 
 /// The cause of an eviction that protects the process.
@@ -15,10 +14,8 @@ impl LoopState<'_> {
     /// Disconnects the largest clients if the process requires that, whatever their memory is for.
     #[inline]
     pub(super) fn protect_process(&mut self) {
-        let pressure = self.node.watch_memory();
-        let is_short = pressure.is_some() && !self.node.has_small_room(SMALL_BUFFER_BYTES);
-        self.driver.force_direct_reads(is_short);
-        if let Some(Pressure::Critical(client_bytes_max)) = pressure {
+        self.driver.force_direct_reads(self.now < self.waits.reads_directly_until);
+        if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
             self.relieve_process(client_bytes_max);
         }
     }

@@ -40,6 +40,8 @@ pub(super) struct WaitLists {
     /// Connections that wait for memory, and the time of their next poll.
     pub(super) for_memory: VecDeque<usize>,
     pub(super) poll_at: Millis,
+    /// The time until which no input is received before it is admitted.
+    pub(super) reads_directly_until: Millis,
 }
 
 impl WaitLists {
