@@ -1,7 +1,7 @@
 //! Phase 1 of an iteration: reads the input of connections.
 
 use super::LoopState;
-use crate::connection::{READ_BYTES, Suspension};
+use crate::connection::{LARGE_BYTES, READ_BYTES, Suspension};
 use std::os::fd::AsFd;
 use transport::Read;
 
@@ -20,6 +20,10 @@ impl LoopState<'_> {
                 self.kill(slot);
             }
             return;
+        }
+        // A whole request can arrive before it is parsed.
+        if connection.input.len() >= LARGE_BYTES {
+            self.waits.note_large_input(self.node, self.now);
         }
         if connection.needs_admission() {
             let is_admitted = self.admit_input(slot, len);

@@ -2,6 +2,7 @@
 //! made, the request gets an error and the connection stays open.
 
 use super::LoopState;
+use super::waits::WaitLists;
 use crate::connection::{Connection, DeferredRequest, LARGE_BYTES, Suspension};
 use base::Millis;
 use engine::Node;
@@ -19,7 +20,7 @@ const CHECKED_INPUT_BYTES: usize = 512 << 10;
 const REFUSED_ARGUMENT_BYTES: usize = 256 << 10;
 /// What the driver can receive from many clients before their requests are checked.
 const BURST_BYTES: usize = 16 << 20;
-/// How long all connections are read directly after a large argument has arrived without room for such a burst.
+/// How long all connections are read directly after large input has arrived without room for such a burst.
 const DIRECT_READS_TIME: Millis = Millis(1_000);
 /// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
 const POLL_INTERVAL: Millis = Millis(5);
@@ -84,6 +85,22 @@ fn held_bytes(connection: &Connection) -> usize {
     if connection.has_much_output() { 0 } else { bytes }
 }
 
+impl WaitLists {
+    /// Records that a large request is arriving, which others may follow.
+    #[cold]
+    pub(super) fn note_large_input(&mut self, node: &Node, now: Millis) {
+        if !node.has_ample_room(BURST_BYTES) {
+            self.reads_directly_until = now + DIRECT_READS_TIME;
+        }
+    }
+
+    /// Returns whether no input may be received before it is admitted.
+    #[inline]
+    pub(super) fn reads_directly(&self, now: Millis) -> bool {
+        now < self.reads_directly_until || !self.for_memory.is_empty()
+    }
+}
+
 impl LoopState<'_> {
     /// Prepares a large input buffer for a read, and for the `received_bytes` that cannot stay in the socket. Returns false if
     /// reading must wait; the buffer then has room only for those bytes. Must not be called during a request batch.
@@ -101,9 +118,7 @@ impl LoopState<'_> {
             }
             capacity = SMALL_BUFFER_BYTES;
         }
-        if !self.node.has_ample_room(BURST_BYTES) {
-            self.waits.reads_directly_until = self.now + DIRECT_READS_TIME;
-        }
+        self.waits.note_large_input(self.node, self.now);
         self.driver.choose_reads(slot, connection);
         let len = connection.input.len() - connection.consumed;
         if connection.input_demand.is_none() {
