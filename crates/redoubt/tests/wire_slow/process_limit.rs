@@ -223,6 +223,19 @@ fn many_writers_wait_for_room() {
 }
 
 #[test]
+fn an_index_definition_is_not_copied_beyond_the_limit() {
+    let server = full("--maxmemory-policy allkeys-lru");
+    let mut client = server.connect();
+    assert_eq!(ask(&mut client, "ft.create index prefix 1 none: schema body text"), "OK");
+    let mut aliases = (0..100).map(|number| format!("{number}{}", "x".repeat(200_000)));
+    let error = aliases.find_map(|alias| {
+        Some(client.call(&["ft.aliasadd", &alias, "index"]).as_error()?.into_owned())
+    });
+    assert!(error.is_some_and(|error| error.starts_with("OOM")));
+    assert_eq!(ask(&mut client, "ft.dropindex index"), "OK");
+}
+
+#[test]
 fn a_dictionary_is_not_copied_beyond_the_limit() {
     let server = start("--rdb-key-save-delay 1000000");
     let mut client = server.connect();

@@ -5,6 +5,7 @@ use crate::arguments::{Arguments, Bytes, is};
 use crate::error::{Code, Error, Result, show};
 use crate::schema::definition::{Definition, flag};
 use crate::schema::field::Field;
+use crate::schema::format::{self, Output};
 use crate::text::tokenizer::folded;
 use crate::value::Value;
 use keyspace::DbId;
@@ -24,6 +25,9 @@ pub(crate) const DICTIONARY_DELETE: &str = "_FT.DICTDEL";
 /// Sets the version. Redis has no such command.
 pub(crate) const VERSION: &str = "_FT._VERSION";
 pub(crate) const KEEP_DOCUMENTS: &str = "_FORCEKEEPDOCS";
+
+/// The memory of a name or term in addition to its bytes.
+const ITEM_BYTES: usize = 48;
 
 /// The result of a command.
 #[derive(Debug, Default)]
@@ -81,13 +85,31 @@ impl Catalog {
         })
     }
 
-    /// Returns the size of the dictionary that the command `words` must copy, because a snapshot or a query is using it.
-    pub(crate) fn copied_bytes(&self, words: &[&[u8]]) -> usize {
-        let [command, name, ..] = words else { return 0 };
-        let is_edit = verb(command).0.starts_with("DICT");
-        let shared =
-            self.dictionaries.get(*name).filter(|one| is_edit && Arc::strong_count(one) > 1);
-        shared.map_or(0, |terms| terms.iter().map(|term| term.len() + 2 * size_of_val(term)).sum())
+    /// Returns about how much memory the command `words` needs for copies, unless it drops an index.
+    pub(crate) fn copied_bytes(&self, db: DbId, words: &[&[u8]]) -> usize {
+        let [command, arguments @ ..] = words else { return 0 };
+        let verb = verb(command).0;
+        if verb.starts_with("DROP") {
+            return 0;
+        }
+        if verb.starts_with("DICT") {
+            // A dictionary is copied only while a snapshot or a query is using it.
+            let terms = arguments.first().and_then(|name| self.dictionaries.get(*name));
+            let shared = terms.filter(|terms| Arc::strong_count(terms) > 1);
+            return shared
+                .map_or(0, |terms| terms.iter().map(|term| term.len() + ITEM_BYTES).sum());
+        }
+        // The table of all names is built again, and the edited definition is replaced by a copy.
+        let names = self.definitions.values().flat_map(|one| one.aliases.iter().chain([&one.name]));
+        let mut bytes: usize = names.map(|name| name.len() + 4 * ITEM_BYTES).sum();
+        for definition in arguments.iter().take(2).filter_map(|name| self.find(db, name)) {
+            let mut count = |item: values::Field<'_>| match item {
+                values::Field::Bytes(text) => bytes += text.len() + ITEM_BYTES,
+                _ => bytes += ITEM_BYTES,
+            };
+            format::save(definition, &mut Output(&mut count));
+        }
+        bytes
     }
 
     /// Applies the command `words` in database `db`.

@@ -68,7 +68,7 @@ pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     // A dictionary that this copy shares would be copied by the change.
     drop(catalog);
     if !is_replayed {
-        let copied_bytes = state.catalog.lock().copied_bytes(&words);
+        let copied_bytes = state.catalog.lock().copied_bytes(db, &words);
         cx.budget.reserve_if_large(copied_bytes)?;
     }
     apply(cx, db, &words, !is_replayed)
