@@ -203,7 +203,7 @@ fn a_transaction_that_cannot_fit_is_discarded_on_an_open_connection() {
         (0..1_002).filter_map(|_| Some(client.reply().as_error()?.into_owned())).collect();
     assert!(errors[0].starts_with("OOM"), "{errors:?}");
     assert!(errors[errors.len() - 1].starts_with("EXECABORT"), "{errors:?}");
-    assert_eq!(ask(&mut client, "exists new key"), "1");
+    assert_eq!(client.call(&["exists", "new", "key"]).as_integer(), Some(1));
 }
 
 #[test]
