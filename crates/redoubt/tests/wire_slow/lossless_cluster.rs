@@ -88,6 +88,28 @@ fn the_elected_voter_takes_over_the_slots() {
 }
 
 #[test]
+fn a_voter_that_shuts_down_delivers_the_messages_that_wait_for_a_commit() {
+    let [first, second] = lossless_shards();
+    let mut subscribers = [&first[0], &second[0]].map(|node| node.server.connect());
+    for subscriber in &mut subscribers {
+        subscriber.call(&["subscribe", "room"]);
+    }
+    let mut client = first[0].server.connect();
+    client.set("debug-switchover-scale", "1000");
+    client.set("shutdown-timeout", "1");
+    first[1..].iter().for_each(|node| node.server.freeze());
+    client.send(b"multi\r\nset hello world\r\npublish room last\r\nexec\r\n");
+    wait_until(|| first[0].ask("info commandstats").contains("cmdstat_exec"), String::new);
+    let mut administrator = first[0].server.connect();
+    administrator.send(b"shutdown nosave\r\n");
+    first[0].server.wait_for_log("Lagging replica");
+    first[1..].iter().for_each(|node| node.server.signal("CONT"));
+    for subscriber in &mut subscribers {
+        subscriber.expect(&request(&["message", "room", "last"]));
+    }
+}
+
+#[test]
 fn slots_move_only_between_lossless_shards() {
     let [first, second] = shards();
     first[0].ok("lossless bootstrap");

@@ -38,7 +38,6 @@ use crate::pool::Pool;
 use absence::DeferredMail;
 use base::{Millis, Offset};
 use engine::Node;
-use engine::connections::mailbox::Push;
 use engine::data::expiry::Expirer;
 use engine::debug_switches::DebugSwitch;
 use engine::gates::LIMITED;
@@ -156,7 +155,7 @@ struct LoopState<'n> {
     /// The connection whose command has just executed, and the offset of its reply in the output buffer.
     reply_at: Option<(usize, usize)>,
     /// The messages that the reply barrier holds, oldest first.
-    held_pushes: VecDeque<(Hold, Push)>,
+    held_pushes: VecDeque<(Hold, barrier::Held)>,
     held_push_bytes: usize,
     arguments: Arguments,
     /// The monotonic time at the start of the iteration.

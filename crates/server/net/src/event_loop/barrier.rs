@@ -4,6 +4,7 @@ use super::LoopState;
 use crate::connection::Connection;
 use base::{HELLO_CHANNEL, Millis};
 use engine::Node;
+use engine::connections::client::Class;
 use engine::connections::mailbox::{Push, Urgency, Via};
 use engine::role::barrier::{Hold, Release};
 
@@ -95,8 +96,15 @@ pub(super) fn hold_late_reply(connection: &mut Connection, node: &Node, accesses
     }
 }
 
+/// What a voter's event loop does once the earlier writes are committed.
+pub(super) enum Held {
+    Push(Push),
+    /// Close the connection of the subscriber with this ID.
+    Close(u64),
+}
+
 fn held_bytes(push: &Push) -> usize {
-    size_of::<(Hold, Push)>() + push.resp2.len() + size_of_val(push.clients.as_slice())
+    size_of::<(Hold, Held)>() + push.resp2.len() + size_of_val(push.clients.as_slice())
 }
 
 impl LoopState<'_> {
@@ -115,7 +123,7 @@ impl LoopState<'_> {
         }
         if self.held_push_bytes < HELD_PUSH_BYTES_MAX {
             self.held_push_bytes += held_bytes(&push);
-            self.held_pushes.push_back((hold, push));
+            self.held_pushes.push_back((hold, Held::Push(push)));
             return None;
         }
         for id in push.clients {
@@ -126,6 +134,16 @@ impl LoopState<'_> {
             }
         }
         None
+    }
+
+    /// Returns whether the client is a subscriber that must move, and is closed only after the messages that are held.
+    pub(super) fn hold_close(&mut self, id: u64) -> bool {
+        let Some(&(hold, _)) = self.held_pushes.back() else { return false };
+        let client = self.node.connections().clients().get(id);
+        let moves =
+            client.is_some_and(|client| client.class() == Class::PubSub && client.is_leaving());
+        self.held_pushes.extend(moves.then_some((hold, Held::Close(id))));
+        moves
     }
 
     /// Makes the output of an invalidation's receiver wait for the commit, so that no later reply overtakes it. Returns false
@@ -150,13 +168,19 @@ impl LoopState<'_> {
     pub(super) fn release_pushes(&mut self) {
         while let Some((hold, _)) = self.held_pushes.front() {
             let release = self.node.check_message(*hold);
-            let Some((_, push)) = self.held_pushes.pop_front_if(|_| release != Release::Wait)
-            else {
-                return;
-            };
-            self.held_push_bytes -= held_bytes(&push);
-            if release == Release::Send {
-                self.deliver(&push, u64::MAX);
+            match self.held_pushes.pop_front_if(|_| release != Release::Wait) {
+                None => return,
+                Some((_, Held::Push(push))) => {
+                    self.held_push_bytes -= held_bytes(&push);
+                    if release == Release::Send {
+                        self.deliver(&push, u64::MAX);
+                    }
+                }
+                Some((_, Held::Close(id))) => {
+                    if let Some(slot) = self.slot_of(id) {
+                        self.close_on_demand(slot, true);
+                    }
+                }
             }
         }
     }

@@ -26,6 +26,7 @@ impl LoopState<'_> {
                         self.deliver(&push, number);
                     }
                 }
+                Message::Close(id, true) if self.hold_close(id) => {}
                 Message::Close(id, after_replies) => {
                     if let Some(slot) = self.slot_of(id) {
                         self.close_on_demand(slot, after_replies);

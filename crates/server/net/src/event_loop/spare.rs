@@ -22,7 +22,6 @@ use base::lock::{Mutex, Rank};
 use base::thread::OnPanic;
 use engine::Node;
 use engine::connections::loops::SPARE_THREADS_MAX;
-use engine::connections::mailbox::Push;
 use engine::pipeline::Worker;
 use engine::process::placement::Slices;
 use engine::role::barrier::Hold;
@@ -125,7 +124,7 @@ struct Handover {
     dirty: Vec<usize>,
     dead: Vec<usize>,
     probation: VecDeque<(u64, Millis)>,
-    held_pushes: VecDeque<(Hold, Push)>,
+    held_pushes: VecDeque<(Hold, super::barrier::Held)>,
     held_push_bytes: usize,
     deferred_mail: Vec<DeferredMail>,
     snapshots_checked_at: Millis,

@@ -187,7 +187,7 @@ impl Driver<'_> {
                     }
                 }
                 Action::Subscribers(from, step) => {
-                    self.subscribers.handle(self.shared, from, &step)
+                    self.subscribers.handle(self.shared, from, &step);
                 }
                 Action::Log(level, text) => log(level, &text),
             }

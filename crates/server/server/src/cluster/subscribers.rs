@@ -84,6 +84,11 @@ fn resubscriptions(shared: &Shared) -> &Resubscriptions {
 }
 
 impl Handle {
+    /// Returns whether all messages that were published on this node have left the queue of the bus. A voter's wait for a commit.
+    pub(crate) fn has_sent_messages(&self) -> bool {
+        self.shared.publications.lock().is_empty()
+    }
+
     /// Makes all nodes delay the messages for this node's subscribers. Returns false if it has none.
     pub(crate) fn announce_departure(&self) -> bool {
         let shared = &self.shared;

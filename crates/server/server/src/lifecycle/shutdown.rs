@@ -102,10 +102,14 @@ fn disconnect_forwarded_clients(node: &Node) {
 pub(crate) fn release_subscribers(node: &Node, cluster: &cluster::Handle) {
     // The replicas have caught up, and nothing waits for them again.
     node.pause_for_shutdown(true);
-    if node.settings().shutdown_timeout.get() == 0 || !cluster.announce_departure() {
+    if node.settings().shutdown_timeout.get() == 0 {
         return;
     }
     let timeout = scaled(node, DRAIN_TIMEOUT);
+    wait_until(timeout, || cluster.has_sent_messages());
+    if !cluster.announce_departure() {
+        return;
+    }
     // Earlier releases do not confirm.
     wait_until(timeout, || cluster.is_departure_confirmed());
     for client in node.connections().clients().all() {
