@@ -48,7 +48,9 @@ fn snapshots_wait_for_the_commit() {
         say(&Server::start_in(dir, &["--appendonly", "no"]).unwrap(), "get k")
     };
     assert_eq!(say(&servers[0], "set k old"), "OK");
-    servers.iter().for_each(|voter| assert_eq!(say(voter, "save"), "OK"));
+    for voter in &servers {
+        assert_eq!(say(voter, "save"), "OK");
+    }
     servers[1..].iter().for_each(Server::freeze);
     let mut writer = servers[0].connect();
     writer.send(format!("multi\r\nset k new\r\nset padding {:0>100}\r\nexec\r\n", 0).as_bytes());
