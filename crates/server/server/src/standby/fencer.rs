@@ -27,6 +27,9 @@ pub(super) struct Fencer {
 
 impl Fencer {
     pub(super) fn new(node: &Arc<Node>, state: &RegionState) -> Fencer {
+        // A promotion changes the state before the replication ID, with exclusive access. In between, the former source would
+        // appear to replicate from this region, and never be contacted again.
+        node.data().keyspace().global_lock.wait_for_readers();
         Fencer {
             node: Arc::clone(node),
             state: state.clone(),
