@@ -90,18 +90,20 @@ impl WaitLists {
     #[cold]
     pub(super) fn note_large_input(&mut self, node: &Node, now: Millis) {
         if !node.has_ample_room(BURST_BYTES) {
-            self.reads_directly_until = now + DIRECT_READS_TIME;
+            self.reads_directly_until = Some(now + DIRECT_READS_TIME);
         }
-    }
-
-    /// Returns whether no input may be received before it is admitted.
-    #[inline]
-    pub(super) fn reads_directly(&self, now: Millis) -> bool {
-        now < self.reads_directly_until || !self.for_memory.is_empty()
     }
 }
 
 impl LoopState<'_> {
+    /// Keeps the driver from receiving input before it is admitted, until `end` and while any connection waits for memory.
+    #[cold]
+    pub(super) fn update_direct_reads(&mut self, end: Millis) {
+        let is_forced = self.now < end || !self.waits.for_memory.is_empty();
+        self.driver.force_direct_reads(is_forced);
+        self.waits.reads_directly_until = is_forced.then_some(end);
+    }
+
     /// Prepares a large input buffer for a read, and for the `received_bytes` that cannot stay in the socket. Returns false if
     /// reading must wait; the buffer then has room only for those bytes. Must not be called during a request batch.
     #[cold]

@@ -14,7 +14,9 @@ impl LoopState<'_> {
     /// Disconnects the largest clients if the process requires that, whatever their memory is for.
     #[inline]
     pub(super) fn protect_process(&mut self) {
-        self.driver.force_direct_reads(self.waits.reads_directly(self.now));
+        if let Some(end) = self.waits.reads_directly_until {
+            self.update_direct_reads(end);
+        }
         if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
             self.relieve_process(client_bytes_max);
         }

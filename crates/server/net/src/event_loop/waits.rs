@@ -41,7 +41,7 @@ pub(super) struct WaitLists {
     pub(super) for_memory: VecDeque<usize>,
     pub(super) poll_at: Millis,
     /// The time until which no input is received before it is admitted.
-    pub(super) reads_directly_until: Millis,
+    pub(super) reads_directly_until: Option<Millis>,
 }
 
 impl WaitLists {
