@@ -2,7 +2,6 @@
 
 use crate::support::lossless::{elected, group, restart, say, wait_for};
 use crate::support::server::{Server, ask, request, wait_until};
-use resp::value::Value;
 use tempfile::TempDir;
 
 fn stop(server: Server) -> (u16, TempDir) {
@@ -73,11 +72,16 @@ fn an_uncommitted_tail_of_an_old_term_is_dropped_locally() {
     let mut servers = group(3);
     let mut client = servers[0].connect();
     // Both other voters need the same log. One that lags would receive the rest under the replication ID of the next term.
+    // So nothing may extend the log after the last write: neither a ping, nor the `REPLCONF GETACK` of a `WAITAOF`.
     client.set("repl-ping-replica-period", "3600");
     write(&servers[0]);
     assert_eq!(ask(&mut client, "set committed v"), "OK");
-    let synced = Value::Array(vec![Value::Integer(1), Value::Integer(2)]);
-    assert_eq!(client.call(&["waitaof", "1", "2", "0"]), synced);
+    let end = servers[0].info("master_repl_offset");
+    for voter in &mut servers[1..] {
+        voter.wait_for_info("master_repl_offset", end);
+        voter.connect().send(b"shutdown nosave\r\n");
+        assert_eq!(voter.code(), Some(0));
+    }
     let mut others: Vec<_> = servers.drain(1..).map(stop).collect();
     let size = servers[0].info("aof_current_size");
     client.send(&request(&["set", "uncommitted", &"v".repeat(10_000)]));
