@@ -151,3 +151,26 @@ impl Fencer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::{RecvTimeoutError, channel};
+    use std::thread;
+    use std::time::Duration;
+
+    #[test]
+    fn fencing_starts_only_after_the_promotion_is_complete() {
+        let node = Arc::new(Node::new(Arc::default(), &[], 1));
+        let state = node.role().standby().state();
+        let promotion = node.data().keyspace().global_lock.exclusive();
+        let (sender, started) = channel();
+        thread::scope(|scope| {
+            scope.spawn(|| sender.send(Fencer::new(&node, &state).servers.len()));
+            let early = started.recv_timeout(Duration::from_millis(100));
+            drop(promotion);
+            assert_eq!(early, Err(RecvTimeoutError::Timeout));
+            assert_eq!(started.recv(), Ok(0));
+        });
+    }
+}
