@@ -159,8 +159,6 @@ pub enum SubscriberMove {
     Leaving(Vec<u8>),
     /// The reply to `Leaving`. It follows the last message that the sender has not delayed.
     Delaying,
-    /// These subscribers now receive their messages from the sender.
-    Arrived(Vec<u8>),
 }
 
 /// The body of a full message.

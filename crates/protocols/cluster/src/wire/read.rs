@@ -168,7 +168,6 @@ fn subscriber_move(mut input: Input<'_>) -> Option<SubscriberMove> {
     match kind {
         0 => Some(SubscriberMove::Leaving(summary)),
         1 => Some(SubscriberMove::Delaying),
-        2 => Some(SubscriberMove::Arrived(summary)),
         _ => None,
     }
 }

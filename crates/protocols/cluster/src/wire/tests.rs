@@ -148,7 +148,6 @@ fn bodies() -> impl Strategy<Value = Body> {
         prop_oneof![
             any::<Vec<u8>>().prop_map(SubscriberMove::Leaving),
             Just(SubscriberMove::Delaying),
-            any::<Vec<u8>>().prop_map(SubscriberMove::Arrived),
         ]
         .prop_map(Body::Subscribers),
     ]

@@ -134,7 +134,6 @@ impl SubscriberMove {
         let (kind, summary): (u8, &[u8]) = match self {
             SubscriberMove::Leaving(summary) => (0, summary),
             SubscriberMove::Delaying => (1, &[]),
-            SubscriberMove::Arrived(summary) => (2, summary),
         };
         out.extend(MODULE_ID.to_be_bytes());
         out.extend(u32::try_from(summary.len()).unwrap_or(u32::MAX).to_be_bytes());

@@ -1,7 +1,7 @@
 //! Publishers, subscribers and readers during a switchover, and reads after forwarded writes.
 
 use super::{INCREMENT, reconfigure, rest, switch_over};
-use crate::support::cluster::{cluster, sharded};
+use crate::support::cluster::{agree, cluster, primaries, sharded, start_with};
 use crate::support::failover::{SCALE, pair, pose_as_sentinel, role};
 use crate::support::server::{Client, Server, ask, request, wait_until};
 use std::net::TcpStream;
@@ -45,8 +45,7 @@ fn a_connection_is_closed_after_any_reply_or_at_the_deadline() {
 fn messages_wait_for_the_subscribers_of_the_old_primary() {
     let (old, new) = pair(&[]);
     let _sentinels = [&old, &new].map(pose_as_sentinel);
-    let subscribers = ["subscribe room", "subscribe room", "psubscribe r*", "subscribe abandoned"]
-        .map(|line| connect(&old, line));
+    let subscribers = ["subscribe room"; 3].map(|line| connect(&old, line));
     switch_over(&old);
     drop(subscribers);
     let mut publishers = [
@@ -64,17 +63,16 @@ fn messages_wait_for_the_subscribers_of_the_old_primary() {
     new.wait_for_parked(publishers.len() + 1);
     assert_eq!(ask(&mut old.connect(), "set k w"), "OK");
     assert_eq!(ask(&mut new.connect(), "publish __sentinel__:hello x"), "Integer(1)");
-    let _subscribers =
-        ["subscribe room", "psubscribe r*", "subscribe room"].map(|line| connect(&new, line));
+    assert_eq!(ask(&mut new.connect(), "publish other x"), "Integer(0)");
+    // New subscribers cannot be told from those that return.
+    drop(["subscribe room"; 3].map(|line| connect(&new, line)));
+    let subscribed = || ask(&mut new.connect(), "pubsub numsub room");
+    wait_until(|| subscribed().contains("Integer(0)"), subscribed);
+    let _subscribers = ["subscribe room"; 3].map(|line| connect(&new, line));
+    new.connect().set(SCALE, "1");
     for (publisher, replies) in &mut publishers {
         publisher.expect(replies.as_bytes());
     }
-    let mut publisher = new.connect();
-    publisher.send(b"PUBLISH abandoned d\r\n");
-    // The channel of a script is unknown, so it waits for all subscribers.
-    new.wait_for_parked(2);
-    new.connect().set(SCALE, "1");
-    publisher.expect(b":0\r\n");
     script.expect(b":3\r\n");
 }
 
@@ -112,10 +110,25 @@ fn all_nodes_delay_messages_for_the_subscribers_of_a_node_that_shuts_down() {
         }
         let subscribers = [(1, "subscribe room"), (2, "psubscribe r*")]
             .map(|(at, line)| connect(&nodes[at].server, line));
+        nodes.iter().for_each(|node| node.server.connect().set(SCALE, "1"));
         for mut subscriber in subscribers {
             assert_eq!([(); 4].map(|()| next_message(&mut subscriber)), ["after"; 4], "{command}");
         }
     }
+}
+
+#[test]
+fn a_restarted_node_delays_messages_for_its_former_subscribers() {
+    let mut nodes = primaries(2, &[]);
+    let stopped = nodes.remove(0).server.kill();
+    let restarted = start_with(stopped, &["--debug-switchover-scale", "1000"]).unwrap();
+    let mut publisher = restarted.server.connect();
+    publisher.send(b"PUBLISH room after\r\n");
+    restarted.server.wait_for_parked(1);
+    agree([&restarted, &nodes[0]]);
+    let mut subscriber = connect(&nodes[0].server, "subscribe room");
+    restarted.server.connect().set(SCALE, "1");
+    assert_eq!(next_message(&mut subscriber), "after");
 }
 
 #[test]

@@ -137,12 +137,8 @@ impl PubSub {
         }
         session.subscriptions.len_bytes += name_bytes(name.len());
         let subscriber = Subscriber::new(&session.info, session.info.loop_index());
-        let is_mirror = !is_client(&subscriber);
         self.registry.lock().add(kind, name, subscriber);
         self.subscribers.fetch_add(1, Ordering::AcqRel);
-        if !is_mirror {
-            self.resubscriptions.note(name, kind == Kind::Pattern);
-        }
         note(session);
         true
     }
@@ -155,19 +151,14 @@ impl PubSub {
     /// Summarizes the subscriptions that a switchover or a shutdown moves. Those of mirrors do not move. O(subscriptions).
     pub fn summary(&self) -> Summary {
         let registry = self.registry.lock();
-        let clients = |list: &[Subscriber]| list.iter().filter(|one| is_client(one)).count();
-        let mut summary = Summary::default();
-        for (name, list) in registry.channels.iter().chain(&registry.shards) {
-            if !is_node_channel(name) {
-                summary.add(name, false, clients(list));
-            }
+        let moves =
+            |name: &[u8], list: &[Subscriber]| !is_node_channel(name) && list.iter().any(is_client);
+        if registry.patterns.iter().any(|(pattern, list)| moves(pattern, list)) {
+            return Summary::any_channel();
         }
-        for (pattern, list) in &registry.patterns {
-            if !is_node_channel(pattern) {
-                summary.add(pattern, true, clients(list));
-            }
-        }
-        summary
+        let channels = registry.channels.iter().chain(&registry.shards);
+        let moving = channels.filter(|(name, list)| moves(name, list));
+        Summary::of_channels(moving.map(|(name, _)| &**name))
     }
 
     /// Removes a subscription. Returns false if it did not exist.

@@ -1,43 +1,41 @@
-//! The subscriptions that a node expects after a switchover, or after the shutdown of another cluster node.
+//! The delay of messages while subscribers reconnect, after a switchover or the shutdown of a cluster node.
 //!
 //! A subscriber of the old primary is disconnected, and would miss every message until it has subscribed on the new one. So
-//! the old primary ends its log with a summary of its subscriptions, and the new one delays messages until those exist again.
+//! the old primary ends its log with a summary of its subscriptions, and the new one delays the messages that those may match.
 //! An earlier message was delivered by the old primary, and a later one is delivered by the new one, so none arrives twice.
 //!
+//! The delay has a fixed length. A returning subscriber cannot be told from a new one, so no subscription may end it early.
+//!
 //! ```text
-//! REPLCONF GETACK "SUBSCRIPTIONS bucket:count bucket:count ..."
+//! REPLCONF GETACK "SUBSCRIPTIONS slot slot ..."
 //! ```
 //!
-//! Redis, Valkey and earlier releases ignore the argument. A bucket is the hash slot of a name, which limits the size.
+//! Redis, Valkey and earlier releases ignore the argument. Channels are listed by their hash slots, which limits the size.
 //!
 //! In a cluster, subscribers are disconnected only by a shutdown, and can reconnect to any node. So all nodes delay their
-//! messages, and exchange the summaries over the bus (`server/src/cluster/subscribers.rs`).
+//! messages, and receive the summary over the bus (`server/src/cluster/subscribers.rs`).
 
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use keyspace::Slot;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 const PREFIX: &str = "SUBSCRIPTIONS";
-/// The first bucket of the patterns, which follow the channels.
-const PATTERNS: u16 = 16_384;
+/// The entry that stands for all channels. It is the first number that is not a slot.
+const ANY_CHANNEL: u16 = 16_384;
 /// An older summary belongs to a switchover that was aborted, or had another target.
 const SUMMARY_AGE_MAX: Millis = Millis(10_000);
-/// The longest delay of a message. It is below the shortest default timeout of a client library, 2 s in Jedis.
-const DELAY_MAX: Millis = Millis(1_500);
+/// The length of the delay. It is below the shortest default timeout of a client library, 2 s in Jedis.
+const DELAY: Millis = Millis(1_500);
 
-/// The number of subscriptions in each bucket that has any.
+/// The hash slots of the channels that some subscriptions may match.
 #[derive(Debug, Default)]
-pub struct Summary(BTreeMap<u16, usize>);
+pub struct Summary(BTreeSet<u16>);
 
-/// The subscriptions that have yet to move.
+/// The subscriptions that are moving.
 #[derive(Debug)]
-pub struct Resubscriptions {
-    state: Mutex<State>,
-    /// The expected subscriptions that were made on this node, until the other nodes of a cluster are notified.
-    arrivals: Mutex<Summary>,
-}
+pub struct Resubscriptions(Mutex<State>);
 
 #[derive(Debug)]
 enum State {
@@ -49,54 +47,35 @@ enum State {
 }
 
 impl Summary {
-    pub(super) fn add(&mut self, name: &[u8], is_pattern: bool, count: usize) {
-        self.add_to(bucket(name, is_pattern), count);
+    /// Returns the summary that matches all channels, as that of a pattern does.
+    pub fn any_channel() -> Summary {
+        Summary([ANY_CHANNEL].into())
     }
 
-    fn add_to(&mut self, bucket: u16, count: usize) {
-        if count > 0 {
-            let total = self.0.entry(bucket).or_default();
-            *total = total.saturating_add(count);
-        }
-    }
-
-    /// Removes up to `count` subscriptions from a bucket, and returns whether it had any.
-    fn remove(&mut self, bucket: u16, count: usize) -> bool {
-        let Some(before) = self.0.remove(&bucket) else { return false };
-        if before > count {
-            self.0.insert(bucket, before - count);
-        }
-        true
+    pub(super) fn of_channels<'a>(names: impl Iterator<Item = &'a [u8]>) -> Summary {
+        Summary(names.map(|name| Slot::of(name).0).collect())
     }
 
     /// Returns the text for the log or the bus, or `None` if there are no subscriptions.
     pub fn encode(&self) -> Option<String> {
         let mut text = PREFIX.to_owned();
-        for (bucket, count) in &self.0 {
+        for slot in &self.0 {
             // Writing to a string cannot fail.
-            let _ = write!(text, " {bucket}:{count}");
+            let _ = write!(text, " {slot}");
         }
         (!self.0.is_empty()).then_some(text)
     }
 
     /// Parses the result of [`Summary::encode`].
     pub fn parse(argument: &[u8]) -> Option<Summary> {
-        let entries = str::from_utf8(argument).ok()?.strip_prefix(PREFIX)?;
-        let mut summary = Summary::default();
-        for entry in entries.split_ascii_whitespace() {
-            let (bucket, count) = entry.split_once(':')?;
-            summary.0.insert(bucket.parse().ok()?, count.parse().ok()?);
-        }
-        Some(summary)
+        let entries = str::from_utf8(argument).ok()?.strip_prefix(PREFIX)?.split_ascii_whitespace();
+        entries.map(|slot| slot.parse().ok()).collect::<Option<_>>().map(Summary)
     }
 }
 
 impl Default for Resubscriptions {
     fn default() -> Resubscriptions {
-        Resubscriptions {
-            state: Mutex::new(Rank::Leaf, State::None),
-            arrivals: Mutex::new(Rank::Leaf, Summary::default()),
-        }
+        Resubscriptions(Mutex::new(Rank::Leaf, State::None))
     }
 }
 
@@ -104,72 +83,40 @@ impl Resubscriptions {
     /// Records the argument of a `REPLCONF GETACK` from the primary, if it is a summary. Returns whether it is.
     pub fn accept_summary(&self, argument: &[u8], now: Millis) -> bool {
         let Some(summary) = Summary::parse(argument) else { return false };
-        *self.state.lock() = State::Announced(summary, now);
+        *self.0.lock() = State::Announced(summary, now);
         true
     }
 
-    /// Starts to wait for the subscriptions of `summary`, in addition to those that are still missing.
+    /// Starts the delay for `summary`. A running delay is extended with it.
     pub(crate) fn expect(&self, mut summary: Summary, now: Millis) {
-        let mut state = self.state.lock();
-        if let State::Awaited(missing, _) = &*state {
-            missing.0.iter().for_each(|(&bucket, &count)| summary.add_to(bucket, count));
+        let mut state = self.0.lock();
+        if let State::Awaited(earlier, _) = &mut *state {
+            summary.0.append(&mut earlier.0);
         }
         *state = State::Awaited(summary, now);
     }
 
-    /// Returns whether this node still waits for a subscription. The first call after a promotion starts the wait.
+    /// Returns whether this node still delays messages. The first call after a promotion starts the delay.
     /// Tests extend it by the factor `scale`.
     pub(crate) fn advance(&self, now: Millis, scale: u64, is_primary: bool) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.0.lock();
         *state = match std::mem::replace(&mut *state, State::None) {
             announced @ State::Announced(..) if !is_primary => announced,
             State::Announced(summary, at) if now.since(at).0 < SUMMARY_AGE_MAX.0 * scale => {
                 State::Awaited(summary, now)
             }
-            State::Awaited(missing, since)
-                if !missing.0.is_empty() && now.since(since).0 < DELAY_MAX.0 * scale =>
-            {
-                State::Awaited(missing, since)
+            State::Awaited(summary, since) if now.since(since).0 < DELAY.0 * scale => {
+                State::Awaited(summary, since)
             }
             _ => State::None,
         };
         matches!(*state, State::Awaited(..))
     }
 
-    /// Counts a subscription that already receives messages.
-    pub(super) fn note(&self, name: &[u8], is_pattern: bool) {
-        let was_missing = match &mut *self.state.lock() {
-            State::Awaited(missing, _) => missing.remove(bucket(name, is_pattern), 1),
-            State::None | State::Announced(..) => false,
-        };
-        if was_missing {
-            self.arrivals.lock().add(name, is_pattern, 1);
-        }
+    /// Returns whether a moving subscription may match `channel`. Any may match an unknown channel.
+    pub(crate) fn may_match(&self, channel: Option<&[u8]>) -> bool {
+        let State::Awaited(Summary(slots), _) = &*self.0.lock() else { return false };
+        slots.contains(&ANY_CHANNEL)
+            || channel.is_none_or(|channel| slots.contains(&Slot::of(channel).0))
     }
-
-    /// Counts the subscriptions that have arrived on another node.
-    pub fn note_remote(&self, arrivals: &Summary) {
-        if let State::Awaited(missing, _) = &mut *self.state.lock() {
-            for (&bucket, &count) in &arrivals.0 {
-                missing.remove(bucket, count);
-            }
-        }
-    }
-
-    /// Returns the expected subscriptions that have arrived on this node since the last call.
-    pub fn take_arrivals(&self) -> Summary {
-        std::mem::take(&mut self.arrivals.lock())
-    }
-
-    /// Returns whether a missing subscription may match `channel`. Any may match an unknown channel.
-    pub fn may_match(&self, channel: Option<&[u8]>) -> bool {
-        let state = self.state.lock();
-        let State::Awaited(Summary(missing), _) = &*state else { return false };
-        let Some(channel) = channel else { return !missing.is_empty() };
-        missing.contains_key(&bucket(channel, false)) || missing.range(PATTERNS..).next().is_some()
-    }
-}
-
-fn bucket(name: &[u8], is_pattern: bool) -> u16 {
-    Slot::of(name).0 + if is_pattern { PATTERNS } else { 0 }
 }

@@ -19,13 +19,13 @@ pub(crate) fn may_publish(case: &Admission<'_>) -> bool {
         || any_request(case, |command, request| is_publishing_script(case.node, command, request))
 }
 
-/// Returns whether the request may publish a message for a subscriber that has yet to reconnect.
+/// Returns whether the request may publish a message for a subscriber that is reconnecting.
 pub(super) fn awaits_subscribers(case: &Admission<'_>) -> bool {
-    let missing = case.node.connections().pubsub().resubscriptions();
+    let moving = case.node.connections().pubsub().resubscriptions();
     any_request(case, |command, request| {
         let channel = channel_of(command, request);
         (channel.is_some() || is_publishing_script(case.node, command, request))
-            && missing.may_match(channel)
+            && moving.may_match(channel)
     })
 }
 

@@ -4,7 +4,7 @@ use super::links::Links;
 use super::movers::Movers;
 use super::shared::Shared;
 use super::slot_keys::SlotKeys;
-use super::subscribers::{self, SubscriberMoves};
+use super::subscribers::SubscriberMoves;
 use super::{Counts, unsaved};
 use ::cluster::{Action, CommandOutput, Level};
 use base::{Millis, Offset, clock};
@@ -87,7 +87,6 @@ impl Driver<'_> {
             self.movers.yield_slots(now);
         }
         self.publish();
-        subscribers::report_arrivals(self.shared);
         self.try_apply_role();
         // The fence must not be lifted before the routes of a primary that is down or demoted are applied.
         self.perform();
@@ -215,9 +214,7 @@ impl Driver<'_> {
     fn wait(&mut self) {
         let now = clock::monotonic();
         let due = self.shared.machine.lock().poll_timeout();
-        let is_polling = self.has_pending_role
-            || !self.shared.publications.lock().is_empty()
-            || subscribers::awaits_subscribers(self.shared);
+        let is_polling = self.has_pending_role || !self.shared.publications.lock().is_empty();
         let longest = if is_polling { PENDING_ROLE_SLEEP_MAX } else { SLEEP_MAX };
         let sleep = due.since(now).min(longest);
 

@@ -147,6 +147,7 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         let (with_keys, _) = role::slots_with_keys(&shared.node);
         shared.machine.lock().handle_loaded(&with_keys);
     }
+    subscribers::delay_after_restart(&shared);
     shared.report_keys();
     shared.save().map_err(io::Error::other)?;
     shared.apply_role(&shared.node.data().keyspace().global_lock.exclusive());

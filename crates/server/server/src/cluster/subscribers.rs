@@ -5,16 +5,15 @@
 //! ```text
 //! leaving node  Leaving   ->  all     they delay the messages that those subscriptions may match
 //! leaving node  <-  Delaying  each    it has received all earlier messages, and disconnects its subscribers
-//! any node      Arrived   ->  all     a subscriber has reconnected; they publish once none is missing
 //! ```
 //!
-//! The [engine](engine::connections::resubscription) limits the delay, so a lost step stops no publisher.
+//! The [engine](engine::connections::resubscription) ends the delay, so a lost step stops no publisher.
 
 use super::Handle;
 use super::shared::Shared;
 use ::cluster::wire::SubscriberMove;
 use base::NodeId;
-use engine::connections::resubscription::{Resubscriptions, Summary};
+use engine::connections::resubscription::Summary;
 use keyspace::Readers;
 
 /// The bus thread's part in moving the subscribers of any node.
@@ -41,10 +40,6 @@ impl SubscriberMoves {
                     unconfirmed.retain(|&id| id != from);
                 }
             }
-            SubscriberMove::Arrived(text) => {
-                let Some(summary) = Summary::parse(text) else { return };
-                resubscriptions(shared).note_remote(&summary);
-            }
         }
     }
 
@@ -65,22 +60,12 @@ impl SubscriberMoves {
     }
 }
 
-/// Reports the subscribers that have reconnected to this node. If it is leaving too, they have yet to move.
-pub(super) fn report_arrivals(shared: &Shared) {
-    if let Some(text) = resubscriptions(shared).take_arrivals().encode()
-        && shared.departure.lock().is_none()
-    {
-        shared.machine.lock().send_subscriber_move(SubscriberMove::Arrived(text.into()), |_| true);
+/// Delays all messages of a node that returns to its cluster. It cannot know which subscribers are moving, such as its own
+/// former ones, and has no links yet on which a message could reach them.
+pub(super) fn delay_after_restart(shared: &Shared) {
+    if shared.machine.lock().members().len() > 1 {
+        shared.node.await_subscribers(Summary::any_channel());
     }
-}
-
-/// Returns whether a subscriber may arrive, which does not wake the bus thread.
-pub(super) fn awaits_subscribers(shared: &Shared) -> bool {
-    resubscriptions(shared).may_match(None)
-}
-
-fn resubscriptions(shared: &Shared) -> &Resubscriptions {
-    shared.node.connections().pubsub().resubscriptions()
 }
 
 impl Handle {

@@ -98,7 +98,7 @@ fn disconnect_forwarded_clients(node: &Node) {
     wait_until(DRAIN_TIMEOUT, || have_clients_left(node));
 }
 
-/// Disconnects the subscribers of a cluster node, once all nodes delay their messages until they have reconnected.
+/// Disconnects the subscribers of a cluster node, once all nodes delay the messages for them.
 pub(crate) fn release_subscribers(node: &Node, cluster: &cluster::Handle) {
     // The replicas have caught up, and nothing waits for them again.
     node.pause_for_shutdown(true);
