@@ -24,10 +24,11 @@ pub(crate) struct Version {
     pub(crate) history: u64,
 }
 
+/// A clone takes O(1). A table is copied when it is changed while a clone exists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
-    pub(crate) definitions: Definitions,
-    pub(crate) dictionaries: Dictionaries,
+    pub(crate) definitions: Arc<Definitions>,
+    pub(crate) dictionaries: Arc<Dictionaries>,
     pub(crate) version: Version,
 }
 
@@ -39,6 +40,14 @@ impl Version {
 }
 
 impl Catalog {
+    pub(crate) fn definitions_mut(&mut self) -> &mut Definitions {
+        Arc::make_mut(&mut self.definitions)
+    }
+
+    pub(crate) fn dictionaries_mut(&mut self) -> &mut Dictionaries {
+        Arc::make_mut(&mut self.dictionaries)
+    }
+
     /// Returns whether there is nothing to save, or to tell other nodes.
     pub(crate) fn is_blank(&self) -> bool {
         self.definitions.is_empty() && self.dictionaries.is_empty() && self.version.number == 0
@@ -59,10 +68,10 @@ impl Catalog {
     /// Drops the indexes of one database or of all. Returns whether anything has changed.
     pub(crate) fn flush(&mut self, db: Option<DbId>) -> bool {
         let before = (self.definitions.len(), self.dictionaries.len(), self.version);
-        self.definitions.retain(|(own, _), _| db.is_some_and(|db| db != *own));
+        self.definitions_mut().retain(|(own, _), _| db.is_some_and(|db| db != *own));
         // As in Redis, where search exists only in database 0, the dictionaries go with that database.
         if db.is_none_or(|db| db == DbId::ZERO) {
-            self.dictionaries.clear();
+            self.dictionaries = Arc::default();
         }
         if db.is_none() || (self.definitions.len(), self.dictionaries.len(), self.version) != before
         {

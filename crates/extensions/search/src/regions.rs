@@ -46,8 +46,8 @@ fn contents_of(catalog: &Catalog) -> Contents {
             contents.insert(name_of(ALIAS, *db, alias), encode_step(&step));
         }
     }
-    for (name, terms) in &catalog.dictionaries {
-        let dictionaries = [(name.clone(), Arc::clone(terms))].into();
+    for (name, terms) in &*catalog.dictionaries {
+        let dictionaries = Arc::new([(name.clone(), Arc::clone(terms))].into());
         let encoded = Catalog { dictionaries, ..Catalog::default() }.encode();
         contents.insert([b"dictionary ", &name[..]].concat(), encoded);
     }
@@ -68,24 +68,22 @@ fn parse(name: &[u8], content: &[u8]) -> Result<Catalog> {
 fn catalog_of(contents: &Contents, old: &Catalog, installation: &mut Installation) -> Catalog {
     let mut new = Catalog { version: old.version, ..Catalog::default() };
     let temporary = old.definitions.iter().filter(|(_, one)| one.temporary_s.is_some());
-    new.definitions.extend(temporary.map(|(name, one)| (name.clone(), Arc::clone(one))));
+    new.definitions_mut().extend(temporary.map(|(name, one)| (name.clone(), Arc::clone(one))));
     let (aliases, others): (Vec<_>, Vec<_>) =
         contents.iter().partition(|(name, _)| name.starts_with(ALIAS.as_bytes()));
     for (name, content) in others {
         match parse(name, content) {
             Ok(parsed) => {
-                new.definitions.extend(parsed.definitions);
-                new.dictionaries.extend(parsed.dictionaries);
+                new.definitions_mut().extend(Arc::unwrap_or_clone(parsed.definitions));
+                new.dictionaries_mut().extend(Arc::unwrap_or_clone(parsed.dictionaries));
             }
             Err(error) => {
                 installation.failures.insert(name.clone(), error.text());
                 let mut indexes = old.definitions.iter();
                 let retained = indexes.find(|((db, own), _)| name_of(INDEX, *db, own) == *name);
-                new.definitions.extend(
-                    retained
-                        .into_iter()
-                        .flat_map(|(name, one)| single_index(name, one).definitions),
-                );
+                new.definitions_mut().extend(retained.into_iter().flat_map(|(name, one)| {
+                    Arc::unwrap_or_clone(single_index(name, one).definitions)
+                }));
             }
         }
     }

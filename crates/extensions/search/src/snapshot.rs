@@ -60,7 +60,7 @@ fn load_dictionaries(input: &mut FieldReader<'_>) -> Result<ExtensionRef, Decode
     // Some versions write an empty record if there is no dictionary.
     let count = input.unsigned().unwrap_or(0);
     let all = (0..count).map(|_| Ok((string(input)?, Arc::new(list(input, word)?))));
-    Ok(ExtensionRef::new(SavedDictionaries(all.collect::<Result<_, _>>()?)))
+    Ok(ExtensionRef::new(SavedDictionaries(Arc::new(all.collect::<Result<_, _>>()?))))
 }
 
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl ExtensionValue for SavedIndexes {
 }
 
 #[derive(Debug)]
-struct SavedDictionaries(Dictionaries);
+struct SavedDictionaries(Arc<Dictionaries>);
 
 impl ExtensionValue for SavedDictionaries {
     fn module_type(&self) -> ModuleTypeId {
@@ -93,7 +93,7 @@ impl ExtensionValue for SavedDictionaries {
     fn save(&self, write: &mut dyn FnMut(Field<'_>)) {
         let out = &mut Output(write);
         out.count(self.0.len());
-        for (name, words) in &self.0 {
+        for (name, words) in &*self.0 {
             out.string(name);
             out.count(words.len());
             for word in words.iter() {
@@ -144,7 +144,7 @@ pub(crate) fn save(mut catalog: Catalog, indexes: &Indexes) -> ExtensionAux {
         return ExtensionAux::default();
     }
     let first: Vec<_> = catalog
-        .definitions
+        .definitions_mut()
         .extract_if(.., |(db, _), _| *db == DbId::ZERO)
         .map(|(_, definition)| definition)
         .collect();
@@ -166,13 +166,16 @@ pub(crate) fn load(data: &ExtensionAux) -> (Catalog, BTreeMap<IndexName, SavedGr
     for record in data.records.iter().rev() {
         let definitions = record.get::<SavedIndexes>().into_iter().flat_map(|saved| &saved.0);
         catalog
-            .definitions
+            .definitions_mut()
             .extend(definitions.map(|one| ((DbId::ZERO, one.name.clone()), Arc::clone(one))));
-        catalog.dictionaries.extend(
-            record.get::<SavedDictionaries>().into_iter().flat_map(|saved| saved.0.clone()),
+        catalog.dictionaries_mut().extend(
+            record
+                .get::<SavedDictionaries>()
+                .into_iter()
+                .flat_map(|saved| Dictionaries::clone(&saved.0)),
         );
     }
-    catalog.dictionaries.retain(|_, words| !words.is_empty());
+    catalog.dictionaries_mut().retain(|_, words| !words.is_empty());
     for private in &data.private {
         private.chunks(&mut |chunk| match graph_chunk(chunk) {
             Some((name, field, nodes)) => {

@@ -104,12 +104,13 @@ impl State {
     /// caller has exclusive access and holds no shard lock.
     pub(crate) fn install(&self, keyspace: &Keyspace, scans: bool) {
         self.revision.fetch_add(1, Ordering::Release);
-        let definitions = self.catalog.lock().definitions.clone();
+        let definitions = Arc::clone(&self.catalog.lock().definitions);
         let old = self.indexes();
         let is_current = |(one, other): ((&IndexName, &Arc<Index>), (&IndexName, &Arc<_>))| {
             one.0 == other.0 && Arc::ptr_eq(&one.1.definition(), other.1)
         };
-        if old.all.len() != definitions.len() || !old.all.iter().zip(&definitions).all(is_current) {
+        if old.all.len() != definitions.len() || !old.all.iter().zip(&*definitions).all(is_current)
+        {
             self.replace_indexes(keyspace, &definitions, &old.all, scans);
             self.free_later(old);
         }

@@ -93,15 +93,11 @@ impl Catalog {
             return 0;
         }
         if verb.starts_with("DICT") {
-            // A dictionary is copied only while a snapshot or a query is using it.
-            let terms = arguments.first().and_then(|name| self.dictionaries.get(*name));
-            let shared = terms.filter(|terms| Arc::strong_count(terms) > 1);
-            return shared
-                .map_or(0, |terms| terms.iter().map(|term| term.len() + ITEM_BYTES).sum());
+            return arguments.first().map_or(0, |name| self.copied_dictionary_bytes(name));
         }
-        // The table of all names is built again, and the edited definition is replaced by a copy.
+        // The tables of all names are built again, and the edited definition is replaced by a copy.
         let names = self.definitions.values().flat_map(|one| one.aliases.iter().chain([&one.name]));
-        let mut bytes: usize = names.map(|name| name.len() + 4 * ITEM_BYTES).sum();
+        let mut bytes: usize = names.map(|name| 3 * name.len() + 4 * ITEM_BYTES).sum();
         for definition in arguments.iter().take(2).filter_map(|name| self.find(db, name)) {
             let mut count = |item: values::Field<'_>| match item {
                 values::Field::Bytes(text) => bytes += text.len() + ITEM_BYTES,
@@ -110,6 +106,16 @@ impl Catalog {
             format::save(definition, &mut Output(&mut count));
         }
         bytes
+    }
+
+    /// Returns the memory for an edit of the dictionary `name`. It copies only what a snapshot or a query is using.
+    fn copied_dictionary_bytes(&self, name: &[u8]) -> usize {
+        let is_table_shared = Arc::strong_count(&self.dictionaries) > 1;
+        let names = is_table_shared.then(|| self.dictionaries.keys()).into_iter().flatten();
+        let terms = self.dictionaries.get(name);
+        let shared = terms.filter(|terms| is_table_shared || Arc::strong_count(terms) > 1);
+        let copied = names.chain(shared.into_iter().flat_map(|terms| terms.iter()));
+        copied.map(|text| text.len() + ITEM_BYTES).sum()
     }
 
     /// Applies the command `words` in database `db`.
@@ -140,7 +146,7 @@ impl Catalog {
                     return unless_lenient(Error::no_index(name));
                 };
                 deletes_documents(&verb, options, &definition)?;
-                self.definitions.remove(&(db, definition.name.clone()));
+                self.definitions_mut().remove(&(db, definition.name.clone()));
                 Ok(changed(DROP, &[&definition.name, KEEP_DOCUMENTS.as_bytes()], false))
             }
             ("ALIASADD", [alias, _]) if self.with_alias(db, alias).is_some() => {
@@ -179,7 +185,7 @@ impl Catalog {
     }
 
     fn edit_dictionary(&mut self, name: &[u8], terms: &[&[u8]], adds: bool) -> Change {
-        let words = Arc::make_mut(self.dictionaries.entry(name.to_vec()).or_default());
+        let words = Arc::make_mut(self.dictionaries_mut().entry(name.to_vec()).or_default());
         let before = words.len();
         for &term in terms {
             if adds {
@@ -190,7 +196,7 @@ impl Catalog {
         }
         let count = words.len().abs_diff(before);
         if words.is_empty() {
-            self.dictionaries.remove(name);
+            self.dictionaries_mut().remove(name);
         }
         let command = if adds { DICTIONARY_ADD } else { DICTIONARY_DELETE };
         let replicated = changed(command, &[&[name], terms].concat(), false).replicated;
@@ -202,7 +208,7 @@ impl Catalog {
     }
 
     pub(crate) fn insert(&mut self, db: DbId, definition: Definition) {
-        self.definitions.insert((db, definition.name.clone()), Arc::new(definition));
+        self.definitions_mut().insert((db, definition.name.clone()), Arc::new(definition));
     }
 
     fn copy_of(&self, db: DbId, name: &[u8]) -> Result<Definition> {

@@ -68,7 +68,7 @@ impl Catalog {
     /// Returns the commands that turn `old` into this catalog.
     pub(crate) fn steps_from(&self, old: &Catalog) -> Vec<Step> {
         let (mut steps, mut kept) = (Vec::new(), BTreeMap::new());
-        for (name @ (db, _), before) in &old.definitions {
+        for (name @ (db, _), before) in &*old.definitions {
             if let Some(after) = self.definitions.get(name).filter(|after| after.extends(before)) {
                 steps.extend(
                     before
@@ -81,7 +81,7 @@ impl Catalog {
                 steps.push((*db, command(DROP, &before.name, [KEEP_DOCUMENTS.into()])));
             }
         }
-        for (name, after) in &self.definitions {
+        for (name, after) in &*self.definitions {
             steps.extend(
                 definition_commands(after, kept.get(name).copied())
                     .into_iter()
@@ -89,7 +89,7 @@ impl Catalog {
             );
         }
         for (verb, one, other) in [(DICTIONARY_DELETE, old, self), (DICTIONARY_ADD, self, old)] {
-            for (name, words) in &one.dictionaries {
+            for (name, words) in &*one.dictionaries {
                 let missing: Vec<Bytes> = words
                     .difference(
                         other.dictionaries.get(name).map_or(&BTreeSet::new(), |words| words),

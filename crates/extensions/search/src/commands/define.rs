@@ -233,7 +233,7 @@ pub(super) fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResul
     let definition =
         definition.ok_or_else(|| Error::Reply("ERRBADVAL Failed to deserialize schema".into()))?;
     let mut other = Catalog::default();
-    other.definitions.insert((DbId::ZERO, definition.name.clone()), definition);
+    other.definitions_mut().insert((DbId::ZERO, definition.name.clone()), definition);
     replace(cx, |own| {
         if other.definitions.keys().any(|name| own.definitions.contains_key(name)) {
             own
