@@ -11,7 +11,7 @@ mod hints;
 
 pub use hints::Hints;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::c_uint;
 use std::mem::{self, MaybeUninit};
 use std::ops::Range;
@@ -85,6 +85,24 @@ impl Mover {
             let mut fresh = VecDeque::with_capacity(ring.capacity());
             fresh.append(ring);
             *ring = fresh;
+        }
+    }
+
+    /// Rebuilds a small map if its first node should move. The other nodes cannot be moved one by one.
+    pub fn map<K: Ord, V>(&mut self, map: &mut BTreeMap<K, V>) {
+        let first = map.keys().next().filter(|_| size_of::<K>() > 0);
+        // SAFETY: 1. A key of nonzero size is within the allocation of its node.
+        if first.is_some_and(|key| unsafe { self.wants(ptr::from_ref(key).cast()) }) {
+            *map = mem::take(map).into_iter().collect();
+        }
+    }
+
+    /// Like [`Mover::map`], for a set.
+    pub fn set<T: Ord>(&mut self, set: &mut BTreeSet<T>) {
+        let first = set.first().filter(|_| size_of::<T>() > 0);
+        // SAFETY: 1. An element of nonzero size is within the allocation of its node.
+        if first.is_some_and(|element| unsafe { self.wants(ptr::from_ref(element).cast()) }) {
+            *set = mem::take(set).into_iter().collect();
         }
     }
 
@@ -227,6 +245,8 @@ mod tests {
         mover.vec(&mut Vec::<u64>::new());
         mover.vec(&mut vec![(); 3]);
         mover.ring(&mut VecDeque::<u64>::new());
+        mover.map(&mut BTreeMap::<u64, u64>::new());
+        mover.set(&mut BTreeSet::from([()]));
         mover.bytes(&mut Box::default());
         mover.boxed(&mut Box::new(()));
         assert_eq!((mover.moved, mover.kept), (0, 0));

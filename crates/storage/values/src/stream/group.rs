@@ -13,6 +13,7 @@ use std::num::NonZeroU64;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use structures::Mover;
 
 /// The maximum value of a counter. The replication log and replies encode counters as signed integers.
 pub(super) const COUNT_MAX: u64 = i64::MAX.unsigned_abs();
@@ -249,6 +250,14 @@ impl Group {
             + self.undelivered.len() * size_of::<StreamId>()
             + self.consumers.len() * size_of::<(Arc<[u8]>, Consumer)>()
             + self.pending.len() * (size_of::<(StreamId, Pending)>() + size_of::<StreamId>())
+    }
+
+    /// Relocates the trees as `mover` decides. O(consumers + pending entries).
+    pub(super) fn relocate(&mut self, mover: &mut Mover) {
+        mover.map(&mut self.pending);
+        mover.set(&mut self.undelivered);
+        mover.map(&mut self.consumers);
+        self.consumers.values_mut().for_each(|consumer| mover.set(&mut consumer.pending));
     }
 }
 

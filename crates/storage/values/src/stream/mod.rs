@@ -472,7 +472,7 @@ impl Value for Stream {
 
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         if reached == 0 && self.blocks.len() <= elements {
-            self.blocks = std::mem::take(&mut self.blocks).into_iter().collect();
+            mover.map(&mut self.blocks);
         }
         let pending = || {
             self.groups.values().map(|group| {
@@ -480,7 +480,8 @@ impl Value for Stream {
             })
         };
         if reached == 0 && self.groups.len() <= elements && pending().sum::<usize>() <= elements {
-            self.groups = self.groups.clone();
+            mover.map(&mut self.groups);
+            self.groups.values_mut().for_each(|group| group.relocate(mover));
         }
         let blocks = elements.div_ceil(NODE_ELEMENTS);
         let mut rest = self.blocks.range_mut(StreamId::from_bits(reached)..);

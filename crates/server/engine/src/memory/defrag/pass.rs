@@ -185,6 +185,10 @@ impl Pass {
         node.memory().defrag().hits.fetch_add(mover.moved, Ordering::Relaxed);
         node.memory().defrag().misses.fetch_add(mover.kept, Ordering::Relaxed);
         node.memory().defrag().progress.store(self.shard, Ordering::Relaxed);
+        if node.is_exhausted() {
+            // The moves may have needed new pages, so the freed ones cannot wait for the end of the pass.
+            usage::purge();
+        }
         let is_over = self.shard >= SHARD_COUNT;
         if is_over {
             self.shard = 0;
