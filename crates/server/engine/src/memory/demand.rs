@@ -141,9 +141,10 @@ impl Demand {
             lendable: if lends { data_bytes.saturating_sub(floor_bytes) } else { 0 },
         };
         let is_evicting = lends && data_bytes > process.data_limit_bytes() + margin_bytes / 2;
+        // A pass and the freeing of a database change the sizes by unknown amounts.
+        let is_unreliable = memory.defrag().is_urgent() || memory.lazyfree().has_databases();
         match shortage.remedy(waited_us) {
-            // The sizes are unreliable during a pass.
-            _ if memory.defrag().is_urgent() && shortage.missing < levels.0 / 2 => {}
+            _ if is_unreliable && shortage.missing < levels.0 / 2 => {}
             Remedy::Refuse => return false,
             _ if is_evicting => memory.usage().set_evicting(true),
             Remedy::Wait => {}

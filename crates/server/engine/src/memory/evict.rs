@@ -305,11 +305,14 @@ impl Worker<'_> {
         if !node.removes_keys() && !is_in_import_mode {
             return EvictionResult::Enough;
         }
+        // Read first, because the last database may be freed right after the measurement.
+        let is_flushing = node.memory().lazyfree().has_databases();
         let over = self.evictor.verified_excess(node, with_listener_buffers(node, limit));
         if over == 0 {
             return EvictionResult::Enough;
         }
-        if node.memory().cold_store().is_some_and(ColdStore::request_counted_memory) {
+        if is_flushing || node.memory().cold_store().is_some_and(ColdStore::request_counted_memory)
+        {
             return EvictionResult::Waiting;
         }
         if is_in_import_mode

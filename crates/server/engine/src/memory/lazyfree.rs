@@ -1,7 +1,8 @@
 //! Lazy freeing: large values and databases are freed on a background thread.
 //!
 //! The thread starts on first use and exits with the node. Eviction counts pending objects as freed, and `INFO` reports
-//! them. Once [`PENDING_MAX`] objects are pending, further ones are freed synchronously.
+//! them. The size of a flushed database is unknown, so writers that lack memory wait for it instead. Once [`PENDING_MAX`]
+//! objects are pending, further ones are freed synchronously.
 
 use crate::process::placement::place;
 use base::thread::{self, OnPanic};
@@ -30,6 +31,7 @@ enum Garbage {
 struct Counters {
     pending: AtomicU64,
     pending_bytes: AtomicU64,
+    pending_flushes: AtomicU64,
     freed: AtomicU64,
 }
 
@@ -80,7 +82,12 @@ impl LazyFree {
         self.counters.pending.load(Ordering::Acquire)
     }
 
-    /// Returns the approximate bytes waiting to be freed.
+    /// Returns whether flushed databases are waiting to be freed.
+    pub(super) fn has_databases(&self) -> bool {
+        self.counters.pending_flushes.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns the approximate bytes of the values that are waiting to be freed.
     pub fn pending_bytes(&self) -> u64 {
         self.counters.pending_bytes.load(Ordering::Relaxed)
     }
@@ -122,6 +129,9 @@ impl LazyFree {
         }
         self.counters.pending.fetch_add(objects, Ordering::Relaxed);
         self.counters.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if matches!(garbage, Garbage::Databases(_)) {
+            self.counters.pending_flushes.fetch_add(1, Ordering::Relaxed);
+        }
         let item = Item { garbage, objects, bytes };
         let unsent = match self.queue.get_or_init(|| self.spawn()) {
             Some(queue) => queue.send(item).err().map(|error| error.0),
@@ -161,7 +171,10 @@ fn run(queue: &Receiver<Item>, counters: &Counters) {
 fn free(item: Item, counters: &Counters) {
     match item.garbage {
         Garbage::Value(object) => drop(object),
-        Garbage::Databases(dbs) => drop(dbs),
+        Garbage::Databases(dbs) => {
+            drop(dbs);
+            counters.pending_flushes.fetch_sub(1, Ordering::Release);
+        }
     }
     // Update `freed` first, so that a reader that sees nothing pending also sees the final count.
     counters.freed.fetch_add(item.objects, Ordering::Relaxed);

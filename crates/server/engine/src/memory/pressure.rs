@@ -349,7 +349,8 @@ impl Node {
 
     /// Returns whether a notable part of the process will probably be freed without a deletion.
     pub(super) fn has_transient_memory(&self) -> bool {
-        evict::transient_bytes(self) > self.levels().unit() / 2
+        self.memory().lazyfree().has_databases()
+            || evict::transient_bytes(self) > self.levels().unit() / 2
     }
 
     /// Measures the resident memory. Near the limit, first releases unused pages and requests defragmentation.
