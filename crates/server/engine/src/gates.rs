@@ -143,12 +143,16 @@ pub struct Admission<'a> {
 type CheckFn = fn(&Admission<'_>) -> Result<(), CommandError>;
 
 /// The checks in evaluation order.
-const ORDER: [(u32, CheckFn); 14] = [
+const ORDER: [(u32, CheckFn); 15] = [
     (SLOTS, Slots::evaluate),
     (NO_PRIMARY, lossless::require_primary),
     (REDIRECT, redirect_to_primary),
     (FAILED | RESIGNED, |_| Err(CommandError::Failed)),
-    (MEMORY | EXHAUSTED, |_| Err(CommandError::OutOfMemory)),
+    (MEMORY, |_| Err(CommandError::OutOfMemory)),
+    (
+        EXHAUSTED,
+        |case| if sets_past_expiry(case) { Ok(()) } else { Err(CommandError::OutOfMemory) },
+    ),
     (DISK, |_| Err(CommandError::Misconf)),
     (FILE, |case| Err(case.node.persistence().append_only().refusal())),
     (VOTER_LIMITS, lossless::check_limits),
@@ -180,6 +184,18 @@ fn redirect_to_primary(case: &Admission<'_>) -> Result<(), CommandError> {
         Some(primary) if is_redirected => Err(CommandError::ToPrimary(primary)),
         _ => Ok(()),
     }
+}
+
+/// Returns whether the request is `EXPIRE` or a related command with a time that has passed, so that it only deletes.
+fn sets_past_expiry(case: &Admission<'_>) -> bool {
+    let now_ms = base::clock::unix().0.cast_signed();
+    let latest = match case.command.command.spec.args.get(1).map(|argument| argument.name) {
+        Some("seconds" | "milliseconds") => 0,
+        Some("unix-time-seconds") => now_ms / 1_000,
+        Some("unix-time-milliseconds") => now_ms,
+        _ => return false,
+    };
+    resp::number::parse_i64(case.request.argument(2)).is_some_and(|time| time <= latest)
 }
 
 /// Returns the checks that apply to a command.
