@@ -248,6 +248,17 @@ fn a_dictionary_is_not_copied_beyond_the_limit() {
 }
 
 #[test]
+fn an_edit_of_a_dictionary_does_not_copy_the_names_of_the_others() {
+    let server = start("");
+    let mut client = server.connect();
+    for number in 0..300 {
+        let name = format!("{number}{}", "x".repeat(200_000));
+        assert_eq!(client.call(&["ft.dictadd", &name, "term"]).as_integer(), Some(1));
+    }
+    assert!(peak_bytes(&server).unwrap() < 130 * MEGABYTE);
+}
+
+#[test]
 fn a_script_that_has_written_runs_only_once() {
     let server = full_around_one_key();
     let mut client = server.connect();
@@ -328,8 +339,50 @@ fn at_the_limit_only_writes_that_free_memory_run() {
     for line in ["xreadgroup group group a streams stream >", "xautoclaim stream group a 0 0"] {
         assert!(ask(&mut client, line).starts_with("OOM"), "{line}");
     }
+    for line in ["expire key:2 0", "pexpire key:3 -1", "expireat key:4 1700000000"] {
+        assert_eq!(ask(&mut client, line), "Integer(1)", "{line}");
+    }
+    assert!(ask(&mut client, "pexpireat key:5 9000000000000").starts_with("OOM"));
     for line in ["xack stream group 1", "del key:1", "json.del document", "lpop list", "flushall"] {
         assert!(!ask(&mut client, line).starts_with("OOM"), "{line}");
+    }
+}
+
+#[test]
+fn pipelines_of_deletions_run_at_the_limit_and_take_little_memory() {
+    let server = start("--io-threads 4 --io-threads-always-active yes");
+    let mut clients = [(); 4].map(|()| server.connect());
+    assert!(overfill(&server).is_some());
+    for client in &mut clients {
+        assert_eq!(ask(client, "ping"), "PONG");
+    }
+    let before = peak_bytes(&server).unwrap();
+    let pipeline = request(&["del", &"x".repeat(8_000)]).repeat(1_000);
+    thread::scope(|scope| {
+        for client in &mut clients {
+            scope.spawn(|| {
+                client.send(&pipeline);
+                client.expect(&b":0\r\n".repeat(1_000));
+            });
+        }
+    });
+    let grown = peak_bytes(&server).unwrap() - before;
+    assert!(grown < 3 * MEGABYTE, "{grown}");
+}
+
+#[test]
+fn writes_after_a_flush_wait_until_its_memory_is_freed() {
+    for policy in ["noeviction", "allkeys-lru"] {
+        let server = start(&format!("--maxmemory-policy {policy}"));
+        let mut client = server.connect();
+        ask(&mut client, "debug populate 100 kept");
+        ask(&mut client, "select 1");
+        ask(&mut client, "debug populate 300000 flushed 100");
+        client.send(
+            b"multi\r\nconfig set maxmemory 20mb\r\nflushdb sync\r\nexec\r\nset new value\r\n",
+        );
+        client.expect(b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n+OK\r\n");
+        assert_eq!(server.info("evicted_keys"), 0, "{policy}");
     }
 }
 

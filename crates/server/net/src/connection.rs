@@ -15,7 +15,7 @@ use engine::memory::buffers::SMALL_BUFFER_BYTES;
 use engine::memory::demand::Demand;
 use engine::role::barrier::Hold;
 use engine::{CommandEntry, Node, Session};
-use resp::request::Parser;
+use resp::request::{LINE_BYTES_MAX, Parser};
 use resp::skipper::Skipper;
 use socket2::SockRef;
 use std::io::{self, IoSlice};
@@ -52,6 +52,8 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 const PARTS_MAX: usize = 32;
 /// A connection is not read while it has more unexecuted input than this.
 const HELD_INPUT_BYTES: usize = 1 << 20;
+/// The same near the limit of the process. It exceeds the longest line, which is incomplete although no request has begun.
+pub(crate) const TIGHT_INPUT_BYTES: usize = LINE_BYTES_MAX + READ_BYTES;
 /// The spare capacity with which no read moves the input buffer, even with TLS.
 const READ_SPARE_BYTES: usize = 160 << 10;
 
@@ -152,6 +154,8 @@ pub(crate) struct Connection {
     pub(crate) soft_since: Option<Millis>,
     /// Whether a request arrived in fragments. If so, the input buffer is retained until the connection is idle.
     pub(crate) keeps_input: bool,
+    /// The process was near its limit at the last read of much input.
+    pub(crate) is_process_tight: bool,
     /// Whether the driver was told to leave the input in the socket, because large arguments are arriving.
     pub(crate) reads_directly: bool,
     /// The memory that the input buffer needs before the socket is read again.
@@ -203,6 +207,7 @@ impl Connection {
             held_since: None,
             soft_since: None,
             keeps_input: false,
+            is_process_tight: false,
             reads_directly: false,
             input_demand: None,
             deferred: None,
@@ -347,7 +352,8 @@ impl Connection {
     pub(crate) fn restore_input(&mut self, node: &Node, lent: Arc<Vec<u8>>) {
         self.input_peak = self.input_peak.max(lent.len());
         self.input = Arc::try_unwrap(lent).unwrap_or_else(|taken| {
-            let is_ample = node.has_ample_input_room(taken.capacity());
+            let clients = node.connections().clients().count();
+            let is_ample = node.has_ample_input_room(taken.capacity(), clients);
             let mut input = Vec::with_capacity(if is_ample { taken.capacity() } else { 0 });
             input.extend_from_slice(taken.get(self.consumed..).unwrap_or_default());
             self.parsed -= std::mem::take(&mut self.consumed);
@@ -434,8 +440,10 @@ impl Connection {
 
     /// Returns whether reading is suspended because too much input is waiting to be executed, or more does not fit.
     pub(crate) fn is_input_throttled(&self) -> bool {
+        let len = self.input.len() - self.consumed;
         self.input_demand.is_some()
-            || self.input.len() - self.consumed > HELD_INPUT_BYTES
+            || len > TIGHT_INPUT_BYTES
+                && (len > HELD_INPUT_BYTES || self.is_process_tight)
                 && !matches!(self.hold, Suspension::Blocked | Suspension::Unread)
                 && self.parser.is_between_requests()
     }

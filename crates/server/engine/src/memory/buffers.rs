@@ -10,29 +10,25 @@ use crate::node::Node;
 
 /// The size up to which a buffer is moved at once, and which a client can allocate merely by announcing an argument.
 pub const SMALL_BUFFER_BYTES: usize = 1 << 20;
+/// How many times a buffer must fit into the free memory to need no reservation.
+const AMPLE_FACTOR: usize = 4;
 const INPUT_MARGIN_BYTES_MAX: usize = 32 << 20;
 const STEPS: usize = 16;
 
 impl Node {
     /// Returns whether a buffer can grow to `capacity` in the usual way, without a reservation. Measures nothing.
     pub fn has_ample_room(&self, capacity: usize) -> bool {
-        let bytes = (capacity as u64).saturating_mul(4);
+        let bytes = capacity.saturating_mul(AMPLE_FACTOR) as u64;
         self.fits_in_process(self.committed_bytes().saturating_add(bytes))
     }
 
-    /// Like [`Node::has_ample_room`], for an input buffer whose pages are not written yet. No measurement shows those, and
-    /// all clients may fill theirs at the same time.
-    pub fn has_ample_input_room(&self, capacity: usize) -> bool {
-        let small_bytes = capacity.min(SMALL_BUFFER_BYTES) * self.connections().clients().count();
-        let unwritten_bytes = small_bytes as u64 + self.memory().usage().request_bytes();
-        let bytes = (capacity as u64).saturating_mul(4).saturating_add(unwritten_bytes);
-        self.fits_in_process(self.committed_bytes().saturating_add(bytes))
-    }
-
-    /// Like [`Node::has_ample_room`], if the large buffers of all other requests are filled too.
-    pub fn has_ample_room_beside_requests(&self, capacity: usize) -> bool {
-        let request_bytes = usize::try_from(self.memory().usage().request_bytes());
-        self.has_ample_room(capacity.saturating_add(request_bytes.unwrap_or(usize::MAX)))
+    /// Like [`Node::has_ample_room`], for an input buffer. No measurement shows the pages that are not written yet: those of
+    /// all large requests, and of a small buffer for each of this many `clients`.
+    pub fn has_ample_input_room(&self, capacity: usize, clients: usize) -> bool {
+        let large_bytes = usize::try_from(self.memory().usage().request_bytes());
+        let small_bytes = capacity.min(SMALL_BUFFER_BYTES) * clients;
+        let bytes = capacity.saturating_add(large_bytes.unwrap_or(usize::MAX));
+        self.has_ample_room(bytes.saturating_add(small_bytes / AMPLE_FACTOR))
     }
 
     /// Returns whether a small buffer can grow to `capacity` without a reservation, if its pages are written at once. Usually
@@ -40,7 +36,7 @@ impl Node {
     pub fn has_small_room(&self, capacity: usize) -> bool {
         capacity <= SMALL_BUFFER_BYTES
             && self.room() == Room::Enough
-            && 4 * capacity + self.input_margin_bytes() <= self.free_bytes()
+            && AMPLE_FACTOR * capacity + self.input_margin_bytes() <= self.free_bytes()
     }
 
     /// Returns what must stay free beside an input buffer, for the input that other clients have sent before theirs is checked.

@@ -1,7 +1,7 @@
 //! Phase 1 of an iteration: reads the input of connections.
 
 use super::LoopState;
-use crate::connection::{LARGE_BYTES, READ_BYTES, Suspension};
+use crate::connection::{LARGE_BYTES, READ_BYTES, Suspension, TIGHT_INPUT_BYTES};
 use std::os::fd::AsFd;
 use transport::Read;
 
@@ -53,8 +53,10 @@ impl LoopState<'_> {
             }
             return;
         }
-        if !gone && !connection.closing && connection.is_input_throttled() {
-            return;
+        // A second read before the requests have run would double the buffer. The driver reports the socket again.
+        let is_early = connection.queued && connection.is_process_tight;
+        if !gone && !connection.closing && (is_early || connection.is_input_throttled()) {
+            return self.watch_input(slot);
         }
         if connection.closing {
             // Drain the input of a closing connection, so that epoll stops reporting it.
@@ -78,6 +80,13 @@ impl LoopState<'_> {
         self.after_read(slot, &result);
     }
 
+    /// Stops or resumes the reads of a connection, according to whether it is throttled.
+    pub(super) fn watch_input(&mut self, slot: usize) {
+        if let Some(connection) = self.slots[slot].as_deref().filter(|one| !one.dead) {
+            self.watch(slot, connection.interest.1);
+        }
+    }
+
     pub(super) fn after_read(&mut self, slot: usize, result: &Read) {
         let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
         let stats = self.worker.stats();
@@ -88,7 +97,8 @@ impl LoopState<'_> {
                 let info = &connection.session.info;
                 info.record_received(count, self.now);
                 let limit = self.node.settings().client_query_buffer_limit.get().unsigned_abs();
-                if (connection.input.len() - connection.consumed) as u64 > limit {
+                let len = connection.input.len() - connection.consumed;
+                if len as u64 > limit {
                     self.node.telemetry().stats().query_buffer_limit_disconnections.add(1);
                     tracing::warn!(
                         "Disconnecting client id={} addr={}: its unprocessed input exceeds the \
@@ -97,6 +107,9 @@ impl LoopState<'_> {
                         info.address
                     );
                     return self.kill(slot);
+                }
+                if len > TIGHT_INPUT_BYTES {
+                    connection.is_process_tight = self.node.memory().process().is_tight();
                 }
                 let is_large = connection.uncounted.is_some() || connection.has_much_input();
                 if connection.hold == Suspension::None && !connection.queued {
@@ -110,8 +123,7 @@ impl LoopState<'_> {
                 } else if connection.hold == Suspension::Skipping {
                     self.skip_input(slot);
                 } else if connection.is_input_throttled() {
-                    let wants_write = connection.interest.1;
-                    self.watch(slot, wants_write);
+                    self.watch_input(slot);
                 }
                 if is_large {
                     self.update_unread(slot);

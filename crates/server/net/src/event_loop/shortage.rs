@@ -20,7 +20,9 @@ const CHECKED_INPUT_BYTES: usize = 512 << 10;
 const REFUSED_ARGUMENT_BYTES: usize = 256 << 10;
 /// What the driver can receive from many clients before their requests are checked.
 const BURST_BYTES: usize = 16 << 20;
-/// How long all connections are read directly after large input has arrived without room for such a burst.
+/// What one round of the driver can add to the process: the pages of its receive buffers, and the copies of their contents.
+const ROUND_BYTES: usize = 4 << 20;
+/// How long all connections are read directly after the process has lacked room for such a burst or round.
 const DIRECT_READS_TIME: Millis = Millis(1_000);
 /// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
 const POLL_INTERVAL: Millis = Millis(5);
@@ -31,6 +33,26 @@ impl Connection {
     #[inline]
     pub(super) fn needs_admission(&self) -> bool {
         self.input.capacity() >= CHECKED_INPUT_BYTES || self.awaits_argument(LARGE_BYTES)
+    }
+
+    /// Returns the capacity for which the input buffer needs room now, or `None` if it can grow as the input arrives.
+    fn capacity_to_admit(&self, node: &Node) -> Option<usize> {
+        let capacity = self.needed_capacity()?;
+        if node.has_ample_input_room(capacity, node.connections().clients().count()) {
+            return None;
+        }
+        // Only the number of clients may be the risk. Beyond its first part, a buffer grows with the bytes that have arrived.
+        if capacity > SMALL_BUFFER_BYTES && node.has_ample_input_room(capacity, 0) {
+            return (self.input.capacity() < SMALL_BUFFER_BYTES).then_some(SMALL_BUFFER_BYTES);
+        }
+        Some(capacity)
+    }
+
+    /// Returns whether the input buffer grows to `capacity` without waiting for room. A forwarder's link carries the requests
+    /// of many clients.
+    fn never_waits(&self, capacity: usize) -> bool {
+        self.is_pipeline(capacity)
+            && (!self.awaits_argument(LARGE_BYTES) || self.session.info.has(ClientFlag::Forwarder))
     }
 
     /// Returns whether the input buffer may grow to `capacity` although the process has no room. A pipeline is throttled at about
@@ -93,6 +115,14 @@ impl WaitLists {
             self.reads_directly_until = Some(now + DIRECT_READS_TIME);
         }
     }
+
+    /// Records that the process is near its limit, which a pipeline could exceed before any of it is checked.
+    #[cold]
+    pub(super) fn note_tight_process(&mut self, node: &Node, now: Millis) {
+        if node.free_bytes() < ROUND_BYTES * node.connections().loops().mailboxes().len() {
+            self.reads_directly_until = Some(now + DIRECT_READS_TIME);
+        }
+    }
 }
 
 impl LoopState<'_> {
@@ -109,17 +139,7 @@ impl LoopState<'_> {
     #[cold]
     pub(super) fn admit_input(&mut self, slot: usize, received_bytes: usize) -> bool {
         let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
-        let Some(mut capacity) = connection.needed_capacity() else { return true };
-        if self.node.has_ample_input_room(capacity) {
-            return true;
-        }
-        // Only the number of clients is a risk. Beyond its first part, a buffer grows with the bytes that have arrived.
-        if capacity > SMALL_BUFFER_BYTES && self.node.has_ample_room_beside_requests(capacity) {
-            if connection.input.capacity() >= SMALL_BUFFER_BYTES {
-                return true;
-            }
-            capacity = SMALL_BUFFER_BYTES;
-        }
+        let Some(capacity) = connection.capacity_to_admit(self.node) else { return true };
         self.waits.note_large_input(self.node, self.now);
         self.driver.choose_reads(slot, connection);
         let len = connection.input.len() - connection.consumed;
@@ -127,11 +147,7 @@ impl LoopState<'_> {
             let bytes = growth_bytes(len, capacity) + self.node.input_margin_bytes();
             let is_small = self.node.has_small_room(capacity);
             let reservation = if is_small { None } else { self.node.try_reserve(bytes) };
-            // A forwarder's link carries the requests of many clients.
-            let never_waits = connection.is_pipeline(capacity)
-                && (!connection.awaits_argument(LARGE_BYTES)
-                    || connection.session.info.has(ClientFlag::Forwarder));
-            if is_small || reservation.is_some() || never_waits {
+            if is_small || reservation.is_some() || connection.never_waits(capacity) {
                 enlarge_input(self.node, connection, capacity);
                 return true;
             }
@@ -220,12 +236,6 @@ impl LoopState<'_> {
         }
         self.watch_input(slot);
         false
-    }
-
-    fn watch_input(&mut self, slot: usize) {
-        if let Some(connection) = self.slots[slot].as_deref().filter(|one| !one.dead) {
-            self.watch(slot, connection.interest.1);
-        }
     }
 
     /// Handles a connection whose input buffer cannot grow.

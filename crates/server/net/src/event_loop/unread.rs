@@ -14,11 +14,14 @@ impl LoopState<'_> {
     /// Disconnects the largest clients if the process requires that, whatever their memory is for.
     #[inline]
     pub(super) fn protect_process(&mut self) {
+        if let Some(pressure) = self.node.watch_memory() {
+            self.waits.note_tight_process(self.node, self.now);
+            if let Pressure::Critical(client_bytes_max) = pressure {
+                self.relieve_process(client_bytes_max);
+            }
+        }
         if let Some(end) = self.waits.reads_directly_until {
             self.update_direct_reads(end);
-        }
-        if let Some(Pressure::Critical(client_bytes_max)) = self.node.watch_memory() {
-            self.relieve_process(client_bytes_max);
         }
     }
 
