@@ -1,7 +1,7 @@
 //! Derives requests for all write commands from the command table, as `COMMAND` and `COMMAND DOCS` report it.
 //!
 //! A command has one *form* with only its required arguments, and one more for each option. A form is a line of words with the
-//! placeholders [`KEY`], [`NEW`] and [`TEXT`].
+//! placeholders [`KEY`], [`NEW`], [`TEXT`], [`DUMP`] and [`LIBRARY`].
 
 use harness::failure::Outcome;
 use harness::wire::{ValueExt, Wire};
@@ -11,6 +11,10 @@ pub(super) const KEY: &str = "<key>";
 /// A name that has not been used yet.
 pub(super) const NEW: &str = "<new>";
 pub(super) const TEXT: &str = "<text>";
+/// The payload of a string, for `RESTORE`.
+pub(super) const DUMP: &str = "<dump>";
+/// The source of a function library with a new name.
+pub(super) const LIBRARY: &str = "<library>";
 
 /// Valid values of the arguments for which `1` is invalid or has no lasting effect.
 const VALUES: &[(&str, &str)] = &[
@@ -27,16 +31,26 @@ const VALUES: &[(&str, &str)] = &[
 
 /// Further forms, for commands whose arguments depend on each other or on the data.
 const FORMS: &[&str] = &[
+    "_ft._aliasaddifnx <new> 1",
+    "_ft._alterifnx 1 SCHEMA ADD <new> NUMERIC",
+    "_ft.aliasupdate <new> 1",
+    "_ft.create <new> SKIPINITIALSCAN PREFIX 1 none: SCHEMA 1 TEXT",
     "bf.reserve <new> 0.01 200000",
     "cf.reserve <new> 200000",
     "cms.initbydim <new> 10000 5",
     "cms.initbyprob <new> 0.0002 0.01",
     "copy <key> <new>",
+    "ft._aliasaddifnx <new> 1",
+    "ft._alterifnx 1 SCHEMA ADD <new> NUMERIC",
     "ft.aliasadd <new> 1",
+    "ft.aliasupdate <new> 1",
     "ft.alter 1 SCHEMA ADD <new> NUMERIC",
     "ft.create <new> SKIPINITIALSCAN PREFIX 1 none: SCHEMA 1 TEXT",
+    "function load <library>",
     "pfdebug TODENSE <key>",
     "rename <key> <text>",
+    "restore <new> 0 <dump>",
+    "restore-asking <new> 0 <dump>",
     "setrange <key> 200000 1",
     "sort <key> STORE <new>",
     "tdigest.create <new>",
@@ -46,6 +60,7 @@ const FORMS: &[&str] = &[
     "xadd <key> * 1 <text>",
     "xgroup create <key> <new> 0",
     "xreadgroup GROUP 1 <text> STREAMS <key> >",
+    "xsetid <key> 9000000000000-1",
     "zremrangebylex <key> [1 [1",
 ];
 

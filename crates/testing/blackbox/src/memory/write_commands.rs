@@ -3,10 +3,10 @@
 //! The server is filled with small values of the command's type. Each [form](super::command_forms) then runs on one key after
 //! another, for as long as the memory grows. The first form also runs on a single key with long, distinct arguments.
 
-use super::command_forms::{self, KEY, NEW, TEXT, WriteCommand};
+use super::command_forms::{self, DUMP, KEY, LIBRARY, NEW, TEXT, WriteCommand};
 use super::load::{Load, Replies};
 use super::stage::Stage;
-use harness::failure::{During, Outcome};
+use harness::failure::{During, Outcome, ensure};
 use std::borrow::Cow;
 
 /// The limit of the cgroup. It is low, so that a command that adds a few bytes can reach it in seconds.
@@ -35,6 +35,7 @@ const DATA: &[(&str, &str)] = &[
     ("generic", "sadd <key> 1 2"),
     ("geo", "geoadd <key> 1 1 1"),
     ("hash", "hset <key> 1 1 2 2"),
+    ("himport set", "himport prepare 1 1; hset <key> 1 1"),
     ("hyperloglog", "pfadd <key> 1"),
     ("json", r#"json.set <key> $ [[1],{"a":"b"},true]"#),
     ("list", "rpush <key> 1 2 3"),
@@ -45,6 +46,23 @@ const DATA: &[(&str, &str)] = &[
     ("tdigest", "tdigest.create <key>"),
     ("topk", "topk.reserve <key> 2"),
     ("ts", "ts.add <key> 0 1"),
+    ("xidmprecord", "xadd <key> 1 1 1"),
+];
+
+/// The commands of which no form needs to succeed, because they only delete.
+const DELETING: &[&str] =
+    &["cluster flushslot", "ft.aliasdel", "function delete", "trimslots", "ts.deleterule"];
+/// The same for commands that need a payload from another server.
+const IMPORTING: &[&str] = &[
+    "_ft._restoreifnx",
+    "bf.loadchunk",
+    "cf.loadchunk",
+    "ft._apply",
+    "ft._join",
+    "function restore",
+    "region define",
+    "region patch",
+    "region update",
 ];
 
 /// A server that is kept full of the values of one group.
@@ -57,6 +75,7 @@ struct FullServer<'a> {
     /// The number of the key that was used last. It counts down, because a cache has evicted the oldest keys.
     cursor: usize,
     new_names: usize,
+    dump: Vec<u8>,
     disconnections: usize,
 }
 
@@ -64,6 +83,7 @@ struct FullServer<'a> {
 pub(super) fn run(stage: &Stage<'_>, policy: &str) -> Outcome {
     stage.set_policy(policy)?;
     let commands = command_forms::read(&mut stage.wire(0)?)?;
+    stage.call(&["SET", "dumped", &"x".repeat(LONG_BYTES)])?;
     let mut server = FullServer {
         stage,
         load: Load::open(stage.port())?,
@@ -71,6 +91,7 @@ pub(super) fn run(stage: &Stage<'_>, policy: &str) -> Outcome {
         keys: 0,
         cursor: 0,
         new_names: 0,
+        dump: stage.wire(0)?.ok(&["DUMP", "dumped"])?.as_bytes().unwrap_or_default().to_vec(),
         disconnections: 0,
     };
     let mut invalid = Vec::new();
@@ -85,12 +106,9 @@ pub(super) fn run(stage: &Stage<'_>, policy: &str) -> Outcome {
             invalid.push(command.name.as_str());
         }
     }
-    println!(
-        "  {} write commands, {} disconnections; without a valid request: {invalid:?}",
-        commands.len(),
-        server.disconnections
-    );
-    Ok(())
+    println!("  {} write commands, {} disconnections", commands.len(), server.disconnections);
+    invalid.retain(|name| !DELETING.contains(name) && !IMPORTING.contains(name));
+    ensure(invalid.is_empty(), || format!("no form of {invalid:?} is valid; add one to `FORMS`"))
 }
 
 impl FullServer<'_> {
@@ -189,6 +207,7 @@ impl FullServer<'_> {
 
     fn flush(&mut self) -> Outcome {
         self.keys = 0;
+        self.stage.call(&["FUNCTION", "FLUSH", "SYNC"])?;
         self.stage.call(&["FLUSHALL", "SYNC"]).map(drop)
     }
 
@@ -203,16 +222,23 @@ impl FullServer<'_> {
             KEY => {
                 let name = [KEY_PREFIX, &number.to_string()].concat();
                 number = number.saturating_sub(1);
-                Cow::Owned(name)
+                Cow::Owned(name.into_bytes())
             }
-            NEW => {
+            NEW | LIBRARY => {
                 self.new_names += 1;
-                Cow::Owned(format!("new{}", self.new_names))
+                let name = format!("new{}", self.new_names);
+                Cow::Owned(if word == NEW { name } else { library(&name) }.into_bytes())
             }
-            TEXT => Cow::Borrowed(text),
-            word => Cow::Borrowed(word),
+            TEXT => Cow::Borrowed(text.as_bytes()),
+            DUMP => Cow::Borrowed(&self.dump[..]),
+            word => Cow::Borrowed(word.as_bytes()),
         };
         let words: Vec<_> = form.split_ascii_whitespace().map(fill_in).collect();
-        self.load.queue(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>())
+        self.load.queue(&words.iter().map(|word| &**word).collect::<Vec<_>>())
     }
+}
+
+/// Returns the source of a library with one function.
+fn library(name: &str) -> String {
+    format!("#!lua name={name}\nredis.register_function('{name}', function() return 1 end)")
 }
