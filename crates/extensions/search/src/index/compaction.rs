@@ -41,7 +41,9 @@ impl Merge {
 
     /// Estimates the memory of [`Merge::build`].
     pub(super) fn bytes(&self) -> usize {
-        self.live_sources().map(|(segment, _)| segment.merge_bytes()).sum()
+        let segments = || self.live_sources().map(|(segment, _)| segment);
+        let empty_bytes = segments().map(Segment::empty_bytes).max().unwrap_or(0);
+        empty_bytes + segments().map(Segment::merge_bytes).sum::<usize>()
     }
 
     pub(super) fn build(&self) -> Segment {

@@ -194,11 +194,18 @@ impl Segment {
     }
 
     /// Estimates the memory that merging the segment takes: the sorted terms, and a result that is copied as it grows.
+    /// The result also needs [`Segment::empty_bytes`], but only once.
     pub(super) fn merge_bytes(&self) -> usize {
         const SORTED_BYTES: usize = 32;
         let tags: usize = self.columns.iter().map(|column| column.tags.len()).sum();
         let copies = if self.is_packed { 2 } else { 1 };
-        copies * self.heap_bytes() + SORTED_BYTES * (self.words.len() + tags + self.len())
+        let contents_bytes = self.heap_bytes() - self.empty_bytes();
+        copies * contents_bytes + SORTED_BYTES * (self.words.len() + tags + self.len())
+    }
+
+    /// Returns the memory that the segment takes without any document. It is large if the index has many fields.
+    pub(super) fn empty_bytes(&self) -> usize {
+        capacity_bytes(&self.columns)
     }
 
     /// Returns the size of the keys and of the other properties of the documents.
@@ -211,6 +218,6 @@ impl Segment {
 
     pub(crate) fn heap_bytes(&self) -> usize {
         let columns = self.columns.iter().map(Column::heap_bytes).sum::<usize>();
-        self.words.heap_bytes() + self.table_bytes() + capacity_bytes(&self.columns) + columns
+        self.words.heap_bytes() + self.table_bytes() + self.empty_bytes() + columns
     }
 }
