@@ -106,6 +106,7 @@ impl Sentinel {
             promoted: None,
             rejected_at: None,
             is_old_reconfigured: false,
+            has_old_resigned: false,
         });
         group.start_at = None;
         let primary = group.primary;
@@ -397,7 +398,8 @@ impl Sentinel {
     /// Handles the promoted replica reporting the primary role. From now on it is announced as the primary.
     pub(crate) fn promotion_seen(&mut self, name: &str, id: InstanceId, now: Millis) {
         let Some(group) = self.groups.get_mut(name) else { return };
-        let Some(failover) = group.failover else { return };
+        let Some(failover) = &mut group.failover else { return };
+        failover.has_old_resigned = failover.step == Step::Switchover;
         group.config_epoch = failover.epoch;
         let primary = group.primary;
         self.enter(name, Step::Reconfigure, now);

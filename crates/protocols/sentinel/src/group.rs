@@ -72,6 +72,8 @@ pub(crate) struct Failover {
     pub(crate) rejected_at: Option<Millis>,
     /// Whether the old primary has been reconfigured as a replica of the promoted one.
     pub(crate) is_old_reconfigured: bool,
+    /// Whether the old primary has given up its role itself, in a switchover.
+    pub(crate) has_old_resigned: bool,
 }
 
 /// The state of a primary that has restarted with a new run ID; see `guard.rs`.

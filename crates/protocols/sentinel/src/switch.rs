@@ -23,10 +23,15 @@ impl Sentinel {
         self.announce_switch(name, &old, &new);
         self.switch_primary(name, &new, now);
         let old_id = self.groups.get(name).and_then(|group| group.replicas.get(&old)).copied();
-        if let Some(old_id) = old_id
-            && !follows
-            && (failover.is_old_reconfigured || self.send_follow(old_id, Some(&new)))
+        let Some(old_id) = old_id else { return };
+        // If it is a primary again, it is not a stale one: another switchover has returned the role.
+        if failover.has_old_resigned
+            && failover.is_old_reconfigured
+            && let Some(state) = self.at_mut(old_id).replica_mut()
         {
+            state.was_primary = false;
+        }
+        if !follows && (failover.is_old_reconfigured || self.send_follow(old_id, Some(&new))) {
             self.event(Level::Notice, "+convert-to-slave", old_id);
         }
     }

@@ -444,6 +444,23 @@ fn manual_failover_loses_no_writes_if_the_primary_supports_switchover() {
 }
 
 #[test]
+fn a_switchback_during_the_last_steps_of_a_failover_is_followed() {
+    let mut net = converged(42, 3, 2);
+    for server in net.servers.values_mut() {
+        (server.supports_switchover, server.sync_ms) = (true, 500);
+    }
+    net.order(0, "SENTINEL FAILOVER g");
+    assert!(net.run_until(5_000, |net| net.count("+slave-reconf-sent") > 0));
+    net.run(100);
+    assert!(!net.has(0, "+failover-end"));
+    let new = net.primary_seen_by(0);
+    net.servers.get_mut(&new).unwrap().follows = Some(1);
+    net.servers.get_mut(&1).unwrap().follows = None;
+    assert!(!net.run_until(20_000, |net| net.servers[&1].follows.is_some()));
+    assert_eq!([0, 1, 2].map(|index| net.primary_seen_by(index)), [1; 3]);
+}
+
+#[test]
 fn primary_switches_over_before_shutdown() {
     for (port, replicas, first) in [
         (1, 2, SwitchoverStatus::InProgress),
