@@ -77,6 +77,40 @@ fn messages_wait_for_the_subscribers_of_the_old_primary() {
 }
 
 #[test]
+fn a_switchback_continues_the_delay_of_messages() {
+    let (first, second) = pair(&[]);
+    let _sentinels = [&first, &second].map(pose_as_sentinel);
+    let subscriber = connect(&first, "subscribe room");
+    switch_over(&first);
+    drop(subscriber);
+    second.wait_for_info("connected_slaves", 1);
+    let mut client = connect(&second, "set k w");
+    assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
+    switch_over(&second);
+    let mut publisher = first.connect();
+    publisher.send(b"PUBLISH room a\r\n");
+    first.wait_for_parked(1);
+    let _subscriber = connect(&first, "subscribe room");
+    first.connect().set(SCALE, "1");
+    publisher.expect(b":1\r\n");
+}
+
+#[test]
+fn a_shutdown_waits_for_the_reply_to_a_delayed_message() {
+    let (mut old, new) = pair(&[]);
+    let _sentinels = [&old, &new].map(pose_as_sentinel);
+    let _subscriber = connect(&old, "subscribe room");
+    let mut publisher = connect(&old, "ping");
+    switch_over(&old);
+    publisher.send(b"PUBLISH room a\r\n");
+    new.wait_for_parked(1);
+    old.signal("TERM");
+    new.connect().set(SCALE, "1");
+    publisher.expect(b":0\r\n");
+    assert_eq!(old.code(), Some(0));
+}
+
+#[test]
 fn without_sentinels_a_publisher_stays_and_reaches_all_subscribers() {
     let (old, new) = pair(&[]);
     let mut subscribers = [&old, &new].map(|server| connect(server, "subscribe room"));

@@ -27,7 +27,7 @@ const ANY_CHANNEL: u16 = 16_384;
 /// An older summary belongs to a switchover that was aborted, or had another target.
 const SUMMARY_AGE_MAX: Millis = Millis(10_000);
 /// The length of the delay. It is below the shortest default timeout of a client library, 2 s in Jedis.
-const DELAY: Millis = Millis(1_500);
+pub const DELAY: Millis = Millis(1_500);
 
 /// The hash slots of the channels that some subscriptions may match.
 #[derive(Debug, Default)]
@@ -111,6 +111,18 @@ impl Resubscriptions {
             _ => State::None,
         };
         matches!(*state, State::Awaited(..))
+    }
+
+    /// Adds the subscriptions that are still moving, which the next primary must wait for too.
+    pub(crate) fn add_moving(&self, summary: &mut Summary) {
+        if let State::Awaited(moving, _) = &*self.0.lock() {
+            summary.0.extend(&moving.0);
+        }
+    }
+
+    /// Returns whether any message is delayed.
+    pub fn is_delaying(&self) -> bool {
+        self.may_match(None)
     }
 
     /// Returns whether a moving subscription may match `channel`. Any may match an unknown channel.

@@ -135,10 +135,12 @@ fn assign(node: &Node, exclusive: &Exclusive<'_>, primary: Option<base::HostPort
 /// voters, and in a cluster, a switchover leaves subscribers connected, and they continue to receive messages.
 pub(super) fn announce_subscriptions(node: &Node, _exclusive: &Exclusive<'_>) {
     let disconnects = !node.data().slots().is_on() && (is_watched(node) || node.role().is_voter());
-    if disconnects
-        && node.may_extend_log(false)
-        && let Some(summary) = node.connections().pubsub().summary().encode()
-    {
+    if !disconnects || !node.may_extend_log(false) {
+        return;
+    }
+    let mut summary = node.connections().pubsub().summary();
+    node.connections().pubsub().resubscriptions().add_moving(&mut summary);
+    if let Some(summary) = summary.encode() {
         let mut batch = Batch::new();
         let arguments: [&[u8]; 3] = [b"REPLCONF", b"GETACK", summary.as_bytes()];
         batch.keyless(&arguments);

@@ -6,6 +6,7 @@ use engine::Node;
 use engine::changes::ChangeListener;
 use engine::connections::client::{Class, ClientFlag};
 use engine::connections::mailbox::Message;
+use engine::connections::resubscription;
 use engine::debug_switches::DebugSwitch;
 use engine::role::failover::scaled;
 use engine::services::ShutdownRequest;
@@ -20,6 +21,8 @@ use std::time::Duration;
 const POLL_INTERVAL_MS: u64 = 10;
 /// Time allowed for clients to receive their last replies and messages.
 const DRAIN_TIMEOUT: Millis = Millis(500);
+/// Time for all nodes of a cluster to notice the end of a delay, and to publish its messages.
+const PUBLISH_TIME: Duration = Duration::from_millis(250);
 
 /// Tracks shutdown requests by sequence number, and which of them were aborted (SHUTDOWN ABORT).
 #[derive(Debug, Default)]
@@ -95,7 +98,20 @@ fn disconnect_forwarded_clients(node: &Node) {
     {
         client.mark_leaving();
     }
-    wait_until(DRAIN_TIMEOUT, || have_clients_left(node));
+    // The new primary delays a request that publishes.
+    wait_until(scaled(node, resubscription::DELAY) + DRAIN_TIMEOUT, || have_clients_left(node));
+}
+
+/// Waits until the cluster has published the messages that it delays for an earlier shutdown. Otherwise a series of shutdowns
+/// would delay them until their publishers time out.
+fn await_delayed_messages(node: &Node) {
+    let pubsub = node.connections().pubsub();
+    if pubsub.resubscriptions().is_delaying() && pubsub.summary().encode().is_some() {
+        wait_until(resubscription::DELAY + DRAIN_TIMEOUT, || {
+            !pubsub.resubscriptions().is_delaying()
+        });
+        thread::sleep(PUBLISH_TIME);
+    }
 }
 
 /// Disconnects the subscribers of a cluster node, once all nodes delay the messages for them.
@@ -145,6 +161,9 @@ pub(crate) fn release_slots(
         node.resign_for_shutdown(is_aborted);
     }
     let Some(cluster) = cluster else { return true };
+    if !request.now && node.settings().shutdown_timeout.get() > 0 {
+        await_delayed_messages(node);
+    }
     let has_slots = || node.data().slots().routes().owners.contains(&::cluster::Owner::Me);
     if request.failover
         && node.check_actor(engine::role::Actor::Cluster).is_ok()
