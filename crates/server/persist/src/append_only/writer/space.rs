@@ -225,9 +225,14 @@ impl Writer {
             self.shared().schedule(now);
             is_scheduled = true;
         }
+        // A rewrite starts only after a save. A voter waits for both, because it would otherwise refuse the writes.
+        let is_saving = self.node.persistence().saves().is_running();
+        if is_saving && self.node.role().is_voter() {
+            self.space.requested_at = now;
+        }
         let starts_soon = is_scheduled
             && now.since(self.space.requested_at) < START_TIMEOUT
-            && !self.node.persistence().saves().is_running();
+            && (!is_saving || self.node.role().is_voter());
         self.publish_shortage(now, Some(usage).filter(|_| is_short && (was_short || !starts_soon)));
         starts_soon && usage.is_short() && (!was_short || usage.surplus().is_some())
     }
