@@ -18,7 +18,7 @@ pub use load::{Dataset, LoadOptions, Rest, load_file, read_dataset, take_keys};
 pub use records::{QUEUE_BYTES_MAX, SPILL_BYTES};
 pub use save::{
     SaveFailure, SaveRefusal, dialect, options, save_at_exit, save_copy, save_in_background,
-    save_now,
+    save_now, save_once_committed,
 };
 
 use base::thread::OnPanic;

@@ -320,13 +320,7 @@ impl<'n> Outbound<'n> {
         let mut batch = Batch::new();
         batch.keyless(arguments);
         batch.finish(Framing::Plain);
-        // SAVE on a voter holds the lock until this thread has read the acknowledgments. The command can be skipped, because
-        // replicas also acknowledge every second.
-        let awaits_commit =
-            || self.node.role().is_voter() && self.node.persistence().saves().is_running();
-        if !self.reader_slot.enter_unless(awaits_commit) {
-            return;
-        }
+        self.reader_slot.enter();
         // A shutdown starts by waiting until every reader slot of the keyspace lock is empty.
         if self.node.may_extend_log(halt == StopPoint::BehindReplicas) {
             self.node.role().log().append(&batch);

@@ -1,7 +1,7 @@
 //! Writes that the group has not committed, which nothing outside it may observe.
 
-use crate::support::lossless::{bootstrap, group, restart, say, start};
-use crate::support::server::{Server, wait_until};
+use crate::support::lossless::{bootstrap, count_during, elected, group, restart, say, start};
+use crate::support::server::{Server, ask, wait_until};
 use std::fs;
 
 const DUAL_CHANNEL: [&str; 2] = ["--dual-channel-replication-enabled", "yes"];
@@ -63,6 +63,35 @@ fn snapshots_wait_for_the_commit() {
     servers[1..].iter().for_each(|voter| voter.signal("CONT"));
     servers[0].wait_for_log("Background saving terminated with success");
     assert_eq!(saved_value(), "new");
+}
+
+#[test]
+fn save_on_a_voter_does_not_delay_the_commit_that_it_awaits() {
+    let mut servers = group(3);
+    drop(servers.pop());
+    let mut saver = servers[1].connect();
+    count_during(&servers[0], || {
+        for _ in 0..30 {
+            assert_eq!(ask(&mut saver, "save"), "OK");
+        }
+    });
+}
+
+#[test]
+fn a_background_save_is_repeated_after_its_write_was_discarded() {
+    let mut servers = group(3);
+    let others = servers.drain(1..).map(|voter| (voter.port, voter.kill())).collect::<Vec<_>>();
+    let mut writer = servers[0].connect();
+    writer.send(format!("set padding {:0>1000}\r\n", 0).as_bytes());
+    servers[0].wait_for_info_that("lossless_uncommitted_bytes", |bytes| bytes > 1_000);
+    assert_eq!(say(&servers[0], "bgsave"), "Background saving started");
+    servers[0].freeze();
+    let options = ["--lossless", "yes", "--lossless-election-timeout", "2000"];
+    let others: Vec<_> =
+        others.into_iter().map(|(port, dir)| restart(dir, port, &options)).collect();
+    elected(others.iter());
+    servers[0].signal("CONT");
+    servers[0].wait_for_log("Background saving terminated with success");
 }
 
 #[test]

@@ -1,13 +1,19 @@
 //! SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF: persistence commands.
 //!
 //! SAVE has exclusive access to the keyspace until the file is written. BGSAVE and BGREWRITEAOF need it only to take
-//! the snapshot point.
+//! the snapshot point, and so does SAVE on a lossless voter.
 
-use base::Millis;
-use engine::{Args, Command, CommandError, CommandResult, Context};
+use base::{Millis, Offset};
+use engine::connections::blocking::Waiter;
+use engine::connections::mailbox::Answer;
+use engine::{Args, Command, CommandError, CommandResult, Context, Node};
 use persist::append_only::{self, RewriteRefusal};
-use persist::snapshot::{SaveRefusal, save_in_background, save_now};
+use persist::snapshot::{
+    SaveFailure, SaveRefusal, save_in_background, save_now, save_once_committed,
+};
+use resp::reply::Writer;
 use spec::{Arg, Category, CommandSpec, EndpointRoute, Flag, Group, ReplyJoin, ReplyShape};
+use std::sync::Arc;
 
 /// SAVE.
 pub const SAVE: Command = Command {
@@ -98,15 +104,36 @@ fn running() -> CommandError {
     CommandError::text("ERR Background save already in progress")
 }
 
-fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
+fn save(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     if cx.node.persistence().saves().is_running() {
         return Err(running());
     }
+    if let Some(node) = cx.node.shared().filter(|node| node.role().is_voter() && cx.may_block()) {
+        let waiter = cx.answer_later(args.request());
+        let (saver, client) = (Arc::clone(&node), Arc::clone(&waiter));
+        let report = move |result| reply_to_save(&saver, client, result);
+        if let Err(refusal) = save_once_committed(&node, exclusive, report) {
+            reply_to_save(&node, waiter, Err(SaveFailure::Refused(refusal)));
+        }
+        return Ok(());
+    }
     save_now(cx.node, exclusive).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     cx.reply.ok();
     Ok(())
+}
+
+fn reply_to_save(node: &Node, waiter: Arc<Waiter>, result: Result<(), SaveFailure>) {
+    let mut reply = Vec::new();
+    let mut writer = Writer::new(&mut reply, waiter.protocol);
+    match result {
+        Ok(()) => writer.ok(),
+        Err(error) => writer.error(format!("ERR {error}")),
+    }
+    if waiter.claim() {
+        node.connections().loops().answer(waiter, Answer::Served(reply), Offset(0));
+    }
 }
 
 fn bgsave(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

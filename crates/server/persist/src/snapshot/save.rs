@@ -176,19 +176,43 @@ pub fn save_in_background(
     node: &Arc<Node>,
     exclusive: &keyspace::Exclusive<'_>,
 ) -> Result<(), SaveRefusal> {
+    spawn_save(node, exclusive, SaveMode::Background, |result| match result {
+        Ok(()) => tracing::info!("Background saving terminated with success"),
+        Err(error) if error.source.kind() == io::ErrorKind::Interrupted => {
+            tracing::warn!("Background saving aborted: {error}");
+        }
+        Err(error) => tracing::error!("Background saving error: {error}"),
+    })
+}
+
+/// Like [`save_now`], on a new thread that passes the result to `report`. A voter cannot keep its exclusive access while it waits
+/// for the commit, which may need its own acknowledgment.
+///
+/// # Errors
+/// Returns [`SaveRefusal`] if the save cannot start.
+pub fn save_once_committed(
+    node: &Arc<Node>,
+    exclusive: &keyspace::Exclusive<'_>,
+    report: impl FnOnce(Result<(), SaveFailure>) + Send + 'static,
+) -> Result<(), SaveRefusal> {
+    spawn_save(node, exclusive, SaveMode::Foreground, |result| report(log_result(result)))
+}
+
+fn spawn_save(
+    node: &Arc<Node>,
+    exclusive: &keyspace::Exclusive<'_>,
+    mode: SaveMode,
+    report: impl FnOnce(Result<(), rdb::SaveError>) + Send + 'static,
+) -> Result<(), SaveRefusal> {
     let point = begin(node, exclusive)?;
     let hold = node.hold_for_message();
     let (saver, scan) = (Arc::clone(node), Arc::clone(point.scan()));
-    tracing::info!("Background saving started");
+    if mode == SaveMode::Background {
+        tracing::info!("Background saving started");
+    }
     let spawned = base::thread::spawn("saver", OnPanic::ExitProcess, move || {
         saver.place_saver(&saver.settings().bgsave_cpulist);
-        match run_save(&saver, point, hold, SaveMode::Background) {
-            Ok(()) => tracing::info!("Background saving terminated with success"),
-            Err(error) if error.source.kind() == io::ErrorKind::Interrupted => {
-                tracing::warn!("Background saving aborted: {error}");
-            }
-            Err(error) => tracing::error!("Background saving error: {error}"),
-        }
+        report(run_save(&saver, point, hold, mode));
     });
     if let Err(error) = spawned {
         tracing::error!("Cannot start the background save thread: {error}");
@@ -200,12 +224,12 @@ pub fn save_in_background(
     Ok(())
 }
 
-/// Saves synchronously. The caller has exclusive access to the keyspace throughout.
+/// Saves synchronously, including uncommitted writes. The caller has exclusive access to the keyspace throughout.
 ///
 /// # Errors
 /// Returns an error if the save cannot start or the file cannot be written.
 pub fn save_now(node: &Node, exclusive: &keyspace::Exclusive<'_>) -> Result<(), SaveFailure> {
-    finish(node, begin(node, exclusive), node.hold_for_message())
+    finish(node, begin(node, exclusive))
 }
 
 /// Saves synchronously at shutdown, while writes are paused and reads continue. Aborts any save that is running or
@@ -220,7 +244,7 @@ pub fn save_at_exit(node: &Node) -> Result<(), SaveFailure> {
         drop(exclusive);
         if !matches!(point, Err(SaveRefusal::Running)) {
             // The last voters of a group must be able to stop.
-            return finish(node, point, None);
+            return finish(node, point);
         }
         while node.persistence().saves().is_running() {
             node.persistence().saves().abort();
@@ -258,14 +282,13 @@ pub fn save_copy(node: &Node, name: &str) -> Result<(), SaveFailure> {
     Ok(())
 }
 
-fn finish(
-    node: &Node,
-    point: Result<SnapshotPoint, SaveRefusal>,
-    hold: Option<Hold>,
-) -> Result<(), SaveFailure> {
+fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), SaveFailure> {
     let point = point.map_err(SaveFailure::Refused)?;
-    run_save(node, point, hold, SaveMode::Foreground)
-        .inspect_err(|error| tracing::error!("Error saving DB to disk: {error}"))?;
+    log_result(run_save(node, point, None, SaveMode::Foreground))
+}
+
+fn log_result(result: Result<(), rdb::SaveError>) -> Result<(), SaveFailure> {
+    result.inspect_err(|error| tracing::error!("Error saving DB to disk: {error}"))?;
     tracing::info!("DB saved on disk");
     Ok(())
 }

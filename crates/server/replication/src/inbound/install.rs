@@ -37,6 +37,15 @@ pub(super) struct Reload {
 }
 
 impl Inbound<'_> {
+    /// Aborts the save of a dataset that is about to be replaced. A voter's may be waiting for a commit, and is repeated.
+    pub(super) fn abort_save(&self) {
+        let saves = self.node.persistence().saves();
+        if self.node.role().is_voter() && saves.is_running() {
+            saves.schedule();
+        }
+        saves.abort();
+    }
+
     /// Replaces the dataset with the received one, or starts to.
     pub(super) fn install(&mut self, now: Millis, Received { dataset, file }: Received) {
         let Some(position) = self.announced.take() else { return };
@@ -53,7 +62,7 @@ impl Inbound<'_> {
         if file.is_none() {
             dataset.log_loaded();
         }
-        node.persistence().saves().abort();
+        self.abort_save();
         node.scripts().long_scripts().kill_if_read_only();
         let exclusive = node.data().keyspace().global_lock.exclusive();
         if !self.is_current() {

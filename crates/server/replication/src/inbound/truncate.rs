@@ -28,7 +28,7 @@ impl Inbound<'_> {
         {
             return;
         }
-        node.persistence().saves().abort();
+        self.abort_save();
         let exclusive = node.data().keyspace().global_lock.exclusive();
         let durable = node.persistence().append_only().durable();
         let end = self.is_current().then(|| node.take_truncation(&exclusive)).flatten();
