@@ -12,7 +12,7 @@
 //! replica may have the data. That includes nodes that became unreachable recently: they may return with the data, and
 //! a promoted empty replica would make them discard it. Redis promotes the empty replica and loses the dataset.
 //! Similarly, a restarted replica whose link has not been up since is excluded for a limited time if a replica whose
-//! link has been up is unresponsive and may be ahead, or if the primary was ahead of it.
+//! link has been up is unresponsive and may be ahead, or if the primary was ahead of it or has not been seen.
 
 use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
@@ -65,6 +65,8 @@ pub(crate) struct SelectionLimits {
     pub(crate) primary_had_data: bool,
     /// The primary's offset in that INFO.
     pub(crate) primary_offset: u64,
+    /// How long this sentinel has waited for the first INFO of a primary that is down.
+    pub(crate) primary_unseen_for: Option<Millis>,
 }
 
 impl<T> Candidate<T> {
@@ -87,8 +89,13 @@ impl SelectionLimits {
 
     /// Returns the offset with which the primary may soon return.
     fn awaited_offset(&self) -> u64 {
-        let may_return = self.primary_down_for.is_some_and(|absent| absent.0 <= RETURN_MAX_MS);
-        if may_return { self.primary_offset } else { 0 }
+        let may_return =
+            |absent: Option<Millis>| absent.is_some_and(|time| time.0 <= RETURN_MAX_MS);
+        match () {
+            () if may_return(self.primary_unseen_for) => u64::MAX,
+            () if may_return(self.primary_down_for) => self.primary_offset,
+            () => 0,
+        }
     }
 }
 
@@ -275,6 +282,7 @@ mod tests {
         primary_down_for: Some(Millis(2000)),
         primary_had_data: false,
         primary_offset: 500,
+        primary_unseen_for: None,
     };
 
     /// Modifies candidate `a`, which would win over `b` by its run ID, and checks the winner.

@@ -336,6 +336,8 @@ impl Sentinel {
             primary_down_for,
             primary_had_data: primary.keys > 0,
             primary_offset: primary.position.offset.0,
+            primary_unseen_for: (primary.info_at.is_none() && primary.down_since.is_some())
+                .then(|| now.since(primary.role_since)),
         };
         let candidate = |&id: &InstanceId| {
             let replica = self.at(id);

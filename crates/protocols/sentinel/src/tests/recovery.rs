@@ -40,6 +40,21 @@ fn restarted_replicas_with_data_are_eligible_without_a_link() {
 }
 
 #[test]
+fn restarted_replicas_wait_for_a_primary_that_no_sentinel_has_seen() {
+    for returns in [true, false] {
+        let mut net = after_a_power_failure(30);
+        net.restart(4);
+        net.servers.get_mut(&4).unwrap().never_linked = true;
+        net.run(RETURN_MAX_MS - 5_000);
+        assert_eq!(net.primary_seen_by(0), 1);
+        if returns {
+            net.restart(1);
+        }
+        assert_eq!(net.run_until(30_000, |net| net.moved_from(1)), !returns);
+    }
+}
+
+#[test]
 fn empty_replica_waits_a_limited_time_for_replicas_with_data() {
     let mut net = after_a_power_failure(31);
     for port in [2, 3] {
