@@ -34,6 +34,29 @@ pub(super) struct Merge {
     sources: Vec<(Arc<Segment>, Vec<Option<DocId>>)>,
 }
 
+/// Estimates the memory that merging the contents of some segments takes.
+#[derive(Default)]
+struct MergeSize {
+    contents_bytes: usize,
+    documents: usize,
+    columns_max: usize,
+    segments: usize,
+}
+
+impl MergeSize {
+    fn add(&mut self, segment: &Segment) {
+        self.contents_bytes += segment.merge_bytes();
+        self.documents += segment.len();
+        self.columns_max = self.columns_max.max(segment.columns.len());
+        self.segments += 1;
+    }
+
+    /// A column that is missing or constant takes no space in its segment, but a byte per document if the segments differ.
+    fn bytes(&self) -> usize {
+        self.contents_bytes + if self.segments > 1 { self.documents * self.columns_max } else { 0 }
+    }
+}
+
 impl Merge {
     pub(super) fn segments(&self) -> impl Iterator<Item = &Segment> {
         self.sources.iter().map(|(segment, _)| &**segment)
@@ -41,9 +64,9 @@ impl Merge {
 
     /// Estimates the memory of [`Merge::build`].
     pub(super) fn bytes(&self) -> usize {
-        let segments = || self.live_sources().map(|(segment, _)| segment);
-        let empty_bytes = segments().map(Segment::empty_bytes).max().unwrap_or(0);
-        empty_bytes + segments().map(Segment::merge_bytes).sum::<usize>()
+        let mut size = MergeSize::default();
+        self.live_sources().for_each(|(segment, _)| size.add(segment));
+        size.bytes() + self.segments().map(Segment::empty_bytes).max().unwrap_or(0)
     }
 
     pub(super) fn build(&self) -> Segment {
@@ -120,10 +143,11 @@ impl Contents {
 
     /// Returns a function that adds a part to the merge of part `first`, and returns whether that is within `bytes_max`.
     fn size_check(&self, first: usize, bytes_max: usize) -> impl FnMut(&Part) -> bool {
-        let mut bytes = self.parts[first].segment.merge_bytes();
+        let mut size = MergeSize::default();
+        size.add(&self.parts[first].segment);
         move |part| {
-            bytes += part.segment.merge_bytes();
-            bytes <= bytes_max
+            size.add(&part.segment);
+            size.bytes() <= bytes_max
         }
     }
 
@@ -178,6 +202,7 @@ impl Writer {
 mod tests {
     use super::*;
     use crate::index::segment::Measures;
+    use crate::index::texts::Text;
 
     #[test]
     fn a_merge_takes_only_the_parts_that_fit_into_memory() {
@@ -193,5 +218,18 @@ mod tests {
             assert_eq!(contents.merge_candidate(Load::Idle, 2 * bytes), Some(0..2));
             assert_eq!(contents.merge_candidate(Load::Idle, 0), (!is_packed).then_some(0..1));
         }
+    }
+
+    #[test]
+    fn the_estimate_of_a_merge_covers_columns_that_one_segment_lacks() {
+        let (mut old, mut new) = (Segment::new(1), Segment::new(500));
+        for slot in 0..10_000 {
+            old.push(b"old", slot, Measures::default());
+        }
+        new.push(b"new", 10_000, Measures::default());
+        new.columns.iter_mut().for_each(|column| column.copies.push(0, Text::Absent));
+        let old = (Arc::new(old), (0..10_000).map(Some).collect());
+        let merge = Merge { parts: 0..2, sources: vec![old, (Arc::new(new), vec![Some(10_000)])] };
+        assert!(merge.build().heap_bytes() <= merge.bytes());
     }
 }
