@@ -26,6 +26,8 @@ const WAIT_US_MAX: u64 = 30_000_000;
 /// How long a loan outlasts the last demand, and how long if buffers still hold the memory.
 const LOAN_US: u64 = 2_000_000;
 const OCCUPIED_LOAN_US: u64 = 30_000_000;
+/// The resident memory outside the allocator, which is mostly that of stacks.
+const STACK_BYTES: u64 = 4 << 20;
 /// The interval at which a thread that can block polls its demand.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -141,8 +143,10 @@ impl Demand {
             lendable: if lends { data_bytes.saturating_sub(floor_bytes) } else { 0 },
         };
         let is_evicting = lends && data_bytes > process.data_limit_bytes() + margin_bytes / 2;
-        // A pass and the freeing of a database change the sizes by unknown amounts.
-        let is_unreliable = memory.defrag().is_urgent() || memory.lazyfree().has_databases();
+        // A pass, the freeing of a database and a purge change the sizes by unknown amounts.
+        let is_unreliable = memory.defrag().is_urgent()
+            || memory.lazyfree().has_databases()
+            || waited_us < PATIENCE_US && node.has_unpurged_pages();
         match shortage.remedy(waited_us) {
             _ if is_unreliable && shortage.missing < levels.0 / 2 => {}
             Remedy::Refuse => return false,
@@ -193,6 +197,15 @@ impl Node {
         let data_bytes = self.memory().process().maxmemory_bytes();
         let bytes = self.process_limit_bytes().saturating_sub(data_bytes);
         if self.lends_memory() { usize::try_from(bytes).unwrap_or(usize::MAX) } else { 0 }
+    }
+
+    /// Returns whether the last measurement includes many unused pages. A purge leaves those that another thread is purging,
+    /// such as the heap of a script that has just failed.
+    fn has_unpurged_pages(&self) -> bool {
+        let process = self.memory().process();
+        let anonymous_bytes = process.resident_bytes().saturating_sub(process.kernel_bytes());
+        let tolerance_bytes = STACK_BYTES.max(self.levels().unit() / 2);
+        anonymous_bytes.saturating_sub(usage::occupied_bytes()) > tolerance_bytes
     }
 
     fn lends_memory(&self) -> bool {

@@ -76,6 +76,12 @@ pub(crate) fn dirty_bytes() -> u64 {
     (read(b"stats.arenas.4096.pdirty\0") * read(b"arenas.page\0")) as u64
 }
 
+/// Returns the bytes of the pages that hold allocations or the allocator's metadata, as of the last call to [`used_memory`].
+pub(crate) fn occupied_bytes() -> u64 {
+    let active = tikv_jemalloc_ctl::stats::active::read().unwrap_or(usize::MAX);
+    active.saturating_add(tikv_jemalloc_ctl::stats::metadata::read().unwrap_or(0)) as u64
+}
+
 /// Returns the bytes of free regions in partially used slabs, which defragmentation could reclaim. The value is as of
 /// the last call to [`used_memory`]. Takes about 50 µs.
 pub fn sparse_bytes() -> u64 {
