@@ -8,6 +8,7 @@
 const IO_BACKEND: &str = "epoll";
 
 mod backup;
+mod check_config;
 mod closing;
 mod cluster;
 mod credentials;

@@ -4,6 +4,7 @@
 //! configuration, starts and stops the threads, and drives the `cluster` and `sentinel` state machines. The behavior
 //! of commands belongs to `commands`. See `README.md` for the threads and the order of startup.
 
+mod bind;
 mod cluster;
 mod daemon;
 mod debugger;

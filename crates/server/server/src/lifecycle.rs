@@ -1,8 +1,9 @@
 //! `redoubt server`: the server's lifecycle, from the command line to the final save.
 //!
-//! Startup order: load the configuration, enter the directory, open the log, bind the ports without listening, lock the
-//! data files, start the embedded sentinel if any, and query the sentinels for this node's role ([`guard`]). Then
-//! listen, start the event loops (which reply with LOADING), load the data, start replication and serve clients.
+//! Startup order: load the configuration, enter the directory, open the log, read the other files that the
+//! configuration names ([`preflight`]), bind the ports without listening, lock the data files, start the embedded
+//! sentinel if any, and query the sentinels for this node's role ([`guard`]). Then listen, start the event loops
+//! (which reply with LOADING), load the data, start replication and serve clients.
 //! Shutdown reverses these steps, and saves the data in between.
 
 mod at_rest;
@@ -15,6 +16,7 @@ mod key_monitor;
 mod leftovers;
 mod metrics;
 mod oom;
+mod preflight;
 mod process_settings;
 mod sentinel_mode;
 mod services;
@@ -33,6 +35,7 @@ use data::StartOptions;
 use engine::extension::{Extension, Registry};
 use error::ConfigError;
 pub use guard::interfaces;
+use preflight::Preflight;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -55,7 +58,7 @@ pub fn main(
     let registry = Registry::new(extensions);
     match arguments.first().map(String::as_str) {
         Some("-v" | "--version") => return print_output(&banner::version_line()),
-        Some("--check-config") => return check_config(&arguments[1..], sentinel, registry),
+        Some("--check-config") => return check_config(name, &arguments[1..], sentinel, registry),
         _ => {}
     }
     let mut arguments = arguments.to_vec();
@@ -107,6 +110,7 @@ pub(crate) struct ConfigExtras {
     pub(crate) users: acl::ConfigLines,
     pub(crate) renamed: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) has_io_threads: bool,
+    warnings: Vec<conf::Warning>,
 }
 
 /// Changes to `dir`, and replaces the setting with the absolute path, as Redis does.
@@ -161,19 +165,56 @@ fn read_stdin() -> io::Result<String> {
     String::from_utf8(text).map_err(|_| io::Error::other("the input is not valid UTF-8"))
 }
 
-fn check_config(arguments: &[String], sentinel: bool, registry: Registry) -> i32 {
-    match load_request(arguments, sentinel, registry).and_then(|request| load(&request, registry)) {
-        Ok(found) => {
-            let warnings: Vec<String> = found
-                .loaded
-                .warnings
-                .iter()
-                .map(|warning| format!("WARNING: {warning}\n"))
-                .collect();
-            let warnings = warnings.concat();
-            print_output(&format!("{warnings}configuration is valid\n"))
-        }
-        Err(error) => print_config_error(&error, None),
+/// Runs the steps of a start that only read, and returns the exit code.
+fn check_config(name: &str, arguments: &[String], sentinel: bool, registry: Registry) -> i32 {
+    let prepared = load_request(arguments, sentinel, registry).and_then(|request| {
+        let ready = PreparedConfig::new(name, load(&request, registry)?, StartOptions::default());
+        ready.enter_directory()?;
+        logging::check_file(&ready.settings).map_err(ConfigError::Log)?;
+        Ok(ready)
+    });
+    let ready = match prepared {
+        Ok(ready) => ready,
+        Err(error) => return print_config_error(&error, None),
+    };
+    let checked = if ready.loaded.sentinel_mode {
+        sentinel_mode::configure_standalone(&ready).map(drop)
+    } else {
+        Preflight::run(&ready).map(drop)
+    };
+    if let Err(error) = checked {
+        return print_error(&format!("{error}\n"));
+    }
+    let warnings = ready.loaded.warnings.iter().map(|warning| format!("WARNING: {warning}\n"));
+    print_output(&format!("{}configuration is valid\n", warnings.collect::<Vec<_>>().concat()))
+}
+
+impl PreparedConfig {
+    /// Has no effect on the process.
+    fn new(name: &str, parsed: ParsedConfig, start: StartOptions) -> PreparedConfig {
+        let ParsedConfig { loaded, sentinel, users, registry, .. } = parsed;
+        let has_io_threads = loaded.is_set("io-threads");
+        let primaries = loaded.primaries();
+        let settings = Arc::new(loaded.settings);
+        let supervisor = Supervisor::find(settings.supervised.get(), |name| std::env::var_os(name));
+        let mode = if loaded.sentinel_mode { "[sentinel]" } else { "" };
+        let title = Arc::new(Title { name: name.to_owned(), config: loaded.path.clone(), mode });
+        let loaded = ConfigExtras {
+            primaries,
+            path: loaded.path,
+            sentinel_mode: loaded.sentinel_mode,
+            sentinel,
+            users,
+            renamed: loaded.renamed,
+            has_io_threads,
+            warnings: loaded.warnings,
+        };
+        PreparedConfig { settings, loaded, title, start, supervisor, registry, doctor: None }
+    }
+
+    fn enter_directory(&self) -> Result<(), ConfigError> {
+        enter_directory(&self.settings)
+            .map_err(|error| ConfigError::Directory(self.settings.dir.string(), error))
     }
 }
 
@@ -181,54 +222,31 @@ fn check_config(arguments: &[String], sentinel: bool, registry: Registry) -> i32
 /// the daemon and should exit.
 fn prepare(
     name: &str,
-    configured: ParsedConfig,
+    mut parsed: ParsedConfig,
     start: StartOptions,
 ) -> Result<Option<PreparedConfig>, ConfigError> {
-    let ParsedConfig { loaded, sentinel, users, registry, stdin } = configured;
-    let path = loaded.path.clone();
-    let has_io_threads = loaded.is_set("io-threads");
-    let primaries = loaded.primaries();
-    let settings = Arc::new(loaded.settings);
-    let supervisor = Supervisor::find(settings.supervised.get(), |name| std::env::var_os(name));
+    let stdin = parsed.stdin.take();
+    let ready = PreparedConfig::new(name, parsed, start);
+    let PreparedConfig { settings, loaded, supervisor, .. } = &ready;
     if settings.daemonize.get() && !supervisor.is_there() && !daemon::is_daemon() {
         // The daemon reads the configuration again.
-        if path.as_ref().is_some_and(|path| !path.is_file()) {
+        if loaded.path.as_ref().is_some_and(|path| !path.is_file()) {
             return Err(ConfigError::DaemonConfig);
         }
         let spawned = daemon::spawn(stdin.as_deref());
         return spawned.map(|()| None).map_err(ConfigError::Daemon);
     }
-    enter_directory(&settings)
-        .map_err(|error| ConfigError::Directory(settings.dir.string(), error))?;
-    logging::start(&settings).map_err(ConfigError::Log)?;
+    ready.enter_directory()?;
+    logging::start(settings).map_err(ConfigError::Log)?;
     signals::ignore_signals().map_err(ConfigError::IgnoredSignals)?;
     logging::set_role(if loaded.sentinel_mode { b'X' } else { b'M' });
     supervisor.announce();
-    banner::announce(&settings, path.as_deref(), loaded.sentinel_mode);
+    banner::announce(settings, loaded.path.as_deref(), loaded.sentinel_mode);
     for warning in &loaded.warnings {
         tracing::warn!("WARNING: {warning}");
     }
-    let mode = if loaded.sentinel_mode { "[sentinel]" } else { "" };
-    let title = Title { name: name.to_owned(), config: path.clone(), mode };
-    title.show(&settings);
-    let rest = ConfigExtras {
-        primaries,
-        path,
-        sentinel_mode: loaded.sentinel_mode,
-        sentinel,
-        users,
-        renamed: loaded.renamed,
-        has_io_threads,
-    };
-    Ok(Some(PreparedConfig {
-        settings,
-        loaded: rest,
-        title: Arc::new(title),
-        start,
-        supervisor,
-        registry,
-        doctor: None,
-    }))
+    ready.title.show(settings);
+    Ok(Some(ready))
 }
 
 /// Returns the path of the PID file, if there is one.
@@ -252,12 +270,6 @@ fn write_pid_file(settings: &Settings) -> Option<daemon::PidFile> {
     daemon::PidFile::create(Path::new(&path))
         .inspect_err(|error| tracing::warn!("Cannot create the PID file {path}: {error}"))
         .ok()
-}
-
-/// Returns the addresses in `bind`.
-pub(crate) fn addresses(settings: &Settings) -> Vec<String> {
-    let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
-    settings.bind.get().iter().map(text).collect()
 }
 
 /// Reports a fatal error in the log, and on standard error in case there is no log yet. A write failure cannot be

@@ -11,7 +11,7 @@
 
 mod file;
 
-pub(crate) use file::watch_disk;
+pub(crate) use file::{check_file, watch_disk};
 
 use crate::syslog;
 use conf::{Loaded, LogFormat, LogLevel, LogTimestampFormat, Settings};

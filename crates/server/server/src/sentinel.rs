@@ -296,6 +296,12 @@ pub(crate) fn start(options: Options) -> Result<Handle, StartError> {
     Ok(Handle { thread, signal, switchover, addresses })
 }
 
+/// Reads the state and the users as [`start`] does, and changes nothing.
+pub(crate) fn check(options: &Options) -> Result<(), StartError> {
+    with_state(options)?;
+    users::Accounts::new(options.users.clone()).map(drop).map_err(StartError::Users)
+}
+
 /// Returns the configuration merged with the saved state, and the state file.
 fn with_state(options: &Options) -> Result<(Config, StateFile), StartError> {
     let (path, configured) = (&options.state, options.config.clone());

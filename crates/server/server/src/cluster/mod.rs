@@ -103,13 +103,9 @@ pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, StartErro
     }
     let port = settings::bus_port(settings).ok_or(StartError::PortTooHigh)?;
     let (config_file, remembered) = ConfigFile::open(settings)?;
-    let listeners = net::listen(
-        &crate::lifecycle::addresses(settings),
-        port,
-        settings.tls_cluster.get(),
-        BACKLOG,
-    )
-    .map_err(|error| StartError::Listen { port, error })?;
+    let listeners =
+        net::listen(&crate::bind::addresses(settings), port, settings.tls_cluster.get(), BACKLOG)
+            .map_err(|error| StartError::Listen { port, error })?;
     let now = base::clock::monotonic();
     let random = base::random::Random::from_system();
     let machine = Cluster::new(settings::of_machine(settings), remembered, random, now);

@@ -61,6 +61,11 @@ pub(crate) enum StartError {
     Users(#[from] acl::FileError),
     #[error("'fence-isolated-primary yes' requires an embedded sentinel; set sentinel-port")]
     FenceWithoutSentinel,
+    #[error(
+        "Cannot start Sentinel without a configuration file, in which it saves its state. Pass the path of a \
+         writable file."
+    )]
+    SentinelWithoutFile,
     #[error("Cannot use {} for tiered storage (storage-provider): {}", .0.display(), .1)]
     Tier(PathBuf, TierError),
     #[error(transparent)]

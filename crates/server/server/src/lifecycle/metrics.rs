@@ -8,7 +8,8 @@
 
 use super::console::{self, Console, PageError, VIEWS};
 use super::guard::{EmbeddedSentinel, is_own, reachable};
-use super::{Doctor, addresses, sentinel_mode};
+use super::{Doctor, sentinel_mode};
+use crate::bind::addresses;
 use crate::sentinel;
 use crate::tls::Tls;
 use base::HostPort;

@@ -1,7 +1,8 @@
 //! Starts the sentinel of a server process, either embedded or standalone.
 
 use super::error::StartError;
-use super::{PreparedConfig, addresses, guard, report_fatal, write_pid_file};
+use super::{PreparedConfig, guard, report_fatal, write_pid_file};
+use crate::bind::addresses;
 use crate::descriptors::{self, SENTINEL_CLIENTS};
 use crate::sentinel::{self, Exit, Options, ServerUsers, UserConfig};
 use crate::tls::Tls;
@@ -30,16 +31,16 @@ pub(crate) fn embedded(
     }
 }
 
-/// Starts the embedded sentinel, if one is configured.
+/// Returns the options of the embedded sentinel, if one is configured.
 ///
 /// # Errors
 /// Returns a message for the log.
-pub(crate) fn start_embedded(
+pub(crate) fn configure_embedded(
     ready: &PreparedConfig,
     tls: &Tls,
     fence: &Arc<Fence>,
     accounts: &Arc<Accounts>,
-) -> Result<Option<sentinel::Handle>, StartError> {
+) -> Result<Option<Options>, StartError> {
     let settings = &ready.settings;
     let port = u16::try_from(settings.sentinel_port.get()).unwrap_or(0);
     let keeps_lease = settings.fence_isolated_primary.get();
@@ -52,15 +53,14 @@ pub(crate) fn start_embedded(
     // The path must be absolute, because CONFIG SET dir changes the working directory.
     let dir = std::env::current_dir().map_err(StartError::Directory)?;
     let options = Options::embedded(&dir, port, ready.loaded.sentinel.clone());
-    let options = Options {
+    Ok(Some(Options {
         supervised_by: ready.supervisor.name(),
         renamed: embedded_renames(&ready.loaded.renamed),
         tls: Arc::clone(tls.shared_config()),
         fence: Some(Arc::clone(fence)),
         keeps_lease,
         ..embedded_options(settings, accounts, options)
-    };
-    Ok(Some(sentinel::start(options)?))
+    }))
 }
 
 /// Returns the server's `rename-command` entries that apply to the embedded sentinel: only SHUTDOWN. Other sentinels
@@ -113,17 +113,9 @@ fn opens_discovery(settings: &Settings) -> Option<bool> {
 /// Runs a standalone sentinel until it is stopped, and returns the exit code.
 pub(crate) fn run(ready: &PreparedConfig) -> i32 {
     let settings = &ready.settings;
-    let Some(path) = &ready.loaded.path else {
-        report_fatal(
-            "Cannot start Sentinel without a configuration file, in which it saves its state. \
-             Pass the path of a writable file.",
-        );
-        return 1;
-    };
-    let started = Tls::start(settings).map_err(StartError::Tls).and_then(|tls| {
-        let options = standalone_options(ready, path, &tls)?;
-        let handle = sentinel::start(options)?;
-        Ok((handle, tls))
+    let started = configure_standalone(ready).and_then(|(options, tls)| {
+        let others = open_other_listeners(settings)?;
+        Ok((sentinel::start(Options { others, ..options })?, tls))
     });
     let (handle, _tls) = match started {
         Ok(started) => started,
@@ -159,14 +151,20 @@ pub(crate) fn run(ready: &PreparedConfig) -> i32 {
     code
 }
 
-/// Derives the options of a standalone sentinel from its settings. `path` is the configuration file.
-fn standalone_options(
+/// Runs the steps of a standalone sentinel's start that only read.
+pub(super) fn configure_standalone(
     ready: &PreparedConfig,
-    path: &Path,
-    tls: &Tls,
-) -> Result<Options, StartError> {
-    let settings = &ready.settings;
-    let Ports { port, is_encrypted, other } = ports(settings);
+) -> Result<(Options, Arc<Tls>), StartError> {
+    let path = ready.loaded.path.as_ref().ok_or(StartError::SentinelWithoutFile)?;
+    let tls = Tls::start(&ready.settings)?;
+    let options = standalone_options(ready, path, &tls);
+    sentinel::check(&options)?;
+    Ok((options, tls))
+}
+
+/// Opens the listeners of a standalone sentinel other than that of its announced port.
+fn open_other_listeners(settings: &Settings) -> Result<Vec<net::Listener>, StartError> {
+    let Ports { is_encrypted, other, .. } = ports(settings);
     let mut others = Vec::new();
     others.extend(net::listen_unix(settings)?);
     if let Some(port) = other {
@@ -174,15 +172,21 @@ fn standalone_options(
         let opened = net::listen(&addresses(settings), port, !is_encrypted, backlog);
         others.extend(opened?);
     }
+    Ok(others)
+}
+
+/// Derives the options of a standalone sentinel from its settings. `path` is the configuration file.
+fn standalone_options(ready: &PreparedConfig, path: &Path, tls: &Tls) -> Options {
+    let settings = &ready.settings;
+    let Ports { port, is_encrypted, .. } = ports(settings);
     let shares = descriptors::of_sentinel(settings, ready.loaded.sentinel.groups.len() as u64);
     super::process_settings::lower_maxclients(settings, shares.clients);
     // A file copied from an embedded sentinel must not leave this sentinel open.
     let has_own = !settings.requirepass.is_empty();
     let password = if has_own { &settings.requirepass } else { &settings.sentinel_requirepass };
-    Ok(Options {
+    Options {
         bind: addresses(settings),
         is_encrypted,
-        others,
         tls: Arc::clone(tls.shared_config()),
         encrypts_links: settings.tls_replication.get(),
         users: UserConfig {
@@ -202,7 +206,7 @@ fn standalone_options(
         supervised_by: ready.supervisor.name(),
         renamed: ready.loaded.renamed.clone(),
         ..Options::standalone(path, port, ready.loaded.sentinel.clone())
-    })
+    }
 }
 
 /// The ports of a standalone sentinel: the announced port, whether it uses TLS, and an optional second port with the

@@ -4,6 +4,7 @@ use super::data::{StartupData, is_small};
 use super::error::StartError;
 use super::guard;
 use super::key_monitor::KeyMonitor;
+use super::preflight::Preflight;
 use super::services::{ControlMessage, ServerServices};
 use super::shutdown::{self, ShutdownRequests};
 use super::{
@@ -73,18 +74,14 @@ pub(crate) fn run(ready: &PreparedConfig) -> i32 {
 
 fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
     let settings = &ready.settings;
-    configure_regions(ready)?;
-    let tls = Tls::start(settings)?;
-    let encrypted = at_rest::disk(settings)?;
+    let Preflight { tls, encrypted, accounts, fence, sentinel } = Preflight::run(ready)?;
     let disk: Arc<dyn Disk> = Arc::new(encrypted.clone());
     // The ports are reserved now, but clients cannot connect until this node's role is determined.
     let listeners = bind(settings)?;
-    let fence: Arc<Fence> = Arc::default();
     let (file_locks, identity, vote) = lock_directory(settings, &fence)?;
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
-    let accounts = super::users::load(settings, ready.loaded.users.clone(), ready.registry)?;
-    let sentinel = sentinel_mode::start_embedded(ready, &tls, &fence, &accounts)?;
+    let sentinel = sentinel.map(sentinel::start).transpose()?;
     tracing::info!("Server initialized");
     let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls, &disk)?;
     process_settings::apply(settings);
@@ -130,20 +127,6 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
     running.threads.extend(run_loops(&node, late)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
-}
-
-/// With `active-replica`, turns the `replicaof` lines into regions. Then checks the modes and the regions.
-fn configure_regions(ready: &PreparedConfig) -> Result<(), StartError> {
-    let settings = &ready.settings;
-    base::clock::pass(base::Millis(settings.debug_clock_offset.count()));
-    if settings.replicaof_names_a_region() {
-        for address in &ready.loaded.primaries {
-            settings.set_active_replica_peer(Some(address)).map_err(StartError::RegionPeer)?;
-        }
-        settings.replicaof.set(None);
-    }
-    conf::Mode::check(|mode| settings.enables(mode))?;
-    settings.check_regions().map_err(StartError::RegionSettings)
 }
 
 /// Gives the node access to the process.

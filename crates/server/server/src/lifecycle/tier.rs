@@ -1,26 +1,32 @@
 //! Checks the directory of tiered storage at startup, and enables it.
 
 use super::error::{StartError, TierError};
-use conf::TierConfig;
+use conf::{Settings, TierConfig};
 use engine::Node;
 use std::path::Path;
 use std::sync::Arc;
+
+/// Checks that the directory of tiered storage, if it is configured and exists, can be used.
+pub(super) fn check(settings: &Settings) -> Result<(), StartError> {
+    let Some(TierConfig { directory, .. }) = settings.tier() else { return Ok(()) };
+    if directory.exists() && !directory.is_dir() {
+        return Err(StartError::Tier(directory, TierError::NotDirectory));
+    }
+    if has_rocksdb(&directory) {
+        return Err(StartError::Tier(directory, TierError::RocksDb));
+    }
+    Ok(())
+}
 
 /// Enables tiered storage if it is configured.
 pub(super) fn start(node: &Arc<Node>) -> Result<(), StartError> {
     let settings = node.settings();
     let Some(config) = settings.tier() else { return Ok(()) };
     let failed = |cause| StartError::Tier(config.directory.clone(), cause);
-    if config.directory.exists() && !config.directory.is_dir() {
-        return Err(failed(TierError::NotDirectory));
-    }
     // The path must be absolute, because CONFIG SET dir changes the working directory.
     let directory = std::fs::create_dir_all(&config.directory)
         .and_then(|()| config.directory.canonicalize())
         .map_err(|error| failed(error.into()))?;
-    if has_rocksdb(&directory) {
-        return Err(failed(TierError::RocksDb));
-    }
     node.start_tier(&TierConfig { directory: directory.clone(), ..config })
         .map_err(|error| failed(error.into()))?;
     let capacity = node.tier().map_or(0, |tier| tier.store().capacity_bytes());

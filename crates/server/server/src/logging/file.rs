@@ -5,9 +5,12 @@
 
 use base::Millis;
 use base::thread::{self, OnPanic};
+use conf::Settings;
 use engine::persistence::disk_health::DiskHealth;
+use rustix::fs::{Access, access};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 
@@ -31,6 +34,20 @@ pub(crate) fn watch_disk(health: &Arc<DiskHealth>) {
 
 pub(super) fn open(path: &[u8]) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).open(&*String::from_utf8_lossy(path))
+}
+
+/// Checks that `logfile` can be opened, without creating it.
+pub(crate) fn check_file(settings: &Settings) -> io::Result<()> {
+    let path = PathBuf::from(settings.logfile.string());
+    if path.as_os_str().is_empty() {
+        return Ok(());
+    }
+    match OpenOptions::new().append(true).open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Ok(access(path.with_file_name("."), Access::WRITE_OK)?)
+        }
+        opened => opened.map(drop),
+    }
 }
 
 pub(super) fn append(path: Arc<[u8]>, line: String) -> io::Result<()> {
