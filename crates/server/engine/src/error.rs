@@ -99,6 +99,9 @@ pub enum CommandError {
     /// The data set is being loaded.
     #[error("LOADING Redis is loading the dataset in memory")]
     Loading,
+    /// `import-exclusive` is set, and the client is not an import source.
+    #[error("LOADING A migration is filling this server, which accepts writes after the cutover")]
+    Importing,
     /// The transaction was discarded.
     #[error("EXECABORT Transaction discarded because of previous errors.")]
     ExecAbort,

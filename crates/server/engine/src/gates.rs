@@ -118,8 +118,11 @@ pub const CATCHING_UP: u32 = 1 << 28;
 /// The replicated users have not arrived yet.
 pub const USERS: u32 = 1 << 29;
 
+/// This primary is being filled by an import, which would overwrite the writes of other clients.
+pub const IMPORT_EXCLUSIVE: u32 = 1 << 31;
+
 /// The checks that apply to every write command.
-pub(crate) const WRITES: u32 = FEW_REPLICAS | READ_ONLY | FAILED | DISK | FILE;
+pub(crate) const WRITES: u32 = FEW_REPLICAS | READ_ONLY | FAILED | DISK | FILE | IMPORT_EXCLUSIVE;
 
 /// Returns `gates` if `is_active`, and otherwise none.
 pub(crate) fn when(is_active: bool, gates: u32) -> u32 {
@@ -143,7 +146,7 @@ pub struct Admission<'a> {
 type CheckFn = fn(&Admission<'_>) -> Result<(), CommandError>;
 
 /// The checks in evaluation order.
-const ORDER: [(u32, CheckFn); 15] = [
+const ORDER: [(u32, CheckFn); 16] = [
     (SLOTS, Slots::evaluate),
     (NO_PRIMARY, lossless::require_primary),
     (REDIRECT, redirect_to_primary),
@@ -160,6 +163,7 @@ const ORDER: [(u32, CheckFn); 15] = [
     (READ_ONLY, |_| Err(CommandError::ReadOnly)),
     (STALE, |_| Err(CommandError::MasterDown)),
     (LOADING, |_| Err(CommandError::Loading)),
+    (IMPORT_EXCLUSIVE, require_import_source),
     (REPLICA_READS, lossless::refuse_stale_read),
     // The script's own commands are admitted.
     (BUSY, |case| match case.node.scripts().long_scripts().refusal() {
@@ -184,6 +188,16 @@ fn redirect_to_primary(case: &Admission<'_>) -> Result<(), CommandError> {
         Some(primary) if is_redirected => Err(CommandError::ToPrimary(primary)),
         _ => Ok(()),
     }
+}
+
+/// Refuses writes to keys with an error that clients retry, unless they come from the import or move a slot.
+fn require_import_source(case: &Admission<'_>) -> Result<(), CommandError> {
+    let Admission { session, command, .. } = case;
+    let moves_keys = command.flags.has(Flag::SendsKeys) || command.flags.has(Flag::Asking);
+    let is_admitted = session.info.has(ClientFlag::ImportSource)
+        || command.command.spec.keys.is_empty()
+        || moves_keys;
+    if is_admitted { Ok(()) } else { Err(CommandError::Importing) }
 }
 
 /// Returns whether the request is `EXPIRE` or a related command with a time that has passed, so that it only deletes.

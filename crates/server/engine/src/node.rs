@@ -364,6 +364,7 @@ impl Node {
         let settings = &self.settings;
         let of_role = self.role_gates() | when(self.is_staging, gates::MUTE);
         let of_origin = when(settings.import_mode.get(), gates::IMPORT_MODE)
+            | when(settings.import_exclusive.get(), gates::IMPORT_EXCLUSIVE)
             | when(self.services.change_listener().is_some(), gates::RECORDING)
             | when(self.is_memory_limited(), gates::LIMITED);
         let is_busy = self.scripts.long_scripts().is_late() && settings.busy_reply_to_all.get();

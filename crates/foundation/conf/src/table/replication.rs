@@ -23,6 +23,9 @@ macro_rules! replication_settings {
         /// Makes a replica reject writes.
         replica_read_only: Flag =
             Row::flag("replica-read-only", true).aliases(&["slave-read-only"]);
+        /// Makes a primary reject writes to keys with `LOADING`, except those of clients with `CLIENT IMPORT-SOURCE ON`.
+        /// `redoubt migrate` sets it until the cutover.
+        import_exclusive: Flag = Row::flag("import-exclusive", false).hidden().acts(&[Gates]);
         /// Makes a replica forward writes to its primary instead of rejecting them.
         replica_forward: Flag = Row::flag("replica-forward", false).hidden().acts(&[Gates]);
         /// With `replica-forward`, disconnects a client whose write cannot be forwarded instead of replying `READONLY`.

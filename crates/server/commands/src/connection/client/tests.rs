@@ -379,6 +379,35 @@ fn import_mode_retains_expired_keys_for_the_import_source() {
     server.table(&[("config set import-mode no", "OK"), ("get n", "nil"), ("dbsize", "2")]);
 }
 
+#[test]
+fn an_exclusive_import_refuses_the_writes_of_other_clients() {
+    let refusal =
+        "-LOADING A migration is filling this server, which accepts writes after the cutover";
+    let mut server = crate::harness::Server::new();
+    server.table(&[
+        ("set k old", "OK"),
+        ("config set import-mode yes import-exclusive yes", "OK"),
+        ("set k other", refusal),
+        ("del k", refusal),
+        ("blpop queue 0", refusal),
+        ("multi", "OK"),
+        ("set k other", refusal),
+        ("exec", "-EXECABORT Transaction discarded because of previous errors."),
+    ]);
+    let script = server.show("eval \"return redis.call('set', 'k', 'other')\" 0");
+    assert!(script.starts_with(refusal), "{script}");
+    server.table(&[
+        ("get k", r#""old""#),
+        ("client import-source on", "OK"),
+        ("append k er", "5"),
+        ("client import-source off", "OK"),
+        ("config set import-mode no", "OK"),
+        ("set k other", refusal),
+        ("config set import-exclusive no", "OK"),
+        ("set k other", "OK"),
+    ]);
+}
+
 /// Matches Valkey 9.1.
 #[test]
 fn import_mode_refuses_writes_instead_of_evicting() {
