@@ -19,6 +19,8 @@ pub struct Login {
     user: Option<String>,
     password: Option<String>,
     password_file: Option<PathBuf>,
+    /// The `NAME` of `redis://NAME@host`. It is the password, as in redis-cli, unless a file contains that.
+    bare_name: Option<String>,
     secure: TlsOptions,
 }
 
@@ -41,7 +43,7 @@ impl Login {
 
     /// Removes the user and the password, and retains the TLS options.
     pub fn clear_credentials(&mut self) {
-        (self.user, self.password, self.password_file) = (None, None, None);
+        *self = Login { secure: std::mem::take(&mut self.secure), ..Login::default() };
     }
 
     /// Parses `HOST:PORT` or `redis://...`, and stores any credentials and TLS scheme of a URI.
@@ -52,6 +54,9 @@ impl Login {
         if word.contains("://") {
             let uri = uri::parse(word).map_err(|error| OptionError::Uri(word.to_owned(), error))?;
             self.secure.is_on |= uri.is_encrypted;
+            if uri.user.is_none() && !word.contains("://:") {
+                self.bare_name = uri.password.clone().or(self.bare_name.take());
+            }
             self.user = uri.user.or(self.user.take());
             self.password = uri.password.or(self.password.take());
             let host = uri.host.unwrap_or_else(|| "127.0.0.1".to_owned());
@@ -89,7 +94,8 @@ impl ConnectionConfig {
     /// # Errors
     /// Returns an error if an option is invalid.
     pub fn new(login: &Login) -> Result<ConnectionConfig, OptionError> {
-        let Login { user, password, password_file, mut secure } = login.clone();
+        let Login { user, password, password_file, bare_name, mut secure } = login.clone();
+        let user = user.or(bare_name.filter(|name| password_file.is_some() && !name.is_empty()));
         // Only the equivalents of Redis's own tools leave the `--sni` name unverified.
         secure.verify_name();
         let password = password.or_else(|| std::env::var("REDISCLI_AUTH").ok());
@@ -232,6 +238,23 @@ mod tests {
         for word in ["db", "db:x", ":7", "http://db"] {
             let message = Login::default().take_address(word).unwrap_err().to_string();
             assert!(message.contains(word) && !message.contains('\n'), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_bare_name_in_a_uri_is_the_user_only_with_a_password_file() {
+        for (uri, has_file, user) in [
+            ("redis://admin@db", true, Some("admin")),
+            ("redis://admin:@db", true, Some("admin")),
+            ("redis://secret@db", false, None),
+            ("redis://:secret@db", true, None),
+        ] {
+            let mut login = Login::default();
+            login.take_address(uri).unwrap();
+            if has_file {
+                login.set_value("--password-file", "secret.txt");
+            }
+            assert_eq!(ConnectionConfig::new(&login).unwrap().user.as_deref(), user, "{uri}");
         }
     }
 

@@ -26,6 +26,17 @@ pub fn column<'a>(row: &'a str, name: &str) -> Option<&'a str> {
     row.trim_end().split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
+/// Fails if `text` is the reply of an endpoint, which describes one node as if it had all keys.
+///
+/// # Errors
+/// Returns a message that names the port of that node.
+pub fn require_node(text: &str) -> Result<(), String> {
+    let port = field(text, "tcp_port").unwrap_or_default();
+    field(text, "endpoint").map_or(Ok(()), |_| {
+        Err(format!("the endpoint does not show the nodes; use the node's port, {port}"))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

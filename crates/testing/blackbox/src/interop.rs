@@ -109,6 +109,7 @@ const WITH_EACH_PEER: &[(&str, CaseFn)] = &[
 const WITH_REDIS8: &[(&str, CaseFn)] = &[
     ("types-move-to-redoubt-and-back", types::there_and_back),
     ("migrate-sentinel-group", types::migrations::sentinel_group),
+    ("migrate-with-blocked-workers", types::migrations::harm::blocked_workers),
     ("migrate-managed-cluster", types::migrations::managed_cluster),
     ("replies-of-the-endpoint", differential::short_endpoint),
     ("syncslots-with-redis8", types::syncslots::there_and_back),
@@ -181,6 +182,9 @@ const FOR_UP: &[(&str, CaseFn)] = &[
     ("migrate-notices-lost-notifications", types::migrations::guards::lost_notifications),
     ("migrate-refuses-mistakes", types::migrations::guards::mistakes),
     ("migrate-finds-differences", types::migrations::guards::differences),
+    ("migrate-evicts-nothing", types::migrations::harm::cache),
+    ("migrate-retains-early-writes", types::migrations::harm::early_clients),
+    ("migrate-retains-users", types::migrations::harm::users),
     ("types-survive-a-failover", types::failover),
     ("types-survive-resharding", types::resharding::under_writes),
 ];

@@ -9,7 +9,7 @@ use crate::event::{Event, Format, Inventory, Method};
 use crate::feed;
 use crate::fence;
 use crate::guards;
-use crate::reader::{Reader, has_command};
+use crate::reader::Reader;
 use crate::servers::Servers;
 use client::info;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ pub(crate) fn run(source: &mut Servers, target: &mut Servers, format: Format) ->
     findings.extend(guards::retirement(source)?.map(|message| Event::Problem { message }));
     let (from, to) = (inventory(source)?, inventory(target)?);
     findings.extend(advice(source, target, &from, &to)?);
-    findings.extend(definitions::predict(source, target)?);
+    findings.extend(definitions::predict(source, target, None)?);
     let to = Inventory {
         commands: BTreeMap::new(),
         modules: Vec::new(),
@@ -79,7 +79,7 @@ pub(crate) fn obstacles(origin: &mut Servers, destination: &mut Servers) -> Resu
             "the target {address} does not run Redoubt. Every step takes the source first, and the target second"
         )));
     }
-    if destination.side == Side::Source && !can_roll_back(destination)? {
+    if destination.side == Side::Source && destination.first().is_before_redis_7()? {
         return Err(Error::Fatal(format!(
             "{NO_ROLLBACK}; only `rollback --discard-writes` can return to it"
         )));
@@ -95,15 +95,10 @@ pub(crate) fn obstacles(origin: &mut Servers, destination: &mut Servers) -> Resu
     Ok(problems.into_iter().map(|message| Event::Problem { message }).collect())
 }
 
-/// Returns whether `source` can load Redoubt's payloads, which is the case since the version that added PEXPIRETIME.
-fn can_roll_back(source: &mut Servers) -> Result<bool> {
-    has_command(source.first(), "PEXPIRETIME")
-}
-
 /// Returns the commands and types of `source` that Redoubt does not have.
 fn unsupported(source: &mut Servers) -> Result<Vec<String>> {
     let mut problems = Vec::new();
-    let calls = calls(source)?;
+    let calls = source.calls()?;
     let is_administrative =
         |name: &str| ADMINISTRATIVE.iter().any(|prefix| name.starts_with(prefix));
     let select = |is_selected: &dyn Fn(&str) -> bool| {
@@ -133,16 +128,6 @@ fn unsupported(source: &mut Servers) -> Result<Vec<String>> {
         }
     }
     Ok(problems)
-}
-
-fn calls(servers: &mut Servers) -> Result<BTreeMap<String, u64>> {
-    let mut total = BTreeMap::new();
-    for primary in &mut servers.primaries {
-        for (name, calls) in primary.calls()? {
-            *total.entry(name).or_default() += calls;
-        }
-    }
-    Ok(total)
 }
 
 fn sample_types(servers: &Servers) -> Result<BTreeMap<String, u64>> {
@@ -179,7 +164,7 @@ fn inventory(servers: &mut Servers) -> Result<Inventory> {
         used_memory: servers.total("memory", "used_memory")?,
         types: sample_types(servers)?,
         modules: modules.filter_map(|module| entry(module, "name")).map(text).collect(),
-        commands: calls(servers)?,
+        commands: servers.calls()?,
         definitions: definitions::names(&definitions::read(servers)?),
     })
 }
@@ -192,7 +177,11 @@ fn advice(
     to: &Inventory,
 ) -> Result<Vec<Event>> {
     let method = feed::expected_method(source.first())?;
+    let is_old = source.first().is_before_redis_7()?;
     let cutover = match fence::is_set(source.first())? {
+        Some(_) if is_old => {
+            "The source cannot reject the writes of scripts, so you will have to stop the writers for the cutover"
+        }
         Some(_) => "The cutover will pause the writers, and make the source read-only",
         None => {
             "The source does not permit CONFIG, so you will have to stop the writers for the cutover"
@@ -209,7 +198,7 @@ fn advice(
             method == Method::Notifications,
             "the copy requires PSUBSCRIBE, notify-keyspace-events EA, and the permission to write a temporary key".to_owned(),
         ),
-        (!can_roll_back(source)?, format!("{NO_ROLLBACK}, so a rollback cannot include the writes made after the cutover")),
+        (is_old, format!("{NO_ROLLBACK}, so a rollback cannot include the writes made after the cutover")),
         (to.keys > 0, format!("the target has {} keys; `copy` requires --replace, and deletes them", to.keys)),
         (
             is_too_small,

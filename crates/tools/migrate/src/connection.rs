@@ -13,6 +13,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a reply may take. Serializing a large key blocks Redis for seconds.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The default of `databases`.
+const DATABASES_DEFAULT: u32 = 16;
 
 /// A reply, or the text of an error reply.
 pub(crate) type Reply = std::result::Result<Value, String>;
@@ -107,6 +109,22 @@ impl Connection {
         Ok(())
     }
 
+    /// Sends SELECT without waiting for its reply.
+    pub(crate) fn send_select(&mut self, db: u32) -> Result<()> {
+        self.db = db;
+        self.send(&["SELECT", &db.to_string()])
+    }
+
+    /// Returns whether the server has a command that requires arguments, without running it.
+    pub(crate) fn has_command(&mut self, name: &str) -> Result<bool> {
+        Ok(self.try_call(&[name])?.is_err_and(|text| text.contains("wrong number of arguments")))
+    }
+
+    /// Returns whether the server lacks a command of Redis 7.0. Compatible products report arbitrary versions.
+    pub(crate) fn is_before_redis_7(&mut self) -> Result<bool> {
+        Ok(!self.has_command("PEXPIRETIME")?)
+    }
+
     pub(crate) fn info(&mut self, section: &str) -> Result<String> {
         Ok(text(&self.call(&["INFO", section])?))
     }
@@ -115,7 +133,36 @@ impl Connection {
     pub(crate) fn databases(&mut self) -> Result<BTreeMap<u32, u64>> {
         let text = self.info("keyspace")?;
         let size = |(db, row): (&str, _)| Some((db.parse().ok()?, count(row, "keys")));
-        Ok(info::rows(&text, "db").filter_map(size).collect())
+        let sizes: BTreeMap<u32, u64> = info::rows(&text, "db").filter_map(size).collect();
+        // A proxy may omit the rows.
+        if sizes.is_empty() { self.probe_databases() } else { Ok(sizes) }
+    }
+
+    /// Like [`Connection::databases`], for the default number of databases and without INFO.
+    fn probe_databases(&mut self) -> Result<BTreeMap<u32, u64>> {
+        let selected = self.db;
+        for db in 0..DATABASES_DEFAULT {
+            self.send_select(db)?;
+            self.send(&["DBSIZE"])?;
+        }
+        self.send_select(selected)?;
+        let mut sizes = BTreeMap::new();
+        for db in 0..DATABASES_DEFAULT {
+            // A server without SELECT has only database 0.
+            let exists = self.try_receive("SELECT")?.is_ok() || db == 0;
+            let size = self.try_receive("DBSIZE")?.ok().and_then(|size| size.as_integer());
+            sizes.extend(
+                size.filter(|size| exists && *size > 0).map(|size| (db, size.unsigned_abs())),
+            );
+        }
+        self.try_receive("SELECT").map(|_| sizes)
+    }
+
+    /// Returns the number of keys in `db`, or 0 if the server does not permit DBSIZE.
+    pub(crate) fn database_size(&mut self, db: u32) -> Result<u64> {
+        self.select(db)?;
+        let size = self.try_call(&["DBSIZE"])?.ok().and_then(|size| size.as_integer());
+        Ok(size.unwrap_or(0).unsigned_abs())
     }
 
     /// Returns the number of calls of each command.

@@ -10,8 +10,9 @@ use crate::options::{CopyOptions, CutoverOptions};
 use crate::servers::Servers;
 use crate::session::{Interrupt, POLL_PERIOD, Session};
 use crate::state::{Idle, State, Store};
+use crate::tally::Tally;
 use crate::worker::Order;
-use crate::{fence, guards};
+use crate::{fence, guards, import};
 use base::{Millis, clock};
 use std::thread;
 use std::time::Duration;
@@ -49,14 +50,11 @@ impl Copier<'_> {
     pub(crate) fn run(&mut self) -> Result<()> {
         let mut last_start = None;
         loop {
-            let reason = match self.start_session(last_start) {
-                Ok(mut session) => {
-                    last_start = Some(clock::monotonic());
-                    self.serve(&mut session)
-                }
-                Err(error) => Err(error),
-            };
-            let reason = match reason {
+            let result = self.start_session(last_start).and_then(|session| {
+                last_start = Some(clock::monotonic());
+                self.run_session(session)
+            });
+            let reason = match result {
                 Ok(()) => return Ok(()),
                 Err(Error::Gap(reason)) if self.gaps.len() < ATTEMPTS_MAX => reason,
                 Err(error) => {
@@ -74,6 +72,24 @@ impl Copier<'_> {
         }
     }
 
+    /// Returns whether the destination serves the clients.
+    pub(crate) fn is_cut_over(&self) -> bool {
+        self.state.serving == self.destination.side
+    }
+
+    /// Runs `session`, and records its writes so that the next one can recognize those of other clients.
+    fn run_session(&mut self, mut session: Session) -> Result<()> {
+        // If this process is killed, the number of its writes is unknown.
+        self.state.expected_writes.clear();
+        self.store.save(&self.state)?;
+        let result = self.serve(&mut session);
+        if !self.is_cut_over() {
+            self.state.expected_writes = session.into_expected_writes();
+            self.store.save(&self.state)?;
+        }
+        result
+    }
+
     /// Starts a session. `last_start` is the time at which the previous one started.
     fn start_session(&mut self, last_start: Option<Millis>) -> Result<Session> {
         let connect = |side: &Deployment| Servers::connect(side, self.state.nodes(side.side));
@@ -84,6 +100,11 @@ impl Copier<'_> {
         if uptime.zip(elapsed).is_some_and(|(uptime, elapsed)| uptime <= elapsed) {
             guards::protect_last_copy(&mut origin, &mut destination)?;
         }
+        // Both must precede the lifting of the fence.
+        let mut replicas = destination.replicas()?;
+        destination.nodes(&mut replicas).try_for_each(import::exclude_writers)?;
+        let tallies = Tally::start(&mut destination, &self.state.expected_writes)?;
+        self.state.expected_writes = tallies.iter().map(|tally| tally.expected()).collect();
         self.state.idle = Idle::Overwritten(destination.field("server", "run_id")?);
         for servers in [&origin, &destination] {
             self.state.add_nodes(servers.side, &servers.known);
@@ -98,7 +119,7 @@ impl Copier<'_> {
         for finding in self.copy_definitions(&mut origin, &mut destination)? {
             self.format.print(&finding);
         }
-        Session::start(origin, destination, self.options, self.interrupt.clone())
+        Session::start(origin, destination, tallies, self.options, self.interrupt.clone())
     }
 
     /// Scans, and then serves requests until one has cut over.
@@ -119,9 +140,9 @@ impl Copier<'_> {
                 Some((Request::Cutover(options), sink)) => {
                     match self.cut_over(session, options, &sink) {
                         Ok(event) => {
-                            sink.send(&event);
-                            self.format.print(&event);
-                            return Ok(());
+                            let result = self.complete(session, &event);
+                            sink.send(&result.as_ref().map_or_else(Error::event, |()| event));
+                            return result;
                         }
                         Err(error) => {
                             sink.send(&self.not_cut_over(&error.to_string()));
@@ -134,7 +155,20 @@ impl Copier<'_> {
                 None => thread::sleep(POLL_PERIOD),
             }
             session.check()?;
+            session.report_lag(&[&Sink::Output(self.format)]);
         }
+    }
+
+    /// Lets the clients write to the destination of a recorded cutover, and then prints its `event`.
+    fn complete(&self, session: &mut Session, event: &Event) -> Result<()> {
+        import::admit_writers(&mut session.destination).map_err(|error| {
+            Error::Fatal(format!(
+                "the cutover is recorded, but the {} may still reject writes: {error}. Repeat the command",
+                self.destination.side
+            ))
+        })?;
+        self.format.print(event);
+        Ok(())
     }
 
     fn scan(&mut self, session: &mut Session) -> Result<()> {
@@ -180,16 +214,14 @@ impl Copier<'_> {
     fn verify(&mut self, session: &mut Session) -> Result<bool> {
         session.is_verified = false;
         let mut events = self.copy_definitions(&mut session.origin, &mut session.destination)?;
-        let mut task = session.start_verification()?;
+        let mut task = session.order(Order::Verify);
         let report = loop {
             if let Some(report) = session.poll(&mut task)? {
                 break report;
             }
-            session.report_progress(
-                &mut task,
-                "Verifying",
-                &self.verifiers.iter().collect::<Vec<_>>(),
-            )?;
+            let sinks: Vec<&Sink> = self.verifiers.iter().collect();
+            session.report_progress(&mut task, "Verifying", &sinks)?;
+            session.report_lag(&sinks);
         };
         session.confirm()?;
         let problems = events.iter().filter(|event| event.is_problem()).count() as u64;
@@ -218,13 +250,12 @@ impl Copier<'_> {
         }
         if !session.is_verified {
             return Err(Error::Fatal(format!(
-                "the {} cannot hold what is named above, or a client still writes to it. Remove or convert it on the {}, or use \
-                 --skip-unsupported",
+                "the {} cannot hold what is named above. Remove or convert it on the {}, or use --skip-unsupported",
                 self.destination.side, self.origin.side
             )));
         }
-        self.cut_over(session, options, &Sink::Output(self.format))
-            .map(|event| self.format.print(&event))
+        let event = self.cut_over(session, options, &Sink::Output(self.format))?;
+        self.complete(session, &event)
     }
 
     fn cut_over(
@@ -249,14 +280,13 @@ impl Copier<'_> {
         if !skips_unsupported && findings.iter().any(Event::is_problem) {
             return Err(Error::Refused("a definition cannot be copied".to_owned()));
         }
-        let (store, state) = (self.store, &self.state);
         let cutover = cutover::Cutover {
             session,
             options,
             skips_unsupported,
             copied,
-            store,
-            state,
+            store: self.store,
+            state: &mut self.state,
             sink,
             skipped_keys: 0,
         };
@@ -268,7 +298,7 @@ impl Copier<'_> {
         origin: &mut Servers,
         destination: &mut Servers,
     ) -> Result<Vec<Event>> {
-        let findings = definitions::copy(origin, destination, &mut self.state.definitions)?;
+        let findings = definitions::copy(origin, destination, &mut self.state)?;
         self.store.save(&self.state)?;
         Ok(findings)
     }

@@ -9,12 +9,13 @@ use crate::definitions::{self, Definitions};
 use crate::deployment::Side;
 use crate::error::{Error, Result};
 use crate::event::Event;
-use crate::fence;
+use crate::fence::Reach;
 use crate::options::CutoverOptions;
 use crate::servers::{Replicas, Writes};
-use crate::session::{self, Session};
+use crate::session::Session;
 use crate::state::{Idle, State, Store};
 use crate::worker::{Order, Stage};
+use crate::{effect, fence, import};
 use base::{Millis, clock};
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub(crate) struct Cutover<'a> {
     /// The definitions of the origin that the destination has.
     pub(crate) copied: Definitions,
     pub(crate) store: &'a Store,
-    pub(crate) state: &'a State,
+    pub(crate) state: &'a mut State,
     pub(crate) sink: &'a Sink,
     /// The number of keys that the destination has rejected, as of the last drain.
     pub(crate) skipped_keys: u64,
@@ -46,9 +47,9 @@ impl Cutover<'_> {
             baseline = definitions::read(&mut self.session.destination)?;
         }
         let mut replicas = self.session.destination.replicas()?;
-        replicas.reachable.iter_mut().try_for_each(session::end_import)?;
+        replicas.reachable.iter_mut().try_for_each(import::end)?;
         for address in &replicas.unreachable {
-            self.warn(format!("replica {address} of the {serving} is unreachable; run `redoubt doctor` when it has returned"));
+            self.warn(format!("replica {address} of the {serving} is unreachable; when it has returned, repeat this command and run `redoubt doctor`"));
         }
         if replicas.reachable.is_empty()
             && self.session.destination.total("persistence", "aof_enabled")? == 0
@@ -59,12 +60,18 @@ impl Cutover<'_> {
         self.drain(Stage::Writable, None)?;
         self.drain(Stage::Writable, None)?;
         let mut replicas = self.session.origin.replicas()?;
-        let possible = self.session.origin.primaries.iter_mut().map(fence::is_possible);
-        let pause_ms = if possible.collect::<Result<Vec<_>>>()?.contains(&false) {
-            self.await_stopped_writers(&mut replicas, &baseline)?;
-            None
-        } else {
-            Some(self.stop_writers(&mut replicas, &baseline)?.0)
+        let pause_ms = match fence::reach(&mut self.session.origin)? {
+            Reach::Nothing => {
+                let writes = self.await_stopped_writers(&mut replicas)?;
+                self.require_client()?;
+                self.commit(&mut replicas, &baseline, writes)?;
+                None
+            }
+            Reach::Commands => {
+                self.await_stopped_writers(&mut replicas)?;
+                Some(self.stop_writers(&mut replicas, &baseline)?.0)
+            }
+            Reach::Everything => Some(self.stop_writers(&mut replicas, &baseline)?.0),
         };
         let primaries = self.session.destination.layout.primaries();
         Ok(Event::CutOver {
@@ -111,11 +118,20 @@ impl Cutover<'_> {
             self.warn(message);
         }
         result?;
+        let pause = clock::monotonic().since(started);
+        // The cutover is complete even if this fails.
+        let _ = self.release_blocked_clients();
+        Ok(pause)
+    }
+
+    /// Unblocks the clients of the fenced origin. It counts their commands only now, although they have written nothing.
+    fn release_blocked_clients(&mut self) -> Result<()> {
         for primary in &mut self.session.origin.primaries {
-            // The cutover is complete even if this fails.
+            // The user may lack the permission on one node.
             let _ = unblock_clients(primary);
         }
-        Ok(clock::monotonic().since(started))
+        self.state.idle = Idle::Retired(self.session.origin.writes()?);
+        self.store.save(self.state)
     }
 
     fn warn(&self, message: String) {
@@ -140,19 +156,20 @@ impl Cutover<'_> {
         self.commit(replicas, baseline, writes)
     }
 
-    /// Cuts over once the origin has run no write command for the quiet period and during the last drain.
-    fn await_stopped_writers(
-        &mut self,
-        replicas: &mut Replicas,
-        baseline: &Definitions,
-    ) -> Result<()> {
-        let (side, quiet_seconds) = (self.session.origin.side, self.options.quiet_period);
+    /// Waits until the origin has run no write command for the quiet period and during a final drain. Returns its writes.
+    fn await_stopped_writers(&mut self, replicas: &mut Replicas) -> Result<Writes> {
+        let side = self.session.origin.side;
+        let quiet_seconds = self.options.quiet_period;
         self.sink.send(&Event::StopWriters { side: side.to_string(), quiet_seconds });
-        let (mut writes, mut last_write) = (self.session.origin.writes()?, clock::monotonic());
+        let mut writes = self.session.origin.writes()?;
+        let mut calls = self.session.origin.calls()?;
+        let mut last_write = clock::monotonic();
         let mut next_reminder = last_write + REMINDER_PERIOD;
         loop {
             std::thread::sleep(COUNT_PERIOD);
             self.session.check()?;
+            // This also keeps the replicas from closing idle connections (`timeout`).
+            replicas.confirm_roles()?;
             let now = clock::monotonic();
             let is_quiet = now.since(last_write) >= Millis(quiet_seconds * 1_000);
             if is_quiet {
@@ -160,15 +177,21 @@ impl Cutover<'_> {
             }
             let current = self.session.origin.writes()?;
             if current == writes && is_quiet {
-                self.require_client()?;
-                return self.commit(replicas, baseline, writes);
+                return Ok(writes);
             }
-            if current != writes {
-                (writes, last_write) = (current, now);
-                if now >= next_reminder {
-                    next_reminder = now + REMINDER_PERIOD;
-                    self.note(format!("The {side} is still receiving write commands"))?;
-                }
+            if current == writes {
+                continue;
+            }
+            writes = current;
+            last_write = now;
+            if now >= next_reminder {
+                next_reminder = now + REMINDER_PERIOD;
+                let earlier = std::mem::replace(&mut calls, self.session.origin.calls()?);
+                let is_active = |name: &&String| calls.get(*name) != earlier.get(*name);
+                let names = calls.keys().filter(is_active).map(String::as_str);
+                let names: Vec<_> = names.filter(|name| effect::is_write(name)).collect();
+                let names = names.join(", ");
+                self.note(format!("The {side} is still receiving write commands: {names}"))?;
             }
         }
     }
@@ -203,10 +226,7 @@ impl Cutover<'_> {
             return Ok(());
         }
         self.sink.send_all(&report.rejected.named);
-        Err(Error::Refused(format!(
-            "the {} cannot store the keys above",
-            self.session.destination.side
-        )))
+        Err(Error::Refused("the keys above cannot be copied".to_owned()))
     }
 
     /// Confirms that the drained copy is complete, and records the cutover with the origin's `writes`.
@@ -224,15 +244,12 @@ impl Cutover<'_> {
             ));
         }
         self.session.stop()?;
-        let serving = self.session.destination.side;
-        if self.session.has_foreign_writes()? {
-            return Err(Error::Gap(format!(
-                "another client has written to the {serving} since the verification started"
-            )));
-        }
-        let mut next = self.state.switched(serving, Idle::Retired(writes));
+        self.session.require_no_other_writer()?;
+        let mut next = self.state.switched(self.session.destination.side, Idle::Retired(writes));
         next.definitions = definitions::digests(baseline);
-        self.store.save(&next)
+        self.store.save(&next)?;
+        *self.state = next;
+        Ok(())
     }
 }
 

@@ -13,6 +13,7 @@ use crate::deployment::Side;
 use crate::error::Result;
 use crate::event::Event;
 use crate::servers::Servers;
+use crate::state::State;
 use client::info;
 use std::collections::BTreeMap;
 use values::Kind as ValueKind;
@@ -130,10 +131,16 @@ fn unreadable(primary: &mut Connection) -> Result<Vec<Event>> {
 }
 
 /// Returns the warnings and problems that a copy would have, as far as they are known without writing.
-pub(crate) fn predict(origin: &mut Servers, destination: &mut Servers) -> Result<Vec<Event>> {
+pub(crate) fn predict(
+    origin: &mut Servers,
+    destination: &mut Servers,
+    state: Option<State>,
+) -> Result<Vec<Event>> {
+    let mut state = state.unwrap_or_else(|| State::new(origin.side));
     let mut definitions = read(origin)?;
     let mut findings = settings::findings(origin.first(), destination.first())?;
-    findings.extend(users::protect(&mut definitions, destination.first())?);
+    let present = users::read_all(destination)?;
+    findings.extend(users::protect(&mut definitions, &present, origin, destination, &mut state)?);
     findings.extend(unreadable(origin.first())?);
     Ok(findings)
 }
@@ -142,12 +149,13 @@ pub(crate) fn predict(origin: &mut Servers, destination: &mut Servers) -> Result
 pub(crate) fn copy(
     origin: &mut Servers,
     destination: &mut Servers,
-    baseline: &mut Baseline,
+    state: &mut State,
 ) -> Result<Vec<Event>> {
+    let baseline = state.definitions.clone();
     let mut wanted = read(origin)?;
     let current = digests(&wanted);
     let deleted = baseline.keys().filter(|label| !current.contains_key(*label));
-    let deleted: Vec<Id> = deleted.filter_map(|label| parse_label(label)).collect();
+    let mut deleted: Vec<Id> = deleted.filter_map(|label| parse_label(label)).collect();
     let is_unchanged = |id: &Id| baseline.get(&label(id)) == current.get(&label(id));
     let mut findings = unreadable(origin.first())?;
     if destination.side == Side::Source {
@@ -155,9 +163,14 @@ pub(crate) fn copy(
     } else {
         findings.extend(settings::findings(origin.first(), destination.first())?);
     }
+    let mut own_users = users::read_all(destination)?;
     if destination.side == Side::Target || wanted.keys().any(|(kind, _)| *kind == Kind::User) {
-        findings.extend(users::protect(&mut wanted, destination.first())?);
+        findings.extend(users::protect(&mut wanted, &own_users, origin, destination, state)?);
     }
+    let is_retained =
+        |(kind, name): &Id| *kind == Kind::User && state.retained_users.contains(name);
+    deleted.retain(|id| !is_retained(id));
+    own_users.retain(|id, _| is_retained(id));
     let (mut replicas, primaries) = (destination.replicas()?, destination.primaries.len());
     let mut failures = BTreeMap::new();
     for (position, node) in destination.nodes(&mut replicas).enumerate() {
@@ -169,7 +182,11 @@ pub(crate) fn copy(
             // One primary applies a search definition to all shards.
             Kind::Index => position == 0,
         };
-        let mut changes = changes(&wanted, &present, &deleted, &is_unchanged);
+        // An administrator may have created a user on only one node.
+        let missing = own_users.iter().filter(|(id, _)| !present.contains_key(id));
+        let mut changes: Vec<_> =
+            missing.map(|(id, requests)| (id.clone(), requests.concat())).collect();
+        changes.extend(differences(&wanted, &present, &deleted, &is_unchanged));
         changes.retain(|(id, _)| has_kind(id.0));
         findings.extend(apply(node, &changes, &mut failures)?);
     }
@@ -181,8 +198,10 @@ pub(crate) fn copy(
         }));
     }
     // A change that has failed is attempted again.
-    baseline.retain(|label, _| failures.contains_key(label));
-    baseline.extend(current.into_iter().filter(|(label, _)| !failures.contains_key(label)));
+    state.definitions.retain(|label, _| failures.contains_key(label));
+    state
+        .definitions
+        .extend(current.into_iter().filter(|(label, _)| !failures.contains_key(label)));
     findings.extend(failures.into_iter().map(|(label, reason)| Event::Problem {
         message: format!("cannot copy {label}: {reason}"),
     }));
@@ -190,7 +209,7 @@ pub(crate) fn copy(
 }
 
 /// Returns the commands that turn `present` into `wanted`.
-fn changes(
+fn differences(
     wanted: &Definitions,
     present: &Definitions,
     deleted: &[Id],

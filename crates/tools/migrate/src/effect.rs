@@ -97,6 +97,14 @@ pub(crate) fn is_write(name: &str) -> bool {
     })
 }
 
+/// Returns whether the command `name` is known to write the keys that it names, other than to move their slot.
+pub(crate) fn is_client_write(name: &str) -> bool {
+    TABLE.find_full(name.as_bytes()).is_some_and(|entry| {
+        let moves_keys = entry.flags.has(Flag::SendsKeys) || entry.flags.has(Flag::Asking);
+        entry.flags.has(Flag::Write) && !entry.command.spec.keys.is_empty() && !moves_keys
+    })
+}
+
 /// Returns whether a copy with `method` would not learn which keys the command `name` has modified.
 pub(crate) fn is_unreported(name: &str, method: Option<Method>) -> bool {
     KEYLESS.contains(&name) || method == Some(Method::Notifications) && has_no_notification(name)

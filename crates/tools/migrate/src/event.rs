@@ -40,6 +40,10 @@ pub(crate) enum Event {
     InSync {
         keys: u64,
     },
+    /// The destination may not have the changes of this long.
+    Lag {
+        lag_ms: u64,
+    },
     Rescan {
         reason: String,
     },
@@ -159,6 +163,7 @@ impl fmt::Display for Event {
                 remaining_seconds.map_or(Ok(()), |seconds| write!(out, ", about {seconds} s left"))
             }
             Event::InSync { keys } => write!(out, "In sync after copying {keys} keys"),
+            Event::Lag { lag_ms } => write!(out, "The copy is {} s behind", lag_ms / 1_000),
             Event::Rescan { reason } => write!(out, "Scanning again: {reason}"),
             Event::Difference { db, key, reason } => write!(out, "db {db}, \"{key}\": {reason}"),
             Event::Verified { keys, differences: 0 } => {

@@ -5,6 +5,7 @@
 
 use crate::connection::Connection;
 use crate::error::Result;
+use crate::servers::Servers;
 
 const REPLICAS: &str = "min-replicas-to-write";
 const MAX_LAG: &str = "min-replicas-max-lag";
@@ -14,8 +15,32 @@ fn required_replicas(node: &mut Connection) -> Result<Option<u64>> {
     Ok(node.setting(REPLICAS)?.and_then(|count| count.parse().ok()))
 }
 
+/// The writes that a fence would stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// The servers do not permit a fence.
+    Nothing,
+    /// Before Redis 7.0, scripts ignore `min-replicas-to-write`.
+    Commands,
+    Everything,
+}
+
+/// Returns what a fence on all of `servers` would stop.
+pub(crate) fn reach(servers: &mut Servers) -> Result<Reach> {
+    let mut reach = Reach::Everything;
+    for primary in &mut servers.primaries {
+        if !is_possible(primary)? {
+            return Ok(Reach::Nothing);
+        }
+        if primary.is_before_redis_7()? {
+            reach = Reach::Commands;
+        }
+    }
+    Ok(reach)
+}
+
 /// Returns whether `node` permits the commands of a fence.
-pub(crate) fn is_possible(node: &mut Connection) -> Result<bool> {
+fn is_possible(node: &mut Connection) -> Result<bool> {
     let Some(count) = required_replicas(node)? else { return Ok(false) };
     Ok(node.try_call(&["CONFIG", "SET", REPLICAS, &count.to_string()])?.is_ok())
 }

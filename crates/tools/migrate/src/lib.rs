@@ -19,6 +19,7 @@ mod event;
 mod feed;
 mod fence;
 mod guards;
+mod import;
 mod options;
 mod reader;
 mod record;
@@ -26,6 +27,7 @@ mod servers;
 mod session;
 mod state;
 mod steps;
+mod tally;
 mod worker;
 mod writer;
 

@@ -9,10 +9,14 @@ use resp::Value;
 
 /// The COUNT of SCAN.
 const SCAN_COUNT: &str = "1000";
+/// The SAMPLES of MEMORY USAGE. Measuring all elements of many large keys at once would block the server.
+const MEMORY_SAMPLES: &str = "32";
 
 pub(crate) struct Reader {
     pub(crate) connection: Connection,
     has_expire_time: bool,
+    /// Whether MEMORY USAGE has not failed yet.
+    has_memory_usage: bool,
 }
 
 /// Records that were read between two positions of the replication stream.
@@ -31,12 +35,19 @@ pub(crate) struct Scan {
     cursor: Vec<u8>,
 }
 
+impl Scan {
+    /// Returns the start of a scan over one database.
+    pub(crate) fn of(db: u32) -> Scan {
+        Scan { databases: vec![db], cursor: b"0".to_vec() }
+    }
+}
+
 impl Reader {
     pub(crate) fn new(mut connection: Connection) -> Result<Reader> {
         // Without this, every copied key would count as recently used. Servers before Redis 7.2 reject it.
         let _ = connection.try_call(&["CLIENT", "NO-TOUCH", "ON"])?;
-        let has_expire_time = has_command(&mut connection, "PEXPIRETIME")?;
-        Ok(Reader { connection, has_expire_time })
+        let has_expire_time = !connection.is_before_redis_7()?;
+        Ok(Reader { connection, has_expire_time, has_memory_usage: true })
     }
 
     pub(crate) fn start_scan(&mut self) -> Result<Scan> {
@@ -75,6 +86,26 @@ impl Reader {
             }
         }
         Ok(absent)
+    }
+
+    /// Returns the memory of each of `keys` that the server reports it for, and its INFO memory. They must be in one database.
+    pub(crate) fn measure(&mut self, keys: &[Key]) -> Result<(Vec<Option<u64>>, String)> {
+        self.select(keys.first())?;
+        let queried = if self.has_memory_usage { keys } else { &[] };
+        for key in queried {
+            let samples = MEMORY_SAMPLES.as_bytes();
+            self.connection.send(&[b"MEMORY", &b"USAGE"[..], &key.name, b"SAMPLES", samples])?;
+        }
+        self.connection.send(&["INFO", "memory"])?;
+        let mut sizes = vec![None; keys.len()];
+        for size in &mut sizes[..queried.len()] {
+            match self.connection.try_receive("MEMORY")? {
+                // The reply is null if the key does not exist.
+                Ok(reply) => *size = Some(reply.as_integer().unwrap_or(0).unsigned_abs()),
+                Err(_) => self.has_memory_usage = false,
+            }
+        }
+        Ok((sizes, text(&self.connection.receive("INFO")?)))
     }
 
     /// Returns the current offset of the replication stream.
@@ -126,9 +157,4 @@ impl Reader {
     fn invalid(&self, command: &str) -> Error {
         Error::Fatal(format!("{} sent an invalid reply to {command}", self.connection.address))
     }
-}
-
-/// Returns whether the server has a command that requires arguments, without running it.
-pub(crate) fn has_command(connection: &mut Connection, name: &str) -> Result<bool> {
-    Ok(connection.try_call(&[name])?.is_err_and(|text| text.contains("wrong number of arguments")))
 }

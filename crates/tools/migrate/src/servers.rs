@@ -79,6 +79,17 @@ impl Servers {
         Ok(self.field(section, name)?.iter().filter_map(|value| value.parse::<u64>().ok()).sum())
     }
 
+    /// Returns the number of calls of each command on the primaries.
+    pub(crate) fn calls(&mut self) -> Result<BTreeMap<String, u64>> {
+        let mut total = BTreeMap::new();
+        for primary in &mut self.primaries {
+            for (name, calls) in primary.calls()? {
+                *total.entry(name).or_default() += calls;
+            }
+        }
+        Ok(total)
+    }
+
     pub(crate) fn writes(&mut self) -> Result<Writes> {
         let ids = self.field("server", "run_id")?;
         let count = |(id, primary): (String, &mut Connection)| {

@@ -7,15 +7,17 @@ use crate::control::Sink;
 use crate::error::{Error, Result};
 use crate::event::{Event, Method};
 use crate::feed::Feed;
+use crate::import;
 use crate::options::CopyOptions;
 use crate::reader::Reader;
-use crate::servers::{Fingerprint, Servers};
+use crate::servers::{Fingerprint, Servers, Writes};
+use crate::tally::Tally;
 use crate::worker::{Handle, Order, Report, Worker};
 use crate::writer::Writer;
 use base::{Millis, clock};
 use client::shard::Shard;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub(crate) const POLL_PERIOD: Duration = Duration::from_millis(20);
 const CONFIRM_PERIOD: Millis = Millis(1_000);
 /// The interval between two reports of progress.
 const PROGRESS_PERIOD: Millis = Millis(2_000);
+/// A copy that keeps up has a shorter lag.
+const REPORTED_LAG_MIN: Millis = Millis(2_000);
 
 /// Whether the process has received SIGINT or SIGTERM.
 #[derive(Clone, Default)]
@@ -45,15 +49,14 @@ pub(crate) struct Session {
     pub(crate) method: Method,
     pub(crate) is_verified: bool,
     workers: Vec<Handle>,
-    /// The number of writes that the destination has replied to.
-    own_writes: Arc<AtomicU64>,
-    /// An upper bound of the other writes that it had run when the last verification started.
-    foreign_writes: Option<u64>,
+    /// The writes to each primary of the destination.
+    tallies: Vec<Arc<Tally>>,
     /// The fingerprints of the origin and the destination.
     fingerprints: [Fingerprint; 2],
     /// The number of keys that the destination had evicted at the start.
     evicted_keys: u64,
     next_confirmation: Millis,
+    next_lag_report: Millis,
     interrupt: Interrupt,
 }
 
@@ -71,6 +74,7 @@ impl Session {
     pub(crate) fn start(
         origin: Servers,
         destination: Servers,
+        tallies: Vec<Arc<Tally>>,
         options: CopyOptions,
         interrupt: Interrupt,
     ) -> Result<Session> {
@@ -80,21 +84,18 @@ impl Session {
             method: Method::Replication,
             is_verified: false,
             workers: Vec::new(),
-            own_writes: Arc::default(),
-            foreign_writes: None,
+            tallies,
             fingerprints: Default::default(),
             evicted_keys: 0,
             next_confirmation: Millis(0),
+            next_lag_report: Millis(0),
             interrupt,
         };
-        for primary in &mut session.destination.primaries {
-            // Without import mode, changed keys are copied by value.
-            let _ = primary.try_call(&["CONFIG", "SET", "import-mode", "yes"])?;
-        }
+        session.destination.primaries.iter_mut().try_for_each(import::start)?;
         let (from, to) = (&session.origin.config, &session.destination.config);
         let layout = &session.destination.layout;
         let connect = |shard: &Shard| {
-            let writer = Writer::connect(to, layout, &shard.slots, &session.own_writes)?;
+            let writer = Writer::connect(to, layout, &shard.slots, &session.tallies)?;
             let reader = Reader::new(Connection::open(from, &shard.group.primary)?)?;
             Ok(Worker::new(reader, Feed::open(from, shard)?, writer, shard.slots.clone(), options))
         };
@@ -116,6 +117,7 @@ impl Session {
 
     /// Fails if a failover, a slot migration or another event has made the copy incomplete.
     pub(crate) fn confirm(&mut self) -> Result<()> {
+        self.require_no_other_writer()?;
         let current = self.current_fingerprints()?;
         if self.destination.total("stats", "evicted_keys")? > self.evicted_keys {
             return Err(Error::Fatal(format!(
@@ -134,28 +136,30 @@ impl Session {
         if clock::monotonic() >= self.next_confirmation { self.confirm() } else { Ok(()) }
     }
 
-    /// Returns an upper bound of the destination's writes from other clients, which is exact if no write is in flight.
-    fn count_foreign_writes(&mut self) -> Result<Option<u64>> {
-        let own = self.own_writes.load(Ordering::SeqCst);
-        match self.destination.writes() {
-            Ok(writes) => Ok(Some(writes.values().sum::<u64>().saturating_sub(own))),
-            Err(Error::Refused(_)) => Ok(None),
-            Err(error) => Err(error),
+    /// Fails if another client has written to the destination. The check is exact once the workers have stopped.
+    pub(crate) fn require_no_other_writer(&mut self) -> Result<()> {
+        let mut primaries = self.tallies.iter().zip(&mut self.destination.primaries);
+        primaries.try_for_each(|(tally, primary)| tally.require_no_other_writer(primary))
+    }
+
+    /// Ends the session, and returns the most writes that the destination can have counted without another client.
+    pub(crate) fn into_expected_writes(mut self) -> Writes {
+        self.stop_workers();
+        self.tallies.iter().map(|tally| tally.expected()).collect()
+    }
+
+    /// Reports how far the destination is behind, if that is notable and due.
+    pub(crate) fn report_lag(&mut self, sinks: &[&Sink]) {
+        let now = clock::monotonic();
+        let oldest = self.workers.iter().filter_map(Handle::synced_at).min();
+        let lag = oldest.map_or(Millis(0), |synced_at| now.since(synced_at));
+        if lag < REPORTED_LAG_MIN || now < self.next_lag_report {
+            return;
         }
-    }
-
-    pub(crate) fn start_verification(&mut self) -> Result<Task> {
-        self.foreign_writes = self.count_foreign_writes()?;
-        Ok(self.order(Order::Verify))
-    }
-
-    /// Returns whether another client has written to the destination since the last verification started. The workers must have
-    /// stopped.
-    pub(crate) fn has_foreign_writes(&mut self) -> Result<bool> {
-        Ok(self
-            .count_foreign_writes()?
-            .zip(self.foreign_writes)
-            .is_some_and(|(now, before)| now > before))
+        self.next_lag_report = now + PROGRESS_PERIOD;
+        for sink in sinks {
+            sink.send(&Event::Lag { lag_ms: lag.0 });
+        }
     }
 
     pub(crate) fn order(&self, order: Order) -> Task {
@@ -210,10 +214,14 @@ impl Session {
 
     /// Stops all writes to the destination, and lets it expire and evict keys again.
     pub(crate) fn stop(&mut self) -> Result<()> {
+        self.stop_workers();
+        let results: Vec<_> = self.destination.primaries.iter_mut().map(import::end).collect();
+        results.into_iter().collect()
+    }
+
+    fn stop_workers(&mut self) {
         self.workers.iter_mut().for_each(Handle::request_stop);
         self.workers.clear();
-        let results: Vec<_> = self.destination.primaries.iter_mut().map(end_import).collect();
-        results.into_iter().collect()
     }
 }
 
@@ -222,13 +230,4 @@ impl Drop for Session {
         // A node that is unreachable now leaves import mode at the end of a later session.
         let _ = self.stop();
     }
-}
-
-/// Turns import mode off, if it is on. A rewrite of the configuration may have saved it in the meantime.
-pub(crate) fn end_import(node: &mut Connection) -> Result<()> {
-    if node.setting("import-mode")?.is_some_and(|value| value == "yes") {
-        node.call(&["CONFIG", "SET", "import-mode", "no"])?;
-        node.rewrite_config()?;
-    }
-    Ok(())
 }

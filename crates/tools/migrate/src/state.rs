@@ -28,6 +28,12 @@ pub(crate) struct State {
     pub(crate) idle: Idle,
     /// The digest of each definition when it was last equal on both sides.
     pub(crate) definitions: BTreeMap<String, String>,
+    /// The users that each side has defined for itself, so that no copy replaces or deletes them.
+    #[serde(default)]
+    pub(crate) retained_users: BTreeSet<String>,
+    /// The writes that the primaries of the idle side had counted after the last session. Empty while a session runs.
+    #[serde(default)]
+    pub(crate) expected_writes: Writes,
 }
 
 /// The condition of the side that does not serve the clients.
@@ -49,12 +55,15 @@ impl State {
             nodes: BTreeMap::new(),
             idle: Idle::Overwritten(Vec::new()),
             definitions: BTreeMap::new(),
+            retained_users: BTreeSet::new(),
+            expected_writes: Writes::new(),
         }
     }
 
     /// Returns the state after a switch to the side `serving`.
     pub(crate) fn switched(&self, serving: Side, idle: Idle) -> State {
-        State { nodes: self.nodes.clone(), idle, ..State::new(serving) }
+        let retained_users = self.retained_users.clone();
+        State { nodes: self.nodes.clone(), idle, retained_users, ..State::new(serving) }
     }
 
     /// Reads the state of `migration`, if it has started.

@@ -8,9 +8,9 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::options::{CopyOptions, CutoverOptions, Migration, Step};
 use crate::servers::Servers;
-use crate::session::{self, Interrupt};
+use crate::session::Interrupt;
 use crate::state::{Idle, State, Store};
-use crate::{definitions, fence, guards};
+use crate::{definitions, fence, guards, import};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::sync::Arc;
 
@@ -20,14 +20,19 @@ pub(crate) fn run(step: Step, migration: &Migration) -> Result<bool> {
     let changes_state = matches!(step, Step::Copy(_) | Step::Rollback(..) | Step::Abandon);
     let store = changes_state.then(|| Store::lock(directory)).transpose()?;
     let state = if matches!(step, Step::Check) { None } else { State::read(migration)? };
-    let serving = state.as_ref().map(|state| state.serving);
     match (step, state, store) {
-        (Step::Check, ..) => check::run(&mut connect(source, None)?, &mut connect(target, None)?, *format),
-        (Step::Copy(_) | Step::Verify, ..) if serving == Some(Side::Target) => Err(Error::Fatal(
-            "the cutover is complete, and the target serves the clients. To return to the source, run \
-             `redoubt migrate rollback`"
-                .to_owned(),
-        )),
+        (Step::Check, ..) => {
+            check::run(&mut connect(source, None)?, &mut connect(target, None)?, *format)
+        }
+        (Step::Copy(_) | Step::Verify, Some(state), _) if state.serving == Side::Target => {
+            // The copy may have died right after it had recorded the cutover.
+            admit_writers(migration, target, &state);
+            Err(Error::Fatal(
+                "the cutover is complete, and the target serves the clients. To return to the source, run \
+                 `redoubt migrate rollback`"
+                    .to_owned(),
+            ))
+        }
         (Step::Cutover(_), Some(state), _) if state.serving == Side::Target => {
             confirm(migration, &state, target, source)
         }
@@ -39,7 +44,9 @@ pub(crate) fn run(step: Step, migration: &Migration) -> Result<bool> {
             roll_back(migration, &store, state, options, cutover)
         }
         (Step::Abandon, state, Some(store)) => abandon(migration, &store, state.as_ref()),
-        (Step::Cutover(options), ..) => control::request(directory, Request::Cutover(options), *format),
+        (Step::Cutover(options), ..) => {
+            control::request(directory, Request::Cutover(options), *format)
+        }
         _ => control::request(directory, Request::Verify, *format),
     }
 }
@@ -82,7 +89,9 @@ fn confirm(
             format!("the {} may accept writes, because a rollback has started", retired.side);
         migration.format.print(&Event::Warning { message });
     }
-    let primaries = connect(serving, Some(state))?.layout.primaries();
+    let mut servers = connect(serving, Some(state))?;
+    import::admit_writers(&mut servers)?;
+    let primaries = servers.layout.primaries();
     let serving = serving.side.to_string();
     migration.format.print(&Event::CutOver { serving, primaries, pause_ms: None, skipped_keys: 0 });
     Ok(true)
@@ -93,10 +102,23 @@ fn reopen(deployment: &Deployment, state: Option<&State>) -> Result<Servers> {
     let mut servers = connect(deployment, state)?;
     let mut replicas = servers.replicas()?;
     for node in servers.nodes(&mut replicas) {
-        session::end_import(node)?;
+        import::end(node)?;
         fence::lift(node)?;
     }
+    import::admit_writers(&mut servers)?;
     Ok(servers)
+}
+
+/// Ends the exclusion of other writers from `deployment`, or warns that it may continue.
+fn admit_writers(migration: &Migration, deployment: &Deployment, state: &State) {
+    let servers = connect(deployment, Some(state));
+    if let Err(error) = servers.and_then(|mut servers| import::admit_writers(&mut servers)) {
+        let message = format!(
+            "the {} may reject writes until you set `import-exclusive no` on its nodes: {error}",
+            deployment.side
+        );
+        migration.format.print(&Event::Warning { message });
+    }
 }
 
 /// Makes `deployment` reject writes, also after a restart.
@@ -130,6 +152,8 @@ fn abandon(migration: &Migration, store: &Store, state: Option<&State>) -> Resul
         for message in warnings {
             format.print(&Event::Warning { message });
         }
+    } else if let Some(state) = state {
+        admit_writers(migration, target, state);
     }
     format.print(&Event::Note { message: format!("The source accepts writes: {primaries}") });
     Ok(true)
@@ -181,7 +205,7 @@ fn copy(
         (connect(origin, state.as_ref())?, connect(destination, state.as_ref())?);
     let mut findings = check::obstacles(&mut from, &mut to)?;
     if origin.side == Side::Source {
-        findings.extend(definitions::predict(&mut from, &mut to)?);
+        findings.extend(definitions::predict(&mut from, &mut to, state.clone())?);
     }
     if !options.skip_unsupported && findings.iter().any(Event::is_problem) {
         findings
@@ -197,6 +221,9 @@ fn copy(
     }
     let mut state = state.unwrap_or_else(|| State::new(origin.side));
     state.serving = origin.side;
+    if options.replace {
+        state.expected_writes.clear();
+    }
     for servers in [from, to] {
         state.add_nodes(servers.side, &servers.known);
     }
@@ -218,9 +245,15 @@ fn copy(
         gaps: Vec::new(),
     };
     let result = copier.run();
-    if result.is_err() && destination.side == Side::Source {
+    match destination.side {
+        _ if copier.is_cut_over() => {}
         // The target still serves the clients. Not every source permits a fence.
-        let _ = close(destination, Some(&copier.state));
+        Side::Source => drop(close(destination, Some(&copier.state))),
+        // A signal abandons the migration. After an error, clients may be retrying their writes on the target.
+        Side::Target if copier.interrupt.check().is_err() => {
+            admit_writers(migration, destination, &copier.state);
+        }
+        Side::Target => {}
     }
     result.map(|()| true)
 }

@@ -6,6 +6,7 @@
 //! Invariant: after the scan, every key that is neither stale nor rejected has the same value on both sides, once the
 //! destination has run the writes that were sent. The exceptions are `streams` and `series`.
 
+mod allowance;
 mod compactions;
 mod handle;
 mod pace;
@@ -19,10 +20,11 @@ use crate::error::{Error, Result};
 use crate::event::Method;
 use crate::feed::{Change, Feed};
 use crate::options::CopyOptions;
-use crate::reader::{Batch, Reader};
+use crate::reader::{Batch, Reader, Scan};
 use crate::record::{Key, Record};
 use crate::writer::{Outcome, Writer};
-use base::{Offset, clock};
+use allowance::{Allowance, AssumedSize};
+use base::{Millis, Offset, clock};
 use client::slots::Slots;
 use handle::Progress;
 use keyspace::Slot;
@@ -35,6 +37,11 @@ const STALE_KEYS_DUE: usize = 50_000;
 /// The limits that bound the memory of a worker.
 const STALE_KEYS_MAX: usize = 2_000_000;
 const REJECTED_KEYS_MAX: usize = 100_000;
+/// The number of keys that are measured at once, which is also the most in a batch.
+const MEASURED_KEYS: usize = 1_000;
+/// A scan is incomplete if it returns less than this percentage of a database. Writes can cause that by chance, so it is repeated.
+const SCANNED_PERCENT_MIN: u64 = 75;
+const SCAN_ATTEMPTS: usize = 3;
 
 /// What a worker does with a batch of keys in one database.
 type Visit<'a> = &'a mut dyn FnMut(&mut Worker, &[Key]) -> Result<()>;
@@ -45,13 +52,16 @@ pub(crate) struct Worker {
     destination: Writer,
     slots: Slots,
     pace: Pace,
+    assumed_size: AssumedSize,
+    /// The changes up to this time have been replayed, or their keys are stale.
+    followed_at: Millis,
     progress: Arc<Progress>,
     stale: HashSet<Key>,
     /// The streams, if they can change without a report of the feed. A cutover copies them again.
     streams: HashSet<Key>,
     /// The keys that may be time series, whose [`compactions`] a cutover copies.
     series: HashSet<Key>,
-    /// The keys that the destination cannot store, with the reason.
+    /// The keys that cannot be copied, with the reason.
     rejected: HashMap<Key, String>,
     /// The databases that have had keys.
     databases: BTreeSet<u32>,
@@ -73,6 +83,8 @@ impl Worker {
             destination,
             slots,
             pace: Pace::new(options.max_load),
+            assumed_size: AssumedSize::INITIAL,
+            followed_at: clock::monotonic(),
             skips_unsupported: options.skip_unsupported,
             progress: Arc::default(),
             stale: HashSet::new(),
@@ -98,14 +110,34 @@ impl Worker {
 
     /// Visits all keys of the origin.
     fn scan_origin(&mut self, visit: Visit<'_>) -> Result<()> {
-        let mut scan = self.origin.start_scan()?;
-        while let Some(mut keys) = self.pace.read(|| self.origin.scan(&mut scan))? {
-            keys.retain(|key| self.owns(key));
-            self.in_batches(&keys, visit)?;
-            self.progress.add(keys.len());
-            self.follow()?;
+        let mut databases = self.origin.connection.databases()?.into_keys();
+        databases.try_for_each(|db| self.scan_database(db, visit))
+    }
+
+    /// Visits the keys of one database, and fails if SCAN omits many, as it does behind a proxy for several shards.
+    fn scan_database(&mut self, db: u32, visit: Visit<'_>) -> Result<()> {
+        let mut shortfall = String::new();
+        for _ in 0..SCAN_ATTEMPTS {
+            let size = self.origin.connection.database_size(db)?;
+            let mut scan = Scan::of(db);
+            let mut scanned = 0;
+            while let Some(mut keys) = self.pace.read(|| self.origin.scan(&mut scan))? {
+                scanned += keys.len() as u64;
+                keys.retain(|key| self.owns(key));
+                self.in_batches(&keys, visit)?;
+                self.progress.add(keys.len());
+                self.follow()?;
+            }
+            let size = size.min(self.origin.connection.database_size(db)?);
+            if scanned * 100 >= size * SCANNED_PERCENT_MIN {
+                return Ok(());
+            }
+            shortfall = format!("{scanned} of the {size} keys in database {db}");
         }
-        Ok(())
+        Err(Error::Fatal(format!(
+            "SCAN returns only {shortfall} of {}. If that is a proxy, name a server behind it",
+            self.origin.connection.address
+        )))
     }
 
     /// Visits the keys that only the destination has.
@@ -115,6 +147,9 @@ impl Worker {
             while let Some(mut keys) = self.destination.reader(shard)?.scan(&mut scan)? {
                 keys.retain(|key| self.owns(key));
                 let extra = self.pace.read(|| self.origin.absent(keys))?;
+                if !extra.is_empty() {
+                    self.destination.require_no_other_writer()?;
+                }
                 self.in_batches(&extra, visit)?;
                 self.follow()?;
             }
@@ -126,24 +161,46 @@ impl Worker {
         self.slots.contains(Slot::of(&key.name).0)
     }
 
-    /// Visits `keys`, which are ordered by database.
+    /// Visits `keys`, which are ordered by database, in batches that the origin has the memory for.
     fn in_batches(&mut self, keys: &[Key], visit: Visit<'_>) -> Result<()> {
-        for mut rest in keys.chunk_by(|one, next| one.db == next.db) {
-            while !rest.is_empty() {
+        let databases = keys.chunk_by(|one, next| one.db == next.db);
+        for keys in databases.flat_map(|keys| keys.chunks(MEASURED_KEYS)) {
+            let (sizes, memory) = self.pace.read(|| self.origin.measure(keys))?;
+            let allowance = Allowance::of(&memory);
+            let mut start = 0;
+            while let Some(first_size) = sizes.get(start) {
                 self.progress.require_running()?;
-                let batch;
-                (batch, rest) = rest.split_at(rest.len().min(self.pace.batch_keys()));
-                visit(self, batch)?;
+                let assumed =
+                    sizes[start..].iter().map(|size| size.unwrap_or(self.assumed_size.bytes()));
+                let end = start + allowance.batch_len(assumed);
+                match first_size.filter(|bytes| *bytes > allowance.key_bytes) {
+                    // Such a key exceeds a batch, so it is alone in this one.
+                    Some(bytes) => self.reject_oversized(&keys[start], bytes),
+                    None => visit(self, &keys[start..end])?,
+                }
+                start = end;
             }
         }
         Ok(())
     }
 
+    fn reject_oversized(&mut self, key: &Key, bytes: u64) {
+        let reason = format!(
+            "reading its {} would make {} evict keys; raise its maxmemory, or set noeviction during the copy",
+            client::bytes(bytes),
+            self.origin.connection.address
+        );
+        self.stale.remove(key);
+        self.rejected.insert(key.clone(), reason);
+    }
+
     /// Applies the changes up to the present, and copies the stale keys if that is due.
     fn follow(&mut self) -> Result<()> {
         self.progress.require_running()?;
-        let present = self.origin.offset()?;
-        self.advance(present, &[])?;
+        self.advance_to_present()?;
+        if self.is_scanned && self.stale.is_empty() {
+            self.progress.note_synced(self.followed_at);
+        }
         if self.pace.take_ping() {
             self.destination.ping()?;
         }
@@ -162,7 +219,19 @@ impl Worker {
         let start_us = clock::monotonic_us();
         self.in_batches(&keys, &mut Worker::copy)?;
         self.pace.end_pass(start_us);
-        self.settle()
+        self.settle()?;
+        if self.is_scanned {
+            self.progress.note_synced(self.followed_at);
+        }
+        Ok(())
+    }
+
+    fn advance_to_present(&mut self) -> Result<()> {
+        let now = clock::monotonic();
+        let present = self.origin.offset()?;
+        self.advance(present, &[])?;
+        self.followed_at = now;
+        Ok(())
     }
 
     /// Makes the destination and its replicas contain every change up to the present. The final drain includes
@@ -173,8 +242,7 @@ impl Worker {
             let changed = self.feed.test()?;
             self.invalidate(changed);
         }
-        let present = self.origin.offset()?;
-        self.advance(present, &[])?;
+        self.advance_to_present()?;
         if is_final {
             self.stale.extend(self.streams.iter().cloned());
         }
@@ -186,7 +254,7 @@ impl Worker {
         copied?;
         // Until now, the destination has retained its older values of these keys.
         for key in self.rejected.keys().filter(|_| is_final && self.skips_unsupported) {
-            self.destination.store(key.clone(), None)?;
+            self.destination.store(key, None)?;
         }
         self.destination.await_replicas()?;
         Ok(self.with_rejected(Report::default()))
@@ -205,8 +273,8 @@ impl Worker {
     /// Reads `keys` from the origin, and applies the changes that the records are known to contain.
     fn read(&mut self, keys: &[Key]) -> Result<Batch> {
         let batch = self.pace.read(|| self.origin.read(keys))?;
-        let bytes = batch.records.iter().flatten().map(|record| record.payload.len()).sum();
-        self.pace.note_batch(keys.len(), bytes);
+        let largest = batch.records.iter().flatten().map(|record| record.payload.len()).max();
+        self.assumed_size.note_batch(largest.unwrap_or(0) as u64);
         self.databases.extend(keys.first().map(|key| key.db));
         // The other feeds have no exact position. Their reports are read later, and cause another copy.
         if self.method() == Method::Replication {
@@ -230,7 +298,7 @@ impl Worker {
                 keys.remove(key);
             }
         }
-        self.destination.store(key.clone(), record)
+        self.destination.store(key, record)
     }
 
     /// Applies the changes up to `offset`. The copies of `uncertain` may already contain some of them.
@@ -338,7 +406,7 @@ impl Worker {
         }
         match self.rejected.iter().next().filter(|_| self.rejected.len() > REJECTED_KEYS_MAX) {
             Some((key, reason)) => Err(Error::Fatal(format!(
-                "more than {REJECTED_KEYS_MAX} keys of {address} cannot be stored, such as \"{}\": {reason}",
+                "more than {REJECTED_KEYS_MAX} keys of {address} cannot be copied, such as \"{}\": {reason}",
                 key.name.escape_ascii()
             ))),
             None => Ok(()),

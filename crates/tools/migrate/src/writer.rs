@@ -5,18 +5,21 @@ use crate::deployment::{self, Layout};
 use crate::error::{Error, Result};
 use crate::reader::Reader;
 use crate::record::{Key, Record};
+use crate::tally::Tally;
 use client::slots::{SLOTS, Slots};
 use client::{ConnectionConfig, info};
 use keyspace::Slot;
 use rdb::{Dialect, Encoder, payload};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The default of `proto-max-bulk-len`.
 const BULK_BYTES_MAX_DEFAULT: usize = 512 << 20;
 /// Replayed commands can have large replies. Up to this size, their requests fit in the socket buffers, so that sending
 /// them cannot deadlock with a server that waits for its replies to be read.
 const REPLAYED_BYTES_MAX: usize = 64 << 10;
+/// The size of a SELECT request.
+const SELECT_BYTES: usize = 24;
 /// How long the replicas of the destination may take to receive the last writes, in milliseconds.
 const REPLICA_TIMEOUT_MS: &str = "2000";
 /// The prefixes of error replies that do not depend on the key.
@@ -30,8 +33,9 @@ pub(crate) enum Outcome {
     Rejected(Key, String),
 }
 
-/// A write whose reply has not been read.
+/// A command whose reply has not been read.
 enum Pending {
+    Select,
     Replay(Vec<Key>),
     Store(Key),
 }
@@ -39,8 +43,10 @@ enum Pending {
 struct Primary {
     reader: Reader,
     pending: Vec<Pending>,
-    /// Counts the writes of all workers that have a reply.
-    writes: Arc<AtomicU64>,
+    /// The databases that have been selected successfully.
+    databases: BTreeSet<u32>,
+    /// Counts the writes of all workers.
+    tally: Arc<Tally>,
 }
 
 pub(crate) struct Writer {
@@ -58,12 +64,12 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Connects to the primaries that own any of `slots`.
+    /// Connects to the primaries that own any of `slots`. `tallies` has one element for each shard of `layout`.
     pub(crate) fn connect(
         config: &ConnectionConfig,
         layout: &Layout,
         slots: &Slots,
-        writes: &Arc<AtomicU64>,
+        tallies: &[Arc<Tally>],
     ) -> Result<Writer> {
         let mut writer = Writer {
             primaries: Vec::new(),
@@ -75,7 +81,7 @@ impl Writer {
             replayed_bytes: 0,
             outcomes: Vec::new(),
         };
-        for shard in &layout.shards {
+        for (shard, tally) in layout.shards.iter().zip(tallies) {
             if !shard.slots.iter().any(|slot| slots.contains(slot)) {
                 continue;
             }
@@ -94,7 +100,8 @@ impl Writer {
             writer.primaries.push(Primary {
                 reader: Reader::new(connection)?,
                 pending: Vec::new(),
-                writes: Arc::clone(writes),
+                databases: BTreeSet::new(),
+                tally: Arc::clone(tally),
             });
         }
         Ok(writer)
@@ -114,9 +121,18 @@ impl Writer {
     fn primary(&mut self, key: &Key) -> Result<&mut Primary> {
         let owner = self.owner(key);
         let primary = &mut self.primaries[owner];
-        if primary.reader.connection.db() != key.db {
+        if primary.reader.connection.db() == key.db {
+            return Ok(primary);
+        }
+        if primary.databases.contains(&key.db) {
+            primary.reader.connection.send_select(key.db)?;
+            primary.pending.push(Pending::Select);
+            self.replayed_bytes += SELECT_BYTES;
+        } else {
+            // If SELECT failed in a pipeline, the following writes would change another database.
             primary.receive_all(&mut self.outcomes)?;
             primary.reader.connection.select(key.db)?;
+            primary.databases.insert(key.db);
         }
         Ok(primary)
     }
@@ -129,19 +145,15 @@ impl Writer {
             self.receive_all()?;
         }
         self.replayed_bytes += bytes;
-        let primary = self.primary(first)?;
-        primary.reader.connection.send(request)?;
-        primary.pending.push(Pending::Replay(keys));
-        Ok(())
+        self.primary(first)?.write(request, Pending::Replay(keys))
     }
 
     /// Sends the command that replaces `key` by `record`, or deletes it.
-    pub(crate) fn store(&mut self, key: Key, record: Option<&Record>) -> Result<()> {
+    pub(crate) fn store(&mut self, key: &Key, record: Option<&Record>) -> Result<()> {
         let Some(record) = record else {
-            let primary = self.primary(&key)?;
-            primary.reader.connection.send(&[b"UNLINK", &key.name[..]])?;
-            primary.pending.push(Pending::Store(key));
-            return Ok(());
+            return self
+                .primary(key)?
+                .write(&[b"UNLINK", &key.name[..]], Pending::Store(key.clone()));
         };
         let encoder = self.valkey.as_mut().filter(|_| payload::differs_for_valkey(&record.payload));
         let converted = encoder.and_then(|encoder| payload::for_valkey(encoder, &record.payload));
@@ -151,16 +163,13 @@ impl Writer {
                 "its {} bytes exceed proto-max-bulk-len; raise it on both sides",
                 payload.len()
             );
-            self.outcomes.push(Outcome::Rejected(key, reason));
+            self.outcomes.push(Outcome::Rejected(key.clone(), reason));
             return Ok(());
         }
         let expire_at = record.expire_at.map_or(0, |at| at.0).to_string();
         let request: [&[u8]; 6] =
             [b"RESTORE", &key.name, expire_at.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
-        let primary = self.primary(&key)?;
-        primary.reader.connection.send(&request)?;
-        primary.pending.push(Pending::Store(key));
-        Ok(())
+        self.primary(key)?.write(&request, Pending::Store(key.clone()))
     }
 
     /// Lets the destination work on the writes so far.
@@ -184,6 +193,13 @@ impl Writer {
     pub(crate) fn ping(&mut self) -> Result<()> {
         (0..self.shards())
             .try_for_each(|shard| self.reader(shard)?.connection.try_call(&["PING"]).map(drop))
+    }
+
+    /// Fails if another client has written to one of the primaries.
+    pub(crate) fn require_no_other_writer(&mut self) -> Result<()> {
+        self.receive_all()?;
+        let mut primaries = self.primaries.iter_mut();
+        primaries.try_for_each(|one| one.tally.require_no_other_writer(&mut one.reader.connection))
     }
 
     pub(crate) fn shards(&self) -> usize {
@@ -231,11 +247,24 @@ impl Writer {
 }
 
 impl Primary {
+    fn write<A: AsRef<[u8]>>(&mut self, request: &[A], pending: Pending) -> Result<()> {
+        self.tally.note_request();
+        self.reader.connection.send(request)?;
+        self.pending.push(pending);
+        Ok(())
+    }
+
     fn receive_all(&mut self, outcomes: &mut Vec<Outcome>) -> Result<()> {
         let connection = &mut self.reader.connection;
-        let count = self.pending.len() as u64;
         for pending in self.pending.drain(..) {
-            match (pending, connection.try_receive("a write")?) {
+            let reply = connection.try_receive("a write")?;
+            if !matches!(pending, Pending::Select) {
+                self.tally.note_reply();
+            }
+            match (pending, reply) {
+                (Pending::Select, Err(text)) => {
+                    return Err(Error::of_reply(&connection.address, "SELECT", &text));
+                }
                 (_, Err(text)) if FATAL.iter().any(|prefix| text.starts_with(prefix)) => {
                     return Err(Error::of_reply(&connection.address, "a write", &text));
                 }
@@ -243,11 +272,10 @@ impl Primary {
                 (Pending::Replay(keys), reply) => {
                     outcomes.push(Outcome::Replayed(keys, reply.is_ok()));
                 }
-                (Pending::Store(_), Ok(_)) => {}
+                (Pending::Select | Pending::Store(_), Ok(_)) => {}
                 (Pending::Store(key), Err(text)) => outcomes.push(Outcome::Rejected(key, text)),
             }
         }
-        self.writes.fetch_add(count, Ordering::SeqCst);
         Ok(())
     }
 }

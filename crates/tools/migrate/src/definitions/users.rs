@@ -1,9 +1,12 @@
 //! ACL users and roles. Passwords are copied as their hashes.
 
-use super::{Definitions, Kind, request};
+use super::{Definitions, Kind, label, request};
 use crate::connection::{Connection, text, texts};
+use crate::deployment::Side;
 use crate::error::Result;
 use crate::event::Event;
+use crate::servers::Servers;
+use crate::state::State;
 
 /// The rules that products print differently for equal users.
 const INSIGNIFICANT: [&str; 4] =
@@ -29,35 +32,96 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
     Ok(lines.iter().filter_map(definition).collect())
 }
 
-/// Restricts `wanted` so that it cannot lock out this tool, or the replicas and sentinels of `destination`. Their users only
-/// gain passwords. Returns what is left out.
+/// Reads the users and roles that any reachable node has. Where they disagree, the first primary counts.
+pub(super) fn read_all(servers: &mut Servers) -> Result<Definitions> {
+    let mut all = Definitions::new();
+    let mut replicas = servers.replicas()?;
+    for node in servers.nodes(&mut replicas) {
+        for (id, requests) in read(node)? {
+            all.entry(id).or_insert(requests);
+        }
+    }
+    Ok(all)
+}
+
+/// Restricts `wanted` so that it replaces none of the `present` users that the destination has defined itself, and records
+/// those in `state`. They only gain passwords. Returns what is left out.
 pub(super) fn protect(
     wanted: &mut Definitions,
-    destination: &mut Connection,
+    present: &Definitions,
+    origin: &mut Servers,
+    destination: &mut Servers,
+    state: &mut State,
 ) -> Result<Vec<Event>> {
-    if !wanted.keys().any(|(kind, _)| *kind == Kind::User) {
+    let mut users = wanted.clone();
+    users.retain(|(kind, _), _| *kind == Kind::User);
+    if users.is_empty() {
         let message = "the source does not permit ACL LIST, so its users are not copied; create them on the target";
         return Ok(vec![Event::Warning { message: message.to_owned() }]);
     }
-    let mut in_use = vec!["default".to_owned()];
-    in_use.extend(destination.try_call(&["ACL", "WHOAMI"])?.ok().as_ref().map(text));
-    in_use.extend(destination.setting("masteruser")?);
+    let hides_passwords = origin.side == Side::Source && hides_passwords(&users, origin.first())?;
+    let in_use = users_in_use(destination.first())?;
     let mut findings = Vec::new();
-    for (id, present) in read(destination)? {
-        let Some(requests) =
-            wanted.get_mut(&id).filter(|_| id.0 == Kind::User && in_use.contains(&id.1))
-        else {
+    for (id, requests) in users {
+        let name = &id.1;
+        let request = requests.concat();
+        let is_incomplete = hides_passwords && needs_password(&request);
+        let Some(own) = present.get(&id) else {
+            if is_incomplete {
+                findings.push(missing_password(name, &request));
+                wanted.remove(&id);
+            }
             continue;
         };
-        let (finding, passwords) = merge(&id.1, &requests.concat(), &present.concat());
+        let was_copied = state.definitions.contains_key(&label(&id));
+        if !was_copied || is_incomplete || in_use.contains(name) {
+            state.retained_users.insert(name.clone());
+        }
+        if !state.retained_users.contains(name) {
+            continue;
+        }
+        let (finding, passwords) = merge(name, &request, &own.concat());
         findings.extend(finding);
-        if passwords.is_empty() {
-            wanted.remove(&id);
-        } else {
-            *requests = vec![[request(&["ACL", "SETUSER", &id.1]), passwords].concat()];
+        wanted.remove(&id);
+        if !passwords.is_empty() {
+            let addition = [super::request(&["ACL", "SETUSER", name]), passwords].concat();
+            wanted.insert(id, vec![addition]);
         }
     }
     Ok(findings)
+}
+
+/// Returns the users that this tool, and the replicas of `primary`, log in as.
+fn users_in_use(primary: &mut Connection) -> Result<Vec<String>> {
+    let mut names = vec!["default".to_owned()];
+    names.extend(primary.try_call(&["ACL", "WHOAMI"])?.ok().as_ref().map(text));
+    names.extend(primary.setting("masteruser")?);
+    Ok(names)
+}
+
+/// Returns whether `source` appears to list its `users` without password hashes, as `ElastiCache` and `MemoryDB` do.
+fn hides_passwords(users: &Definitions, source: &mut Connection) -> Result<bool> {
+    let mut rules = users.values().flatten().flat_map(|request| request.iter().skip(RULES_START));
+    let has_hash = rules.any(|rule| rule.starts_with('#'));
+    // A user that logs in with a certificate needs no password.
+    let uses_certificates = source.setting("tls-auth-clients-user")?.is_some_and(|by| by != "off");
+    Ok(!has_hash && !uses_certificates)
+}
+
+/// Returns whether `request` defines an enabled user that requires a password.
+fn needs_password(request: &[String]) -> bool {
+    let has = |rule: &str| request.iter().skip(RULES_START).any(|own| own == rule);
+    has("on") && !has("nopass")
+}
+
+fn missing_password(name: &str, request: &[String]) -> Event {
+    let rules = request.get(RULES_START..).unwrap_or_default().join(" ");
+    Event::Problem {
+        message: format!(
+            "the source does not list the password of user {name}. Create that user on the target: \
+             `ACL SETUSER {name} {rules} >PASSWORD`"
+        ),
+    }
 }
 
 /// Compares two definitions of the user `name`. Returns a finding, or the passwords that `present` needs in addition.
@@ -88,7 +152,7 @@ fn merge(name: &str, wanted: &[String], present: &[String]) -> (Option<Event>, V
     } else {
         Event::Warning {
             message: format!(
-                "user {name} is not copied, because the servers that receive the copy depend on their own. The rules are `{}` instead of `{}`",
+                "user {name} is not copied, because the servers that receive the copy have their own. The rules are `{}` instead of `{}`",
                 present_rules.join(" "),
                 rules.join(" ")
             ),

@@ -7,7 +7,6 @@
 use super::Change;
 use crate::connection::{Connection, text};
 use crate::error::{Error, Result};
-use crate::reader::has_command;
 use base::{Offset, clock};
 use client::ClientError;
 use psync::replica::{Action, Replica, ReplicaSettings};
@@ -33,7 +32,7 @@ pub(crate) struct Stream {
 
 /// Returns whether `primary` is expected to accept PSYNC, without sending it.
 pub(super) fn is_permitted(primary: &mut Connection) -> Result<bool> {
-    if !has_command(primary, "PSYNC")? || primary.try_call(&["REPLCONF"])?.is_err() {
+    if !primary.has_command("PSYNC")? || primary.try_call(&["REPLCONF"])?.is_err() {
         return Ok(false);
     }
     let Ok(user) = primary.try_call(&["ACL", "WHOAMI"])? else { return Ok(true) };

@@ -2,6 +2,7 @@
 
 use super::{Report, Worker};
 use crate::error::{Error, Result};
+use base::Millis;
 use base::thread::{self, OnPanic};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,12 +34,18 @@ pub(crate) enum Stage {
 pub(super) struct Progress {
     /// The number of keys that the current order has scanned.
     keys: AtomicU64,
+    /// The time up to which the changes have been copied, or 0 during the first scan.
+    synced_at_ms: AtomicU64,
     is_stopped: AtomicBool,
 }
 
 impl Progress {
     pub(super) fn add(&self, keys: usize) {
         self.keys.fetch_add(keys as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_synced(&self, at: Millis) {
+        self.synced_at_ms.store(at.0, Ordering::Relaxed);
     }
 
     pub(super) fn require_running(&self) -> Result<()> {
@@ -77,6 +84,11 @@ impl Handle {
 
     pub(crate) fn keys(&self) -> u64 {
         self.progress.keys.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time up to which the changes have been copied, once the first scan is complete.
+    pub(crate) fn synced_at(&self) -> Option<Millis> {
+        Some(Millis(self.progress.synced_at_ms.load(Ordering::Relaxed))).filter(|at| at.0 > 0)
     }
 
     /// Returns the error of a worker that has failed.

@@ -1,11 +1,8 @@
-//! Limits the load of a worker on its origin primary, and the memory of a batch on both.
+//! Limits the time that the origin primary spends on a worker.
 
 use base::clock;
 use std::time::Duration;
 
-/// The bounds of the number of keys in a batch, and the size of the payloads at which it stops growing.
-const BATCH_KEYS: (usize, usize) = (1, 1_000);
-const BATCH_BYTES: usize = 1 << 20;
 /// Passes over the stale keys are this many times their duration apart, because a large key that changes all the time is
 /// serialized in each of them.
 const PASS_SPACING: u64 = 10;
@@ -22,19 +19,11 @@ pub(super) struct Pace {
     next_read_us: u64,
     next_pass_us: u64,
     next_ping_us: u64,
-    batch_keys: usize,
 }
 
 impl Pace {
     pub(super) fn new(max_load: u64) -> Pace {
-        Pace {
-            max_load,
-            is_suspended: false,
-            next_read_us: 0,
-            next_pass_us: 0,
-            next_ping_us: 0,
-            batch_keys: BATCH_KEYS.0,
-        }
+        Pace { max_load, is_suspended: false, next_read_us: 0, next_pass_us: 0, next_ping_us: 0 }
     }
 
     /// Runs `read` once the primary has had its share of time since the previous read.
@@ -47,16 +36,6 @@ impl Pace {
         let result = read();
         self.next_read_us = start_us + (clock::monotonic_us() - start_us) * 100 / self.max_load;
         result
-    }
-
-    pub(super) fn batch_keys(&self) -> usize {
-        self.batch_keys
-    }
-
-    /// Adapts the size of batches to one of `keys` keys and `bytes` bytes.
-    pub(super) fn note_batch(&mut self, keys: usize, bytes: usize) {
-        let fitting = keys * BATCH_BYTES / bytes.max(1);
-        self.batch_keys = fitting.min(self.batch_keys * 4).clamp(BATCH_KEYS.0, BATCH_KEYS.1);
     }
 
     /// Returns whether a PING is due, and then schedules the next.

@@ -79,6 +79,7 @@ impl Worker {
         self.settle()?;
         let (copies, now) = (self.destination.read(keys)?, clock::unix());
         self.advance(batch.after, keys)?;
+        let known_differences = report.differing.count;
         let mut changed = Vec::new();
         for (index, key) in keys.iter().enumerate() {
             let difference =
@@ -93,6 +94,10 @@ impl Worker {
                 report.differing.add(key, difference.to_string());
             }
         }
+        // The differing keys are stale now, and will be overwritten.
+        if report.differing.count > known_differences {
+            self.destination.require_no_other_writer()?;
+        }
         Ok(changed)
     }
 
@@ -106,7 +111,7 @@ impl Worker {
 
     pub(super) fn with_rejected(&self, mut report: Report) -> Report {
         for (key, reason) in &self.rejected {
-            report.rejected.add(key, format!("cannot be stored: {reason}"));
+            report.rejected.add(key, format!("cannot be copied: {reason}"));
         }
         report
     }

@@ -4,6 +4,7 @@
 //! the same contents as a server that has received the same writes and has never moved.
 
 pub mod guards;
+pub mod harm;
 mod sides;
 mod tool;
 mod traffic;

@@ -5,8 +5,8 @@ use super::sides::Side;
 use super::tool::{Run, Tool};
 use super::{CUTOVER, CaseContext, LIBRARY, MANAGED};
 use harness::failure::{Outcome, ensure};
-use harness::wait;
 use harness::wire::shown;
+use rustix::process::Signal;
 
 pub fn differences(context: &CaseContext) -> Outcome {
     differences_among(context, 5_000)
@@ -27,22 +27,24 @@ fn differences_among(context: &CaseContext, count: u64) -> Outcome {
     let verified = tool.run("verify", &[])?.require(0, "verified")?;
     ensure(verified["keys"] == count + 3, || verified.to_string())?;
 
+    // The copy must not notice these writes, so that only the comparison finds them.
     let damage = [
+        "CLIENT IMPORT-SOURCE ON",
         "HSET hash f77 78",
         "DEL {2}static:2345",
         "PEXPIREAT session 9999999999998",
         "SELECT 5",
         "SET extra v",
+        "CONFIG RESETSTAT",
     ];
+    copy.signal(Signal::STOP);
+    target.wire()?.ok(&["PING"])?;
     run(&target, &damage)?;
+    copy.signal(Signal::CONT);
     let verify = tool.run("verify", &[])?;
     verify.require(1, "verified")?;
     require_named(&verify, &["0 hash", "0 session", "0 {2}static:2345", "5 extra"])?;
     tool.run("cutover", &CUTOVER)?.require_error("verification has not passed")?;
-    tool.run("verify", &[])?.require(0, "verified")?;
-
-    run(&target, &["SET {1}static:1001 wrong"])?;
-    tool.run("cutover", &CUTOVER)?.require_error("another client has written")?;
     tool.run("verify", &[])?.require(0, "verified")?;
     target.require_filled(count)?;
 
@@ -88,14 +90,10 @@ pub fn mistakes(context: &CaseContext) -> Outcome {
     tool.run("copy", &[])?.require_error("already running")?;
     run(&source, &["ACL DELUSER app"])?;
     tool.run("verify", &[])?.require(0, "verified")?;
-    let mut worker = source.wire()?;
-    worker.send(&["BLPOP", "queue", "0"])?;
-    wait::retry("a blocked client", || require_blocked(&source))?;
     for _ in 0..2 {
         tool.run("cutover", &CUTOVER)?.require(0, "cut_over")?;
     }
     copy.finish()?.require(0, "cut_over")?;
-    ensure(worker.receive()?.is_error(), || "the worker has received no error".to_owned())?;
     require_reply(&target, &["MGET k own"], r#"["old", null]"#)?;
     require_reply(&target, &["ACL GETUSER app"], "null")?;
     require_reply(
@@ -133,17 +131,12 @@ pub fn mistakes(context: &CaseContext) -> Outcome {
     tool.run("copy", &[])?.require_error("the last rollback discarded")
 }
 
-fn require_blocked(side: &Side) -> Outcome {
-    let blocked = side.wire()?.info("clients", "blocked_clients")?;
-    ensure(blocked == "1", || format!("{blocked} clients are blocked"))
-}
-
-fn run(side: &Side, lines: &[&str]) -> Outcome {
+pub(super) fn run(side: &Side, lines: &[&str]) -> Outcome {
     side.wire()?.pipeline(&lines.iter().copied().map(words).collect::<Vec<_>>()).map(drop)
 }
 
 /// Requires the reply `expected` to the last of `lines`.
-fn require_reply(side: &Side, lines: &[&str], expected: &str) -> Outcome {
+pub(super) fn require_reply(side: &Side, lines: &[&str], expected: &str) -> Outcome {
     let (mut wire, mut reply) = (side.wire()?, String::new());
     for line in lines {
         reply = shown(&wire.call(&line.split(' ').collect::<Vec<_>>())?);
@@ -152,7 +145,7 @@ fn require_reply(side: &Side, lines: &[&str], expected: &str) -> Outcome {
 }
 
 /// Requires that `run` has named exactly the keys in `expected`, each after its database.
-fn require_named(run: &Run, expected: &[&str]) -> Outcome {
+pub(super) fn require_named(run: &Run, expected: &[&str]) -> Outcome {
     let differences = run.events()?.into_iter().filter(|event| event["event"] == "difference");
     let name = |event: serde_json::Value| {
         format!("{} {}", event["db"], event["key"].as_str().unwrap_or_default())

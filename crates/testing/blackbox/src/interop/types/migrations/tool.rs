@@ -6,6 +6,7 @@ use harness::failure::{Failure, Outcome, ensure};
 use harness::process::Process;
 use harness::program::Program;
 use harness::wait;
+use rustix::process::Signal;
 use serde_json::Value;
 use std::cell::Cell;
 use std::fs;
@@ -69,6 +70,10 @@ impl Run {
             (has_ended || event.is_some()).then_some(event)
         });
         found.ok().flatten().ok_or_else(|| Failure::new(self.describe(name)))
+    }
+
+    pub fn signal(&mut self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     pub fn kill(&mut self) {
