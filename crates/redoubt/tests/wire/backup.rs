@@ -1,7 +1,7 @@
 //! The basic cases of backups.
 
 use crate::support::backup::{backup, command, digest, start_in, wait_until_stored};
-use crate::support::server::{Client, Process, Server};
+use crate::support::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
 use std::fs;
 use std::net::TcpStream;
@@ -63,6 +63,40 @@ fn a_second_run_does_no_harm_and_verify_detects_a_missing_segment() {
     let segments = objects.filter(|path| path.to_str().unwrap().contains("/log-"));
     fs::remove_file(segments.min().unwrap()).unwrap();
     assert!(!command(&["verify"], store.path()).output().unwrap().status.success());
+}
+
+#[test]
+fn a_restore_does_not_guess_after_the_server_has_returned_empty() {
+    let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let store = tempfile::tempdir().unwrap();
+    let port = server.port.to_string();
+    let address = format!("127.0.0.1:{port}");
+    let mut run = command(&["run", &address], store.path());
+    let _run = Process(run.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    // The first snapshot is empty, so only the log has the keys.
+    backup(&["sync", &address], store.path());
+    server.connect().fill(1000);
+    let has_count = |entry: fs::DirEntry| {
+        fs::read_to_string(entry.path().join("position"))
+            .is_ok_and(|text| text.contains("keys 1000"))
+    };
+    let is_counted = || fs::read_dir(store.path()).unwrap().flatten().any(has_count);
+    wait_until(is_counted, || "the keys are not counted".to_owned());
+    backup(&["sync", &address], store.path());
+    drop(server);
+    let server = Server::start(&["--repl-diskless-sync-delay", "0", "--port", &port]);
+    backup(&["sync", &address], store.path());
+
+    assert!(backup(&["list"], store.path()).contains("the servers had 1000 keys"));
+    assert!(!command(&["verify"], store.path()).output().unwrap().status.success());
+    let refused = command(&["restore", &address], store.path()).output().unwrap();
+    let text = String::from_utf8([refused.stdout, refused.stderr].concat()).unwrap();
+    assert!(!refused.status.success(), "{text}");
+    let time = text.split_whitespace().skip_while(|word| *word != "--to").nth(1).expect(&text);
+    backup(&["restore", &address, "--to", time], store.path());
+    assert_eq!(server.connect().call(&["dbsize"]), Value::Integer(1000));
+    let is_verified = || command(&["verify"], store.path()).output().unwrap().status.success();
+    wait_until(is_verified, || "the break is still open".to_owned());
 }
 
 #[test]

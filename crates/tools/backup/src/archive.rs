@@ -50,11 +50,14 @@ pub(crate) struct Position {
     pub(crate) replid: RunId,
     pub(crate) offset: Offset,
     pub(crate) time: Millis,
+    /// The number of keys at about that point, if the server has reported it. Format version 4 does not have it.
+    pub(crate) keys: Option<u64>,
 }
 
 impl fmt::Display for Position {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "history {}\noffset {}\ntime {}\n", self.replid, self.offset, self.time.0)
+        write!(out, "history {}\noffset {}\ntime {}\n", self.replid, self.offset, self.time.0)?;
+        self.keys.map_or(Ok(()), |keys| writeln!(out, "keys {keys}"))
     }
 }
 
@@ -64,6 +67,7 @@ impl Position {
             replid: RunId::parse(field(text, "history")?.as_bytes())?,
             offset: Offset(number(text, "offset")?),
             time: Millis(number(text, "time")?),
+            keys: number(text, "keys"),
         })
     }
 }
@@ -209,6 +213,7 @@ impl Backup {
         let resumes_at = later.filter(|offset| *offset > end.offset).min();
         end.replid =
             position.map(|known| known.replid).or(index.legacy_replid).unwrap_or(end.replid);
+        end.keys = position.and_then(|known| known.keys).or(end.keys);
         if let Some(position) = position.filter(|_| resumes_at.is_none()) {
             end.time = end.time.max(position.time);
         }

@@ -5,9 +5,11 @@
 
 use crate::ack_limit;
 use crate::archive::{self, Backup, Position, Snapshot};
+use crate::history_break::Break;
 use crate::log::Arrival;
 use crate::naming;
 use crate::output;
+use crate::pool;
 use crate::progress::Progress;
 use crate::segment::{CRC, Checksum};
 use crate::source::Source;
@@ -32,6 +34,8 @@ const STEP_TIMEOUTS: [Duration; 2] = [Duration::from_millis(100), Duration::from
 const DRAIN_MAX: Millis = Millis(1_000);
 /// The size of one read from the server.
 const READ_BYTES: usize = 256 << 10;
+/// How long the server may take to report its number of keys. The stream is not read meanwhile.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A snapshot that is being stored.
 struct Incoming {
@@ -51,6 +55,8 @@ struct Current {
     recovery_point: Millis,
     /// The offset from which the state machine resumes.
     acknowledged: Offset,
+    /// The end of the received log when the keys were last counted.
+    counted_at: Option<Offset>,
 }
 
 pub(crate) struct Chain {
@@ -85,6 +91,7 @@ impl Current {
             watermark: Watermark::new(end.time),
             recovery_point: Millis(0),
             acknowledged: end.offset,
+            counted_at: None,
         }
     }
 
@@ -207,6 +214,19 @@ impl Chain {
         }
     }
 
+    /// Counts the keys again if the log has grown.
+    fn update_key_count(&mut self) {
+        let (Some(current), Some((server, _))) = (&mut self.current, &self.connection) else {
+            return;
+        };
+        let end = Some(current.writer.log.end());
+        if std::mem::replace(&mut current.counted_at, end) != end
+            && let Some(keys) = count_keys(&self.connector, server, current.writer.stored().replid)
+        {
+            current.writer.set_keys(keys);
+        }
+    }
+
     fn update_ack_limit(&mut self) {
         if let Some((server, _)) = &self.connection {
             let limit = ack_limit::query(&self.connector, server);
@@ -238,6 +258,7 @@ impl Chain {
                 self.update_ack_limit();
             }
             self.query_offset();
+            self.update_key_count();
             if self.current.as_ref().is_some_and(|current| current.watermark.is_server_stale()) {
                 self.connection = None;
                 self.machine.handle_closed(now, "the replica has lost its primary");
@@ -351,7 +372,10 @@ impl Chain {
         offset: Offset,
         length: Option<u64>,
     ) -> io::Result<()> {
-        let position = Position { replid, offset, time: clock::unix() };
+        let time = clock::unix();
+        let server = self.connection.as_ref().map(|(server, _)| server);
+        let keys = server.and_then(|server| count_keys(&self.connector, server, replid));
+        let position = Position { replid, offset, time, keys };
         let name = naming::name(position.time);
         let (store, size_hint) =
             (self.store.within(&name), length.or_else(|| self.estimate_size()));
@@ -397,6 +421,19 @@ impl Chain {
         let store = self.store.within(&name);
         upload.finish().map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?;
         snapshot.crc = checksum.finalize();
+        match Break::detect(&self.store, snapshot.position) {
+            Ok(None) => {}
+            Ok(Some(found)) => {
+                output::warn(&format!("In {}, {}", self.store.label(), found.summary()))
+            }
+            // A damaged earlier backup must not prevent new ones.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                output::warn(&format!(
+                    "Failed to compare the snapshot with the previous one: {error}"
+                ));
+            }
+            Err(error) => return Err(error),
+        }
         store.put(archive::DESCRIPTION, snapshot.to_string().as_bytes())?;
         self.status.name.clone_from(&name);
         self.current =
@@ -423,4 +460,14 @@ impl Chain {
             Err(error) => self.lose(&error),
         }
     }
+}
+
+/// Returns the number of keys of `server`, unless it has left the history `replid`, as after a restart.
+fn count_keys(connector: &ConnectionConfig, server: &HostPort, replid: RunId) -> Option<u64> {
+    let reply = pool::call(connector, server, &["INFO"], COUNT_TIMEOUT).ok()?;
+    let text = reply.as_text()?;
+    let is_current = info::field(&text, "master_replid") == Some(&replid.to_string())
+        && info::field(&text, "loading") != Some("1");
+    let keys = |(_, row)| info::column(row, "keys")?.parse::<u64>().ok();
+    is_current.then(|| info::rows(&text, "db").filter_map(keys).sum())
 }

@@ -27,8 +27,12 @@ impl Fixture {
     /// A backup whose snapshot was taken at `time`, after `start` commands.
     pub(crate) fn new(root: &Store, time: u64, start: u64) -> Fixture {
         let name = naming::name(Millis(time));
-        let position =
-            Position { replid: RunId::zero(), offset: offset(start), time: Millis(time) };
+        let position = Position {
+            replid: RunId::zero(),
+            offset: offset(start),
+            time: Millis(time),
+            keys: None,
+        };
         let store = root.within(&name);
         store
             .put(
@@ -51,8 +55,12 @@ impl Fixture {
 
     /// Records that the log is complete until `time`.
     pub(crate) fn position(&self, time: u64) {
-        let position =
-            Position { replid: RunId::zero(), offset: offset(self.end), time: Millis(time) };
+        let position = Position {
+            replid: RunId::zero(),
+            offset: offset(self.end),
+            time: Millis(time),
+            keys: None,
+        };
         self.store.put(archive::POSITION, position.to_string().as_bytes()).unwrap();
     }
 

@@ -71,7 +71,7 @@ pub(crate) fn select(store: &Store, goal: &Goal) -> Result<Selection, String> {
         return Ok(found.selection);
     }
     let Some(moment) = goal.time else {
-        return Selection::latest(store)?.ok_or_else(|| "the store has no backup".to_owned());
+        return Selection::unambiguous(store)?.ok_or_else(|| "the store has no backup".to_owned());
     };
     let selection = Selection::at_or_wait(store, moment)?;
     let selection = selection.ok_or_else(|| unreachable(moment, "there is no backup that old"))?;
@@ -157,7 +157,7 @@ fn cluster_moment(
         return Ok((moment, fixed));
     }
     let shards: Vec<&str> = maps.last().into_iter().flat_map(Map::directories).collect();
-    let latest = parallel::map(&shards, |shard| Selection::latest(&store.within(shard)))?;
+    let latest = parallel::map(&shards, |shard| Selection::unambiguous(&store.within(shard)))?;
     for (shard, selection) in shards.into_iter().zip(latest) {
         fixed.extend(selection.map(|selection| (shard.to_owned(), selection)));
     }

@@ -19,6 +19,7 @@ mod fields;
 #[cfg(test)]
 mod fixtures;
 mod gather;
+mod history_break;
 mod key_filter;
 mod list;
 mod log;

@@ -1,6 +1,7 @@
 //! `redoubt backup list`: one row for each backup, followed by its gaps if it has any.
 
 use crate::archive::{self, Backup};
+use crate::history_break::Break;
 use crate::naming;
 use crate::store::Store;
 use crate::verification::Verified;
@@ -23,6 +24,8 @@ pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
             .flatten()
             .collect();
         let verified = parallel::map(&backups, |backup| Verified::load(&store, &backup.name))?;
+        let open_break =
+            backups.last().map(|latest| Break::open(&store, latest)).transpose()?.flatten();
         selection::join(&mut backups);
         let mut gaps = selection::gaps(&backups);
         for (index, (backup, verified)) in backups.iter().zip(verified).enumerate() {
@@ -35,6 +38,9 @@ pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
             // Writing to a string cannot fail.
             if let Some(damage) = backup.damage() {
                 let _ = write!(text, "; {damage}");
+            }
+            if let Some(open) = open_break.as_ref().filter(|open| open.backup == backup.name) {
+                let _ = write!(text, "; {}", open.summary());
             }
             for gap in own.iter().take(GAPS_MAX) {
                 let _ = write!(

@@ -1,9 +1,10 @@
 //! Removes the backups that no time within the retention period needs.
 //!
 //! The newest complete backup that is older than the period is the base for the period's start. It stays, with all later
-//! backups and the newest verified one. Retention reads only backups older than the period.
+//! backups, the newest verified one, and the last one before a [`Break`]. Retention reads only backups older than the period.
 
 use crate::archive::{self, Backup, Snapshot};
+use crate::history_break::Break;
 use crate::naming;
 use crate::output;
 use crate::store::Store;
@@ -22,7 +23,9 @@ pub(crate) fn run(store: &Store, since: Millis, is_stopped: impl Fn() -> bool) -
             continue;
         }
         let verified = Summary::load(store)?.newest;
-        for name in old.iter().filter(|name| **name != verified).take_while(|_| !is_stopped()) {
+        let before_break = Break::load(store)?.map(|recorded| recorded.backup);
+        old.retain(|name| *name != verified && Some(name) != before_break.as_ref());
+        for name in old.iter().take_while(|_| !is_stopped()) {
             // While the next snapshot was being transferred, only this log recorded exact times.
             if Backup::load(store, name)?.is_none_or(|backup| backup.end.time <= since) {
                 // Without its description, what remains after an interruption is not listed, and is removed later.

@@ -5,6 +5,7 @@
 
 use crate::archive::{self, Backup};
 use crate::chain::Chain;
+use crate::history_break::Break;
 use crate::naming;
 use crate::options::Run;
 use crate::output::{print, warn};
@@ -172,7 +173,7 @@ pub(crate) fn back_up(
     });
     if job.options.once.is_some() {
         // Also after a failure, so that the next attempt has free space on a full disk.
-        RETENTIONS.run(|| apply_retention(store, job.options, || false));
+        RETENTIONS.run(|| apply_retention(store, shard, job, || false));
     }
     result
 }
@@ -196,9 +197,14 @@ fn resume(store: &Store, options: &Run) -> io::Result<Option<Backup>> {
     Ok(None)
 }
 
-fn apply_retention(store: &Store, options: &Run, is_stopped: impl Fn() -> bool) {
-    let since = Millis(clock::unix().0.saturating_sub(options.keep.0));
-    if let Err(error) = retention::run(store, since, is_stopped) {
+/// Updates the state of a break, which protects a backup, and removes the old backups.
+fn apply_retention(store: &Store, shard: &str, job: Job<'_>, is_stopped: impl Fn() -> bool) {
+    let since = Millis(clock::unix().0.saturating_sub(job.options.keep.0));
+    let result = Break::refresh(store).and_then(|open| {
+        job.status.set_break(shard, open.map_or(Millis(0), |open| open.time));
+        retention::run(store, since, is_stopped)
+    });
+    if let Err(error) = result {
         warn(&format!("Failed to remove old backups: {error}"));
     }
 }
@@ -216,7 +222,7 @@ fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
             && let Some(_permit) = RETENTIONS.try_acquire()
         {
             next = now + RETENTION_PERIOD.min(job.options.keep.max(RETRY_DELAY));
-            apply_retention(store, job.options, || has_ended.load(Ordering::Acquire));
+            apply_retention(store, shard, job, || has_ended.load(Ordering::Acquire));
             // If the store cannot be read, the metric keeps its value and ages.
             if let Ok(summary) = Summary::load(store) {
                 job.status.record(

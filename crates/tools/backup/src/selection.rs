@@ -4,6 +4,7 @@
 //! cover is reported as a [`Selection::shortfall`].
 
 use crate::archive::{self, Backup, Gap};
+use crate::history_break;
 use crate::naming;
 use crate::store::Store;
 use crate::time::{self, Moment};
@@ -44,6 +45,13 @@ impl Selection {
             if is_ahead { best } else { next }
         });
         furthest.map(|backup| Selection::end_of(store, backup)).transpose()
+    }
+
+    /// Like [`Selection::latest`], but fails after a [break](history_break), when the user may mean an earlier state.
+    pub(crate) fn unambiguous(store: &Store) -> Result<Option<Selection>, String> {
+        let latest = Selection::latest(store)?;
+        latest.iter().try_for_each(|latest| history_break::refuse(store, &latest.backup))?;
+        Ok(latest)
     }
 
     /// The state at the end of `backup`.

@@ -5,7 +5,7 @@
 //!            point in Unix seconds; also "other_owner" if the store has backups of another dataset
 //! /ready     succeeds if a complete backup exists
 //! /live      succeeds if a server has sent data within the last minute
-//! /metrics   for Prometheus: the recovery point, and the time of the last test restore
+//! /metrics   for Prometheus: the recovery point, and the times of the last test restore and of a break
 //! ```
 //!
 //! For a cluster, each value is that of the shard that is furthest behind. Shards without slots are ignored.
@@ -33,6 +33,8 @@ pub(crate) struct ShardStatus {
     pub(crate) last_contact: Millis,
     /// The Unix time of the last test restore.
     pub(crate) verified: Millis,
+    /// The Unix time of an open break in the history, or 0.
+    pub(crate) broken: Millis,
 }
 
 /// The status of each shard, by directory name. A group has one entry with an empty name.
@@ -75,6 +77,11 @@ impl BackupStatus {
         all.verified = all.verified.max(one.verified);
     }
 
+    /// Sets the time of the open break of `shard`.
+    pub(crate) fn set_break(&self, shard: &str, time: Millis) {
+        self.shard(&mut self.shards.lock(), shard).progress.broken = time;
+    }
+
     fn shard<'s>(
         &self,
         all: &'s mut BTreeMap<String, ShardEntry>,
@@ -98,7 +105,7 @@ impl BackupStatus {
         }
     }
 
-    /// Returns the minimum of each field over the shards that have slots.
+    /// Returns the worst value of each field over the shards that have slots.
     fn least(&self) -> ShardStatus {
         let shards = self.shards.lock();
         let counted = shards.values().filter(|shard| shard.counts);
@@ -108,6 +115,7 @@ impl BackupStatus {
             reach: Offset(0),
             last_contact: one.last_contact.min(other.last_contact),
             verified: one.verified.min(other.verified),
+            broken: one.broken.max(other.broken),
         });
         least.unwrap_or(ShardStatus { last_contact: self.started, ..ShardStatus::default() })
     }
@@ -184,9 +192,11 @@ fn metrics(all: &ShardStatus) -> String {
         "Unix time up to which every change is backed up; 0 if there is no backup.";
     let deprecated = "Deprecated: use redoubt_backup_recovery_point_timestamp_seconds instead.";
     let verified = "Unix time of the last successful test restore; 0 if there was none.";
+    let broken = "Unix time after which the servers lost most of their keys; 0 if they have not.";
     series("recovery_point", recovery_point, all.until)
         + &series("kept", deprecated, all.until)
         + &series("verified", verified, all.verified)
+        + &series("break", broken, all.broken)
 }
 
 #[cfg(test)]
@@ -210,6 +220,7 @@ mod tests {
         record("b", 7_999);
         record("", 9_000);
         record("a", 8_000);
+        state.set_break("", Millis(3_000));
         let page = respond("/status", &all(), Millis(0));
         assert_eq!(page.body, "{\"backup\":\"b\",\"kept_until\":9}\n");
         assert_eq!(respond("/ready", &all(), Millis(0)).status, 200);
@@ -219,6 +230,7 @@ mod tests {
             "recovery_point_timestamp_seconds 9",
             "kept_timestamp_seconds 9",
             "verified_timestamp_seconds 4",
+            "break_timestamp_seconds 3",
         ];
         assert!(metrics.contains("# HELP redoubt_backup_kept_timestamp_seconds Deprecated"));
         assert_eq!(values, names.map(|name| format!("redoubt_backup_{name}")));

@@ -84,7 +84,7 @@ pub(crate) fn verify(store: &Store, name: Option<&str>) -> Result<String, String
                 backup.ok_or_else(|| format!("there is no backup {}", store.path(name)))?;
             Selection::end_of(store, backup)?
         }
-        None => Selection::latest(store)?
+        None => Selection::unambiguous(store)?
             .ok_or_else(|| format!("there is no backup in {}", store.label()))?,
     };
     let (keys, digest) = ScratchServer::restore(&selection, &env::temp_dir())?.content()?;

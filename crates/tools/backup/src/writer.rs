@@ -52,6 +52,8 @@ pub(crate) struct LogWriter {
     stored: Position,
     /// The Unix time in the last `position` object.
     position_time: Millis,
+    /// The number of keys in that object.
+    position_keys: Option<u64>,
     state: State,
     /// The monotonic time of the last report of the current failure.
     reported: Option<Millis>,
@@ -69,6 +71,7 @@ impl LogWriter {
             log: Log::new(end.offset, end.time),
             stored: end,
             position_time: end.time,
+            position_keys: end.keys,
             state: State::Idle,
             reported: None,
             segments: 0,
@@ -79,6 +82,11 @@ impl LogWriter {
     /// The end of the stored log.
     pub(crate) fn stored(&self) -> Position {
         self.stored
+    }
+
+    /// Sets the number of keys for the following `position` objects.
+    pub(crate) fn set_keys(&mut self, keys: u64) {
+        self.stored.keys = Some(keys);
     }
 
     /// Whether no upload is running or waiting for a retry.
@@ -107,7 +115,10 @@ impl LogWriter {
             State::Idle => {
                 let batch = self.log.cut(by);
                 let idle_period = IDLE_POSITION_PERIODS[usize::from(self.store.is_metered())];
+                // If this process is lost with the server, the next one finds a break by the recorded number of keys.
+                let has_doubled = self.stored.keys > self.position_keys.map(|keys| 2 * keys);
                 let is_due = recovery_point.since(self.position_time) >= BUSY_POSITION_PERIOD
+                    || (has_doubled && recovery_point > self.position_time)
                     || (batch.is_none() && recovery_point.since(self.stored.time) >= idle_period);
                 let position = is_due.then_some(Position { time: recovery_point, ..self.stored });
                 let renames = self.resolver.resolve(batch.iter().flat_map(|batch| &batch.names));
@@ -157,6 +168,7 @@ impl LogWriter {
         }
         if let Some(position) = upload.position {
             self.position_time = position.time;
+            self.position_keys = position.keys;
             self.stored.time = self.stored.time.max(position.time);
         }
         if let Some(Batch { segment, .. }) = upload.batch {

@@ -1,0 +1,165 @@
+//! Breaks in the history of a group or shard: it has returned with an unrelated dataset and far fewer keys.
+//!
+//! ```text
+//! break    the last backup before the break, the end of its log, and its number of keys
+//! ```
+//!
+//! The latest state may then be a loss or a new start, which only the user can decide. A break is *open* until the servers have
+//! half of those keys again, or the user deletes the object. Retention keeps the backup that it names.
+
+use crate::archive::{self, Backup, Position};
+use crate::fields::{field, number};
+use crate::store::Store;
+use crate::time;
+use base::Millis;
+use std::io;
+
+const BREAK: &str = "break";
+
+/// The last state before a break.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Break {
+    pub(crate) backup: String,
+    pub(crate) time: Millis,
+    keys: u64,
+}
+
+impl Break {
+    /// Reads the recorded break, which may no longer be open.
+    pub(crate) fn load(store: &Store) -> io::Result<Option<Break>> {
+        store.parse(BREAK, |text| {
+            Some(Break {
+                backup: field(text, "backup")?.to_owned(),
+                time: Millis(number(text, "time")?),
+                keys: number(text, "keys")?,
+            })
+        })
+    }
+
+    /// Returns the break that is open as of the `latest` backup.
+    pub(crate) fn open(store: &Store, latest: &Backup) -> io::Result<Option<Break>> {
+        let recorded = Break::load(store)?;
+        Ok(recorded.filter(|known| known.backup < latest.name && !known.is_repaired_at(latest.end)))
+    }
+
+    /// Records a break, and returns it, if the snapshot at `start` is one. Call it before that snapshot becomes visible.
+    pub(crate) fn detect(store: &Store, start: Position) -> io::Result<Option<Break>> {
+        let Some(previous) = newest(store)? else { return Ok(None) };
+        let Some(keys) = previous.end.keys else { return Ok(None) };
+        // The first of several breaks in a row has the most data.
+        if previous.end.replid == start.replid || Break::open(store, &previous)?.is_some() {
+            return Ok(None);
+        }
+        let found = Break { backup: previous.name, time: previous.end.time, keys };
+        if start.keys.is_none() || found.is_repaired_at(start) {
+            return Ok(None);
+        }
+        let text = format!("backup {}\ntime {}\nkeys {keys}\n", found.backup, found.time.0);
+        store.put(BREAK, text.as_bytes()).map(|()| Some(found))
+    }
+
+    /// Returns the open break. Removes one that is over, so that later deletions do not reopen it.
+    pub(crate) fn refresh(store: &Store) -> io::Result<Option<Break>> {
+        let Some(recorded) = Break::load(store)? else { return Ok(None) };
+        match newest(store)?.filter(|latest| recorded.backup < latest.name) {
+            Some(latest) if recorded.is_repaired_at(latest.end) => {
+                store.remove([BREAK.to_owned()]).map(|()| None)
+            }
+            later => Ok(later.map(|_| recorded)),
+        }
+    }
+
+    fn is_repaired_at(&self, position: Position) -> bool {
+        position.keys.is_some_and(|keys| keys >= self.keys.div_ceil(2))
+    }
+
+    /// Describes the break in one line.
+    pub(crate) fn summary(&self) -> String {
+        format!(
+            "the history breaks after {}: the servers had {} keys, and returned with less than half",
+            time::millis(self.time),
+            self.keys
+        )
+    }
+}
+
+fn newest(store: &Store) -> io::Result<Option<Backup>> {
+    Ok(archive::newest(store, &archive::names(store)?, 1)?.pop())
+}
+
+/// Fails if the `latest` backup follows an open break. The error has the option that selects each state.
+pub(crate) fn refuse(store: &Store, latest: &Backup) -> Result<(), String> {
+    let Some(open) = Break::open(store, latest).map_err(|error| error.to_string())? else {
+        return Ok(());
+    };
+    let keys = latest.end.keys.map_or("its".to_owned(), |keys| keys.to_string());
+    Err(format!(
+        "In {}, {}. Choose the state to restore:\n  \
+         redoubt backup restore ... --to {}    before the break, with {} keys\n  \
+         redoubt backup restore ... --to {}    the latest, with {keys} keys\n\
+         If the loss is intended, delete the object {} from the store",
+        store.label(),
+        open.summary(),
+        time::millis(open.time),
+        open.keys,
+        time::millis(latest.end.time),
+        store.path(BREAK)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::Snapshot;
+    use crate::store::memory::Memory;
+    use crate::{naming, retention};
+    use base::{Offset, RunId};
+
+    /// Stores a snapshot as a running backup does, and returns whether that has started a break.
+    fn add(store: &Store, time: u64, history: u8, keys: u64) -> bool {
+        let replid = RunId::parse(&[history; 40]).unwrap();
+        let position = Position { replid, offset: Offset(0), time: Millis(time), keys: Some(keys) };
+        let found = Break::detect(store, position).unwrap();
+        let description = Snapshot { position, bytes: 0, crc: 0 }.to_string();
+        let directory = store.within(&naming::name(position.time));
+        directory.put(archive::DESCRIPTION, description.as_bytes()).unwrap();
+        found.is_some()
+    }
+
+    fn refusal(store: &Store) -> Option<String> {
+        refuse(store, &newest(store).unwrap().unwrap()).err()
+    }
+
+    #[test]
+    fn only_an_unrelated_history_with_less_than_half_of_the_keys_is_a_break() {
+        for (history, keys, expected) in [(b'a', 0, false), (b'b', 50, false), (b'b', 49, true)] {
+            let (_, store) = Memory::store();
+            assert!(!add(&store, 1_000, b'a', 100));
+            assert_eq!(add(&store, 2_000, history, keys), expected, "{keys}");
+            assert_eq!(refusal(&store).is_some(), expected, "{keys}");
+        }
+    }
+
+    #[test]
+    fn a_break_outlasts_later_snapshots_and_retention_until_the_keys_return() {
+        let (_, store) = Memory::store();
+        add(&store, 1_000, b'a', 100);
+        add(&store, 2_000, b'b', 10);
+        assert!(!add(&store, 3_000, b'c', 0));
+        let retained = || {
+            Break::refresh(&store).unwrap();
+            retention::run(&store, Millis(9_000), || false).unwrap();
+            archive::names(&store).unwrap()
+        };
+        assert_eq!(retained(), [1_000, 3_000].map(|time| naming::name(Millis(time))));
+        let text = refusal(&store).unwrap();
+        assert!(text.contains("--to 1970-01-01T00:00:01.000Z    before the break"), "{text}");
+        assert!(text.contains("--to 1970-01-01T00:00:03.000Z    the latest"), "{text}");
+
+        add(&store, 4_000, b'c', 100);
+        assert_eq!(refusal(&store), None);
+        assert_eq!(retained(), [naming::name(Millis(4_000))]);
+        add(&store, 5_000, b'c', 0);
+        assert_eq!(refusal(&store), None);
+    }
+}
