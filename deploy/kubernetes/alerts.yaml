@@ -176,6 +176,13 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.instance }} failed to write its RDB or AOF file, or has no disk space for more data"
+        - alert: RedisCertificateExpiring
+          expr: min by (job, instance) ({__name__=~"redis_tls_(server|client|ca)_cert_expires_in_seconds"}) < 14 * 86400
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "A TLS certificate of {{ $labels.instance }} expires in less than 14 days"
         - alert: RedisBackupOld
           expr: time() - (redoubt_backup_recovery_point_timestamp_seconds > 0) > 120
           for: 1m
@@ -191,6 +198,12 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.instance }} has not completed its first backup"
+        - alert: RedisBackupHistoryBroken
+          expr: redoubt_backup_break_timestamp_seconds > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: "The servers of backup {{ $labels.instance }} have returned without most of their keys; run redoubt backup list"
         - alert: RedisBackupUnverified
           expr: time() - redoubt_backup_verified_timestamp_seconds > 8 * 86400
           for: 1h

@@ -220,6 +220,18 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations: { summary: "No Redis instance is reporting metrics" }
+  - name: "expiring certificates"
+    interval: 1m
+    input_series:
+      - { series: 'redis_tls_server_cert_expires_in_seconds{job="redis",instance="a"}', values: '5000000x10' }
+      - { series: 'redis_tls_ca_cert_expires_in_seconds{job="redis",instance="a"}', values: '172800x10' }
+      - { series: 'redis_tls_server_cert_expires_in_seconds{job="redis",instance="b"}', values: '5000000x10' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RedisCertificateExpiring
+        exp_alerts:
+          - exp_labels: { severity: warning, job: redis, instance: a }
+            exp_annotations: { summary: "A TLS certificate of a expires in less than 14 days" }
   - name: "stalled, missing and unverified backups"
     interval: 1m
     input_series:
@@ -227,7 +239,14 @@ tests:
       - { series: 'redoubt_backup_recovery_point_timestamp_seconds{instance="b"}', values: '60+60x70' }
       - { series: 'redoubt_backup_recovery_point_timestamp_seconds{instance="c"}', values: '0x70' }
       - { series: 'redoubt_backup_verified_timestamp_seconds{instance="a"}', values: '0x70' }
+      - { series: 'redoubt_backup_break_timestamp_seconds{instance="a"}', values: '0x70' }
+      - { series: 'redoubt_backup_break_timestamp_seconds{instance="b"}', values: '0x5 300x65' }
     alert_rule_test:
+      - eval_time: 10m
+        alertname: RedisBackupHistoryBroken
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: b }
+            exp_annotations: { summary: "The servers of backup b have returned without most of their keys; run redoubt backup list" }
       - eval_time: 10m
         alertname: RedisBackupOld
         exp_alerts:

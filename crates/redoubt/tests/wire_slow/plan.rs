@@ -1,6 +1,7 @@
 //! Compares the estimates of `redoubt plan` with servers that contain the planned data.
 
 use crate::support::cluster;
+use crate::support::endpoint::open_endpoint;
 use crate::support::server::{Server, request};
 use std::process::Command;
 
@@ -105,6 +106,9 @@ fn a_cluster_is_planned_with_all_its_shards() {
     let report = plan(&[&format!("127.0.0.1:{}", nodes[3].server.port)]);
     assert!(report.contains(" in 3 keys") && !report.contains("sentinel"), "{report}");
     assert!(report.contains("hosts: 6, a cluster of 3 primaries"), "{report}");
+    let node = &nodes[0].server;
+    let refusal = plan(&[&format!("127.0.0.1:{}", open_endpoint(node))]);
+    assert!(refusal.contains(&format!("use the node's port, {}", node.port)), "{refusal}");
 }
 
 #[test]

@@ -82,6 +82,21 @@ fn import_mode_is_reported_unless_an_import_is_running() {
     assert!(report.0.to_string().contains("CONFIG SET import-mode no"), "{}", report.0);
 }
 
+#[test]
+fn a_sentinel_that_may_not_promote_is_reported() {
+    let server = start(&[]);
+    run(&server, "acl setuser monitor on >secret allchannels +@all -slaveof");
+    // Servers recognize a sentinel only by the name of its connection.
+    let mut sentinel = server.connect();
+    assert_eq!(ask(&mut sentinel, "auth monitor secret"), "OK");
+    assert_eq!(ask(&mut sentinel, "client setname sentinel-1-cmd"), "OK");
+    let report = Report::of(&[&address(&server)]);
+    assert_eq!(report.names(), ["sentinel-not-permitted"]);
+    assert!(report.0.to_string().contains("ACL SETUSER monitor +slaveof"), "{}", report.0);
+    run(&server, "acl setuser monitor +slaveof");
+    assert_eq!(Report::of(&[&address(&server)]).names(), [""; 0]);
+}
+
 /// Forwards connections to `port`. Incrementing the counter drops all later replies on the existing connections.
 fn lossy_proxy(port: u16) -> (String, Arc<AtomicU32>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -48,6 +48,10 @@ pub(crate) fn inspect(logins: &Logins, from: &[HostPort], depth: Depth) -> Topol
     }
     drop_unrelated_groups(&mut topology, from);
     measure_writes(&logins.servers, &mut topology, depth);
+    // The user of the console may not have the permission, and each denial is logged.
+    for server in topology.servers.iter_mut().filter(|_| depth != Depth::Console) {
+        visit::test_sentinel_permissions(&logins.servers, server);
+    }
     topology.checks = coverage::statuses(&topology);
     topology.checks.extend(compare::replicas(&logins.servers, &topology, depth));
     topology

@@ -6,7 +6,7 @@ use base::HostPort;
 use client::info;
 use client::lossless::Status;
 use client::member::Member;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// The state reported by each reachable node, and the nodes that could not be queried.
@@ -36,6 +36,10 @@ pub(crate) struct Server {
     pub(crate) is_cluster_down: bool,
     /// The number of sentinels connected to the server.
     pub(crate) sentinels: usize,
+    /// The users that they have logged in as.
+    pub(crate) sentinel_users: BTreeSet<String>,
+    /// Each of those users with an ACL rule that it lacks for a failover.
+    pub(crate) missing_permissions: Vec<(String, &'static str)>,
     /// Whether a connected client has sent CLIENT IMPORT-SOURCE ON.
     pub(crate) has_import_source: bool,
     /// The write rate of a primary, in bytes per second.

@@ -8,7 +8,7 @@ use base::HostPort;
 use client::member::MemberCache;
 use client::{Client, ClientError, ConnectionConfig, info};
 use resp::Value;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 /// The timeout for connecting and for each reply.
@@ -19,6 +19,14 @@ const SLOW_MAX: &str = "128";
 const HELLO_CHANNEL: &str = "__sentinel__:hello";
 /// The time to wait for announcements, which each sentinel sends every 2 s.
 const HELLO_MAX_MS: u64 = 3_000;
+/// The commands without which a sentinel completes no failover, each after the ACL rule that permits it.
+const FAILOVER_COMMANDS: [(&str, &[&str]); 5] = [
+    ("+info", &["INFO"]),
+    ("+publish allchannels", &["PUBLISH", HELLO_CHANNEL, ""]),
+    ("+multi", &["MULTI"]),
+    ("+slaveof", &["SLAVEOF", "NO", "ONE"]),
+    ("+exec", &["EXEC"]),
+];
 
 /// The result of querying an address.
 pub(crate) enum Visit {
@@ -48,18 +56,19 @@ fn query(
     if info::field(&info, "redis_mode") == Some("sentinel") {
         return Ok(Visit::Sentinel(sentinel(client, at, &info)));
     }
-    if info::field(&info, "endpoint").is_some() {
-        let port = info::field(&info, "tcp_port").unwrap_or_default();
-        let text = format!("the endpoint does not show the nodes; use the node's port, {port}");
-        return Err(FailureCause::Rejected(text));
-    }
+    info::require_node(&info).map_err(FailureCause::Rejected)?;
     let mut server = Server { addresses: vec![at.clone()], info: info.into(), ..Server::default() };
     // If one of these commands is not permitted, only the rules that need it are skipped.
     let mut node = OptionalQueries { client, rejections: Vec::new() };
     server.settings = fields(&node.query(&["CONFIG", "GET", "*"]));
+    if !server.settings.is_empty() {
+        // The pattern does not match this setting.
+        server.settings.extend(fields(&node.query(&["CONFIG", "GET", "import-exclusive"])));
+    }
     server.slow = slow(&node.query(&["SLOWLOG", "GET", SLOW_MAX]));
     let clients = node.query(&["CLIENT", "LIST"]);
     server.sentinels = sentinels(&clients);
+    server.sentinel_users = sentinel_users(&clients);
     server.has_import_source = has_import_source(&clients);
     if server.is_cluster_node() {
         let text = node.query(&["CLUSTER", "NODES"]);
@@ -114,6 +123,30 @@ fn sentinels(clients: &Value) -> usize {
     let clients = clients.as_text().unwrap_or_default();
     let names = clients.split(' ').filter_map(|word| word.strip_prefix("name=sentinel-"));
     names.filter_map(|name| name.rsplit_once('-')).map(|(id, _)| id).collect::<HashSet<_>>().len()
+}
+
+/// Returns the users of the sentinels in a CLIENT LIST reply.
+fn sentinel_users(clients: &Value) -> BTreeSet<String> {
+    let user = |line: &str| {
+        let field = |name| line.split(' ').find_map(|word| word.strip_prefix(name));
+        field("name=sentinel-").and(field("user=")).map(str::to_owned)
+    };
+    clients.as_text().unwrap_or_default().lines().filter_map(user).collect()
+}
+
+/// Tests whether the users of the sentinels may change the role of `server`, without running any of the commands.
+pub(crate) fn test_sentinel_permissions(connector: &ConnectionConfig, server: &mut Server) {
+    for user in &server.sentinel_users {
+        for (rule, command) in FAILOVER_COMMANDS {
+            match connector
+                .query(&server.addresses[0], &[&["ACL", "DRYRUN", user], command].concat())
+            {
+                Ok(reply) if reply.is_status("OK") => {}
+                Ok(_) => server.missing_permissions.push((user.clone(), rule)),
+                Err(error) => return server.rejections.push(format!("ACL DRYRUN failed: {error}")),
+            }
+        }
+    }
 }
 
 /// Returns whether a CLIENT LIST reply has a client with the flag of CLIENT IMPORT-SOURCE.

@@ -136,10 +136,12 @@ fn sample(connector: &ConnectionConfig, node: &HostPort) -> Result<Sample, Strin
         .connect(node, TIMEOUT)
         .and_then(|mut client| client.call(&["INFO", "everything"]));
     let reply = reply.map_err(|error| failed(&error))?;
-    match reply.as_error() {
-        Some(error) => Err(failed(&error)),
-        None => Ok((clock::monotonic(), reply.as_text().unwrap_or_default().into_owned())),
+    if let Some(error) = reply.as_error() {
+        return Err(failed(&error));
     }
+    let text = reply.as_text().unwrap_or_default().into_owned();
+    info::require_node(&text).map_err(|error| failed(&error))?;
+    Ok((clock::monotonic(), text))
 }
 
 /// Computes the load of one server from two samples.

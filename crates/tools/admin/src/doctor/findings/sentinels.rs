@@ -120,6 +120,24 @@ pub(super) fn no_promotable_replica(topology: &Topology, findings: &mut Vec<Find
     }
 }
 
+/// Reports servers on which the sentinels may not run the commands of a failover. Only a failover would show that.
+pub(super) fn missing_permissions(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in topology.servers.iter().filter(|it| !it.missing_permissions.is_empty()) {
+        let mut finding = Finding {
+            name: "sentinel-not-permitted",
+            cause: format!("the sentinels cannot change the role of {}", server.at()),
+            ..Finding::default()
+        };
+        for (user, rule) in &server.missing_permissions {
+            finding.evidence.push(format!("their user {user} lacks {rule}"));
+            let command = format!("ACL SETUSER {} {rule}", client::shell_word(user));
+            finding.fix.push(Step::run("grant the permission", server.at(), command));
+        }
+        finding.fix.push(Step::manual("persist the user with ACL SAVE or CONFIG REWRITE"));
+        findings.push(finding);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::tests::{found, names, words};

@@ -123,6 +123,30 @@ pub(super) fn import_mode(topology: &Topology, findings: &mut Vec<Finding>) {
     }
 }
 
+/// Reports servers that reject writes for an import that is not running, or would after their promotion.
+pub(super) fn import_exclusive(topology: &Topology, findings: &mut Vec<Finding>) {
+    let is_importing = topology.servers.iter().any(|server| server.has_import_source);
+    let is_exclusive = |server: &&Server| server.setting("import-exclusive") == "yes";
+    for server in topology.servers.iter().filter(|_| !is_importing).filter(is_exclusive) {
+        let mut fix = vec![Step::manual(
+            "finish the migration: run redoubt migrate copy again, and then redoubt migrate cutover",
+        )];
+        fix.extend(set(
+            "or, if it is complete or abandoned, admit the clients",
+            [server],
+            "import-exclusive",
+            "no",
+        ));
+        let condition = if server.is_primary() { "" } else { " if it is promoted" };
+        findings.push(Finding {
+            name: "import-exclusive",
+            cause: format!("{} rejects all writes with LOADING{condition}", server.at()),
+            evidence: vec!["import-exclusive is yes, and no import source is connected".to_owned()],
+            fix,
+        });
+    }
+}
+
 /// Reports replicas whose `maxmemory` is too low to hold the data after a promotion.
 pub(super) fn smaller_replica(topology: &Topology, findings: &mut Vec<Finding>) {
     for primary in topology.primaries() {
@@ -191,7 +215,12 @@ mod tests {
     #[test]
     fn each_mistake_is_reported_with_its_fix() {
         let wants = [("min-replicas-to-write", "3"), ("min-replicas-max-lag", "10")];
-        let all: [(super::super::Rule, Topology, &str); 7] = [
+        let all: [(super::super::Rule, Topology, &str); 8] = [
+            (
+                import_exclusive,
+                with(1, &[("import-exclusive", "yes")], ""),
+                "2: CONFIG SET import-exclusive no",
+            ),
             (
                 unwritable_primary,
                 with(0, &wants, "min_slaves_good_slaves:2"),

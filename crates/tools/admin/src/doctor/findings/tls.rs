@@ -1,10 +1,52 @@
-//! Servers that are running but cannot be queried with the TLS options of the command line.
+//! Rules for TLS: certificates that expire, and servers that cannot be queried with the options of the command line.
 
 use super::{Finding, Step};
 use crate::doctor::topology::{FailureCause, TlsProblem, Topology};
+use client::shell_word;
 
 const CLIENT_CERTIFICATE: &str =
     "if the server requires a client certificate (tls-auth-clients), add --cert FILE --key FILE";
+/// A certificate is reported this many days before it expires.
+const EXPIRY_DAYS: i64 = 14;
+const DAY_SECONDS: i64 = 86_400;
+
+/// Reports the servers whose certificates have expired or soon will.
+pub(super) fn expiry(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        let describe = |(field, kind): (&str, &str)| {
+            let seconds: i64 = server.text(field).parse().ok()?;
+            let state = match seconds {
+                ..0 => "has expired".to_owned(),
+                _ if seconds < DAY_SECONDS => format!("expires in {} minutes", seconds / 60),
+                _ => format!("expires in {} hours", seconds / 3_600),
+            };
+            (seconds < EXPIRY_DAYS * DAY_SECONDS).then(|| format!("its {kind} certificate {state}"))
+        };
+        let certificates = [
+            ("tls_server_cert_expires_in_seconds", "server"),
+            ("tls_client_cert_expires_in_seconds", "client"),
+            ("tls_ca_cert_expires_in_seconds", "CA"),
+        ];
+        let evidence: Vec<String> = certificates.into_iter().filter_map(describe).collect();
+        if evidence.is_empty() {
+            continue;
+        }
+        let reload =
+            format!("CONFIG SET tls-cert-file {}", shell_word(server.setting("tls-cert-file")));
+        findings.push(Finding {
+            name: "certificate-expiring",
+            cause: format!(
+                "TLS connections of {} will fail within {EXPIRY_DAYS} days",
+                server.at()
+            ),
+            evidence,
+            fix: vec![
+                Step::manual("replace the files with renewed certificates"),
+                Step::run("then reload them", server.at(), reload),
+            ],
+        });
+    }
+}
 
 /// Reports each server with which no TLS connection, or no plaintext connection, is possible.
 pub(super) fn mismatch(topology: &Topology, findings: &mut Vec<Finding>) {
@@ -51,5 +93,33 @@ pub(super) fn mismatch(topology: &Topology, findings: &mut Vec<Finding>) {
         };
         let fix = steps.iter().copied().map(Step::manual).collect();
         findings.push(Finding { name, cause, evidence: vec![evidence.to_owned()], fix });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::found;
+    use super::*;
+    use crate::doctor::topology::tests::group;
+
+    #[test]
+    fn a_certificate_is_reported_from_14_days_before_its_expiry() {
+        for (field, expected) in [
+            ("tls_server_cert_expires_in_seconds:1209600", None),
+            (
+                "tls_server_cert_expires_in_seconds:172800",
+                Some("its server certificate expires in 48 hours"),
+            ),
+            (
+                "tls_client_cert_expires_in_seconds:600",
+                Some("its client certificate expires in 10 minutes"),
+            ),
+            ("tls_ca_cert_expires_in_seconds:-1", Some("its CA certificate has expired")),
+        ] {
+            let mut topology = group();
+            topology.servers[1].info.push_str(field);
+            let evidence = found(expiry, &topology).pop().map(|finding| finding.evidence.concat());
+            assert_eq!(evidence.as_deref(), expected, "{field}");
+        }
     }
 }

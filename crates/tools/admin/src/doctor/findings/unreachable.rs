@@ -160,15 +160,17 @@ fn sentinel(topology: &Topology, failed: &FailedNode, finding: &mut Finding) {
     finding.fix.push(restart("it reconnects to the other sentinels"));
     for (sentinel, group) in topology.groups().into_values().flatten() {
         if group.sentinels.contains(&failed.at) {
-            finding.fix.push(forget(sentinel, group));
+            finding.fix.extend(forget(topology, sentinel, group));
         }
     }
 }
 
 /// Returns the step that removes a node from a sentinel, which never happens automatically.
-fn forget(sentinel: &Sentinel, group: &MonitoredGroup) -> Step {
+fn forget(topology: &Topology, sentinel: &Sentinel, group: &MonitoredGroup) -> Option<Step> {
+    // A sentinel finds the replicas again only through the primary, and cannot promote one without them.
+    topology.server(group.primary.as_ref()?)?;
     let description = "or, if it is permanently gone, remove it from the sentinels";
-    Step::run(description, sentinel.at(), format!("SENTINEL RESET {}", group.name))
+    Some(Step::run(description, sentinel.at(), format!("SENTINEL RESET {}", group.name)))
 }
 
 /// Describes an unreachable server that the sentinels still list as the primary.
@@ -207,7 +209,9 @@ fn lost_replica(
         finding.evidence.extend(promotion(primary, group));
     }
     finding.fix.push(restart("it rejoins as a replica"));
-    finding.fix.extend(groups.iter().map(|(sentinel, group)| forget(sentinel, group)));
+    finding
+        .fix
+        .extend(groups.iter().filter_map(|(sentinel, group)| forget(topology, sentinel, group)));
 }
 
 /// Returns evidence that `primary` was promoted, if it was.
@@ -272,6 +276,16 @@ mod tests {
             assert_eq!(findings.len(), 1, "{port}");
             assert_eq!(findings[0].name, name, "{port}");
             assert_eq!(words(&findings[0]), expected, "{port}");
+        }
+    }
+
+    #[test]
+    fn no_reset_is_proposed_while_the_primary_is_down() {
+        for port in [2, 11] {
+            let findings = found(failed_nodes, &without(without(watched(), 1), port));
+            let commands: Vec<_> = findings.iter().flat_map(words).collect();
+            assert_eq!(findings.len(), 2);
+            assert!(!commands.iter().any(|command| command.contains("RESET")), "{commands:?}");
         }
     }
 
