@@ -262,3 +262,14 @@ fn a_stale_key_does_not_reappear_when_its_slot_returns() {
         source.wait("exists hello", |reply| reply == "Integer(0)");
     }
 }
+
+#[test]
+fn large_keys_are_found_on_a_replica() {
+    let nodes = cluster();
+    nodes[0].ok("set hello world");
+    nodes[3].wait("dbsize", |size| size.contains('1'));
+    for option in ["--bigkeys", "--memkeys", "--keystats"] {
+        let report = cli(&format!("-p {} {option}", nodes[3].server.port));
+        assert!(report.contains("hello"), "{option}: {report}");
+    }
+}

@@ -85,6 +85,8 @@ impl Search {
             return Err(CliError::Failed);
         }
         let total_keys = size.as_integer().and_then(|size| u64::try_from(size).ok()).unwrap_or(0);
+        // A replica in a cluster would redirect each query. Other servers may reject the command.
+        session.request(console, &[b"READONLY".to_vec()])?;
         let scan = Scan::new(session.options.keys.clone());
         session.catch_interrupt(true);
         Ok(Search { scan, total_keys, sampled: 0, steps: 0, is_interrupted: false })
