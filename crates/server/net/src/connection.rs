@@ -11,7 +11,7 @@ use engine::connections::client::line::REPLY_BUFFER_BYTES;
 use engine::connections::client::registry::Clients;
 use engine::connections::session::Queue;
 use engine::large_values::{SHARED_BYTES_MIN, SharedBytes};
-use engine::memory::buffers::SMALL_BUFFER_BYTES;
+use engine::memory::buffers::{SMALL_BUFFER_BYTES, UNCHECKED_INPUT_BYTES};
 use engine::memory::demand::Demand;
 use engine::role::barrier::Hold;
 use engine::{CommandEntry, Node, Session};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use transport::{Read, Socket};
 
 /// The number of bytes read from one socket per iteration, unless a large argument is arriving.
-pub(crate) const READ_BYTES: usize = 16 << 10;
+pub(crate) const READ_BYTES: usize = UNCHECKED_INPUT_BYTES;
 /// The maximum size of one read while a large argument is arriving.
 const READ_BYTES_MAX: usize = SMALL_BUFFER_BYTES;
 /// The minimum length of an argument for which buffer space is reserved exactly.

@@ -10,6 +10,8 @@ use crate::node::Node;
 
 /// The size up to which a buffer is moved at once, and which a client can allocate merely by announcing an argument.
 pub const SMALL_BUFFER_BYTES: usize = 1 << 20;
+/// What is read from a client before the size of its request is known.
+pub const UNCHECKED_INPUT_BYTES: usize = 16 << 10;
 /// How many times a buffer must fit into the free memory to need no reservation.
 const AMPLE_FACTOR: usize = 4;
 const INPUT_MARGIN_BYTES_MAX: usize = 32 << 20;
@@ -41,7 +43,10 @@ impl Node {
 
     /// Returns what must stay free beside an input buffer, for the input that other clients have sent before theirs is checked.
     pub fn input_margin_bytes(&self) -> usize {
-        usize::try_from(self.levels().unit() / 2).unwrap_or(usize::MAX).min(INPUT_MARGIN_BYTES_MAX)
+        let unit = usize::try_from(self.levels().unit()).unwrap_or(usize::MAX);
+        let unchecked_bytes = self.connections().clients().count() * UNCHECKED_INPUT_BYTES;
+        // Of many clients, most are idle.
+        unchecked_bytes.clamp(unit / 2, unit).min(INPUT_MARGIN_BYTES_MAX)
     }
 
     /// Raises the capacity of `buffer`. The caller has reserved [`usage::growth_bytes`].
