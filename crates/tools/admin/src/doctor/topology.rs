@@ -54,6 +54,8 @@ pub(crate) struct SlowLogEntry {
     /// The command name in lowercase.
     pub(crate) command: String,
     pub(crate) micros: u64,
+    /// The Unix time of the entry, by the clock of the server.
+    pub(crate) time_s: u64,
     /// The address of the client.
     pub(crate) client: String,
 }

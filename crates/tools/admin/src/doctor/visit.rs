@@ -113,7 +113,8 @@ fn slow(entries: &Value) -> Vec<SlowLogEntry> {
         let command = entry.get(3)?.as_array()?.first()?.as_text()?.to_ascii_lowercase();
         let client = entry.get(4).and_then(Value::as_text).unwrap_or_default().into_owned();
         let micros = u64::try_from(entry.get(2)?.as_integer()?).ok()?;
-        Some(SlowLogEntry { command, micros, client })
+        let time_s = u64::try_from(entry.get(1)?.as_integer()?).ok()?;
+        Some(SlowLogEntry { command, micros, time_s, client })
     };
     entries.as_array().unwrap_or_default().iter().filter_map(entry).collect()
 }

@@ -1,4 +1,7 @@
 //! The rule for slow commands, which delay clients, replicas and sentinels while they run.
+//!
+//! The slow log retains an entry indefinitely, so the rule reports only a command that was slow just now, or is slow
+//! repeatedly. Ages are measured by the clock of the server.
 
 use super::{Finding, Step};
 use crate::doctor::topology::{Server, SlowLogEntry, Topology};
@@ -8,6 +11,12 @@ use std::collections::BTreeMap;
 const SLOW_US: u64 = 10_000;
 /// The reporting threshold for other commands, which can be slow merely because the host is busy.
 const VERY_SLOW_US: u64 = 100_000;
+/// The time for which one slow call is reported.
+const SINGLE_AGE_S_MAX: u64 = 60;
+/// The time for which a slow call counts as a repetition.
+const REPEATED_AGE_S_MAX: u64 = 15 * 60;
+/// The number of slow calls from which a command is slow repeatedly.
+const REPEATED_CALLS_MIN: usize = 3;
 /// Commands whose cost grows with the keyspace or with the size of a value.
 const UNBOUNDED: &[&str] = &[
     "keys",
@@ -55,21 +64,31 @@ const INSTEAD: &[(&str, &str)] = &[
     ("save", "use BGSAVE instead"),
 ];
 
-/// Reports one finding for each command in a server's slow log.
+/// Reports one finding for each command with recent entries in a server's slow log.
 pub(super) fn commands(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in &topology.servers {
         let mut commands: BTreeMap<&str, Vec<&SlowLogEntry>> = BTreeMap::new();
+        // Redis before 6.2 does not report its time, so all of its entries count as new.
+        let now_s = server.number("server_time_usec") / 1_000_000;
+        let age_s = |entry: &SlowLogEntry| now_s.saturating_sub(entry.time_s);
         let is_slow = |entry: &&SlowLogEntry| {
             let is_unbounded = UNBOUNDED.contains(&entry.command.as_str());
             let threshold_us = if is_unbounded { SLOW_US } else { VERY_SLOW_US };
             entry.micros >= threshold_us && !TOPOLOGY.contains(&entry.command.as_str())
         };
-        for entry in server.slow.iter().filter(is_slow) {
+        for entry in
+            server.slow.iter().filter(is_slow).filter(|entry| age_s(entry) <= REPEATED_AGE_S_MAX)
+        {
             commands.entry(&entry.command).or_default().push(entry);
         }
         for (command, entries) in commands {
             let longest = entries.iter().max_by_key(|entry| entry.micros).copied();
             let Some(longest) = longest else { continue };
+            let is_repeated = entries.len() >= REPEATED_CALLS_MIN;
+            if !is_repeated && entries.iter().all(|entry| age_s(entry) > SINGLE_AGE_S_MAX) {
+                continue;
+            }
+            let frequency = if is_repeated { "repeatedly" } else { "recently" };
             let name = command.to_uppercase();
             let instead = INSTEAD.iter().find(|(known, _)| *known == command);
             let description =
@@ -81,7 +100,7 @@ pub(super) fn commands(topology: &Topology, findings: &mut Vec<Finding>) {
             fix.push(Step::run("then reset the slow log", server.at(), "SLOWLOG RESET"));
             findings.push(Finding {
                 name: "slow-commands",
-                cause: format!("{name} is blocking {}", server.at()),
+                cause: format!("{name} has {frequency} blocked {}", server.at()),
                 evidence: vec![format!(
                     "it took up to {} ms (slow calls: {}); the slowest call came from {}",
                     longest.micros / 1000,
@@ -111,12 +130,39 @@ mod tests {
     use super::*;
     use crate::doctor::topology::tests::group;
 
+    #[track_caller]
+    fn check(ages_s: &[u64], expected: &[&str]) {
+        const NOW_S: u64 = 1_700_000_000;
+        let mut topology = group();
+        let entry = |age_s: &u64| SlowLogEntry {
+            command: "json.set".to_owned(),
+            micros: 200_000,
+            time_s: NOW_S - age_s,
+            client: String::new(),
+        };
+        topology.servers[0].info.push_str(&format!("server_time_usec:{NOW_S}000000\r\n"));
+        topology.servers[0].slow = ages_s.iter().map(entry).collect();
+        let findings = found(commands, &topology);
+        let causes: Vec<_> = findings.iter().map(|finding| finding.cause.as_str()).collect();
+        assert_eq!(causes, expected);
+    }
+
+    #[test]
+    fn an_old_slow_call_is_reported_only_if_it_is_one_of_several() {
+        check(&[60], &["JSON.SET has recently blocked 10.0.0.1:1"]);
+        check(&[61], &[]);
+        check(&[120, 300], &[]);
+        check(&[120, 300, 900], &["JSON.SET has repeatedly blocked 10.0.0.1:1"]);
+        check(&[120, 300, 901], &[]);
+    }
+
     #[test]
     fn each_slow_command_is_reported_once() {
         let mut topology = group();
         let entry = |command: &str, ms: u64| SlowLogEntry {
             command: command.to_owned(),
             micros: ms * 1000,
+            time_s: 0,
             client: "10.0.0.9:4000".to_owned(),
         };
         let entries = [
@@ -130,7 +176,10 @@ mod tests {
         topology.servers[0].slow = entries.map(|(command, ms)| entry(command, ms)).into();
         let findings = found(commands, &topology);
         let causes: Vec<_> = findings.iter().map(|finding| finding.cause.as_str()).collect();
-        assert_eq!(causes, ["GET is blocking 10.0.0.1:1", "KEYS is blocking 10.0.0.1:1"]);
+        assert_eq!(
+            causes,
+            ["GET has recently blocked 10.0.0.1:1", "KEYS has recently blocked 10.0.0.1:1"]
+        );
         let evidence =
             "it took up to 300 ms (slow calls: 2); the slowest call came from 10.0.0.9:4000";
         assert_eq!(findings[1].evidence, [evidence]);
