@@ -203,7 +203,18 @@ impl Node {
         // No client is disconnected for pages that are unused or were never written.
         let fits = || process.resident_bytes() <= level;
         self.measure_until(fits);
-        if fits() { Pressure::High } else { pressure(process.resident_bytes()) }
+        if fits() {
+            return Pressure::High;
+        }
+        // The purge has skipped the pages that another thread is purging.
+        self.memory().usage().confirm();
+        let purged_bytes = usage::dirty_bytes().min(levels.unit() / 4);
+        let resident_bytes = process.resident_bytes();
+        if resident_bytes <= level + purged_bytes {
+            Pressure::High
+        } else {
+            pressure(resident_bytes)
+        }
     }
 
     /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`. Usually costs three comparisons. Also keeps
