@@ -30,8 +30,7 @@ impl Sentinel {
     pub(crate) fn check_subjective(&mut self, id: InstanceId, now: Millis) {
         let down_after = self.down_after(id);
         let instance = self.at(id);
-        let silent =
-            instance.unresponsive_since().is_some_and(|since| now.since(since) > down_after);
+        let silent = self.silent_since(id).is_some_and(|since| now.since(since) > down_after);
         let timeout = down_after + self.periods.publish_twice();
         let demoted = instance.is_primary()
             && instance.role == Role::Replica

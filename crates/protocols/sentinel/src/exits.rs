@@ -2,7 +2,7 @@
 //!
 //! A sentinel acts on the exit only if a promotable replica was keeping up. Every promotable replica that is connected must
 //! also have reported its final offset, because a stalled replica may be the most up-to-date one.
-//! Otherwise the primary is marked as down after `down-after`, as in Redis.
+//! Otherwise the primary has `down-after` from its exit to restart with its writes.
 
 use crate::group::Group;
 use crate::instance::InstanceId;
@@ -35,6 +35,18 @@ impl Sentinel {
                 self.request_info(replica, now);
             }
         }
+    }
+
+    /// Returns the time from which `down-after` counts, unless the instance is responsive. Redis counts from the last reply,
+    /// which can leave a primary no time at all to restart.
+    pub(crate) fn silent_since(&self, id: InstanceId) -> Option<Millis> {
+        let instance = self.at(id);
+        let since = instance.unresponsive_since()?;
+        // A primary that had stopped replying before its exit gets no more time.
+        let was_responsive = instance.down_since.is_none()
+            && instance.closed_at.since(since) <= Millis(2 * self.periods.ping.0);
+        let may_restart = was_responsive && instance.exit.has_refusal() && self.is_fast(id);
+        Some(if may_restart { since.max(instance.closed_at) } else { since })
     }
 
     /// Returns whether a group's primary has exited, and its fast failover depends on further INFO replies from the replicas.

@@ -253,8 +253,10 @@ impl Sentinel {
         } else {
             Millis(INFO_WAIT_SHORT_MS)
         };
-        if (is_primary_unchecked || !stale.is_empty()) && now.since(failover.step_since) < wait_max
-        {
+        let waited = now.since(failover.step_since);
+        let awaits_primary =
+            waited < Millis(INFO_WAIT_SHORT_MS) && self.probe_primary(primary, failover, now);
+        if awaits_primary || (is_primary_unchecked || !stale.is_empty()) && waited < wait_max {
             for id in stale {
                 self.request_info(id, now);
             }
@@ -287,6 +289,25 @@ impl Sentinel {
         } else {
             self.enter(name, Step::SendPromotion, now);
         }
+    }
+
+    /// Connects once more to a primary whose port was closed, because it may have restarted since the last attempt. Returns
+    /// whether the result of a connection attempt is outstanding.
+    fn probe_primary(&mut self, id: InstanceId, failover: Failover, now: Millis) -> bool {
+        let primary = self.at(id);
+        if primary.command.up {
+            let connected_at = primary.command.connected_at;
+            return primary.info_at < Some(connected_at)
+                && now.since(connected_at) < Millis(INFO_WAIT_SHORT_MS);
+        }
+        if !primary.exit.has_refusal() {
+            return false;
+        }
+        if primary.command.id.is_none() && primary.last_reconnect < Some(failover.step_since) {
+            self.at_mut(id).last_reconnect = None;
+            self.reconnect(id, now);
+        }
+        self.at(id).command.id.is_some()
     }
 
     /// Polls the promotable replicas that are loading, and may be ahead of `chosen`. Returns whether the selection must wait.

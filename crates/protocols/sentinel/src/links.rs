@@ -56,7 +56,7 @@ impl Sentinel {
         }
     }
 
-    fn reconnect(&mut self, id: InstanceId, now: Millis) {
+    pub(crate) fn reconnect(&mut self, id: InstanceId, now: Millis) {
         let instance = self.at(id);
         let wants_subscription = !instance.is_sentinel() && instance.subscription.id.is_none();
         let wants_command = instance.command.id.is_none();

@@ -36,6 +36,28 @@ fn a_primary_with_unreplicated_writes_can_restart() {
 }
 
 #[test]
+fn the_time_for_a_restart_counts_from_the_exit() {
+    for seed in 0..20 {
+        let mut net = killed_with_unreplicated_write(seed);
+        net.run(4_900);
+        assert_eq!(net.count("+sdown"), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_primary_that_restarts_just_before_the_election_is_noticed() {
+    for seed in 0..20 {
+        let mut net = killed_with_unreplicated_write(seed);
+        assert!(net.run_until(7_000, |net| net.count("+try-failover") > 0), "seed {seed}");
+        net.restart(1);
+        net.servers.get_mut(&1).unwrap().supports_switchover = true;
+        net.run(15_000);
+        let primary = net.primary_seen_by(0);
+        assert!(net.servers[&primary].offset >= 200, "seed {seed}: port {primary}");
+    }
+}
+
+#[test]
 fn a_stale_replica_is_promoted_after_the_timeout() {
     let mut net = killed_with_unreplicated_write(1);
     assert!(!net.run_until(3_500, |net| net.moved_from(1)));
