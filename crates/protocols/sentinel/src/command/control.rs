@@ -8,8 +8,24 @@ use crate::machine::Sentinel;
 use crate::persist::NOT_SAVED;
 use crate::setting::{parse_time, text_number};
 use base::{HostPort, Millis, RunId};
+use sha2::{Digest, Sha256};
 
 impl Sentinel {
+    /// Handles CKAUTH. It confirms a password without revealing it, and links outlive the password that opened them.
+    pub(super) fn check_password(
+        &self,
+        name: &[u8],
+        user: &[u8],
+        hashes: &[Vec<u8>],
+    ) -> Result<Reply, ErrorReply> {
+        let (_, group) = self.group_named(name)?;
+        let own_user = &group.settings.auth_user[..];
+        let is_user = user == if own_user.is_empty() { b"default" } else { own_user };
+        let hash = format!("{:x}", Sha256::digest(&group.settings.auth_pass));
+        let is_listed = hashes.iter().any(|other| other.eq_ignore_ascii_case(hash.as_bytes()));
+        Ok(Reply::Integer((!is_user || is_listed).into()))
+    }
+
     pub(super) fn check_quorum(&self, name: &[u8]) -> Result<Reply, ErrorReply> {
         let (_, group) = self.group_named(name)?;
         let up = group.sentinels.values().filter(|&&id| self.at(id).down_since.is_none());

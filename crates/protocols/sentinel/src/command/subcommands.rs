@@ -51,6 +51,17 @@ pub(crate) fn descriptions()
 
 static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
+        names: &["ckauth"],
+        arguments: 3..=ANY,
+        help: &[
+            "CKAUTH <master-name> <user> <hash> [<hash> ...]",
+            "    Return 0 if this Sentinel logs in as the user with a password that has none",
+            "    of the hashes of ACL GETUSER, and otherwise 1. Only in Redoubt.",
+        ],
+        needs_persist: never,
+        run: |sentinel, args, _| sentinel.check_password(&args[0], &args[1], &args[2..]),
+    },
+    Subcommand {
         names: &["ckquorum"],
         arguments: 1..=1,
         help: &[

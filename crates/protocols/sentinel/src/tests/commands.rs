@@ -320,6 +320,8 @@ fn commands_return_the_expected_replies() {
         ("SENTINEL pending-scripts", Reply::Array(Vec::new())),
         ("SENTINEL info-cache x", Reply::Array(Vec::new())),
         ("SENTINEL flushconfig", Reply::ok()),
+        ("SENTINEL ckauth mymaster default 00", Reply::Integer(0)),
+        ("SENTINEL ckauth mymaster other 00", Reply::Integer(1)),
         (
             "SENTINEL ckquorum mymaster",
             Reply::Status(

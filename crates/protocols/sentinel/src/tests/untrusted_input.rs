@@ -39,6 +39,7 @@ const WORDS: &[&str] = &[
     "info-period",
     "failover",
     "is-master-down-by-addr",
+    "ckauth",
     "ckquorum",
     "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
     "PUBLISH",

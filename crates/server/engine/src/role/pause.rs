@@ -112,10 +112,15 @@ impl Pause {
 
     /// Returns the commands that are paused at `now`, if any.
     pub fn current(&self, now: Millis) -> Option<Extent> {
-        let by_clients = ClientPause::unpack(self.clients.load(Ordering::Acquire));
-        let by_clients = (by_clients.until > now).then_some(by_clients.extent);
+        let by_clients = self.of_clients(now).map(|(extent, _)| extent);
         let by_node = (self.is_stopping() || self.is_failing_over()).then_some(Extent::Writes);
         by_clients.max(by_node)
+    }
+
+    /// Returns the commands that the client pause delays at `now`, and for how much longer.
+    pub fn of_clients(&self, now: Millis) -> Option<(Extent, Millis)> {
+        let pause = ClientPause::unpack(self.clients.load(Ordering::Acquire));
+        (pause.until > now).then(|| (pause.extent, pause.until.since(now)))
     }
 
     /// Returns whether a pause or post-switchover forwarding is in effect at `now`.

@@ -85,7 +85,9 @@ pub(super) const IMPORT_SOURCE: Command = Command {
 
 fn import_source(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let is_on = on_off(args);
-    if !matches!(is_on, Ok(false)) && !cx.node.settings().import_mode.get() {
+    let settings = cx.node.settings();
+    let is_importing = settings.import_mode.get() || settings.import_exclusive.get();
+    if !matches!(is_on, Ok(false)) && !is_importing {
         return Err(CommandError::text("ERR Server is not in import mode"));
     }
     cx.session.info.set(ClientFlag::ImportSource, is_on?);

@@ -1,7 +1,9 @@
 //! INFO clients.
 
-use super::Field::{self, Always};
-use super::context::count;
+use super::Field::{self, Always, When};
+use super::context::{InfoContext, count};
+use base::Millis;
+use engine::role::pause::Extent;
 
 pub(super) const FIELDS: &[Field] = &[
     Always("connected_clients", |info| {
@@ -26,4 +28,17 @@ pub(super) const FIELDS: &[Field] = &[
     Always("pubsub_clients", |info| count(&info.clients().totals().subscribers)),
     Always("watching_clients", |info| count(&info.clients().totals().watchers)),
     Always("total_watched_keys", |info| count(&info.clients().totals().watched_keys)),
+    // As in Valkey, but only during a pause of CLIENT PAUSE.
+    When("paused_reason", |info| client_pause(info).map(|_| "client_pause".into())),
+    When("paused_actions", |info| {
+        let (extent, _) = client_pause(info)?;
+        Some(if extent == Extent::All { "all" } else { "write" }.into())
+    }),
+    When("paused_timeout_milliseconds", |info| {
+        client_pause(info).map(|(_, remaining)| remaining.0.to_string())
+    }),
 ];
+
+fn client_pause(info: &InfoContext<'_>) -> Option<(Extent, Millis)> {
+    info.node.role().pause().of_clients(info.now)
+}

@@ -110,6 +110,12 @@ pub(super) const FIELDS: &[Field] = &[
         let status = info.node.disk_status(info.now);
         (status != DiskStatus::Healthy).then(|| status.as_str().to_owned())
     }),
+    When("dir_deleted", |info| {
+        // Unlike a test of the path, the first test does not wait for a disk that hangs.
+        let is_deleted = std::env::current_dir().is_err()
+            && !std::path::Path::new(&info.node.settings().dir.string()).exists();
+        is_deleted.then(|| flag(true))
+    }),
     When("disk_successor", |info| {
         let Successor { address, better_for } =
             info.node.persistence().disk_health().successor()?;
