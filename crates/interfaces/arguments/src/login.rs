@@ -33,12 +33,27 @@ pub struct LoginArgs {
     /// Server name to send (SNI); the certificate must match it
     #[arg(long, value_name = "NAME")]
     sni: Option<String>,
+    /// Without --sni: the certificate of each node must match its host name or address
+    #[arg(long)]
+    verify_host: bool,
     /// Do not verify the server certificate
     #[arg(long)]
     insecure: bool,
     /// Implied by --sni; accepted as in redoubt cli
     #[arg(long, hide = true)]
     verify_sni: bool,
+    /// User name for sentinels, if it differs
+    #[arg(long, value_name = "USER")]
+    sentinel_user: Option<String>,
+    #[arg(long, value_name = "PASSWORD")]
+    #[arg(help = "Password for sentinels, if it differs [env: REDOUBT_SENTINEL_AUTH]")]
+    sentinel_password: Option<String>,
+    /// Read the password for sentinels from FILE
+    #[arg(long, value_name = "FILE")]
+    sentinel_password_file: Option<String>,
+    /// Server name of sentinels, if it differs
+    #[arg(long, value_name = "NAME")]
+    sentinel_sni: Option<String>,
 }
 
 /// An argument that is neither `HOST:PORT` nor a valid URI.
@@ -50,9 +65,12 @@ impl LoginArgs {
     /// Returns the login that the options specify.
     pub fn login(&self) -> Login {
         let mut login = Login::default();
-        for (name, is_set) in
-            [("--tls", self.tls), ("--insecure", self.insecure), ("--verify-sni", self.verify_sni)]
-        {
+        for (name, is_set) in [
+            ("--tls", self.tls),
+            ("--insecure", self.insecure),
+            ("--verify-sni", self.verify_sni),
+            ("--verify-host", self.verify_host),
+        ] {
             if is_set {
                 login.set_flag(name);
             }
@@ -65,6 +83,10 @@ impl LoginArgs {
             ("--cert", &self.cert),
             ("--key", &self.key),
             ("--sni", &self.sni),
+            ("--sentinel-user", &self.sentinel_user),
+            ("--sentinel-password", &self.sentinel_password),
+            ("--sentinel-password-file", &self.sentinel_password_file),
+            ("--sentinel-sni", &self.sentinel_sni),
         ] {
             if let Some(value) = value {
                 login.set_value(name, value);

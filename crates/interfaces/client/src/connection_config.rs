@@ -9,11 +9,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 use transport::tls::Connector;
 
-/// The timeout for a single query.
+/// The default timeout for a single query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The environment variable with the password of the sentinels.
+const SENTINEL_PASSWORD_VARIABLE: &str = "REDOUBT_SENTINEL_AUTH";
 
-/// Connection options from the command line: a URI, `--user`, `--password`, `--password-file` and the options of
-/// [`TlsOptions`].
+/// Connection options from the command line: a URI, `--user`, `--password`, `--password-file`, `--verify-host`, the options
+/// of [`TlsOptions`], and those for sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Login {
     user: Option<String>,
@@ -22,12 +24,23 @@ pub struct Login {
     /// The `NAME` of `redis://NAME@host`. It is the password, as in redis-cli, unless a file contains that.
     bare_name: Option<String>,
     secure: TlsOptions,
+    sentinels: SentinelOptions,
+}
+
+/// The options in which sentinels differ from the servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct SentinelOptions {
+    user: Option<String>,
+    password: Option<String>,
+    password_file: Option<PathBuf>,
+    tls_name: Option<String>,
 }
 
 impl Login {
     /// Applies an option without a value. Returns false if `name` is not such a connection option.
     pub fn set_flag(&mut self, name: &str) -> bool {
-        self.secure.set_flag(name)
+        self.secure.verifies_host |= name == "--verify-host";
+        name == "--verify-host" || self.secure.set_flag(name)
     }
 
     /// Applies an option with a value. Returns false if `name` is not such a connection option.
@@ -36,14 +49,51 @@ impl Login {
             "--user" => self.user = Some(value.to_owned()),
             "--password" => self.password = Some(value.to_owned()),
             "--password-file" => self.password_file = Some(value.into()),
+            "--sentinel-user" => self.sentinels.user = Some(value.to_owned()),
+            "--sentinel-password" => self.sentinels.password = Some(value.to_owned()),
+            "--sentinel-password-file" => self.sentinels.password_file = Some(value.into()),
+            "--sentinel-sni" => self.sentinels.tls_name = Some(value.to_owned()),
             _ => return self.secure.set_value(name, value),
         }
         true
     }
 
-    /// Removes the user and the password, and retains the TLS options.
-    pub fn clear_credentials(&mut self) {
-        *self = Login { secure: std::mem::take(&mut self.secure), ..Login::default() };
+    /// Returns a warning if these options accept a certificate for any host name.
+    pub fn warning(&self) -> Option<&'static str> {
+        self.secure.ignores_names().then_some(
+            "a certificate for any host name is accepted; add --verify-host, or --sni with the expected name",
+        )
+    }
+
+    /// Prints the [warning](Login::warning), if there is one, to standard error.
+    pub fn print_warning(&self) {
+        if let Some(warning) = self.warning() {
+            base::output::print_error(&format!("Warning: {warning}\n"));
+        }
+    }
+
+    /// Returns the password that only the sentinels have, unless it is in a file.
+    fn sentinel_password(&self) -> Option<String> {
+        let variable = || std::env::var(SENTINEL_PASSWORD_VARIABLE).ok();
+        self.sentinels.password.clone().or_else(|| variable().filter(|text| !text.is_empty()))
+    }
+
+    fn has_sentinel_password(&self) -> bool {
+        self.sentinels.password_file.is_some() || self.sentinel_password().is_some()
+    }
+
+    /// Returns the logins that a sentinel may accept: that of the options, and then one without the credentials of the servers.
+    fn for_sentinels(&self) -> [Login; 2] {
+        let SentinelOptions { user, password_file, tls_name, .. } = self.sentinels.clone();
+        let mut secure = self.secure.clone();
+        secure.name = tls_name.or(secure.name);
+        let password = self.sentinel_password();
+        let own = Login { user, password, password_file, secure, ..Login::default() };
+        if self.has_sentinel_password() {
+            return [own.clone(), own];
+        }
+        let user = own.user.clone().or(self.user.clone());
+        [Login { user, secure: own.secure.clone(), ..self.clone() }, own]
     }
 
     /// Parses `HOST:PORT` or `redis://...`, and stores any credentials and TLS scheme of a URI.
@@ -83,6 +133,13 @@ pub struct ConnectionConfig {
     options: String,
     /// The only addresses that may receive the password, or `None` for all.
     recipients: Option<BTreeSet<HostPort>>,
+    /// Whether a certificate must be valid for the host of its connection, unless `tls` has a name.
+    verifies_host: bool,
+    /// Whether the password is that of [`SENTINEL_PASSWORD_VARIABLE`] or its options.
+    is_for_sentinels: bool,
+    /// The other logins that a sentinel may accept, starting with the one that the options specify.
+    sentinels: Vec<ConnectionConfig>,
+    query_timeout: Duration,
 }
 
 impl ConnectionConfig {
@@ -94,7 +151,30 @@ impl ConnectionConfig {
     /// # Errors
     /// Returns an error if an option is invalid.
     pub fn new(login: &Login) -> Result<ConnectionConfig, OptionError> {
-        let Login { user, password, password_file, bare_name, mut secure } = login.clone();
+        if let Some(file) = &login.sentinels.password_file {
+            fs::File::open(file)
+                .map_err(|error| OptionError::SentinelPasswordFile(file.clone(), error))?;
+        }
+        let mut config = ConnectionConfig::of_one(login.clone())?;
+        for other in login.for_sentinels() {
+            let is_for_sentinels = login.has_sentinel_password();
+            config
+                .sentinels
+                .push(ConnectionConfig { is_for_sentinels, ..ConnectionConfig::of_one(other)? });
+        }
+        config.sentinels.dedup_by(|one, other| one.has_same_login(other));
+        Ok(config)
+    }
+
+    fn has_same_login(&self, other: &ConnectionConfig) -> bool {
+        self.options == other.options
+            && self.password == other.password
+            && self.password_file == other.password_file
+    }
+
+    /// Creates the settings for the credentials and TLS options of the servers in `login`.
+    fn of_one(login: Login) -> Result<ConnectionConfig, OptionError> {
+        let Login { user, password, password_file, bare_name, mut secure, .. } = login;
         let user = user.or(bare_name.filter(|name| password_file.is_some() && !name.is_empty()));
         // Only the equivalents of Redis's own tools leave the `--sni` name unverified.
         secure.verify_name();
@@ -108,9 +188,10 @@ impl ConnectionConfig {
             user,
             password: password.filter(|password| !password.is_empty()),
             password_file,
+            verifies_host: secure.verifies_host,
             tls: connector.map(|connector| (connector, secure.name)),
             options,
-            recipients: None,
+            ..ConnectionConfig::with_credentials(None, None)
         })
     }
 
@@ -131,7 +212,32 @@ impl ConnectionConfig {
             tls: connector.map(|connector| (connector, None)),
             options,
             recipients: None,
+            verifies_host: false,
+            is_for_sentinels: false,
+            sentinels: Vec::new(),
+            query_timeout: QUERY_TIMEOUT,
         }
+    }
+
+    /// Returns the settings for a node that is known to be a sentinel.
+    pub fn for_sentinels(&self) -> &ConnectionConfig {
+        self.sentinels.first().unwrap_or(self)
+    }
+
+    /// Like [`ConnectionConfig::for_sentinels`], if those differ from the settings of the servers.
+    pub fn own_sentinel_login(&self) -> Option<&ConnectionConfig> {
+        self.sentinels.first().filter(|other| !other.has_same_login(self))
+    }
+
+    /// Returns the logins other than this one that a sentinel may accept.
+    pub(crate) fn sentinel_logins(&self) -> impl Iterator<Item = &ConnectionConfig> {
+        self.sentinels.iter().filter(|other| !other.has_same_login(self))
+    }
+
+    /// Sets the timeout of [`ConnectionConfig::query`], and therefore that of discovery.
+    pub fn set_query_timeout(&mut self, timeout: Duration) {
+        self.query_timeout = timeout;
+        self.sentinels.iter_mut().for_each(|other| other.set_query_timeout(timeout));
     }
 
     /// Sends the password only to `recipients`. A connection to another address fails once it is established.
@@ -160,13 +266,31 @@ impl ConnectionConfig {
         Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
     }
 
+    /// Opens a connection without logging in.
+    ///
+    /// # Errors
+    /// Returns an error if connecting fails.
+    pub fn connect_anonymously(
+        &self,
+        to: &HostPort,
+        timeout: Duration,
+    ) -> Result<Client, ClientError> {
+        let tls = self.tls.as_ref().map(|(connector, _)| (connector, self.tls_name(to)));
+        Client::connect_over(&Address::Tcp(to.clone()), timeout, tls)
+    }
+
+    /// Returns the name that the certificate of the node at `to` must have.
+    fn tls_name<'a>(&'a self, to: &'a HostPort) -> Option<&'a str> {
+        let (_, name) = self.tls.as_ref()?;
+        name.as_deref().or(self.verifies_host.then_some(&to.host))
+    }
+
     /// Opens an authenticated connection.
     ///
     /// # Errors
     /// Returns an error if connecting or authenticating fails.
     pub fn connect(&self, to: &HostPort, timeout: Duration) -> Result<Client, ClientError> {
-        let tls = self.tls.as_ref().map(|(connector, name)| (connector, name.as_deref()));
-        let mut client = Client::connect_over(&Address::Tcp(to.clone()), timeout, tls)?;
+        let mut client = self.connect_anonymously(to, timeout)?;
         if let Some(password) = self.password()? {
             if self.recipients.as_ref().is_some_and(|recipients| !recipients.contains(to)) {
                 return Err(ClientError::Refused(ConnectionConfig::UNTRUSTED.to_owned()));
@@ -182,7 +306,8 @@ impl ConnectionConfig {
     /// # Errors
     /// Returns an error if the connection fails or the server replies with an error.
     pub fn query(&self, of: &HostPort, arguments: &[&str]) -> Result<Value, QueryError> {
-        let reply = self.connect(of, QUERY_TIMEOUT).and_then(|mut client| client.call(arguments));
+        let reply =
+            self.connect(of, self.query_timeout).and_then(|mut client| client.call(arguments));
         let reply = reply.map_err(|error| match error {
             ClientError::Connect { .. } => QueryError::Connect(error),
             _ => QueryError::Connection(of.clone(), error),
@@ -196,7 +321,14 @@ impl ConnectionConfig {
     /// Returns the `redoubt cli` command line that sends `arguments` to the server at `to`. The command takes the
     /// password from the environment.
     pub fn command(&self, to: &HostPort, arguments: &str) -> String {
-        format!("redoubt cli -h {} -p {}{} {arguments}", to.host, to.port, self.options)
+        let mut command = format!("redoubt cli -h {} -p {}{}", to.host, to.port, self.options);
+        if self.tls_name(to) == Some(&to.host) && !self.options.contains(" --sni ") {
+            command = format!("{command} --verify-sni --sni {}", shell_word(&to.host));
+        }
+        if self.is_for_sentinels {
+            command = format!("REDISCLI_AUTH=\"${SENTINEL_PASSWORD_VARIABLE}\" {command}");
+        }
+        format!("{command} {arguments}")
     }
 
     /// Returns the `redoubt cli --cluster` command line with the given arguments.
@@ -256,6 +388,26 @@ mod tests {
             }
             assert_eq!(ConnectionConfig::new(&login).unwrap().user.as_deref(), user, "{uri}");
         }
+    }
+
+    #[test]
+    fn sentinels_have_the_login_of_the_servers_except_for_their_own_options() {
+        for (options, expected) in [
+            (&[][..], (Some("admin"), Some("server"))),
+            (&[("--sentinel-user", "watch")], (Some("watch"), Some("server"))),
+            (&[("--sentinel-password", "own")], (None, Some("own"))),
+        ] {
+            let mut login = Login::default();
+            login.take_address("redis://admin:server@db").unwrap();
+            options.iter().for_each(|(name, value)| assert!(login.set_value(name, value)));
+            let config = ConnectionConfig::new(&login).unwrap();
+            let sentinels = config.for_sentinels();
+            assert_eq!((sentinels.user.as_deref(), sentinels.password.as_deref()), expected);
+        }
+        let mut login = Login::default();
+        login.set_value("--sentinel-password-file", "missing/password");
+        let error = ConnectionConfig::new(&login).err().unwrap().to_string();
+        assert!(error.contains("missing/password"), "{error}");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use crate::ClientError;
 use crate::uri::UriError;
 use base::HostPort;
+use std::io::ErrorKind;
+use std::path::PathBuf;
 use transport::tls::TlsError;
 
 /// An invalid connection option.
@@ -17,6 +19,12 @@ pub enum OptionError {
     /// `--verify-sni` contradicts the other options.
     #[error("--verify-sni requires --sni NAME and cannot be used with --insecure")]
     UnverifiableName,
+    /// `--verify-host` contradicts `--insecure`.
+    #[error("--verify-host cannot be used with --insecure")]
+    UnverifiableHost,
+    /// The file with the password of the sentinels cannot be opened.
+    #[error("cannot read --sentinel-password-file {}: {}", .0.display(), .1)]
+    SentinelPasswordFile(PathBuf, std::io::Error),
     /// A certificate or key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -43,6 +51,12 @@ pub enum QueryError {
     /// The reported primary has another role.
     #[error("{0} is reported as the primary but has another role")]
     NotPrimary(HostPort),
+    /// The primaries of the node never lead to one that follows no other.
+    #[error("the replicas of {0} form a cycle")]
+    Cycle(HostPort),
+    /// The first address is the endpoint of the node at the second.
+    #[error("{} is an endpoint, which does not show the nodes; use the node's port, {}", .0, .1.port)]
+    Endpoint(HostPort, HostPort),
     /// The primary has no replica.
     #[error("{0} has no replica: a fault would be an outage")]
     NoReplica(HostPort),
@@ -61,6 +75,22 @@ impl QueryError {
     /// Returns whether the user lacks the permission for the query.
     pub fn is_forbidden(&self) -> bool {
         matches!(self, QueryError::ErrorReply(_, text) if text.starts_with("NOPERM"))
+    }
+
+    /// Returns whether the server does not have the command, or has renamed it.
+    pub fn is_unknown_command(&self) -> bool {
+        matches!(self, QueryError::ErrorReply(_, text) if text.starts_with("ERR unknown"))
+    }
+
+    /// Returns whether the node has replied, and may accept other credentials or another TLS name.
+    pub(crate) fn is_rejected_login(&self) -> bool {
+        match self {
+            QueryError::Connect(ClientError::Connect { source, .. }) => {
+                source.kind() == ErrorKind::InvalidData
+            }
+            QueryError::Connection(_, ClientError::Refused(_)) | QueryError::ErrorReply(..) => true,
+            _ => false,
+        }
     }
 }
 

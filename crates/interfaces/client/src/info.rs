@@ -1,5 +1,8 @@
 //! Parses the `name:value` lines of INFO and similar replies.
 
+use crate::QueryError;
+use base::HostPort;
+
 /// Returns the value of a field.
 pub fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
@@ -26,15 +29,16 @@ pub fn column<'a>(row: &'a str, name: &str) -> Option<&'a str> {
     row.trim_end().split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Fails if `text` is the reply of an endpoint, which describes one node as if it had all keys.
+/// Fails if `text`, the INFO of `address`, is that of an endpoint, which describes one node as if it had all keys.
 ///
 /// # Errors
-/// Returns a message that names the port of that node.
-pub fn require_node(text: &str) -> Result<(), String> {
-    let port = field(text, "tcp_port").unwrap_or_default();
-    field(text, "endpoint").map_or(Ok(()), |_| {
-        Err(format!("the endpoint does not show the nodes; use the node's port, {port}"))
-    })
+/// Returns `Endpoint` with the address of that node.
+pub fn require_node(address: &HostPort, text: &str) -> Result<(), QueryError> {
+    if field(text, "endpoint").is_none() {
+        return Ok(());
+    }
+    let port = field(text, "tcp_port").and_then(|port| port.parse().ok()).unwrap_or(0);
+    Err(QueryError::Endpoint(address.clone(), HostPort::new(&address.host, port)))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! are not replies: [`Client::receive`] queues them for [`Client::take_push`], and [`Client::receive_any`] returns them
 //! in stream order.
 //!
-//! The crate also contains code that these tools share: connection settings ([`ConnectionConfig`]), group discovery ([`Group`]), and
+//! The crate also contains code that these tools share: connection settings ([`ConnectionConfig`]), [`discovery`], and
 //! parsers for INFO and CLUSTER NODES ([`info`], [`member`]).
 //!
 //! Invariants: every wait is bounded by the configured timeout. Memory usage is bounded by the maximum reply length and
@@ -16,12 +16,14 @@
 
 mod amount;
 mod connection_config;
+pub mod discovery;
 mod errors;
 pub mod group;
 pub mod info;
 pub mod lossless;
 pub mod member;
 mod progress;
+pub mod replication;
 pub mod shard;
 pub mod slots;
 mod tls_options;

@@ -3,7 +3,7 @@
 use crate::QueryError;
 use crate::member::{self, Member};
 use crate::slots::Slots;
-use crate::{ConnectionConfig, Group, info};
+use crate::{ConnectionConfig, Group, discovery, info};
 use base::HostPort;
 
 /// A primary that owns slots, with its replicas.
@@ -24,8 +24,16 @@ impl Shard {
         config: &ConnectionConfig,
         node: &HostPort,
     ) -> Result<Option<Vec<Shard>>, QueryError> {
-        let reply = config.query(node, &["INFO", "cluster"])?;
-        if info::field(&reply.as_text().unwrap_or_default(), "cluster_enabled") != Some("1") {
+        let reply = match config.query(node, &["INFO"]) {
+            // A sentinel can have its own login.
+            Err(error) if error.is_rejected_login() && discovery::is_sentinel(config, node) => {
+                return Ok(None);
+            }
+            reply => reply?,
+        };
+        let text = reply.as_text().unwrap_or_default();
+        info::require_node(node, &text)?;
+        if info::field(&text, "cluster_enabled") != Some("1") {
             return Ok(None);
         }
         let shards = shards(&members(config, node)?, node);

@@ -14,6 +14,8 @@ pub struct TlsOptions {
     pub name: Option<String>,
     /// Whether the server's certificate must be valid for `name`.
     verifies_name: bool,
+    /// Whether the certificate must be valid for the host of each connection, if there is no `name`.
+    pub(crate) verifies_host: bool,
     /// Whether certificate verification is disabled (`--insecure`).
     is_insecure: bool,
     certificate: String,
@@ -53,6 +55,11 @@ impl TlsOptions {
     /// Turns on `--verify-sni` if there is a name and certificates are verified.
     pub(crate) fn verify_name(&mut self) {
         self.verifies_name |= self.name.is_some() && !self.is_insecure;
+    }
+
+    /// Returns whether a certificate for any name would be accepted, although the user has not asked for that.
+    pub(crate) fn ignores_names(&self) -> bool {
+        self.is_on && !self.is_insecure && !self.verifies_host && self.name.is_none()
     }
 
     /// Formats the options as command-line arguments, each preceded by a space.
@@ -97,6 +104,9 @@ impl TlsOptions {
         if self.verifies_name && (self.name.is_none() || self.is_insecure) {
             return Err(OptionError::UnverifiableName);
         }
+        if self.verifies_host && self.is_insecure {
+            return Err(OptionError::UnverifiableHost);
+        }
         let has_pair = !self.certificate.is_empty() || !self.key.is_empty();
         let (certificate, key) = (self.certificate.clone().into(), self.key.clone().into());
         let rules = ClientTlsOptions {
@@ -105,6 +115,7 @@ impl TlsOptions {
             protocol_config: self.protocol_config.clone(),
         };
         let connector = Connector::new(&rules)?;
-        Ok(Some(if self.verifies_name { connector } else { connector.without_name_check() }))
+        let verifies = self.verifies_name || self.verifies_host;
+        Ok(Some(if verifies { connector } else { connector.without_name_check() }))
     }
 }

@@ -9,6 +9,7 @@ mod budget;
 mod cluster;
 mod cluster_admin;
 mod databases;
+mod discovery;
 mod disk_failover;
 mod doctor;
 mod drill;

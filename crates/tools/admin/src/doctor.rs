@@ -23,7 +23,6 @@ pub use options::command;
 
 use client::ConnectionConfig;
 use compare::Depth;
-use logins::Logins;
 use options::Options;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
@@ -53,21 +52,21 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
 
 /// Diagnoses the deployment at `addresses` for the console, and returns the JSON report.
 pub fn diagnose(connector: &ConnectionConfig, addresses: &[base::HostPort]) -> String {
-    let logins = Logins::shared(connector.clone());
-    let topology = survey::inspect(&logins, addresses, Depth::Console);
-    report::json(&topology, &findings::all(&topology), &logins)
+    let topology = survey::inspect(connector, addresses, Depth::Console);
+    report::json(&topology, &findings::all(&topology), connector)
 }
 
 /// Runs the diagnosis and returns the report and the exit code.
 fn inspect(options: &Options) -> Result<(String, i32), String> {
-    let logins = Logins::new(options)?;
-    let topology = survey::inspect(&logins, &options.addresses, Depth::Sample(options.sample));
+    let connector = ConnectionConfig::new(&options.login)?;
+    let topology = survey::inspect(&connector, &options.addresses, Depth::Sample(options.sample));
     let findings = findings::all(&topology);
     let text = if options.json {
-        report::json(&topology, &findings, &logins)
+        report::json(&topology, &findings, &connector)
     } else {
         let is_coloured = io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        report::text(&topology, &findings, &logins, is_coloured)
+        options.login.print_warning();
+        report::text(&topology, &findings, &connector, is_coloured)
     };
     let code = if topology.servers.is_empty() && topology.sentinels.is_empty() {
         UNREACHABLE

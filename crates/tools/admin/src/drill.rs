@@ -55,6 +55,9 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
 /// Returns a one-line message if the drill cannot continue.
 fn drill(options: &Options) -> Result<bool, String> {
     let throwaway = options.on_up.then(|| TemporaryGroup::start(options.lossless)).transpose()?;
+    if !options.json {
+        options.login.print_warning();
+    }
     let connector = ConnectionConfig::new(&options.login)?;
     let regions = options.faults.contains(&Fault::Region);
     let mut regions =

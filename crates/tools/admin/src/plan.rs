@@ -38,7 +38,12 @@ fn plan(options: &Options) -> Result<String, String> {
     let (measured, from) = match &options.source {
         Source::Manual => (Load::default(), None),
         Source::Shape(shape) => (measure::shape(shape), Some(shape.to_string())),
-        Source::Server(at) => (measure::server(&options.login, at)?, Some(at.to_string())),
+        Source::Server(at) => {
+            if !options.json {
+                options.login.print_warning();
+            }
+            (measure::server(&options.login, at)?, Some(at.to_string()))
+        }
         Source::Snapshot(path) => (measure::snapshot(path)?, Some(path.display().to_string())),
     };
     let load = options.overrides.over(measured);

@@ -34,12 +34,9 @@ pub(crate) fn query(connector: &ConnectionConfig, server: &HostPort) -> Option<O
 
 /// Returns the lowest offset of the promotable replicas in an INFO reply, or 0 if there are none.
 fn replicated_offset(text: &str) -> Offset {
-    let offsets = info::rows(text, "slave").filter_map(|(_, row)| {
-        let port = info::column(row, "port")?.parse().ok()?;
-        is_promotable(info::column(row, "ip")?, port)
-            .then(|| parse_offset(info::column(row, "offset")))
-    });
-    offsets.min().unwrap_or_default()
+    let replicas = client::replication::replicas(text);
+    let promotable = replicas.filter(|row| is_promotable(&row.address.host, row.address.port));
+    promotable.map(|row| row.offset).min().unwrap_or_default()
 }
 
 fn parse_offset(text: Option<&str>) -> Offset {

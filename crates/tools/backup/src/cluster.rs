@@ -20,7 +20,7 @@ use crate::store::Store;
 use base::thread::{OnPanic, require, spawn_scoped};
 use base::{Millis, Offset, clock};
 use client::slots::{SLOTS, Slots};
-use client::{ConnectionConfig, Progress, info};
+use client::{ConnectionConfig, Progress, discovery, info};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
@@ -58,13 +58,16 @@ pub(crate) fn is_cluster_backup(
     }
     let (started, mut last_warning) = (clock::monotonic(), String::new());
     while !stops.load(Ordering::Acquire) {
-        let reason = match connector.query(&options.from, &["INFO", "cluster"]) {
+        let reason = match connector.query(&options.from, &["INFO"]) {
             Ok(reply) => {
                 let text = reply.as_text().unwrap_or_default();
+                info::require_node(&options.from, &text)?;
                 return Ok(info::field(&text, "cluster_enabled") == Some("1"));
             }
             // A user that may only replicate backs up a single group.
             Err(error) if error.is_forbidden() => return Ok(false),
+            // A sentinel can have its own login.
+            Err(_) if discovery::is_sentinel(connector, &options.from) => return Ok(false),
             Err(error) => error.to_string(),
         };
         check_timeout(options, started, &reason)?;

@@ -108,6 +108,7 @@ fn perform(location: Location<'_>, renames: &Renames, task: &Task) -> Result<Str
     match task {
         Task::Run(options) => run::run(location, renames, options).map(|()| String::new()),
         Task::Sync { from, login, timeout } => {
+            login.print_warning();
             sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
         }
         Task::Rekey(key_file) => {
@@ -181,6 +182,7 @@ fn restore_into(
     goal: &Goal,
     destination: &Destination,
 ) -> Result<String, String> {
+    destination.login.print_warning();
     let mut servers =
         Servers::find(ConnectionConfig::new(&destination.login)?, destination.address.clone())?;
     servers.filter = destination.filter.clone();

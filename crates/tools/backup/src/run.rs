@@ -84,6 +84,7 @@ pub(crate) struct Job<'j> {
 
 /// Makes backups until a signal arrives or another process takes the store over.
 pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> Result<(), String> {
+    options.login.print_warning();
     let connector = ConnectionConfig::new(&options.login)?;
     let owner = Owner::from_environment();
     // The lease is left to the store's owner. Errors are ignored, because the check is repeated under the lease.

@@ -14,11 +14,12 @@ use crate::key_filter::KeyFilter;
 use crate::maps::RestorePart;
 use crate::marks;
 use crate::scratch::{Key, ScratchServer};
-use crate::source;
 use base::thread::{map, try_map};
 use base::{HostPort, Millis, clock};
 use client::slots::has_moved;
-use client::{Client, ClientError, ConnectionConfig, PARALLEL_MAX, info, member};
+use client::{
+    Client, ClientError, ConnectionConfig, Group, PARALLEL_MAX, QueryError, info, member,
+};
 use keyspace::{SLOT_COUNT, Slot};
 use resp::Value;
 use std::collections::BTreeSet;
@@ -92,7 +93,11 @@ impl Servers {
         let (addresses, owners) = match connector.query(&from, &["CLUSTER", "NODES"]) {
             Ok(nodes) => slot_owners(&nodes.as_text().unwrap_or_default(), &from)?,
             // The server is not a cluster node, or it is a sentinel.
-            Err(_) => (vec![source::find_group(&connector, &from)?.primary], Vec::new()),
+            Err(_) => match Group::find(&connector, &from, None) {
+                // An endpoint forwards each key to its shard.
+                Err(QueryError::Endpoint(..)) => (vec![from.clone()], Vec::new()),
+                group => (vec![group?.primary], Vec::new()),
+            },
         };
         let connect = |address: HostPort| {
             let client = connector.connect(&address, REPLY_TIMEOUT);

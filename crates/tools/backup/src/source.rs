@@ -133,7 +133,8 @@ impl Source {
             Source::Group { roster, attempts } => {
                 let candidates = roster.lock().candidates(*attempts);
                 *attempts = attempts.wrapping_add(1);
-                let (_, group) = first(&candidates, |server| find_group(connector, server))?;
+                let (_, group) =
+                    first(&candidates, |server| Ok(Group::find(connector, server, None)?))?;
                 let servers = servers_of(group);
                 roster.lock().update(servers.clone());
                 first(&servers, connect)
@@ -161,9 +162,7 @@ impl Source {
 
 /// Returns the replicas of `group`, and then its primary.
 fn servers_of(group: Group) -> Vec<HostPort> {
-    // Backups are listed with port 0.
-    let replicas = group.replicas.into_iter().filter(|replica| replica.port != 0);
-    replicas.chain([group.primary]).collect()
+    group.replicas.into_iter().chain([group.primary]).collect()
 }
 
 /// Updates `roster` until it is dropped, because replicas can join while the stream stays connected.
@@ -172,11 +171,14 @@ fn track(connector: &ConnectionConfig, roster: &Weak<Mutex<Roster>>) {
         thread::sleep(ROSTER_PERIOD);
         let Some(roster) = roster.upgrade() else { return };
         let servers = roster.lock().servers();
-        let mut replies = servers.iter().rev().map(|server| group_from_info(connector, server));
+        let mut replies = servers.iter().rev().map(|server| {
+            connector.query(server, &["INFO", "server"])?;
+            Group::find(connector, server, None)
+        });
         let group =
             match replies.find(|reply| reply.as_ref().err().is_none_or(QueryError::is_forbidden)) {
                 Some(Ok(group)) => group,
-                // Without INFO, only new connections update the roster.
+                // Without INFO, each round would log a denial, so only new connections update the roster.
                 Some(Err(_)) => return,
                 // The stream's connection logs why no server is reachable.
                 None => continue,
@@ -184,7 +186,7 @@ fn track(connector: &ConnectionConfig, roster: &Weak<Mutex<Roster>>) {
         roster.lock().update(servers_of(group));
         let absent = if round == 0 { roster.lock().absent() } else { Vec::new() };
         for server in absent {
-            let primary = group_from_info(connector, &server).ok().map(|group| group.primary);
+            let primary = Group::find(connector, &server, None).ok().map(|group| group.primary);
             roster.lock().observe(&server, primary.as_ref(), clock::monotonic());
         }
     }
@@ -203,30 +205,4 @@ fn first<T>(
         }
     }
     Err(reason)
-}
-
-/// Finds the group of a server or sentinel. A user that may not run ROLE uses INFO instead.
-pub(crate) fn find_group(connector: &ConnectionConfig, from: &HostPort) -> Result<Group, String> {
-    match Group::find(connector, from, None) {
-        Err(error) if error.is_forbidden() => Ok(group_from_info(connector, from)?),
-        result => Ok(result?),
-    }
-}
-
-/// Finds the group of the server `from` with INFO.
-fn group_from_info(connector: &ConnectionConfig, from: &HostPort) -> Result<Group, QueryError> {
-    let replication = |server: &HostPort| {
-        let reply = connector.query(server, &["INFO", "replication"])?;
-        Ok::<_, QueryError>(reply.as_text().unwrap_or_default().into_owned())
-    };
-    let address =
-        |host: Option<&str>, port: Option<&str>| Some(HostPort::new(host?, port?.parse().ok()?));
-    let text = replication(from)?;
-    let primary = address(info::field(&text, "master_host"), info::field(&text, "master_port"));
-    let text = primary.as_ref().map_or(Ok(text), replication)?;
-    let replica = |(_, row)| address(info::column(row, "ip"), info::column(row, "port"));
-    Ok(Group {
-        primary: primary.unwrap_or(from.clone()),
-        replicas: info::rows(&text, "slave").filter_map(replica).collect(),
-    })
 }

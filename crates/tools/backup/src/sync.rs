@@ -4,12 +4,12 @@
 //! another host and may read from a replica.
 
 use crate::cluster::Watcher;
+use crate::maps;
 use crate::parallel;
 use crate::selection::Selection;
 use crate::store::Store;
-use crate::{maps, source};
 use base::{HostPort, Millis, Offset, clock};
-use client::{ConnectionConfig, info};
+use client::{ConnectionConfig, Group, info};
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
@@ -73,7 +73,7 @@ fn check(
 }
 
 fn primary(connector: &ConnectionConfig, from: &HostPort) -> Result<(String, Offset), String> {
-    let primary = source::find_group(connector, from)?.primary;
+    let primary = Group::find(connector, from, None)?.primary;
     let reply = connector.query(&primary, &["INFO", "replication"])?;
     let text = reply.as_text().unwrap_or_default();
     let position =

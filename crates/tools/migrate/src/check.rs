@@ -11,6 +11,8 @@ use crate::fence;
 use crate::guards;
 use crate::reader::Reader;
 use crate::servers::Servers;
+use crate::writer::BULK_BYTES_MAX_DEFAULT;
+use base::{Millis, clock};
 use client::info;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +20,8 @@ const NO_ROLLBACK: &str =
     "the source is older than Redis 7.0, and cannot load the values of Redoubt";
 /// The number of keys of each shard whose type is read.
 const SAMPLE_KEYS: usize = 10_000;
+/// How long the search for oversized keys takes at most.
+const SIZE_SCAN_TIME: Millis = Millis(10_000);
 /// The commands that replicas, sentinels and administrators send, as prefixes. Applications do not depend on them.
 const ADMINISTRATIVE: [&str; 12] = [
     "acl|",
@@ -42,6 +46,7 @@ pub(crate) fn run(source: &mut Servers, target: &mut Servers, format: Format) ->
     findings.extend(guards::retirement(source)?.map(|message| Event::Problem { message }));
     let (from, to) = (inventory(source)?, inventory(target)?);
     findings.extend(advice(source, target, &from, &to)?);
+    findings.extend(oversized_keys(source, target)?);
     findings.extend(definitions::predict(source, target, None)?);
     let to = Inventory {
         commands: BTreeMap::new(),
@@ -148,6 +153,46 @@ fn sample_types(servers: &Servers) -> Result<BTreeMap<String, u64>> {
     Ok(types)
 }
 
+/// Returns warnings for the keys that may exceed the `proto-max-bulk-len` of the target once they are serialized.
+fn oversized_keys(source: &mut Servers, target: &mut Servers) -> Result<Vec<Event>> {
+    // The copy gives the target the setting of the source.
+    let setting = match source.first().setting("proto-max-bulk-len")? {
+        None => target.first().setting("proto-max-bulk-len")?,
+        setting => setting,
+    };
+    let limit = setting.and_then(|text| text.parse().ok()).unwrap_or(BULK_BYTES_MAX_DEFAULT as u64);
+    let used = source.field("memory", "used_memory")?;
+    let deadline = clock::monotonic() + SIZE_SCAN_TIME;
+    let mut messages = Vec::new();
+    for (primary, used_bytes) in source.primaries.iter().zip(used) {
+        if used_bytes.parse().is_ok_and(|bytes: u64| bytes <= limit) {
+            continue;
+        }
+        let mut reader = Reader::new(Connection::open(&source.config, &primary.address)?)?;
+        let mut scan = reader.start_scan()?;
+        while let Some(keys) = reader.scan(&mut scan)? {
+            for (key, bytes) in keys.iter().zip(reader.measure(&keys)?.0) {
+                messages.extend(bytes.filter(|bytes| *bytes > limit).map(|bytes| {
+                    format!(
+                        "\"{}\" in db {} takes {}, and may exceed proto-max-bulk-len; raise that on both sides",
+                        key.name.escape_ascii(),
+                        key.db,
+                        client::bytes(bytes)
+                    )
+                }));
+            }
+            if clock::monotonic() > deadline {
+                messages.push(format!(
+                    "not all keys of {} were measured; `verify` names any that exceed proto-max-bulk-len",
+                    primary.address
+                ));
+                break;
+            }
+        }
+    }
+    Ok(messages.into_iter().map(|message| Event::Warning { message }).collect())
+}
+
 fn inventory(servers: &mut Servers) -> Result<Inventory> {
     let server = servers.first().info("server")?;
     let products =
@@ -196,7 +241,7 @@ fn advice(
     let warnings = [
         (
             method == Method::Notifications,
-            "the copy requires PSUBSCRIBE, notify-keyspace-events EA, and the permission to write a temporary key".to_owned(),
+            "the copy requires PSUBSCRIBE, notify-keyspace-events EA, and the permission to write a temporary key; or --no-follow".to_owned(),
         ),
         (is_old, format!("{NO_ROLLBACK}, so a rollback cannot include the writes made after the cutover")),
         (to.keys > 0, format!("the target has {} keys; `copy` requires --replace, and deletes them", to.keys)),
@@ -206,6 +251,21 @@ fn advice(
                 "the maxmemory of the target, {} in total, is below the memory of the source; without tiered storage, the copy may fail",
                 client::bytes(limit)
             ),
+        ),
+        (
+            source.total("stats", "evicted_keys")? > 0 && !limits.iter().any(|limit| limit == "0"),
+            "the source is a full cache; unless the target has more memory, `copy` and `rollback` require --allow-eviction"
+                .to_owned(),
+        ),
+        (
+            !source.counts_writes()?,
+            "the source has no INFO commandstats, so its commands are not checked, writes after the cutover are not detected, \
+             and a rollback requires --replace"
+                .to_owned(),
+        ),
+        (
+            source.layout.has_separate_shards(),
+            "a rollback to separate shards cannot include the writes made after the cutover".to_owned(),
         ),
         (
             to.is_cluster && !from.is_cluster,

@@ -125,8 +125,19 @@ impl Connection {
         Ok(!self.has_command("PEXPIRETIME")?)
     }
 
+    /// Returns a section of INFO, which is empty if the server does not have it.
     pub(crate) fn info(&mut self, section: &str) -> Result<String> {
-        Ok(text(&self.call(&["INFO", section])?))
+        self.send(&["INFO", section])?;
+        self.receive_info()
+    }
+
+    /// Returns the reply to INFO with a section. Some services reject a section that they do not have.
+    pub(crate) fn receive_info(&mut self) -> Result<String> {
+        match self.try_receive("INFO")? {
+            Ok(reply) => Ok(text(&reply)),
+            Err(error) if error.contains("section") => Ok(String::new()),
+            Err(error) => Err(Error::of_reply(&self.address, "INFO", &error)),
+        }
     }
 
     /// Returns the number of keys in each database that has any.

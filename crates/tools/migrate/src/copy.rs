@@ -11,7 +11,7 @@ use crate::servers::Servers;
 use crate::session::{Interrupt, POLL_PERIOD, Session};
 use crate::state::{Idle, State, Store};
 use crate::tally::Tally;
-use crate::worker::Order;
+use crate::worker::{Order, Report};
 use crate::{fence, guards, import};
 use base::{Millis, clock};
 use std::thread;
@@ -175,22 +175,30 @@ impl Copier<'_> {
         let [from, to] =
             [&session.origin, &session.destination].map(|side| side.layout.primaries().join(", "));
         self.announce(&Event::Copying { from, to, method: session.method });
-        let (mut task, output) = (session.order(Order::Copy), Sink::Output(self.format));
-        let report = loop {
+        // A deletion must not overtake the copy that another worker makes of the same key.
+        self.carry_out(session, Order::Prune)?;
+        let report = self.carry_out(session, Order::Copy)?;
+        if matches!(self.trigger, Trigger::Requests(_)) {
+            Sink::Output(self.format).send_all(&report.rejected.named);
+        }
+        self.announce(&Event::InSync { keys: session.scanned_keys() });
+        Ok(())
+    }
+
+    /// Waits for one step of the scan.
+    fn carry_out(&mut self, session: &mut Session, order: Order) -> Result<Report> {
+        let output = Sink::Output(self.format);
+        let mut task = session.order(order);
+        loop {
             if let Some(report) = session.poll(&mut task)? {
-                break report;
+                return Ok(report);
             }
             self.accept_early(
                 "the copy is still scanning; run `redoubt migrate verify`, which waits for it",
             );
             let sinks: Vec<&Sink> = self.verifiers.iter().chain([&output]).collect();
             session.report_progress(&mut task, "Copying", &sinks)?;
-        };
-        if matches!(self.trigger, Trigger::Requests(_)) {
-            output.send_all(&report.rejected.named);
         }
-        self.announce(&Event::InSync { keys: session.scanned_keys() });
-        Ok(())
     }
 
     /// Accepts requests before a session is in sync. A cutover fails for `reason`.
@@ -224,6 +232,18 @@ impl Copier<'_> {
             session.report_lag(&sinks);
         };
         session.confirm()?;
+        if report.evicted > session.evictions()? {
+            return Err(Error::Gap(format!(
+                "the {} lacks {} keys, which is more than it has evicted",
+                self.destination.side, report.evicted
+            )));
+        }
+        events.extend((report.evicted > 0).then(|| Event::Warning {
+            message: format!(
+                "the {} has evicted {} of the keys",
+                self.destination.side, report.evicted
+            ),
+        }));
         let problems = events.iter().filter(|event| event.is_problem()).count() as u64;
         let unsupported =
             if self.options.skip_unsupported { 0 } else { problems + report.rejected.count };

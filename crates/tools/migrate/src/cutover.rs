@@ -8,7 +8,7 @@ use crate::control::Sink;
 use crate::definitions::{self, Definitions};
 use crate::deployment::Side;
 use crate::error::{Error, Result};
-use crate::event::Event;
+use crate::event::{Event, Method};
 use crate::fence::Reach;
 use crate::options::CutoverOptions;
 use crate::servers::{Replicas, Writes};
@@ -151,7 +151,9 @@ impl Cutover<'_> {
         }
         self.drain(Stage::Paused, Some(deadline))?;
         self.session.origin.nodes(replicas).try_for_each(fence::set)?;
-        self.drain(Stage::Final, Some(deadline))?;
+        // Comparing all keys takes as long as a verification.
+        let is_followed = self.session.method != Method::Comparison;
+        self.drain(Stage::Final, is_followed.then_some(deadline))?;
         let writes = self.session.origin.writes()?;
         self.commit(replicas, baseline, writes)
     }
@@ -161,7 +163,7 @@ impl Cutover<'_> {
         let side = self.session.origin.side;
         let quiet_seconds = self.options.quiet_period;
         self.sink.send(&Event::StopWriters { side: side.to_string(), quiet_seconds });
-        let mut writes = self.session.origin.writes()?;
+        let mut activity = self.session.activity()?;
         let mut calls = self.session.origin.calls()?;
         let mut last_write = clock::monotonic();
         let mut next_reminder = last_write + REMINDER_PERIOD;
@@ -175,14 +177,14 @@ impl Cutover<'_> {
             if is_quiet {
                 self.drain(Stage::Final, None)?;
             }
-            let current = self.session.origin.writes()?;
-            if current == writes && is_quiet {
-                return Ok(writes);
+            let current = self.session.activity()?;
+            if current == activity && is_quiet {
+                return Ok(activity.0);
             }
-            if current == writes {
+            if current == activity {
                 continue;
             }
-            writes = current;
+            activity = current;
             last_write = now;
             if now >= next_reminder {
                 next_reminder = now + REMINDER_PERIOD;
@@ -191,7 +193,8 @@ impl Cutover<'_> {
                 let names = calls.keys().filter(is_active).map(String::as_str);
                 let names: Vec<_> = names.filter(|name| effect::is_write(name)).collect();
                 let names = names.join(", ");
-                self.note(format!("The {side} is still receiving write commands: {names}"))?;
+                let colon = if names.is_empty() { "" } else { ": " };
+                self.note(format!("The {side} is still receiving write commands{colon}{names}"))?;
             }
         }
     }

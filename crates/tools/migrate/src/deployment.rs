@@ -1,19 +1,14 @@
-//! One side of a migration, and the discovery of its shards.
-//!
-//! Discovery uses INFO instead of ROLE, which managed services often do not have.
+//! One side of a migration, and its shards.
 
-use crate::connection::{Connection, text};
+use crate::connection::Connection;
 use crate::error::{Error, Result};
 use base::HostPort;
 use client::shard::Shard;
 use client::slots::SLOTS;
-use client::{ConnectionConfig, Group, Login, info};
+use client::{ClientError, ConnectionConfig, Group, Login, QueryError, info};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
-
-/// The maximum number of replicas between an address and its primary.
-const HOPS_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -33,13 +28,14 @@ impl fmt::Display for Side {
 pub(crate) struct Deployment {
     pub(crate) side: Side,
     pub(crate) seeds: Vec<HostPort>,
+    /// Whether each seed leads to another shard, among which a proxy or the clients divide the keys.
+    pub(crate) has_separate_shards: bool,
     /// The name of the group on its sentinels.
     pub(crate) group: Option<String>,
     pub(crate) config: ConnectionConfig,
-    pub(crate) sentinel_config: ConnectionConfig,
 }
 
-/// The shards of a deployment. A single server or a group is one shard with all slots.
+/// The shards of a deployment. A single server or a group is one shard with all slots. So is each of several separate shards.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     pub(crate) shards: Vec<Shard>,
@@ -54,12 +50,32 @@ impl Layout {
     pub(crate) fn nodes(&self) -> impl Iterator<Item = HostPort> {
         self.shards.iter().flat_map(|shard| shard.group.nodes())
     }
+
+    /// Returns whether any shard can have any key.
+    pub(crate) fn has_separate_shards(&self) -> bool {
+        !self.is_cluster && self.shards.len() > 1
+    }
 }
 
 impl Deployment {
-    /// Queries the seeds, and then the nodes in `known`, until one leads to the primaries. The error is that of the
-    /// first seed.
+    /// Returns the number of separate shards, or 0 if the seeds are nodes of one group or cluster.
+    pub(crate) fn separate_shards(&self) -> usize {
+        if self.has_separate_shards { self.seeds.len() } else { 0 }
+    }
+
+    /// Finds the primaries. If the seeds have failed, the nodes in `known` are queried.
     pub(crate) fn discover(&self, known: &BTreeSet<HostPort>) -> Result<Layout> {
+        let layout =
+            if self.has_separate_shards { self.discover_each() } else { self.discover_any(known) };
+        let explain = |text| format!("cannot find the primaries of the {}: {text}", self.side);
+        layout.map_err(|error| match error {
+            Error::Gap(text) => Error::Gap(explain(text)),
+            error => Error::Fatal(explain(error.to_string())),
+        })
+    }
+
+    /// Queries the seeds, and then the nodes in `known`, until one leads to the primaries. The error is that of the first seed.
+    fn discover_any(&self, known: &BTreeSet<HostPort>) -> Result<Layout> {
         let mut first_error = None;
         let others = known.iter().filter(|node| !self.seeds.contains(node));
         for address in self.seeds.iter().chain(others) {
@@ -68,94 +84,92 @@ impl Deployment {
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        let explain = |text| format!("cannot find the primaries of the {}: {text}", self.side);
-        Err(match first_error {
-            Some(Error::Gap(text)) => Error::Gap(explain(text)),
-            error => {
-                Error::Fatal(explain(error.map(|error| error.to_string()).unwrap_or_default()))
+        Err(first_error.unwrap_or_else(|| Error::Fatal("it has no address".to_owned())))
+    }
+
+    fn discover_each(&self) -> Result<Layout> {
+        let mut shards = Vec::new();
+        for seed in &self.seeds {
+            let layout = self.discover_from(seed)?;
+            if layout.is_cluster {
+                return Err(Error::Fatal(format!(
+                    "{seed} belongs to a cluster, which lists its shards; omit --source-shards"
+                )));
             }
-        })
+            shards.extend(layout.shards);
+        }
+        Ok(Layout { shards, is_cluster: false })
+    }
+
+    /// Fails unless the seeds are what the options say: nodes of one deployment, or of different shards. A copy of only the
+    /// first of several shards would pass its verification.
+    pub(crate) fn check_seeds(&self) -> Result<()> {
+        if self.seeds.len() == 1 {
+            return Ok(());
+        }
+        let identify = |seed| {
+            let primary = self.discover_from(seed).ok()?.shards.first()?.group.primary.clone();
+            let text = Connection::open(&self.config, &primary).ok()?.info("server").ok()?;
+            Some(info::field(&text, "run_id").map_or_else(|| primary.to_string(), str::to_owned))
+        };
+        let primaries: Vec<String> = self.seeds.iter().filter_map(identify).collect();
+        let distinct = primaries.iter().collect::<BTreeSet<_>>().len();
+        let side = self.side;
+        match self.has_separate_shards {
+            true if distinct < primaries.len() => Err(Error::Fatal(format!(
+                "two addresses of the {side} have the same primary; with --source-shards, name one node of each shard"
+            ))),
+            false if distinct > 1 => Err(Error::Fatal(format!(
+                "the addresses of the {side} have different primaries. If they are the shards of a source behind a proxy, add \
+                 --source-shards"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     fn discover_from(&self, seed: &HostPort) -> Result<Layout> {
-        let mut address = seed.clone();
-        for _ in 0..HOPS_MAX {
-            let text = self.describe(&address)?;
-            if info::field(&text, "cluster_enabled") == Some("1") {
-                return self.cluster(&address);
+        let find = |from| Group::find(&self.config, from, self.group.as_deref());
+        let group = match find(seed) {
+            // The copy needs the nodes, which can usually be reached too.
+            Err(QueryError::Endpoint(endpoint, node)) => {
+                find(&node).map_err(|_| QueryError::Endpoint(endpoint, node.clone()))
             }
-            address = match info::field(&text, "role").map(info::standard_role) {
-                Some("master") => return Ok(group(address, &text)),
-                _ if is_sentinel(&text) => self.monitored(&address, &text)?,
-                _ => {
-                    address_of(info::field(&text, "master_host"), info::field(&text, "master_port"))
-                        .ok_or_else(|| Error::Gap(format!("{address} reports no primary")))?
-                }
-            };
-        }
-        Err(Error::Gap(format!("the replicas of {seed} form a cycle")))
-    }
-
-    /// Returns the INFO of a server or sentinel.
-    fn describe(&self, address: &HostPort) -> Result<String> {
-        let query = |config| Ok(text(&Connection::open(config, address)?.call(&["INFO"])?));
-        query(&self.config).or_else(|error: Error| {
-            query(&self.sentinel_config).ok().filter(|text| is_sentinel(text)).ok_or(error)
-        })
-    }
-
-    /// Returns the primary that `sentinel` monitors.
-    fn monitored(&self, sentinel: &HostPort, text: &str) -> Result<HostPort> {
-        let groups = info::rows(text, "master")
-            .filter_map(|(_, row)| info::column(row, "name").zip(info::column(row, "address")));
-        let groups: Vec<_> = groups.collect();
-        let selected = match (&self.group, &groups[..]) {
-            (None, [only]) => Some(only),
-            (None, _) => None,
-            (Some(name), _) => groups.iter().find(|(known, _)| known == name),
+            group => group,
         };
-        selected.and_then(|(_, address)| parse_address(address)).ok_or_else(|| {
-            let names: Vec<_> = groups.iter().map(|(name, _)| *name).collect();
-            let (names, side) = (names.join(", "), self.side);
-            Error::Fatal(format!(
-                "{sentinel} monitors [{names}]; select a group with --{side}-name"
-            ))
-        })
-    }
-
-    fn cluster(&self, node: &HostPort) -> Result<Layout> {
-        let shards = Shard::discover(&self.config, node);
-        let shards = shards.map_err(|error| Error::Gap(error.to_string()))?.unwrap_or_default();
+        let group = group.map_err(|error| self.classify(error))?;
+        let shards = Shard::discover(&self.config, &group.primary);
+        let Some(shards) = shards.map_err(|error| self.classify(error))? else {
+            let shard = Shard { group, slots: (0..SLOTS).collect() };
+            return Ok(Layout { shards: vec![shard], is_cluster: false });
+        };
         let served: usize = shards.iter().map(|shard| shard.slots.len()).sum();
         if served != usize::from(SLOTS) {
             return Err(Error::Gap(format!(
-                "the cluster of {node} serves {served} of {SLOTS} slots; repair it with `redoubt cli --cluster fix`"
+                "the cluster of {seed} serves {served} of {SLOTS} slots; repair it with `redoubt cli --cluster fix`"
             )));
         }
         Ok(Layout { shards, is_cluster: true })
     }
-}
 
-fn is_sentinel(text: &str) -> bool {
-    info::field(text, "sentinel_masters").is_some()
-}
-
-/// Returns the layout of the group whose `primary` has the INFO `text`.
-fn group(primary: HostPort, text: &str) -> Layout {
-    let group = Group { primary, replicas: replicas(text).map(|(address, _)| address).collect() };
-    Layout { shards: vec![Shard { group, slots: (0..SLOTS).collect() }], is_cluster: false }
-}
-
-/// Returns the replicas in the INFO of a primary, and whether each is online. Backups and migrations have port 0.
-pub(crate) fn replicas(text: &str) -> impl Iterator<Item = (HostPort, bool)> {
-    info::rows(text, "slave").filter_map(|(_, row)| {
-        let address = address_of(info::column(row, "ip"), info::column(row, "port"))?;
-        (address.port != 0).then(|| (address, info::column(row, "state") == Some("online")))
-    })
-}
-
-fn address_of(host: Option<&str>, port: Option<&str>) -> Option<HostPort> {
-    Some(HostPort::new(host?.trim_matches(['[', ']']), port?.parse().ok()?))
+    fn classify(&self, error: QueryError) -> Error {
+        match error {
+            QueryError::Connection(node, ClientError::Refused(text)) => {
+                Error::of_reply(&node, "AUTH", &text)
+            }
+            QueryError::Connection(node, ClientError::Closed) => Error::Gap(format!(
+                "{node} hung up after INFO. If it is a proxy, name the servers behind it, and add --source-shards. If its port \
+                 uses TLS, start its URI with rediss://"
+            )),
+            QueryError::ErrorReply(node, text) => Error::of_reply(&node, "INFO", &text),
+            QueryError::AmbiguousGroup(sentinel, names) => Error::Fatal(format!(
+                "{sentinel} monitors [{}]; select a group with --{}-name",
+                names.join(", "),
+                self.side
+            )),
+            QueryError::Endpoint(..) => Error::Fatal(error.to_string()),
+            _ => Error::Gap(error.to_string()),
+        }
+    }
 }
 
 pub(crate) fn parse_address(text: &str) -> Option<HostPort> {

@@ -3,7 +3,7 @@
 use crate::event::Method;
 use crate::record::Key;
 use engine::{CommandEntry, CommandTable};
-use spec::{Flag, Group};
+use spec::{Flag, Group, ReplyShape};
 use std::sync::LazyLock;
 
 static TABLE: LazyLock<CommandTable> =
@@ -23,6 +23,8 @@ pub(crate) enum Effect {
     Replayable(Vec<Key>),
     /// It modifies at most these keys, but depends on others or spans databases.
     Modifies(Vec<Key>),
+    /// It deletes all keys of its database.
+    Flush,
     /// It may modify any key.
     Everything,
     /// Redoubt does not have the command.
@@ -47,6 +49,9 @@ pub(crate) fn of(db: u32, request: &[Vec<u8>]) -> Effect {
     }
     if !entry.flags.has(Flag::Write) {
         return Effect::Nothing;
+    }
+    if spec.name == "flushdb" {
+        return Effect::Flush;
     }
     let positions = spec.keys.iter().filter_map(|keys| keys.positions(request.len(), word));
     let mut keys: Vec<Key> =
@@ -73,6 +78,26 @@ fn find(name: &[u8], subcommand: &[u8]) -> Option<&'static CommandEntry> {
         return Some(entry);
     }
     TABLE.find_full(&[name, b"|", subcommand].concat())
+}
+
+/// Returns whether the reply to a `request` of the replication stream has at most a few dozen bytes.
+pub(crate) fn has_short_reply(request: &[Vec<u8>]) -> bool {
+    let word = |at: usize| request.get(at).map_or(&[][..], Vec::as_slice);
+    let is_short = |shape: &ReplyShape| {
+        use ReplyShape::{Double, Integer, Null, Status};
+        matches!(shape, Double(_) | Integer(_) | Null(_) | Status(_))
+    };
+    find(word(0), word(1)).is_some_and(|entry| {
+        let spec = &entry.command.spec;
+        // SET is replicated without GET, and XADD returns an ID.
+        ["set", "xadd"].contains(&spec.name) || spec.reply.iter().all(is_short)
+    })
+}
+
+/// Returns whether a `request` of the replication stream can be the result of expiry or eviction.
+pub(crate) fn is_removal(request: &[Vec<u8>]) -> bool {
+    let is_named = |name: &[u8]| request.first().is_some_and(|own| own.eq_ignore_ascii_case(name));
+    [&b"del"[..], b"unlink", b"hdel"].into_iter().any(is_named)
 }
 
 /// Returns whether `request` is a command of the time series module.
@@ -107,7 +132,11 @@ pub(crate) fn is_client_write(name: &str) -> bool {
 
 /// Returns whether a copy with `method` would not learn which keys the command `name` has modified.
 pub(crate) fn is_unreported(name: &str, method: Option<Method>) -> bool {
-    KEYLESS.contains(&name) || method == Some(Method::Notifications) && has_no_notification(name)
+    match method {
+        Some(Method::Replication) if name == "flushdb" => false,
+        Some(Method::Notifications) if has_no_notification(name) => true,
+        _ => KEYLESS.contains(&name),
+    }
 }
 
 pub(crate) fn has_no_notification(name: &str) -> bool {
@@ -133,7 +162,8 @@ mod tests {
             ("COPY a 7", Effect::Replayable(keys(&[(3, "a"), (3, "7")]))),
             ("COPY a b DB 1", Effect::Modifies(keys(&[(3, "a"), (3, "b"), (1, "a"), (1, "b")]))),
             ("SORT l BY w* STORE d", Effect::Modifies(keys(&[(3, "l"), (3, "d")]))),
-            ("FLUSHDB", Effect::Everything),
+            ("FLUSHDB", Effect::Flush),
+            ("FLUSHALL", Effect::Everything),
             ("SWAPDB 0 1", Effect::Everything),
             ("EVAL script 1 k", Effect::Everything),
             ("RESTORE-ASKING k 0 payload", Effect::Everything),

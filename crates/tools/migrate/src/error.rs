@@ -7,8 +7,9 @@ use base::HostPort;
 const TRANSIENT: [&str; 5] = ["LOADING ", "READONLY ", "MASTERDOWN ", "BUSY ", "NOREPLICAS "];
 
 /// Parts of errors, with their remedies.
-const REMEDIES: [(&str, &str); 9] = [
-    ("OOM ", "Raise its maxmemory"),
+const REMEDIES: [(&str, &str); 10] = [
+    ("OOM ", "Raise its maxmemory or, for a cache, add --allow-eviction"),
+    ("rejected PSUBSCRIBE", "Permit that, or add --no-follow"),
     ("NOAUTH ", "Put the user and the password in the URI, or use a password file option"),
     ("WRONGPASS ", "Check the user and the password; for a sentinel, use --sentinel-password"),
     ("certificate verify", "Use --cacert, or --target-cacert"),

@@ -80,6 +80,8 @@ pub(crate) enum Method {
     Replication,
     Tracking,
     Notifications,
+    /// Only a comparison of all keys finds the changes.
+    Comparison,
 }
 
 /// The contents of a deployment.
@@ -122,6 +124,7 @@ impl fmt::Display for Method {
             Method::Replication => "replication",
             Method::Tracking => "client tracking",
             Method::Notifications => "keyspace notifications",
+            Method::Comparison => "comparing all keys",
         })
     }
 }

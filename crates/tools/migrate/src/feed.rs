@@ -23,6 +23,8 @@ pub(crate) enum Change {
 pub(crate) enum Feed {
     Replication(Box<Stream>),
     Messages(Box<Subscription>),
+    /// No change is reported.
+    Nothing,
 }
 
 impl Feed {
@@ -38,13 +40,14 @@ impl Feed {
         match self {
             Feed::Replication(_) => Method::Replication,
             Feed::Messages(subscription) => subscription.method,
+            Feed::Nothing => Method::Comparison,
         }
     }
 
     /// Confirms that changes are still reported, which depends on a setting for notifications. Returns changed keys.
     pub(crate) fn test(&mut self) -> Result<Vec<Key>> {
         match self {
-            Feed::Replication(_) => Ok(Vec::new()),
+            Feed::Replication(_) | Feed::Nothing => Ok(Vec::new()),
             Feed::Messages(subscription) => subscription.test(),
         }
     }
@@ -55,6 +58,7 @@ impl Feed {
         match self {
             Feed::Replication(stream) => stream.next(offset),
             Feed::Messages(subscription) => subscription.next(),
+            Feed::Nothing => Ok(None),
         }
     }
 }

@@ -57,6 +57,13 @@ pub(crate) fn retirement(origin: &mut Servers) -> Result<Option<String>> {
 
 /// Describes the writes that `retired` has run since it had run `before`, unless there are none.
 pub(crate) fn late_writes(before: &Writes, retired: &mut Servers) -> Result<Option<String>> {
+    if !retired.counts_writes()? {
+        return Err(Error::Refused(format!(
+            "cannot count the writes of the {} since the cutover, because it has no INFO commandstats. A rollback to it \
+             requires --replace",
+            retired.side
+        )));
+    }
     let current = retired.writes()?;
     if current.keys().any(|id| !before.contains_key(id)) && retirement(retired)?.is_none() {
         let side = retired.side;

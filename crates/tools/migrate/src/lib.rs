@@ -41,6 +41,9 @@ pub fn run(program: &str, args: &[OsString]) -> i32 {
         Ok(parsed) => parsed,
         Err(error) => return arguments::report(&error).into(),
     };
+    for message in migration.warnings.iter().cloned() {
+        migration.format.print(&event::Event::Warning { message });
+    }
     match steps::run(step, &migration) {
         Ok(has_passed) => i32::from(!has_passed),
         Err(error) => {

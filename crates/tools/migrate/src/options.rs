@@ -6,10 +6,14 @@ use arguments::LoginArgs;
 use clap::{
     Args, Command, CommandFactory, Error, FromArgMatches, Parser, Subcommand, value_parser,
 };
-use client::{ConnectionConfig, Login, uri};
+use client::{ConnectionConfig, uri};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// The timeout of discovery. A side can be far away, or busy with a large key.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 const DESCRIPTION: &str = "\
 Moves a live Redis or Valkey deployment to Redoubt, verifies the result, and moves it back.
@@ -92,18 +96,28 @@ struct Sides {
     /// Private key of that certificate
     #[arg(long, value_name = "FILE", requires = "target_cert")]
     target_key: Option<String>,
-    /// User name for sentinels that reject the credentials of the servers
-    #[arg(long, value_name = "USER")]
-    sentinel_user: Option<String>,
-    /// Password for those sentinels
-    #[arg(long, value_name = "PASSWORD")]
-    sentinel_password: Option<String>,
+    /// Server name of the source; its certificates must match it [default: --sni]
+    #[arg(long, value_name = "NAME")]
+    source_sni: Option<String>,
+    /// Server name of the target; its certificates must match it [default: --sni]
+    #[arg(long, value_name = "NAME")]
+    target_sni: Option<String>,
+    /// Read the password of the source's sentinels from FILE
+    #[arg(long, value_name = "FILE")]
+    source_sentinel_password_file: Option<String>,
+    /// Read the password of the target's sentinels from FILE
+    #[arg(long, value_name = "FILE")]
+    target_sentinel_password_file: Option<String>,
+    /// Each address in SOURCE is another shard, as behind twemproxy; merge them into the target
+    #[arg(long)]
+    source_shards: bool,
     #[command(flatten)]
     login: LoginArgs,
 }
 
 /// The options of a copy in either direction.
 #[derive(Args, Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub(crate) struct CopyOptions {
     /// Limit the share of time that each primary spends on reads of the copy
     #[arg(long, value_name = "PERCENT", default_value = "50", value_parser = value_parser!(u64).range(1..=100))]
@@ -114,6 +128,12 @@ pub(crate) struct CopyOptions {
     /// Continue without the keys, commands and definitions that do not carry over
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
+    /// For a full cache: let the receiving side evict keys that do not fit, and report their number
+    #[arg(long)]
+    pub(crate) allow_eviction: bool,
+    /// Do not follow changes; the cutover stops the writers, and compares all keys once more
+    #[arg(long)]
+    pub(crate) no_follow: bool,
 }
 
 /// The options of a cutover in either direction.
@@ -144,6 +164,8 @@ pub(crate) struct Migration {
     pub(crate) target: Deployment,
     pub(crate) directory: PathBuf,
     pub(crate) format: Format,
+    /// What the connection options of the sides leave unverified.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Returns the definition of the command line.
@@ -162,9 +184,11 @@ pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<(Step, Migration
             Verb::Rollback { discard_writes: true, sides, .. } => (Step::Abandon, sides),
             Verb::Rollback { copy, cutover, sides, .. } => (Step::Rollback(copy, cutover), sides),
         };
+        let mut warnings = Vec::new();
         let migration = Migration {
-            source: sides.deployment(Side::Source)?,
-            target: sides.deployment(Side::Target)?,
+            source: sides.deployment(Side::Source, &mut warnings)?,
+            target: sides.deployment(Side::Target, &mut warnings)?,
+            warnings,
             format: if sides.json { Format::Json } else { Format::Text },
             directory: sides.dir,
         };
@@ -173,18 +197,24 @@ pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<(Step, Migration
 }
 
 impl Sides {
-    fn deployment(&self, side: Side) -> Result<Deployment, Error> {
+    fn deployment(&self, side: Side, warnings: &mut Vec<String>) -> Result<Deployment, Error> {
         let (addresses, group, options) = match side {
             Side::Source => (
                 &self.source,
                 &self.source_name,
-                vec![("--password-file", &self.source_password_file)],
+                vec![
+                    ("--password-file", &self.source_password_file),
+                    ("--sentinel-password-file", &self.source_sentinel_password_file),
+                    ("--sni", &self.source_sni),
+                ],
             ),
             Side::Target => (
                 &self.target,
                 &self.target_name,
                 vec![
                     ("--password-file", &self.target_password_file),
+                    ("--sentinel-password-file", &self.target_sentinel_password_file),
+                    ("--sni", &self.target_sni),
                     ("--cacert", &self.target_cacert),
                     ("--cert", &self.target_cert),
                     ("--key", &self.target_key),
@@ -202,25 +232,15 @@ impl Sides {
         let mut login = self.login.login();
         let seeds = addresses.split(',').map(|word| login.take_address(word));
         let seeds = seeds.collect::<Result<_, _>>().map_err(arguments::invalid)?;
-        let config = configure(&mut login, &options)?;
-        login.clear_credentials();
-        let sentinel_config = configure(
-            &mut login,
-            &[("--user", &self.sentinel_user), ("--password", &self.sentinel_password)],
-        )?;
-        Ok(Deployment { side, seeds, group: group.clone(), config, sentinel_config })
-    }
-}
-
-/// Applies the `options` that have a value to `login`.
-fn configure(
-    login: &mut Login,
-    options: &[(&str, &Option<String>)],
-) -> Result<ConnectionConfig, Error> {
-    for (option, value) in options {
-        if let Some(value) = value {
-            login.set_value(option, value);
+        for (option, value) in options {
+            if let Some(value) = value {
+                login.set_value(option, value);
+            }
         }
+        warnings.extend(login.warning().map(|warning| format!("for the {side}, {warning}")));
+        let mut config = ConnectionConfig::new(&login).map_err(arguments::invalid)?;
+        config.set_query_timeout(QUERY_TIMEOUT);
+        let has_separate_shards = side == Side::Source && self.source_shards;
+        Ok(Deployment { side, seeds, has_separate_shards, group: group.clone(), config })
     }
-    ConnectionConfig::new(login).map_err(arguments::invalid)
 }

@@ -1,6 +1,6 @@
 //! Reads keys from one primary in pipelined batches.
 
-use crate::connection::{Connection, text};
+use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::record::{Key, Record};
 use base::{Millis, Offset, clock};
@@ -75,17 +75,18 @@ impl Reader {
         Ok(Some(names.into_iter().filter_map(key).collect()))
     }
 
-    /// Returns those of `keys` that do not exist. They must be in one database.
-    pub(crate) fn absent(&mut self, keys: Vec<Key>) -> Result<Vec<Key>> {
+    /// Returns whether each of `keys` exists. They must be in one database.
+    pub(crate) fn exist(&mut self, keys: &[Key]) -> Result<Vec<bool>> {
         self.select(keys.first())?;
         keys.iter().try_for_each(|key| self.connection.send(&[b"EXISTS", &key.name[..]]))?;
-        let mut absent = Vec::new();
-        for key in keys {
-            if self.connection.receive("EXISTS")?.as_integer() == Some(0) {
-                absent.push(key);
-            }
-        }
-        Ok(absent)
+        let exists = |_| Ok(self.connection.receive("EXISTS")?.as_integer() != Some(0));
+        keys.iter().map(exists).collect()
+    }
+
+    /// Returns those of `keys` that do not exist. They must be in one database.
+    pub(crate) fn absent(&mut self, keys: Vec<Key>) -> Result<Vec<Key>> {
+        let exist = self.exist(&keys)?;
+        Ok(keys.into_iter().zip(exist).filter(|(_, exists)| !exists).map(|(key, _)| key).collect())
     }
 
     /// Returns the memory of each of `keys` that the server reports it for, and its INFO memory. They must be in one database.
@@ -105,7 +106,7 @@ impl Reader {
                 Err(_) => self.has_memory_usage = false,
             }
         }
-        Ok((sizes, text(&self.connection.receive("INFO")?)))
+        Ok((sizes, self.connection.receive_info()?))
     }
 
     /// Returns the current offset of the replication stream.
@@ -115,7 +116,7 @@ impl Reader {
     }
 
     fn receive_offset(&mut self) -> Result<Offset> {
-        let text = text(&self.connection.receive("INFO")?);
+        let text = self.connection.receive_info()?;
         Ok(Offset(info::number(&text, "master_repl_offset").unwrap_or(0).unsigned_abs()))
     }
 

@@ -6,7 +6,7 @@ use crate::effect;
 use crate::error::{Error, Result};
 use crate::event::Method;
 use base::HostPort;
-use client::{ConnectionConfig, info, member};
+use client::{ConnectionConfig, info, member, replication};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of write commands that each primary has run, by its run ID.
@@ -90,20 +90,24 @@ impl Servers {
         Ok(total)
     }
 
+    /// Returns the writes of the primaries that have `INFO commandstats`.
     pub(crate) fn writes(&mut self) -> Result<Writes> {
-        let ids = self.field("server", "run_id")?;
-        let count = |(id, primary): (String, &mut Connection)| {
+        let mut writes = Writes::new();
+        for (id, primary) in self.field("server", "run_id")?.into_iter().zip(&mut self.primaries) {
             let calls = primary.calls()?;
-            if calls.is_empty() {
-                return Err(Error::Refused(format!(
-                    "cannot count the writes of {}: INFO commandstats is empty",
-                    primary.address
-                )));
+            let counts = calls.iter().filter(|(name, _)| effect::is_write(name));
+            if !calls.is_empty() {
+                *writes.entry(id).or_default() += counts.map(|(_, calls)| calls).sum::<u64>();
             }
-            let writes = calls.iter().filter(|(name, _)| effect::is_write(name));
-            Ok((id, writes.map(|(_, calls)| calls).sum()))
-        };
-        ids.into_iter().zip(&mut self.primaries).map(count).collect()
+        }
+        Ok(writes)
+    }
+
+    /// Returns whether [`Servers::writes`] covers all primaries.
+    pub(crate) fn counts_writes(&mut self) -> Result<bool> {
+        let calls: Vec<_> =
+            self.primaries.iter_mut().map(Connection::calls).collect::<Result<_>>()?;
+        Ok(calls.iter().all(|calls| !calls.is_empty()))
     }
 
     /// Returns the fingerprint. `method` is that of the copy if this is its origin.
@@ -115,7 +119,7 @@ impl Servers {
                 |what: &str, value| fingerprint.0.insert(format!("{address} {what}"), value);
             let info = text(&primary.call(&["INFO"])?);
             let field = |name| info::field(&info, name).unwrap_or_default().to_owned();
-            if info::standard_role(&field("role")) != "master" {
+            if !["master", ""].contains(&info::standard_role(&field("role"))) {
                 return Err(Error::Gap(format!("{address} is no longer a primary")));
             }
             note("has a new replication ID", field("master_replid"));
@@ -150,7 +154,7 @@ impl Servers {
             let text = primary.info("replication")?;
             histories.extend(info::field(&text, "master_replid").map(str::to_owned));
             previous.extend(info::field(&text, "master_replid2").map(str::to_owned));
-            listed.extend(crate::deployment::replicas(&text).map(|(address, _)| address));
+            listed.extend(replication::replicas(&text).map(|row| row.address));
         }
         self.known.extend(listed.iter().cloned());
         let mut replicas = Replicas::default();

@@ -55,6 +55,7 @@ pub(crate) struct Session {
     fingerprints: [Fingerprint; 2],
     /// The number of keys that the destination had evicted at the start.
     evicted_keys: u64,
+    allows_eviction: bool,
     next_confirmation: Millis,
     next_lag_report: Millis,
     interrupt: Interrupt,
@@ -87,19 +88,29 @@ impl Session {
             tallies,
             fingerprints: Default::default(),
             evicted_keys: 0,
+            allows_eviction: options.allow_eviction,
             next_confirmation: Millis(0),
             next_lag_report: Millis(0),
             interrupt,
         };
-        session.destination.primaries.iter_mut().try_for_each(import::start)?;
+        let prepare = if options.allow_eviction { import::end } else { import::start };
+        session.destination.primaries.iter_mut().try_for_each(prepare)?;
         let (from, to) = (&session.origin.config, &session.destination.config);
         let layout = &session.destination.layout;
+        let shards = &session.origin.layout.shards;
+        let open_reader =
+            |shard: &Shard| Reader::new(Connection::open(from, &shard.group.primary)?);
         let connect = |shard: &Shard| {
             let writer = Writer::connect(to, layout, &shard.slots, &session.tallies)?;
-            let reader = Reader::new(Connection::open(from, &shard.group.primary)?)?;
-            Ok(Worker::new(reader, Feed::open(from, shard)?, writer, shard.slots.clone(), options))
+            let feed = if options.no_follow { Feed::Nothing } else { Feed::open(from, shard)? };
+            let mut worker =
+                Worker::new(open_reader(shard)?, feed, writer, shard.slots.clone(), options);
+            if session.origin.layout.has_separate_shards() {
+                let others = shards.iter().filter(|other| *other != shard);
+                worker.other_shards = others.map(open_reader).collect::<Result<_>>()?;
+            }
+            Ok(worker)
         };
-        let shards = &session.origin.layout.shards;
         let workers: Result<Vec<Worker>> =
             base::thread::try_map("connect", client::PARALLEL_MAX, shards, connect);
         let workers = workers?;
@@ -119,14 +130,26 @@ impl Session {
     pub(crate) fn confirm(&mut self) -> Result<()> {
         self.require_no_other_writer()?;
         let current = self.current_fingerprints()?;
-        if self.destination.total("stats", "evicted_keys")? > self.evicted_keys {
+        if !self.allows_eviction && self.evictions()? > 0 {
             return Err(Error::Fatal(format!(
-                "the {} has evicted keys; raise its maxmemory",
+                "the {} has evicted keys; raise its maxmemory or, for a cache, add --allow-eviction",
                 self.destination.side
             )));
         }
         self.next_confirmation = clock::monotonic() + CONFIRM_PERIOD;
         self.fingerprints.iter().zip(&current).try_for_each(|(first, now)| first.confirm(now))
+    }
+
+    /// Returns the number of keys that the destination has evicted during this session.
+    pub(crate) fn evictions(&mut self) -> Result<u64> {
+        Ok(self.destination.total("stats", "evicted_keys")?.saturating_sub(self.evicted_keys))
+    }
+
+    /// Returns a value that changes with each write of a client to the origin.
+    pub(crate) fn activity(&mut self) -> Result<(Writes, u64)> {
+        let is_counted = self.origin.counts_writes()?;
+        let copied = self.workers.iter().filter(|_| !is_counted).map(Handle::writes).sum();
+        Ok((self.origin.writes()?, copied))
     }
 
     /// Fails if the session cannot continue. Call it regularly.
@@ -164,10 +187,13 @@ impl Session {
 
     pub(crate) fn order(&self, order: Order) -> Task {
         let (sender, results) = channel();
-        for worker in &self.workers {
+        // The worker of each separate shard would examine all keys of the destination.
+        let is_shared = matches!(order, Order::Prune) && self.origin.layout.has_separate_shards();
+        let pending = if is_shared { 1 } else { self.workers.len() };
+        for worker in self.workers.iter().take(pending) {
             worker.order(order, &sender);
         }
-        let (pending, started) = (self.workers.len(), clock::monotonic());
+        let started = clock::monotonic();
         let next_progress = started + PROGRESS_PERIOD;
         Task { results, pending, report: Report::default(), started, next_progress }
     }

@@ -34,6 +34,9 @@ pub(crate) struct State {
     /// The writes that the primaries of the idle side had counted after the last session. Empty while a session runs.
     #[serde(default)]
     pub(crate) expected_writes: Writes,
+    /// The number of separate shards of the source, or 0. With fewer, a copy would delete the keys of the others.
+    #[serde(default)]
+    pub(crate) separate_shards: usize,
 }
 
 /// The condition of the side that does not serve the clients.
@@ -57,13 +60,19 @@ impl State {
             definitions: BTreeMap::new(),
             retained_users: BTreeSet::new(),
             expected_writes: Writes::new(),
+            separate_shards: 0,
         }
     }
 
     /// Returns the state after a switch to the side `serving`.
     pub(crate) fn switched(&self, serving: Side, idle: Idle) -> State {
-        let retained_users = self.retained_users.clone();
-        State { nodes: self.nodes.clone(), idle, retained_users, ..State::new(serving) }
+        State {
+            nodes: self.nodes.clone(),
+            idle,
+            retained_users: self.retained_users.clone(),
+            separate_shards: self.separate_shards,
+            ..State::new(serving)
+        }
     }
 
     /// Reads the state of `migration`, if it has started.
@@ -85,6 +94,13 @@ impl State {
                     known.join(", ")
                 )));
             }
+        }
+        if migration.source.separate_shards() < state.separate_shards {
+            return Err(Error::Fatal(format!(
+                "{} belongs to a migration from {} shards; name all of them with --source-shards, or use another --dir",
+                migration.directory.display(),
+                state.separate_shards
+            )));
         }
         Ok(Some(state))
     }

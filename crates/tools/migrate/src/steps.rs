@@ -16,12 +16,14 @@ use std::sync::Arc;
 
 /// Runs `step`, and returns whether it has passed.
 pub(crate) fn run(step: Step, migration: &Migration) -> Result<bool> {
-    let Migration { source, target, directory, format } = migration;
+    let Migration { source, target, directory, format, .. } = migration;
     let changes_state = matches!(step, Step::Copy(_) | Step::Rollback(..) | Step::Abandon);
     let store = changes_state.then(|| Store::lock(directory)).transpose()?;
     let state = if matches!(step, Step::Check) { None } else { State::read(migration)? };
     match (step, state, store) {
         (Step::Check, ..) => {
+            source.check_seeds()?;
+            target.check_seeds()?;
             check::run(&mut connect(source, None)?, &mut connect(target, None)?, *format)
         }
         (Step::Copy(_) | Step::Verify, Some(state), _) if state.serving == Side::Target => {
@@ -201,6 +203,15 @@ fn copy(
     trigger: Trigger,
 ) -> Result<bool> {
     let format = migration.format;
+    if destination.has_separate_shards {
+        return Err(Error::Fatal(
+            "cannot copy keys back to separate shards, because only their proxy knows where each belongs. Use `rollback \
+             --discard-writes`"
+                .to_owned(),
+        ));
+    }
+    origin.check_seeds()?;
+    destination.check_seeds()?;
     let (mut from, mut to) =
         (connect(origin, state.as_ref())?, connect(destination, state.as_ref())?);
     let mut findings = check::obstacles(&mut from, &mut to)?;
@@ -221,6 +232,7 @@ fn copy(
     }
     let mut state = state.unwrap_or_else(|| State::new(origin.side));
     state.serving = origin.side;
+    state.separate_shards = migration.source.separate_shards();
     if options.replace {
         state.expected_writes.clear();
     }

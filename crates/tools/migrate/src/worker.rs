@@ -10,6 +10,7 @@ mod allowance;
 mod compactions;
 mod handle;
 mod pace;
+mod scans;
 mod verification;
 
 pub(crate) use handle::{Handle, Order, Stage};
@@ -20,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::event::Method;
 use crate::feed::{Change, Feed};
 use crate::options::CopyOptions;
-use crate::reader::{Batch, Reader, Scan};
+use crate::reader::{Batch, Reader};
 use crate::record::{Key, Record};
 use crate::writer::{Outcome, Writer};
 use allowance::{Allowance, AssumedSize};
@@ -29,7 +30,7 @@ use client::slots::Slots;
 use handle::Progress;
 use keyspace::Slot;
 use pace::Pace;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// This many stale keys are copied without delay.
@@ -39,15 +40,14 @@ const STALE_KEYS_MAX: usize = 2_000_000;
 const REJECTED_KEYS_MAX: usize = 100_000;
 /// The number of keys that are measured at once, which is also the most in a batch.
 const MEASURED_KEYS: usize = 1_000;
-/// A scan is incomplete if it returns less than this percentage of a database. Writes can cause that by chance, so it is repeated.
-const SCANNED_PERCENT_MIN: u64 = 75;
-const SCAN_ATTEMPTS: usize = 3;
 
 /// What a worker does with a batch of keys in one database.
 type Visit<'a> = &'a mut dyn FnMut(&mut Worker, &[Key]) -> Result<()>;
 
 pub(crate) struct Worker {
     origin: Reader,
+    /// The other shards of the origin, if they are separate and can therefore have the same keys.
+    pub(crate) other_shards: Vec<Reader>,
     feed: Feed,
     destination: Writer,
     slots: Slots,
@@ -57,6 +57,8 @@ pub(crate) struct Worker {
     followed_at: Millis,
     progress: Arc<Progress>,
     stale: HashSet<Key>,
+    /// The databases in which all keys count as stale, each with the number of its flushes.
+    flushes: BTreeMap<u32, u64>,
     /// The streams, if they can change without a report of the feed. A cutover copies them again.
     streams: HashSet<Key>,
     /// The keys that may be time series, whose [`compactions`] a cutover copies.
@@ -66,7 +68,7 @@ pub(crate) struct Worker {
     /// The databases that have had keys.
     databases: BTreeSet<u32>,
     is_scanned: bool,
-    skips_unsupported: bool,
+    options: CopyOptions,
 }
 
 impl Worker {
@@ -79,15 +81,17 @@ impl Worker {
     ) -> Worker {
         Worker {
             origin,
+            other_shards: Vec::new(),
             feed,
             destination,
             slots,
             pace: Pace::new(options.max_load),
             assumed_size: AssumedSize::INITIAL,
             followed_at: clock::monotonic(),
-            skips_unsupported: options.skip_unsupported,
+            options,
             progress: Arc::default(),
             stale: HashSet::new(),
+            flushes: BTreeMap::new(),
             streams: HashSet::new(),
             series: HashSet::new(),
             rejected: HashMap::new(),
@@ -100,61 +104,16 @@ impl Worker {
         self.feed.method()
     }
 
-    /// Deletes the keys that only the destination has, and copies all others.
-    fn copy_all(&mut self) -> Result<()> {
+    /// Deletes the keys that only the destination has.
+    fn prune(&mut self) -> Result<()> {
         self.scan_extra(&mut Worker::copy)?;
+        self.settle()
+    }
+
+    fn copy_all(&mut self) -> Result<()> {
         self.scan_origin(&mut Worker::copy)?;
         self.is_scanned = true;
         self.copy_stale()
-    }
-
-    /// Visits all keys of the origin.
-    fn scan_origin(&mut self, visit: Visit<'_>) -> Result<()> {
-        let mut databases = self.origin.connection.databases()?.into_keys();
-        databases.try_for_each(|db| self.scan_database(db, visit))
-    }
-
-    /// Visits the keys of one database, and fails if SCAN omits many, as it does behind a proxy for several shards.
-    fn scan_database(&mut self, db: u32, visit: Visit<'_>) -> Result<()> {
-        let mut shortfall = String::new();
-        for _ in 0..SCAN_ATTEMPTS {
-            let size = self.origin.connection.database_size(db)?;
-            let mut scan = Scan::of(db);
-            let mut scanned = 0;
-            while let Some(mut keys) = self.pace.read(|| self.origin.scan(&mut scan))? {
-                scanned += keys.len() as u64;
-                keys.retain(|key| self.owns(key));
-                self.in_batches(&keys, visit)?;
-                self.progress.add(keys.len());
-                self.follow()?;
-            }
-            let size = size.min(self.origin.connection.database_size(db)?);
-            if scanned * 100 >= size * SCANNED_PERCENT_MIN {
-                return Ok(());
-            }
-            shortfall = format!("{scanned} of the {size} keys in database {db}");
-        }
-        Err(Error::Fatal(format!(
-            "SCAN returns only {shortfall} of {}. If that is a proxy, name a server behind it",
-            self.origin.connection.address
-        )))
-    }
-
-    /// Visits the keys that only the destination has.
-    fn scan_extra(&mut self, visit: Visit<'_>) -> Result<()> {
-        for shard in 0..self.destination.shards() {
-            let mut scan = self.destination.reader(shard)?.start_scan()?;
-            while let Some(mut keys) = self.destination.reader(shard)?.scan(&mut scan)? {
-                keys.retain(|key| self.owns(key));
-                let extra = self.pace.read(|| self.origin.absent(keys))?;
-                if !extra.is_empty() {
-                    self.destination.require_no_other_writer()?;
-                }
-                self.in_batches(&extra, visit)?;
-                self.follow()?;
-            }
-        }
-        Ok(())
     }
 
     fn owns(&self, key: &Key) -> bool {
@@ -198,13 +157,15 @@ impl Worker {
     fn follow(&mut self) -> Result<()> {
         self.progress.require_running()?;
         self.advance_to_present()?;
-        if self.is_scanned && self.stale.is_empty() {
+        let has_stale_keys = !self.stale.is_empty() || !self.flushes.is_empty();
+        if self.is_scanned && !has_stale_keys {
             self.progress.note_synced(self.followed_at);
         }
         if self.pace.take_ping() {
             self.destination.ping()?;
+            self.other_shards.iter_mut().try_for_each(|other| other.offset().map(drop))?;
         }
-        let is_due = self.is_scanned && !self.stale.is_empty() && self.pace.is_pass_due();
+        let is_due = self.is_scanned && has_stale_keys && self.pace.is_pass_due();
         if is_due || self.stale.len() >= STALE_KEYS_DUE {
             self.copy_stale()?;
         }
@@ -214,9 +175,10 @@ impl Worker {
     /// Copies the keys that are stale now.
     fn copy_stale(&mut self) -> Result<()> {
         self.settle()?;
+        let start_us = clock::monotonic_us();
+        self.repair_flushed()?;
         let mut keys: Vec<Key> = self.stale.iter().cloned().collect();
         keys.sort_unstable_by_key(|key| key.db);
-        let start_us = clock::monotonic_us();
         self.in_batches(&keys, &mut Worker::copy)?;
         self.pace.end_pass(start_us);
         self.settle()?;
@@ -243,28 +205,47 @@ impl Worker {
             self.invalidate(changed);
         }
         self.advance_to_present()?;
-        if is_final {
-            self.stale.extend(self.streams.iter().cloned());
-        }
         self.pace.is_suspended = stage != Stage::Writable;
-        let copied = self
-            .copy_stale()
-            .and_then(|()| if is_final { self.copy_compactions() } else { Ok(()) });
+        let copied =
+            self.copy_stale().and_then(|()| if is_final { self.copy_unreported() } else { Ok(()) });
         self.pace.is_suspended = false;
         copied?;
         // Until now, the destination has retained its older values of these keys.
-        for key in self.rejected.keys().filter(|_| is_final && self.skips_unsupported) {
+        for key in self.rejected.keys().filter(|_| is_final && self.options.skip_unsupported) {
             self.destination.store(key, None)?;
         }
         self.destination.await_replicas()?;
         Ok(self.with_rejected(Report::default()))
     }
 
+    /// Copies the changes that the feed does not report, once the origin receives no more writes.
+    fn copy_unreported(&mut self) -> Result<()> {
+        // Notifications omit flushes, which only the statistics reveal.
+        let misses_keys = match self.method() {
+            Method::Replication | Method::Tracking => false,
+            Method::Notifications => self.origin.connection.calls()?.is_empty(),
+            Method::Comparison => true,
+        };
+        if misses_keys {
+            // Copying a key that differs counts as a write.
+            self.verify()?;
+        }
+        let writes = self.progress.writes();
+        self.stale.extend(self.streams.iter().cloned());
+        self.copy_stale()?;
+        self.progress.set_writes(writes);
+        self.copy_compactions()
+    }
+
     /// Copies `keys` by value.
     fn copy(&mut self, keys: &[Key]) -> Result<()> {
         let batch = self.read(keys)?;
-        for (key, record) in keys.iter().zip(&batch.records) {
-            self.store(key, record.as_ref())?;
+        let holders = self.find_elsewhere(keys)?;
+        for ((key, record), holder) in keys.iter().zip(&batch.records).zip(holders) {
+            match holder {
+                Some(holder) => self.note_shared(key, record.is_some(), holder),
+                None => self.store(key, record.as_ref())?,
+            }
         }
         self.destination.flush()?;
         self.advance(batch.after, keys)
@@ -284,8 +265,23 @@ impl Worker {
         Ok(batch)
     }
 
-    fn store(&mut self, key: &Key, record: Option<&Record>) -> Result<()> {
+    /// Handles a key that the other separate shard `holder` has. Its worker copies the key, unless this shard has it too.
+    fn note_shared(&mut self, key: &Key, exists_here: bool, holder: usize) {
         self.stale.remove(key);
+        self.rejected.remove(key);
+        if exists_here {
+            let reason = format!(
+                "both {} and {} have it; delete it on the one that the proxy does not use for it",
+                self.origin.connection.address, self.other_shards[holder].connection.address
+            );
+            self.rejected.insert(key.clone(), reason);
+        }
+    }
+
+    fn store(&mut self, key: &Key, record: Option<&Record>) -> Result<()> {
+        if self.stale.remove(key) && record.is_some() {
+            self.progress.note_write();
+        }
         self.rejected.remove(key);
         // Only replication reports the reads and acknowledgments of consumer groups.
         let is_stream =
@@ -343,12 +339,19 @@ impl Worker {
                     && keys.iter().all(is_current)
                     && self.destination.are_together(&keys)
                 {
+                    if !effect::is_removal(request) {
+                        self.progress.note_write();
+                    }
                     return self.destination.replay(request, keys);
                 }
                 self.invalidate(keys);
             }
             Effect::Modifies(keys) => self.invalidate(keys),
-            Effect::Everything => return Err(self.unreported_command(request)),
+            // The keys that a separate shard has had are unknown.
+            Effect::Flush if self.other_shards.is_empty() => {
+                *self.flushes.entry(db).or_default() += 1
+            }
+            Effect::Flush | Effect::Everything => return Err(self.unreported_command(request)),
             Effect::Unknown => {
                 let query = [&[b"COMMAND".to_vec(), b"GETKEYS".to_vec()], request].concat();
                 let reply = self.origin.connection.try_call(&query)?;
@@ -368,11 +371,15 @@ impl Worker {
     }
 
     fn replays(&self) -> bool {
-        self.is_scanned && self.method() == Method::Replication && self.destination.is_importing
+        // A command has another result on a key that the destination has evicted.
+        let has_all_keys = self.destination.is_importing && !self.options.allow_eviction;
+        self.is_scanned && self.method() == Method::Replication && has_all_keys
     }
 
     fn is_current(&self, key: &Key) -> bool {
-        !self.stale.contains(key) && !self.rejected.contains_key(key)
+        !self.stale.contains(key)
+            && !self.rejected.contains_key(key)
+            && !self.flushes.contains_key(&key.db)
     }
 
     fn invalidate(&mut self, keys: impl IntoIterator<Item = Key>) {

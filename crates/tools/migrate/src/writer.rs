@@ -1,11 +1,13 @@
 //! Writes one origin shard's keys to the primaries of the destination, in pipelines.
 
 use crate::connection::Connection;
-use crate::deployment::{self, Layout};
+use crate::deployment::Layout;
+use crate::effect;
 use crate::error::{Error, Result};
 use crate::reader::Reader;
 use crate::record::{Key, Record};
 use crate::tally::Tally;
+use client::replication::{self, ReplicaRow};
 use client::slots::{SLOTS, Slots};
 use client::{ConnectionConfig, info};
 use keyspace::Slot;
@@ -14,10 +16,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The default of `proto-max-bulk-len`.
-const BULK_BYTES_MAX_DEFAULT: usize = 512 << 20;
-/// Replayed commands can have large replies. Up to this size, their requests fit in the socket buffers, so that sending
-/// them cannot deadlock with a server that waits for its replies to be read.
-const REPLAYED_BYTES_MAX: usize = 64 << 10;
+pub(crate) const BULK_BYTES_MAX_DEFAULT: usize = 512 << 20;
+/// The size of the replayed commands that are sent in one round trip. A server that waits for its replies to be read would
+/// deadlock with this writer, but it does so only beyond 1 MB of them.
+const REPLAYED_BYTES_MAX: usize = 2 << 20;
+/// How many times a command counts if its reply can be large. The 64 KB of such requests fit in the socket buffers.
+const LARGE_REPLY_WEIGHT: usize = 32;
 /// The size of a SELECT request.
 const SELECT_BYTES: usize = 24;
 /// How long the replicas of the destination may take to receive the last writes, in milliseconds.
@@ -60,6 +64,7 @@ pub(crate) struct Writer {
     valkey: Option<Encoder>,
     bulk_bytes_max: usize,
     replayed_bytes: usize,
+    awaits_large_reply: bool,
     outcomes: Vec<Outcome>,
 }
 
@@ -79,6 +84,7 @@ impl Writer {
             valkey: None,
             bulk_bytes_max: usize::MAX,
             replayed_bytes: 0,
+            awaits_large_reply: false,
             outcomes: Vec::new(),
         };
         for (shard, tally) in layout.shards.iter().zip(tallies) {
@@ -141,10 +147,15 @@ impl Writer {
     pub(crate) fn replay(&mut self, request: &[Vec<u8>], keys: Vec<Key>) -> Result<()> {
         let Some(first) = keys.first() else { return Ok(()) };
         let bytes: usize = request.iter().map(|argument| argument.len() + 16).sum();
-        if self.replayed_bytes + bytes > REPLAYED_BYTES_MAX {
+        // Once a large reply may be outstanding, all later requests must fit too.
+        let has_large_reply = !effect::has_short_reply(request);
+        let weight =
+            if has_large_reply || self.awaits_large_reply { LARGE_REPLY_WEIGHT } else { 1 };
+        if self.replayed_bytes + bytes * weight > REPLAYED_BYTES_MAX {
             self.receive_all()?;
         }
-        self.replayed_bytes += bytes;
+        self.awaits_large_reply |= has_large_reply;
+        self.replayed_bytes += bytes * weight;
         self.primary(first)?.write(request, Pending::Replay(keys))
     }
 
@@ -181,6 +192,7 @@ impl Writer {
     pub(crate) fn receive_all(&mut self) -> Result<()> {
         self.flush()?;
         self.replayed_bytes = 0;
+        self.awaits_large_reply = false;
         self.primaries.iter_mut().try_for_each(|primary| primary.receive_all(&mut self.outcomes))
     }
 
@@ -228,7 +240,7 @@ impl Writer {
         for shard in 0..self.shards() {
             let connection = &mut self.reader(shard)?.connection;
             let text = connection.info("replication")?;
-            let online = deployment::replicas(&text).filter(|(_, is_online)| *is_online).count();
+            let online = replication::replicas(&text).filter(ReplicaRow::is_online).count();
             if online == 0 {
                 continue;
             }

@@ -7,6 +7,7 @@
 //! skipped with a reason, and neither passes nor fails.
 
 mod data;
+mod definitions;
 mod pair;
 mod permissions;
 mod probe;

@@ -3,6 +3,7 @@
 //! A rule reports nothing if the system is healthy or the data it needs is unavailable. Applying the proposed fix must
 //! clear the finding.
 
+mod candidates;
 mod cluster;
 mod encryption;
 mod kept_files;
@@ -96,6 +97,7 @@ const RULES: &[Rule] = &[
     |all, found| sentinels::too_few(&lossless::asynchronous(all), found),
     |all, found| sentinels::no_promotable_replica(&lossless::asynchronous(all), found),
     |all, found| sentinels::missing_permissions(&lossless::asynchronous(all), found),
+    |all, found| sentinels::rejected_logins(&lossless::asynchronous(all), found),
     encryption::keys,
     tls::expiry,
     zones::not_redundant,
@@ -124,11 +126,15 @@ const RULES: &[Rule] = &[
     search::indexing_failures,
     settings::unwritable_primary,
     settings::failed_saves,
+    settings::paused_writes,
+    candidates::unusable_disk,
     settings::missing_password,
+    candidates::rejected_login,
     settings::writable_replica,
     settings::import_mode,
     settings::import_exclusive,
-    settings::smaller_replica,
+    candidates::smaller_replica,
+    candidates::replica_without_aof,
     settings::connections,
     migration::opaque_data,
     no_primary::unexplained,

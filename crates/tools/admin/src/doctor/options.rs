@@ -34,15 +34,6 @@ struct CommandLine {
     sample: usize,
     #[command(flatten)]
     login: LoginArgs,
-    /// User name for sentinels, if it differs
-    #[arg(long, value_name = "USER")]
-    sentinel_user: Option<String>,
-    #[arg(long, value_name = "PASSWORD")]
-    #[arg(help = "Password for sentinels, if it differs [env: REDOUBT_SENTINEL_AUTH]")]
-    sentinel_password: Option<String>,
-    /// Read the password for sentinels from FILE
-    #[arg(long, value_name = "FILE")]
-    sentinel_password_file: Option<String>,
 }
 
 /// The addresses to inspect and the output options.
@@ -52,9 +43,6 @@ pub(crate) struct Options {
     pub(crate) json: bool,
     pub(crate) login: Login,
     pub(crate) sample: usize,
-    pub(crate) sentinel_user: Option<String>,
-    pub(crate) sentinel_password: Option<String>,
-    pub(crate) sentinel_password_file: Option<String>,
 }
 
 /// Returns the definition of the command line.
@@ -73,15 +61,7 @@ pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<Options, Error> 
         if line.addresses.is_empty() {
             addresses.push(HostPort::new("127.0.0.1", 6379));
         }
-        Ok(Options {
-            addresses,
-            json: line.json,
-            login,
-            sample: line.sample,
-            sentinel_user: line.sentinel_user,
-            sentinel_password: line.sentinel_password,
-            sentinel_password_file: line.sentinel_password_file,
-        })
+        Ok(Options { addresses, json: line.json, login, sample: line.sample })
     })
 }
 

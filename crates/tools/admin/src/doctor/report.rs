@@ -3,8 +3,8 @@
 use crate::doctor::checks::{Check, Outcome};
 use crate::doctor::coverage;
 use crate::doctor::findings::{CliCommand, Finding, Step};
-use crate::doctor::logins::Logins;
 use crate::doctor::topology::{Server, Topology};
+use client::ConnectionConfig;
 use serde::Serialize;
 use std::fmt::Write;
 
@@ -31,7 +31,7 @@ fn paint(text: &str, style: Style, is_coloured: bool) -> String {
 pub(crate) fn text(
     topology: &Topology,
     findings: &[Finding],
-    logins: &Logins,
+    connector: &ConnectionConfig,
     is_coloured: bool,
 ) -> String {
     let paint = |text: &str, style| paint(text, style, is_coloured);
@@ -52,7 +52,7 @@ pub(crate) fn text(
                 );
                 previous = &step.description;
             }
-            if let Some(command) = command(step, topology, logins) {
+            if let Some(command) = command(step, topology, connector) {
                 let _ = writeln!(out, "  {}", paint(&command, Style::Command));
             }
         }
@@ -91,13 +91,13 @@ fn header(topology: &Topology) -> String {
     out
 }
 
-fn command(step: &Step, topology: &Topology, logins: &Logins) -> Option<String> {
+fn command(step: &Step, topology: &Topology, connector: &ConnectionConfig) -> Option<String> {
     Some(match step.command.as_ref()? {
         CliCommand::To(to, words) if topology.sentinels.iter().any(|it| it.at() == to) => {
-            logins.sentinel_command(to, words)
+            connector.for_sentinels().command(to, words)
         }
-        CliCommand::To(to, words) => logins.servers.command(to, words),
-        CliCommand::Manage(words) => logins.servers.manage(words),
+        CliCommand::To(to, words) => connector.command(to, words),
+        CliCommand::Manage(words) => connector.manage(words),
     })
 }
 
@@ -157,7 +157,11 @@ struct JsonStep<'a> {
 }
 
 /// Formats the JSON report. Each finding lists its steps under `fix` and, for compatibility, under the old key.
-pub(crate) fn json(topology: &Topology, findings: &[Finding], logins: &Logins) -> String {
+pub(crate) fn json(
+    topology: &Topology,
+    findings: &[Finding],
+    connector: &ConnectionConfig,
+) -> String {
     let server = |server: &Server| {
         let role = if server.is_primary() { "primary" } else { "replica" };
         JsonServer { address: server.at().to_string(), role }
@@ -166,7 +170,7 @@ pub(crate) fn json(topology: &Topology, findings: &[Finding], logins: &Logins) -
         let steps = || {
             fix.iter().map(|step| JsonStep {
                 what: &step.description,
-                command: command(step, topology, logins),
+                command: command(step, topology, connector),
             })
         };
         JsonFinding { name, cause, evidence, mend: steps().collect(), fix: steps().collect() }
@@ -187,7 +191,7 @@ pub(crate) fn json(topology: &Topology, findings: &[Finding], logins: &Logins) -
 mod tests {
     use super::*;
     use crate::doctor::topology::tests::{at, group};
-    use client::{ConnectionConfig, Login};
+    use client::Login;
 
     fn finding() -> Finding {
         let fix = vec![
@@ -206,18 +210,20 @@ mod tests {
 
     #[test]
     fn text_shows_cause_evidence_and_command() {
-        let logins = Logins::shared(ConnectionConfig::new(&Login::default()).unwrap());
+        let connector = ConnectionConfig::new(&Login::default()).unwrap();
         let expected = "primary 10.0.0.1:1, replicas 10.0.0.1:2, 10.0.0.1:3\nchecked the status of 3 servers\n\
                         \na \"b\"\n  e\n  # start it\n  # end it\n  redoubt cli -h 10.0.0.1 -p 1 X Y\n  \
                         redoubt cli --cluster fix h:1\n\n1 finding\n";
-        assert_eq!(text(&group(), &[finding()], &logins, false), expected);
-        assert!(text(&group(), &[], &logins, true).ends_with("\x1b[32mno problems found\x1b[0m\n"));
+        assert_eq!(text(&group(), &[finding()], &connector, false), expected);
+        assert!(
+            text(&group(), &[], &connector, true).ends_with("\x1b[32mno problems found\x1b[0m\n")
+        );
     }
 
     #[test]
     fn json_has_the_same_content() {
-        let logins = Logins::shared(ConnectionConfig::new(&Login::default()).unwrap());
-        let report = json(&group(), &[finding()], &logins);
+        let connector = ConnectionConfig::new(&Login::default()).unwrap();
+        let report = json(&group(), &[finding()], &connector);
         let expected = r#""findings":[{"name":"n","cause":"a \"b\"","evidence":["e"],"mend":[{"what":"start it","command":null},{"what":"end it","command":"redoubt cli -h 10.0.0.1 -p 1 X Y"},"#;
         assert!(report.contains(expected), "{report}");
         let (_, steps) = report.split_once(r#""mend":"#).unwrap();

@@ -2,21 +2,18 @@
 //! no further nodes.
 
 use crate::doctor::compare::{self, Depth};
-use crate::doctor::coverage;
-use crate::doctor::logins::Logins;
 use crate::doctor::topology::{
-    FailedNode, FailureCause, MonitoredGroup, Sentinel, Server, Topology,
+    FailedNode, FailureCause, MonitoredGroup, Sentinel, Server, TlsProblem, Topology,
 };
 use crate::doctor::visit::{self, Visit};
+use crate::doctor::{coverage, logins};
 use base::{HostPort, clock};
 use client::member::MemberCache;
-use client::{ConnectionConfig, info};
+use client::{ConnectionConfig, discovery, info};
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-/// The number of addresses at which discovery stops.
-const ADDRESSES_MAX: usize = 4096;
 /// The period over which a primary's write rate is measured.
 const RATE_SPAN: Duration = Duration::from_millis(500);
 /// The time that a switchover gets to complete, and a replica to reconnect, which it tries once per second.
@@ -33,27 +30,30 @@ struct Survey {
 }
 
 /// Queries every node that can be discovered from the addresses in `from`, and checks the replicas.
-pub(crate) fn inspect(logins: &Logins, from: &[HostPort], depth: Depth) -> Topology {
+pub(crate) fn inspect(connector: &ConnectionConfig, from: &[HostPort], depth: Depth) -> Topology {
     let mut survey = Survey { depth, members: MemberCache::default(), unresponsive: Vec::new() };
-    let mut topology = discover(&survey, logins, from);
+    let mut topology = discover(&survey, connector, from);
     // The servers are not queried at one instant, so a switchover can look like a cycle.
-    if !topology.cycles().is_empty() || is_reconnecting(&topology) {
+    if !topology.cycles().is_empty()
+        || is_reconnecting(&topology)
+        || is_reconnecting_sentinel(&topology)
+    {
         thread::sleep(SETTLE_SPAN);
         // A replica that is between two attempts is not listed by its primary.
         let found = topology.servers.iter().map(|server| server.at().clone());
         let found: Vec<HostPort> = found.filter(|at| !from.contains(at)).collect();
         survey.unresponsive =
             topology.failed.into_iter().filter(FailedNode::is_unresponsive).collect();
-        topology = discover(&survey, logins, &[from, &found].concat());
+        topology = discover(&survey, connector, &[from, &found].concat());
     }
     drop_unrelated_groups(&mut topology, from);
-    measure_writes(&logins.servers, &mut topology, depth);
+    measure_writes(connector, &mut topology, depth);
     // The user of the console may not have the permission, and each denial is logged.
-    for server in topology.servers.iter_mut().filter(|_| depth != Depth::Console) {
-        visit::test_sentinel_permissions(&logins.servers, server);
+    if depth != Depth::Console {
+        logins::test(connector, &mut topology);
     }
     topology.checks = coverage::statuses(&topology);
-    topology.checks.extend(compare::replicas(&logins.servers, &topology, depth));
+    topology.checks.extend(compare::replicas(connector, &topology, depth));
     topology
 }
 
@@ -66,36 +66,39 @@ fn is_reconnecting(topology: &Topology) -> bool {
     })
 }
 
-fn discover(survey: &Survey, logins: &Logins, from: &[HostPort]) -> Topology {
+/// Returns whether a sentinel gets no reply from a reachable server, which may only just have started.
+fn is_reconnecting_sentinel(topology: &Topology) -> bool {
+    let groups = topology.sentinels.iter().flat_map(|sentinel| &sentinel.groups);
+    groups.flat_map(|group| &group.silent).any(|(at, _)| topology.server(at).is_some())
+}
+
+fn discover(survey: &Survey, connector: &ConnectionConfig, from: &[HostPort]) -> Topology {
     let mut topology = Topology::default();
-    let mut known: BTreeSet<HostPort> = BTreeSet::new();
-    let mut next: Vec<HostPort> = from.to_vec();
     let mut has_listened = false;
-    let mut logins = logins.clone();
-    while !next.is_empty() && known.len() < ADDRESSES_MAX {
-        known.extend(next.iter().cloned());
-        for visit in visit_all(survey, &logins, &topology, from, &next) {
+    let mut connector = connector.clone();
+    discovery::search(from, |addresses, known| {
+        for visit in visit_all(survey, &connector, &topology, from, addresses) {
             add(&mut topology, visit);
         }
         // A client that can announce a sentinel can already redirect the group.
         let groups = topology.sentinels.iter().flat_map(|sentinel| &sentinel.groups);
-        logins.servers.allow(groups.flat_map(|group| group.sentinels.iter().cloned()));
-        next = listed(&topology, from);
-        next.retain(|address| !known.contains(address));
-        if next.is_empty() && !has_listened && topology.sentinels.is_empty() {
-            has_listened = true;
-            next = listen(&logins.servers, &topology);
-            topology.announced.clone_from(&next);
-            logins.servers.allow(next.iter().cloned());
-            next.retain(|address| !known.contains(address));
+        connector.allow(groups.flat_map(|group| group.sentinels.iter().cloned()));
+        let next = listed(&topology, from);
+        let is_complete = next.iter().all(|address| known.contains(address));
+        if !is_complete || has_listened || !topology.sentinels.is_empty() {
+            return next;
         }
-    }
+        has_listened = true;
+        topology.announced = listen(&connector, &topology);
+        connector.allow(topology.announced.iter().cloned());
+        topology.announced.clone()
+    });
     topology
 }
 
 fn visit_all(
     survey: &Survey,
-    logins: &Logins,
+    connector: &ConnectionConfig,
     topology: &Topology,
     from: &[HostPort],
     addresses: &[HostPort],
@@ -105,22 +108,23 @@ fn visit_all(
             return Visit::FailedNode(failed.clone());
         }
         if topology.has_sentinel(at) {
-            return visit::visit(logins.for_sentinels(), at, &survey.members);
+            return visit::visit(connector.for_sentinels(), at, &survey.members);
         }
-        let first = visit::visit(&logins.servers, at, &survey.members);
-        // Only a starting address can be a sentinel without being known as one.
-        let Some(sentinels) = logins.sentinels.as_ref().filter(|_| from.contains(at)) else {
-            return first;
+        let first = visit::visit(connector, at, &survey.members);
+        let is_rejected = |cause: &FailureCause| {
+            matches!(cause, FailureCause::Rejected(_) | FailureCause::Tls(TlsProblem::Handshake(_)))
         };
-        if matches!(
-            first,
-            Visit::Sentinel(_)
-                | Visit::FailedNode(FailedNode { cause: FailureCause::Rejected(_), .. })
-        ) && let second @ Visit::Sentinel(_) = visit::visit(sentinels, at, &survey.members)
-        {
-            return second;
+        let may_be_sentinel = match &first {
+            Visit::Server(_) => false,
+            Visit::Sentinel(_) => true,
+            Visit::FailedNode(failed) => is_rejected(&failed.cause),
+        };
+        // Only a starting address can be a sentinel without being known as one.
+        let login = connector.own_sentinel_login().filter(|_| from.contains(at));
+        match login.filter(|_| may_be_sentinel).map(|it| visit::visit(it, at, &survey.members)) {
+            Some(second @ Visit::Sentinel(_)) => second,
+            _ => first,
         }
-        first
     };
     let progress = survey.depth.progress("Querying nodes", addresses.len());
     let threads = survey.depth.connections_max();
@@ -159,7 +163,7 @@ fn add_address(addresses: &mut Vec<HostPort>, address: &HostPort) {
 fn listed(topology: &Topology, from: &[HostPort]) -> Vec<HostPort> {
     let mut listed = BTreeSet::new();
     for server in &topology.servers {
-        listed.extend(server.replicas().into_iter().map(|replica| replica.at));
+        listed.extend(server.replicas().into_iter().map(|replica| replica.address));
         listed.extend(server.primary());
         listed.extend(
             server

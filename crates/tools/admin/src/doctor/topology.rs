@@ -2,10 +2,12 @@
 
 use crate::doctor::checks::Check;
 use crate::doctor::info_reply::InfoReply;
+use crate::doctor::logins::RejectedLogins;
 use base::HostPort;
 use client::info;
 use client::lossless::Status;
 use client::member::Member;
+use client::replication::{self, ReplicaRow};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -38,8 +40,7 @@ pub(crate) struct Server {
     pub(crate) sentinels: usize,
     /// The users that they have logged in as.
     pub(crate) sentinel_users: BTreeSet<String>,
-    /// Each of those users with an ACL rule that it lacks for a failover.
-    pub(crate) missing_permissions: Vec<(String, &'static str)>,
+    pub(crate) rejected_logins: RejectedLogins,
     /// Whether a connected client has sent CLIENT IMPORT-SOURCE ON.
     pub(crate) has_import_source: bool,
     /// The write rate of a primary, in bytes per second.
@@ -58,13 +59,6 @@ pub(crate) struct SlowLogEntry {
     pub(crate) time_s: u64,
     /// The address of the client.
     pub(crate) client: String,
-}
-
-/// A replica as reported by its primary.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Replica {
-    pub(crate) at: HostPort,
-    pub(crate) state: String,
 }
 
 /// A reachable sentinel.
@@ -89,6 +83,8 @@ pub(crate) struct MonitoredGroup {
     pub(crate) replicas: Vec<HostPort>,
     /// The other sentinels.
     pub(crate) sentinels: Vec<HostPort>,
+    /// The servers that have not replied to the sentinel for a while, each with that time in milliseconds.
+    pub(crate) silent: Vec<(HostPort, u64)>,
     /// The error from SENTINEL CKQUORUM, if a failover cannot be authorized.
     pub(crate) quorum_error: Option<String>,
 }
@@ -113,6 +109,8 @@ pub(crate) enum FailureCause {
     Busy,
     /// The node returned this error, such as NOAUTH.
     Rejected(String),
+    /// The port is an endpoint; holds the message that names the port of its node.
+    Endpoint(String),
     /// The port accepts connections and closes them without a reply; holds the client's error.
     Dropped(String),
     /// The TLS options do not match the port.
@@ -202,18 +200,18 @@ impl Server {
         self.info.lossless().cloned()
     }
 
-    /// Returns the connected replicas. Entries with port 0 are tools that read the replication stream, and are skipped.
-    pub(crate) fn replicas(&self) -> Vec<Replica> {
-        let rows = self.info.lines().filter_map(|line| line.strip_prefix("slave"));
-        let replica = |row: &str| {
-            let (number, rest) = row.split_once(':')?;
-            number.parse::<usize>().ok()?;
-            let part = |name| client::info::column(rest, name);
-            let port = part("port")?.parse().ok().filter(|port| *port != 0)?;
-            let state = part("state")?.to_owned();
-            Some(Replica { at: HostPort::new(part("ip")?, port), state })
-        };
-        rows.filter_map(replica).collect()
+    /// Returns the connected replicas.
+    pub(crate) fn replicas(&self) -> Vec<ReplicaRow> {
+        replication::replicas(&self.info).collect()
+    }
+
+    /// Returns whether a failover may promote this replica.
+    pub(crate) fn is_promotable(&self) -> bool {
+        if self.is_cluster_node() {
+            self.setting("cluster-replica-no-failover") != "yes"
+        } else {
+            self.text("slave_priority") != "0"
+        }
     }
 }
 
@@ -221,6 +219,13 @@ impl Server {
 fn address(text: &str) -> Option<HostPort> {
     let (host, port) = text.rsplit_once(':')?;
     Some(HostPort::new(host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
+impl MonitoredGroup {
+    /// Returns whether `server` is the primary or a replica of this group.
+    pub(crate) fn lists(&self, server: &Server) -> bool {
+        self.primary.iter().chain(&self.replicas).any(|at| server.addresses.contains(at))
+    }
 }
 
 impl FailedNode {
@@ -382,7 +387,7 @@ pub(crate) mod tests {
     fn replica_list_excludes_stream_readers() {
         let mut server = primary(1, "slave_priority:100", &[2, 3]);
         server.info.push_str("slave2:ip=10.0.0.1,port=0,state=online,offset=1,lag=0\r\n");
-        let found: Vec<_> = server.replicas().into_iter().map(|replica| replica.at).collect();
+        let found: Vec<_> = server.replicas().into_iter().map(|replica| replica.address).collect();
         assert_eq!(found, [at(2), at(3)]);
         assert_eq!(group().replicas_of(&server).len(), 2);
     }

@@ -12,21 +12,15 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 /// The timeout for connecting and for each reply.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of slow log entries to fetch.
 const SLOW_MAX: &str = "128";
 /// The channel on which sentinels announce themselves.
-const HELLO_CHANNEL: &str = "__sentinel__:hello";
+pub(super) const HELLO_CHANNEL: &str = "__sentinel__:hello";
 /// The time to wait for announcements, which each sentinel sends every 2 s.
 const HELLO_MAX_MS: u64 = 3_000;
-/// The commands without which a sentinel completes no failover, each after the ACL rule that permits it.
-const FAILOVER_COMMANDS: [(&str, &[&str]); 5] = [
-    ("+info", &["INFO"]),
-    ("+publish allchannels", &["PUBLISH", HELLO_CHANNEL, ""]),
-    ("+multi", &["MULTI"]),
-    ("+slaveof", &["SLAVEOF", "NO", "ONE"]),
-    ("+exec", &["EXEC"]),
-];
+/// The time without a valid reply after which a sentinel is cut off from a server. It sends PING once per second.
+const SILENCE_MAX_MS: u64 = 2_500;
 
 /// The result of querying an address.
 pub(crate) enum Visit {
@@ -56,7 +50,7 @@ fn query(
     if info::field(&info, "redis_mode") == Some("sentinel") {
         return Ok(Visit::Sentinel(sentinel(client, at, &info)));
     }
-    info::require_node(&info).map_err(FailureCause::Rejected)?;
+    info::require_node(at, &info).map_err(|error| FailureCause::Endpoint(error.to_string()))?;
     let mut server = Server { addresses: vec![at.clone()], info: info.into(), ..Server::default() };
     // If one of these commands is not permitted, only the rules that need it are skipped.
     let mut node = OptionalQueries { client, rejections: Vec::new() };
@@ -135,21 +129,6 @@ fn sentinel_users(clients: &Value) -> BTreeSet<String> {
     clients.as_text().unwrap_or_default().lines().filter_map(user).collect()
 }
 
-/// Tests whether the users of the sentinels may change the role of `server`, without running any of the commands.
-pub(crate) fn test_sentinel_permissions(connector: &ConnectionConfig, server: &mut Server) {
-    for user in &server.sentinel_users {
-        for (rule, command) in FAILOVER_COMMANDS {
-            match connector
-                .query(&server.addresses[0], &[&["ACL", "DRYRUN", user], command].concat())
-            {
-                Ok(reply) if reply.is_status("OK") => {}
-                Ok(_) => server.missing_permissions.push((user.clone(), rule)),
-                Err(error) => return server.rejections.push(format!("ACL DRYRUN failed: {error}")),
-            }
-        }
-    }
-}
-
 /// Returns whether a CLIENT LIST reply has a client with the flag of CLIENT IMPORT-SOURCE.
 fn has_import_source(clients: &Value) -> bool {
     let clients = clients.as_text().unwrap_or_default();
@@ -169,22 +148,30 @@ fn watched(node: &mut OptionalQueries, group: &BTreeMap<String, String>) -> Moni
     let text = |name: &str| group.get(name).cloned().unwrap_or_default();
     let number = |name: &str| text(name).parse().unwrap_or(0);
     let name = text("name");
-    let mut listed = |what: &str| {
+    let mut listed = |what: &str| -> Vec<_> {
         let rows = node.query(&["SENTINEL", what, &name]);
-        rows.as_array().unwrap_or_default().iter().filter_map(|row| address(&fields(row))).collect()
+        rows.as_array().unwrap_or_default().iter().map(fields).collect()
     };
-    let (replicas, sentinels) = (listed("REPLICAS"), listed("SENTINELS"));
+    let replicas = listed("REPLICAS");
+    let sentinels = listed("SENTINELS");
     let quorum = node.client.call(&["SENTINEL", "CKQUORUM", &name]).ok();
     MonitoredGroup {
         primary: address(group),
         flags: text("flags"),
         epoch: number("config-epoch"),
         quorum: number("quorum"),
-        replicas,
-        sentinels,
+        replicas: replicas.iter().filter_map(address).collect(),
+        sentinels: sentinels.iter().filter_map(address).collect(),
+        silent: replicas.iter().chain([group]).filter_map(silence).collect(),
         quorum_error: quorum.and_then(|reply| Some(reply.as_error()?.into_owned())),
         name,
     }
+}
+
+/// Returns the address of a server and the time since its last valid reply to the sentinel, if that is long.
+fn silence(fields: &BTreeMap<String, String>) -> Option<(HostPort, u64)> {
+    let silence_ms = fields.get("last-ok-ping-reply")?.parse().ok()?;
+    address(fields).zip(Some(silence_ms).filter(|ms| *ms > SILENCE_MAX_MS))
 }
 
 fn address(fields: &BTreeMap<String, String>) -> Option<HostPort> {

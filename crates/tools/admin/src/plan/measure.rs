@@ -7,7 +7,7 @@ use crate::plan::options::{Kind, Shape};
 use crate::plan::sizing::Load;
 use base::{HostPort, Millis, clock};
 use client::shard::Shard;
-use client::{ConnectionConfig, Group, Login, info};
+use client::{ConnectionConfig, Group, Login, discovery, info};
 use conf::Settings;
 use engine::data::image::{self, Limits};
 use engine::tiering::COLD_KEY_BYTES;
@@ -108,10 +108,7 @@ pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
     let connector = ConnectionConfig::new(login)?;
     let shards = Shard::discover(&connector, at)?;
     // A sentinel has no data, so measure its primary.
-    let is_sentinel = connector.query(at, &["INFO", "server"]).is_ok_and(|reply| {
-        reply.as_text().is_some_and(|text| info::field(&text, "redis_mode") == Some("sentinel"))
-    });
-    let primary = is_sentinel
+    let primary = discovery::is_sentinel(&connector, at)
         .then(|| Group::find(&connector, at, None))
         .transpose()?
         .map(|group| group.primary);
@@ -140,7 +137,6 @@ fn sample(connector: &ConnectionConfig, node: &HostPort) -> Result<Sample, Strin
         return Err(failed(&error));
     }
     let text = reply.as_text().unwrap_or_default().into_owned();
-    info::require_node(&text).map_err(|error| failed(&error))?;
     Ok((clock::monotonic(), text))
 }
 

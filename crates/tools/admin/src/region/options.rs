@@ -117,5 +117,6 @@ fn endpoint(text: &str, arguments: &LoginArgs) -> Result<Endpoint, Error> {
     let mut login = arguments.login();
     let addresses = text.split(',').map(|word| login.take_address(word));
     let addresses = addresses.collect::<Result<_, _>>().map_err(arguments::invalid)?;
+    login.print_warning();
     Ok(Endpoint { addresses, config: ConnectionConfig::new(&login).map_err(arguments::invalid)? })
 }

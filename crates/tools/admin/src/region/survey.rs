@@ -1,7 +1,7 @@
 //! Discovers the servers of a region, and sends them STANDBY commands in parallel.
 
 use base::{HostPort, NodeId, thread};
-use client::{Client, ConnectionConfig, Group, PARALLEL_MAX};
+use client::{Client, ConnectionConfig, Group, PARALLEL_MAX, discovery};
 use standby::{PEERS_MAX, Report};
 use std::time::Duration;
 
@@ -73,37 +73,36 @@ impl Region {
     pub(crate) fn survey(endpoint: &Endpoint) -> Result<Region, String> {
         let name = endpoint.addresses.first().ok_or("the region has no address")?.clone();
         let mut region = Region { name, servers: Vec::new(), unreachable: Vec::new() };
-        let (mut next, mut seen) = (endpoint.addresses.clone(), Vec::new());
-        while !next.is_empty() {
-            let addresses = std::mem::take(&mut next);
-            seen.extend_from_slice(&addresses);
-            let opened = thread::map("survey", PARALLEL_MAX, &addresses, |address| {
-                Server::open(&endpoint.config, address)
-            });
-            for (address, server) in addresses.into_iter().zip(opened) {
-                match server {
-                    Ok(server) => {
-                        next.extend(server.report.members().cloned());
-                        let node = server.report.identity.node;
-                        if region.servers.iter().all(|one| one.report.identity.node != node) {
-                            region.servers.push(server);
-                        }
-                    }
-                    Err(cause) => match sentinel_primary(endpoint, &address, &cause) {
-                        Some(primary) => next.push(primary),
-                        None => region.unreachable.push((address, cause)),
-                    },
-                }
-            }
-            next.sort();
-            next.dedup();
-            next.retain(|address| !seen.contains(address));
-        }
+        discovery::search(&endpoint.addresses, |addresses, _| region.visit(endpoint, addresses));
         region.drop_removed_nodes();
         match region.unreachable.first().filter(|_| region.servers.is_empty()) {
             Some((address, cause)) => Err(format!("cannot query {address}: {cause}")),
             None => Ok(region),
         }
+    }
+
+    /// Adds the servers at `addresses`, and returns the addresses that they list.
+    fn visit(&mut self, endpoint: &Endpoint, addresses: &[HostPort]) -> Vec<HostPort> {
+        let opened = thread::map("survey", PARALLEL_MAX, addresses, |address| {
+            Server::open(&endpoint.config, address)
+        });
+        let mut listed = Vec::new();
+        for (address, server) in addresses.iter().zip(opened) {
+            match server {
+                Ok(server) => {
+                    listed.extend(server.report.members().cloned());
+                    let node = server.report.identity.node;
+                    if self.servers.iter().all(|one| one.report.identity.node != node) {
+                        self.servers.push(server);
+                    }
+                }
+                Err(cause) => match sentinel_primary(endpoint, address, &cause) {
+                    Some(primary) => listed.push(primary),
+                    None => self.unreachable.push((address.clone(), cause)),
+                },
+            }
+        }
+        listed
     }
 
     /// Drops nodes that have left the cluster. The other region may still store their addresses.
@@ -205,7 +204,8 @@ impl Region {
 
 /// Returns the primary that `address` reports, if the user has given that address and it is a sentinel.
 fn sentinel_primary(endpoint: &Endpoint, address: &HostPort, cause: &str) -> Option<HostPort> {
-    let may_be_sentinel = endpoint.addresses.contains(address) && cause.contains("not a Redoubt");
+    let has_replied = ["not a Redoubt", "NOAUTH", "WRONGPASS"].iter().any(|it| cause.contains(it));
+    let may_be_sentinel = endpoint.addresses.contains(address) && has_replied;
     let group = may_be_sentinel.then(|| Group::find(&endpoint.config, address, None))?.ok()?;
     Some(group.primary).filter(|primary| primary != address)
 }

@@ -102,7 +102,7 @@ impl Subscription {
         }
         Err(Error::Fatal(format!(
             "cannot follow the changes of {}: it permits neither PSYNC nor CLIENT TRACKING, and sends no keyspace \
-             notification for {}. Set notify-keyspace-events to EA on every node",
+             notification for {}. Set notify-keyspace-events to EA on every node, or add --no-follow",
             self.connection.address,
             missing.join(", ")
         )))

@@ -15,6 +15,8 @@ const FOLLOW_PERIOD: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Order {
+    /// Delete the keys that only the destination has. It precedes the copy.
+    Prune,
     Copy,
     Verify,
     Drain(Stage),
@@ -36,12 +38,26 @@ pub(super) struct Progress {
     keys: AtomicU64,
     /// The time up to which the changes have been copied, or 0 during the first scan.
     synced_at_ms: AtomicU64,
+    /// The number of changes that only a client can have made, for an origin that does not count its commands.
+    writes: AtomicU64,
     is_stopped: AtomicBool,
 }
 
 impl Progress {
     pub(super) fn add(&self, keys: usize) {
         self.keys.fetch_add(keys as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_write(&self) {
+        self.writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_writes(&self, writes: u64) {
+        self.writes.store(writes, Ordering::Relaxed);
     }
 
     pub(super) fn note_synced(&self, at: Millis) {
@@ -86,6 +102,11 @@ impl Handle {
         self.progress.keys.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of changes that only a client can have made.
+    pub(crate) fn writes(&self) -> u64 {
+        self.progress.writes()
+    }
+
     /// Returns the time up to which the changes have been copied, once the first scan is complete.
     pub(crate) fn synced_at(&self) -> Option<Millis> {
         Some(Millis(self.progress.synced_at_ms.load(Ordering::Relaxed))).filter(|at| at.0 > 0)
@@ -125,6 +146,7 @@ impl Worker {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
             let result = match order {
+                Order::Prune => self.prune().map(|()| Report::default()),
                 Order::Copy => self.copy_all().map(|()| self.with_rejected(Report::default())),
                 Order::Verify => self.verify(),
                 Order::Drain(stage) => self.drain(stage),

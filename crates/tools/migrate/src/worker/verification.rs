@@ -18,6 +18,8 @@ const NAMED_KEYS_MAX: usize = 1_000;
 pub(crate) struct Report {
     pub(crate) differing: Keys,
     pub(crate) rejected: Keys,
+    /// The number of keys that are missing from a destination that may evict them.
+    pub(crate) evicted: u64,
 }
 
 /// A number of keys, and the first of them with a reason.
@@ -47,6 +49,7 @@ impl Report {
     pub(crate) fn merge(&mut self, other: Report) {
         self.differing.merge(other.differing);
         self.rejected.merge(other.rejected);
+        self.evicted += other.evicted;
     }
 }
 
@@ -62,7 +65,10 @@ impl Worker {
             Ok(())
         };
         self.scan_origin(visit)?;
-        self.scan_extra(visit)?;
+        // With separate shards, such a key may be one whose deletion another worker has yet to copy.
+        if self.other_shards.is_empty() {
+            self.scan_extra(visit)?;
+        }
         self.copy_stale()?;
         Ok(self.with_rejected(report))
     }
@@ -70,11 +76,15 @@ impl Worker {
     /// Compares `keys`, after copying those that are stale. Returns the keys that must be compared again, which are stale.
     fn compare(&mut self, keys: &[Key], report: &mut Report) -> Result<Vec<Key>> {
         let batch = self.read(keys)?;
+        let holders = self.find_elsewhere(keys)?;
         let is_copied: Vec<bool> = keys.iter().map(|key| !self.is_current(key)).collect();
-        for ((key, record), _) in
-            keys.iter().zip(&batch.records).zip(&is_copied).filter(|(_, is)| **is)
-        {
-            self.store(key, record.as_ref())?;
+        for (index, key) in keys.iter().enumerate() {
+            let record = batch.records[index].as_ref();
+            match holders[index] {
+                Some(holder) => self.note_shared(key, record.is_some(), holder),
+                None if is_copied[index] => self.store(key, record)?,
+                None => {}
+            }
         }
         self.settle()?;
         let (copies, now) = (self.destination.read(keys)?, clock::unix());
@@ -84,10 +94,14 @@ impl Worker {
         for (index, key) in keys.iter().enumerate() {
             let difference =
                 record::compare(batch.records[index].as_ref(), copies[index].as_ref(), now);
-            let Some(difference) = difference.filter(|_| !self.rejected.contains_key(key)) else {
+            let is_compared = holders[index].is_none() && !self.rejected.contains_key(key);
+            let Some(difference) = difference.filter(|_| is_compared) else { continue };
+            let has_changed = !self.is_current(key);
+            if difference == Difference::Missing && self.options.allow_eviction && !has_changed {
+                report.evicted += 1;
                 continue;
-            };
-            let has_changed = !self.stale.insert(key.clone());
+            }
+            self.stale.insert(key.clone());
             if !is_copied[index] && (has_changed || self.is_expected(difference)) {
                 changed.push(key.clone());
             } else {
@@ -106,6 +120,7 @@ impl Worker {
         match self.method() {
             Method::Replication => difference == Difference::ModuleValue,
             Method::Tracking | Method::Notifications => difference == Difference::StreamState,
+            Method::Comparison => false,
         }
     }
 

@@ -4,6 +4,7 @@ use crate::facts::Role;
 use base::host_port::parse_port;
 use base::{HostPort, Millis};
 use client::lossless::Status;
+use client::replication::ReplicaRow;
 use client::{group, info};
 use resp::Value;
 use std::collections::BTreeMap;
@@ -125,10 +126,8 @@ impl Observation {
 
 /// Parses the `slaveN` line of a replica that is online into its host and its lag.
 fn replica_lag(line: &str) -> Option<(String, u64)> {
-    let fields = line.strip_prefix("slave")?.split_once(':')?.1;
-    let field = |name: &str| fields.split(',').find_map(|field| field.strip_prefix(name));
-    let lag = field("lag=").filter(|_| field("state=") == Some("online"))?;
-    Some((field("ip=")?.to_owned(), lag.parse().ok()?))
+    let row = ReplicaRow::parse(line).filter(ReplicaRow::is_online)?;
+    Some((row.address.host, row.lag_s?))
 }
 
 /// Parses a `region_peerN` line of INFO into the region and the reason why its link is not up.

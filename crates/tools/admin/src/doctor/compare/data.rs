@@ -5,6 +5,7 @@
 //! the key meanwhile, and the replica has applied every earlier write, the two must be equal. Keys that are about to
 //! expire are exempt, because each server hides them by its own clock.
 
+use super::definitions;
 use super::pair::{CONFIRM_PAUSE, Pair, Position};
 use super::probe::{self, Probe, Reading};
 use super::session::{Request, Session, request};
@@ -54,7 +55,7 @@ pub(super) fn compare(pair: &mut Pair, count: usize) -> Result<Outcome, String> 
     prepare(&mut pair.replica)?;
     let counts = [key_counts(&mut pair.primary)?, key_counts(&mut pair.replica)?];
     let databases: BTreeSet<u64> = counts.iter().flat_map(BTreeMap::keys).copied().collect();
-    let mut tally = Tally::default();
+    let mut tally = Tally { differences: definitions::differences(pair)?, ..Tally::default() };
     for &database in &databases {
         let mut keys = BTreeSet::new();
         for (session, counts) in [&mut pair.primary, &mut pair.replica].into_iter().zip(&counts) {

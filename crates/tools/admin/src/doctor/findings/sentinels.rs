@@ -122,19 +122,50 @@ pub(super) fn no_promotable_replica(topology: &Topology, findings: &mut Vec<Find
 
 /// Reports servers on which the sentinels may not run the commands of a failover. Only a failover would show that.
 pub(super) fn missing_permissions(topology: &Topology, findings: &mut Vec<Finding>) {
-    for server in topology.servers.iter().filter(|it| !it.missing_permissions.is_empty()) {
+    for server in &topology.servers {
+        let missing = &server.rejected_logins.missing_permissions;
+        if missing.is_empty() {
+            continue;
+        }
         let mut finding = Finding {
             name: "sentinel-not-permitted",
             cause: format!("the sentinels cannot change the role of {}", server.at()),
             ..Finding::default()
         };
-        for (user, rule) in &server.missing_permissions {
+        for (user, rule) in missing {
             finding.evidence.push(format!("their user {user} lacks {rule}"));
             let command = format!("ACL SETUSER {} {rule}", client::shell_word(user));
             finding.fix.push(Step::run("grant the permission", server.at(), command));
         }
         finding.fix.push(Step::manual("persist the user with ACL SAVE or CONFIG REWRITE"));
         findings.push(finding);
+    }
+}
+
+/// Reports sentinels that get no valid reply from a reachable server, or would not after they reconnect.
+pub(super) fn rejected_logins(topology: &Topology, findings: &mut Vec<Finding>) {
+    for (sentinel, group) in topology.groups().into_values().flatten() {
+        let silent = group.silent.iter().filter(|(at, _)| topology.server(at).is_some());
+        let mut evidence: Vec<String> = silent
+            .map(|(at, ms)| format!("it has had no valid reply from {at} for {} s", ms / 1_000))
+            .collect();
+        let login = (sentinel.at().clone(), group.name.clone());
+        let rejecting = topology.servers.iter();
+        let rejecting = rejecting.filter(|it| it.rejected_logins.sentinels.contains(&login));
+        evidence.extend(rejecting.map(|it| format!("{} no longer has its auth-pass", it.at())));
+        if evidence.is_empty() {
+            continue;
+        }
+        let name = client::shell_word(&group.name);
+        findings.push(Finding {
+            name: "sentinel-cut-off",
+            cause: format!("sentinel {} cannot log in to every server of {name}", sentinel.at()),
+            evidence,
+            fix: vec![Step::manual(format!(
+                "check its network and its TLS settings, and give it the current login with SENTINEL SET {name} auth-user \
+                 and auth-pass"
+            ))],
+        });
     }
 }
 

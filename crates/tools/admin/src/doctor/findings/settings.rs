@@ -1,11 +1,12 @@
 //! Rules for common configuration mistakes and their consequences.
 
-use super::{Finding, Step, group, memory, set};
+use super::{Finding, Step, group, set};
 use crate::doctor::topology::{Server, Topology};
-use client::bytes;
 
 /// The share of `maxclients` from which a server counts as full.
 const CONNECTIONS_PERCENT: u64 = 90;
+/// The remaining time from which a pause is reported.
+const PAUSE_MS_MIN: u64 = 10_000;
 
 /// Reports primaries that reject all writes because of `min-replicas-to-write`.
 pub(super) fn unwritable_primary(topology: &Topology, findings: &mut Vec<Finding>) {
@@ -147,32 +148,19 @@ pub(super) fn import_exclusive(topology: &Topology, findings: &mut Vec<Finding>)
     }
 }
 
-/// Reports replicas whose `maxmemory` is too low to hold the data after a promotion.
-pub(super) fn smaller_replica(topology: &Topology, findings: &mut Vec<Finding>) {
+/// Reports primaries that delay all writes for longer than a switchover or a cutover would.
+pub(super) fn paused_writes(topology: &Topology, findings: &mut Vec<Finding>) {
     for primary in topology.primaries() {
-        let (used, primary_limit) = (primary.counted_memory(), primary.number("maxmemory"));
-        for replica in topology.replicas_of(primary) {
-            let limit = replica.number("maxmemory");
-            // A full primary is briefly above its own limit, so usage alone does not make a replica smaller.
-            if limit == 0 || limit >= used || (1..=limit).contains(&primary_limit) {
-                continue;
-            }
-            let required = memory::proposed_limit(primary).to_string();
-            findings.push(Finding {
-                name: "smaller-replica",
-                cause: format!(
-                    "{} has too little memory to replace {}",
-                    replica.at(),
-                    primary.at()
-                ),
-                evidence: vec![format!(
-                    "its maxmemory is {}, and the primary uses {}",
-                    bytes(limit),
-                    bytes(used)
-                )],
-                fix: set("match the primary's limit", [replica], "maxmemory", &required),
-            });
+        let remaining_ms = primary.number("paused_timeout_milliseconds");
+        if primary.text("paused_reason") != "client_pause" || remaining_ms < PAUSE_MS_MIN {
+            continue;
         }
+        findings.push(Finding {
+            name: "writes-paused",
+            cause: format!("{} delays all writes", primary.at()),
+            evidence: vec![format!("CLIENT PAUSE lasts for another {} s", remaining_ms / 1_000)],
+            fix: vec![Step::run("unless it is intended, end it", primary.at(), "CLIENT UNPAUSE")],
+        });
     }
 }
 
@@ -201,7 +189,7 @@ pub(super) fn connections(topology: &Topology, findings: &mut Vec<Finding>) {
 mod tests {
     use super::super::tests::{found, names, words};
     use super::*;
-    use crate::doctor::topology::tests::{group, primary};
+    use crate::doctor::topology::tests::group;
 
     fn with(index: usize, settings: &[(&str, &str)], fields: &str) -> Topology {
         let mut topology = group();
@@ -249,13 +237,9 @@ mod tests {
                 "2: CONFIG SET masterauth \"$REDISCLI_AUTH\"",
             ),
             (
-                smaller_replica,
-                {
-                    let mut topology = with(1, &[], "maxmemory:50");
-                    topology.servers[0] = primary(1, "maxmemory:100\r\nused_memory:60", &[2, 3]);
-                    topology
-                },
-                "2: CONFIG SET maxmemory 100",
+                paused_writes,
+                with(0, &[], "paused_reason:client_pause\r\npaused_timeout_milliseconds:60000"),
+                "1: CLIENT UNPAUSE",
             ),
         ];
         for (rule, topology, expected) in all {

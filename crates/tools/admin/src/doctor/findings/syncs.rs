@@ -1,8 +1,9 @@
 //! Replication rules: repeated full syncs and broken links.
 
 use super::{Finding, Step, group, set};
-use crate::doctor::topology::{Replica, Server, Topology};
+use crate::doctor::topology::{Server, Topology};
 use client::bytes;
+use client::replication::ReplicaRow;
 
 /// The number of failed syncs that indicates a persistent problem.
 const FAILED_MIN: u64 = 2;
@@ -101,8 +102,8 @@ pub(super) fn endless(topology: &Topology, findings: &mut Vec<Finding>) {
 
 /// Describes the replicas that are in a full sync, if there are any.
 fn being_synced(primary: &Server) -> Option<String> {
-    let waiting = primary.replicas().into_iter().filter(|replica| replica.state != "online");
-    let waiting: Vec<String> = waiting.map(|replica| replica.at.to_string()).collect();
+    let waiting = primary.replicas().into_iter().filter(|replica| !replica.is_online());
+    let waiting: Vec<String> = waiting.map(|replica| replica.address.to_string()).collect();
     (!waiting.is_empty()).then(|| format!("full sync in progress: {}", waiting.join(", ")))
 }
 
@@ -125,7 +126,8 @@ pub(super) fn broken_link(topology: &Topology, findings: &mut Vec<Finding>) {
         }];
         let error = server.text("master_link_last_error");
         evidence.extend((!error.is_empty()).then(|| format!("the last error: {error}")));
-        let is_waiting = |it: &Replica| server.addresses.contains(&it.at) && it.state != "online";
+        let is_waiting =
+            |it: &ReplicaRow| server.addresses.contains(&it.address) && !it.is_online();
         let (at, of) = (server.at(), primary.at());
         if server.number("master_sync_in_progress") == 1
             || primary.replicas().iter().any(is_waiting)

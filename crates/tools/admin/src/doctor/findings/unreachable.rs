@@ -19,6 +19,8 @@ pub(super) fn failed_nodes(topology: &Topology, findings: &mut Vec<Finding>) {
             .find(|member| member.host == failed.at.host && member.port == failed.at.port);
         if let FailureCause::Rejected(reply) = &failed.cause {
             closed(topology, failed, reply, &mut finding);
+        } else if let FailureCause::Endpoint(_) = failed.cause {
+            endpoint(failed, &mut finding);
         } else if let FailureCause::Dropped(_) = failed.cause {
             dropped(failed, &mut finding);
         } else if failed.cause == FailureCause::Busy {
@@ -64,6 +66,7 @@ fn evidence(cause: &FailureCause) -> Option<String> {
         FailureCause::Dropped(error) => {
             format!("the port is open, but the request failed: {error}")
         }
+        FailureCause::Endpoint(text) => text.clone(),
         FailureCause::Tls(_) => return None,
     })
 }
@@ -115,6 +118,12 @@ fn dropped(failed: &FailedNode, finding: &mut Finding) {
             "if the address is a proxy or a forwarded port, check that its server is running",
         ),
     ];
+}
+
+fn endpoint(failed: &FailedNode, finding: &mut Finding) {
+    finding.name = "no-access";
+    finding.cause = format!("{} is not the port of a node", failed.at);
+    finding.fix.push(Step::manual("run doctor with the normal port of any node"));
 }
 
 fn closed(topology: &Topology, failed: &FailedNode, reply: &str, finding: &mut Finding) {
