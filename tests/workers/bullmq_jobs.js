@@ -29,7 +29,7 @@ function work() {
 async function produce() {
   const queue = new Queue('jobs', { connection });
   queue.on('error', (error) => console.error(error));
-  for (let number = 1; ; number += 1) {
+  for (let number = Number(process.env.FIRST_JOB); ; number += 1) {
     try {
       await queue.add('complete', { number }, { removeOnComplete: true });
       record('accepted', number);

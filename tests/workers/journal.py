@@ -27,12 +27,12 @@ def last_completed() -> int:
 
 
 def produce(enqueue: Callable[[int], object], interval_s: float, backlog_max: int) -> None:
-    """Enqueues the jobs 1, 2, 3, ... until the process is killed.
+    """Enqueues the jobs from FIRST_JOB on, until the process is killed.
 
     A worker that falls behind never blocks, so the producer stays at most `backlog_max` jobs ahead of it.
     """
     accepted: deque[int] = deque(maxlen=backlog_max)
-    for number in count(1):
+    for number in count(int(os.environ["FIRST_JOB"])):
         while len(accepted) == backlog_max and last_completed() < accepted[0]:
             time.sleep(interval_s)
         try:

@@ -103,6 +103,7 @@ pub const LONG: &[Suite] = &[
     suite("kills-mixed", "drill --mixed --runs 50 --program SERVER"),
     suite("switchovers", "drill --switchovers 400 --program SERVER"),
     suite("workers", "workers --program SERVER"),
+    suite("workers-migration", "workers --migration --program SERVER"),
     suite("workers-lossless", "workers --lossless --switchovers 4 --program SERVER"),
     suite("endpoint", "endpoint --program SERVER"),
     suite("endpoint-resp2", "endpoint --only redis-py --protocol 2 --program SERVER"),
@@ -135,6 +136,7 @@ pub const LONG: &[Suite] = &[
     suite("cluster-rejections", "cluster-drill --rejections 40 --program SERVER"),
     suite("cluster-stress", "cluster-drill --stress 600 --program SERVER"),
     suite("cluster-manager", "interop --only cluster-manager-lines --program SERVER"),
+    suite("doctor-predictions", "interop --only doctor-predicts-failovers --program SERVER"),
     suite("cluster-traps", "interop --only traps-of-clusters --program SERVER"),
     suite(
         "kubernetes-manifests",

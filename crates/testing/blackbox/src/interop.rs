@@ -110,6 +110,7 @@ const WITH_REDIS8: &[(&str, CaseFn)] = &[
     ("types-move-to-redoubt-and-back", types::there_and_back),
     ("migrate-sentinel-group", types::migrations::sentinel_group),
     ("migrate-with-blocked-workers", types::migrations::harm::blocked_workers),
+    ("migrate-a-full-cache", types::migrations::sources::full_cache),
     ("migrate-managed-cluster", types::migrations::managed_cluster),
     ("replies-of-the-endpoint", differential::short_endpoint),
     ("syncslots-with-redis8", types::syncslots::there_and_back),
@@ -160,6 +161,7 @@ const FOR_ALL: &[(&str, CaseFn)] = &[
 const BY_NAME: &[(&str, CaseFn)] = &[
     ("cluster-manager-lines", cluster::lines),
     ("traps-of-clusters", pitfalls::all),
+    ("doctor-predicts-failovers", doctor::predictions::agree_with_failovers),
     ("differences-among-a-million-keys", types::migrations::guards::differences_among_a_million),
 ];
 
@@ -185,6 +187,10 @@ const FOR_UP: &[(&str, CaseFn)] = &[
     ("migrate-evicts-nothing", types::migrations::harm::cache),
     ("migrate-retains-early-writes", types::migrations::harm::early_clients),
     ("migrate-retains-users", types::migrations::harm::users),
+    ("migrate-separate-shards", types::migrations::sources::separate_shards),
+    ("migrate-without-a-feed", types::migrations::sources::without_a_feed),
+    ("migrate-without-statistics", types::migrations::sources::without_statistics),
+    ("migrate-a-flushed-database", types::migrations::sources::flushed_database),
     ("types-survive-a-failover", types::failover),
     ("types-survive-resharding", types::resharding::under_writes),
 ];

@@ -11,7 +11,7 @@ use harness::failure::{During, Failure, Outcome, ensure};
 use harness::image::LINKS;
 use harness::process::Process;
 use harness::verdicts::Verdicts;
-use harness::{build, parallel, run, setup, workspace};
+use harness::{build, certificates, parallel, run, setup, workspace};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -25,6 +25,8 @@ const NAMESPACES: [&str; 5] = ["--net", "--pid", "--fork", "--kill-child", "--mo
 const INIT: &str = r#"ip link set lo up && "$@"; exit $?"#;
 /// The number of pages that run concurrently.
 const CONCURRENCY: usize = 2;
+/// The pages whose examples run a second time, with a password and TLS.
+const SECURED_PAGES: [&str; 2] = ["docs/operate/recovery.md", "docs/start/migrate.md"];
 /// The timeout for one page.
 const PAGE_MS: u64 = 300_000;
 
@@ -64,8 +66,15 @@ pub fn task(arguments: Arguments) -> Outcome {
     };
     let links = link_programs(&program)?;
     let mut verdicts = Verdicts::default();
-    let work = |page: PathBuf| (workspace::name_of(&page), run_page(&page, &links));
-    parallel::run(pages, CONCURRENCY, work, |(name, outcome)| {
+    let is_secured = |page: &&PathBuf| SECURED_PAGES.contains(&&*workspace::name_of(page));
+    let secured = pages.iter().filter(is_secured).map(|page| (page, true));
+    let runs = pages.iter().map(|page| (page, false)).chain(secured).collect();
+    let work = |(page, is_secured): (&PathBuf, bool)| {
+        let name = workspace::name_of(page) + if is_secured { "-with-tls" } else { "" };
+        let outcome = run_page(page, &name, &links, is_secured);
+        (name, outcome)
+    };
+    parallel::run(runs, CONCURRENCY, work, |(name, outcome)| {
         verdicts.outcome(&format!("manual: {name}"), outcome);
     });
     verdicts.finish()
@@ -106,13 +115,23 @@ fn link_programs(program: &Path) -> Outcome<PathBuf> {
 }
 
 /// Runs the examples of `page` in new namespaces, with `links` first on the `PATH`.
-fn run_page(page: &Path, links: &Path) -> Outcome {
-    let directory = workspace::scratch(&format!("manual/{}", workspace::name_of(page)))?;
+fn run_page(page: &Path, name: &str, links: &Path, is_secured: bool) -> Outcome {
+    let directory = workspace::scratch(&format!("manual/{name}"))?;
     let (home, log) = (directory.join("home"), directory.join("log"));
     fs::create_dir(&home)?;
     let inherited = env::var_os("PATH").unwrap_or_default();
-    let path = env::join_paths(iter::once(links.to_owned()).chain(env::split_paths(&inherited)))?;
+    let mut directories: Vec<PathBuf> =
+        iter::once(links.to_owned()).chain(env::split_paths(&inherited)).collect();
     let mut command = Command::new("unshare");
+    if is_secured {
+        certificates::certify(&directory)?;
+        for program in ["redoubt", "redis-server", "redis-cli"] {
+            symlink(workspace::root().join("tests/manual/secured.sh"), directory.join(program))?;
+        }
+        command.env("CERTIFICATES", &directory).env("REAL_PATH", env::join_paths(&directories)?);
+        directories.insert(0, directory.clone());
+    }
+    let path = env::join_paths(directories)?;
     command.args(NAMESPACES).args(["bash", "-c", INIT, "init"]);
     command.arg(env::current_exe()?).args(["manual", INSIDE]).arg(page);
     // FAKETTY makes redis-cli format replies as it does on a terminal.

@@ -4,9 +4,11 @@
 //! `READONLY`. The switchovers alternate between SENTINEL FAILOVER and FAILOVER. After each, every queue has to complete
 //! a new job, so that its worker is connected to the primary when the next one starts.
 //!
-//! With `--lossless`, the disks of both replicas stall for 5 s instead of the rolling restart.
+//! With `--lossless`, the disks of both replicas stall for 5 s instead of the rolling restart. With `--migration`, the queues
+//! [move from Redis to Redoubt and back](migration) instead.
 
 mod application;
+mod migration;
 
 use application::{Application, Framework};
 use base::clock;
@@ -40,6 +42,9 @@ pub struct Arguments {
     /// Run the group in lossless mode, and stall the disks of its replicas instead of restarting it
     #[arg(long = "lossless")]
     is_lossless: bool,
+    /// Migrate the queues from Redis to Redoubt and back instead
+    #[arg(long = "migration", conflicts_with = "is_lossless")]
+    is_migration: bool,
 }
 
 /// Runs the task from the command line.
@@ -47,9 +52,13 @@ pub struct Arguments {
 /// # Errors
 /// Returns an error if an argument is invalid or a check fails.
 pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { binary, switchovers, is_lossless } = arguments;
+    let Arguments { binary, switchovers, is_lossless, is_migration } = arguments;
     let mut verdicts = Verdicts::default();
-    run(&binary.resolve()?, switchovers, is_lossless, &mut verdicts)?;
+    if is_migration {
+        migration::run(&binary.resolve()?, &mut verdicts);
+    } else {
+        run(&binary.resolve()?, switchovers, is_lossless, &mut verdicts)?;
+    }
     verdicts.finish()
 }
 

@@ -1,6 +1,8 @@
 //! Tests `redoubt doctor` on live servers: each case causes a problem, which `doctor` must report and its suggested
 //! commands must fix.
 
+pub mod predictions;
+
 use super::CaseContext;
 use harness::deployment::{Deployment, NODES, Options};
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -80,19 +82,25 @@ struct Finding {
 struct Doctor<'s> {
     program: &'s Program,
     directory: PathBuf,
+    /// The password of the servers and sentinels.
+    password: Option<&'s str>,
 }
 
 impl<'s> Doctor<'s> {
     /// Links `redoubt` into the case's directory, where the suggested commands can find it.
     fn new(context: &'s CaseContext) -> Outcome<Doctor<'s>> {
         symlink(context.redoubt.command().get_program(), context.directory.join("redoubt"))?;
-        Ok(Doctor { program: &context.redoubt, directory: context.directory.clone() })
+        Ok(Doctor {
+            program: &context.redoubt,
+            directory: context.directory.clone(),
+            password: None,
+        })
     }
 
     /// Runs `doctor` on `ports` and returns its findings.
     fn diagnose(&self, ports: &[u16]) -> Outcome<Vec<Finding>> {
         let mut command = self.program.command();
-        command.args(["doctor", "--json"]);
+        command.args(["doctor", "--json"]).envs(self.password.map(|it| ("REDISCLI_AUTH", it)));
         command.args(ports.iter().map(|port| format!("127.0.0.1:{port}")));
         let output = command.stdin(Stdio::null()).output()?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -77,6 +77,16 @@ impl Framework {
 impl Application {
     /// Starts the worker and the producer, with a directory of their own in `scratch`.
     pub fn start(framework: Framework, group: &Deployment, scratch: &Path) -> Outcome<Application> {
+        Application::start_at(framework, group, scratch, 1)
+    }
+
+    /// Like [`Application::start`], for a version whose jobs are numbered from `first_job`. All versions share the journal.
+    pub fn start_at(
+        framework: Framework,
+        group: &Deployment,
+        scratch: &Path,
+        first_job: u64,
+    ) -> Outcome<Application> {
         let (interpreter, [worker, producer]) = framework.install()?;
         let journal = scratch.join(framework.name().to_lowercase());
         fs::create_dir_all(&journal)?;
@@ -84,6 +94,7 @@ impl Application {
             let mut command = Command::new(&interpreter);
             command.args(arguments.split(' ')).current_dir(workers::programs());
             command.env("SENTINELS", group.sentinels()).env("JOURNAL", &journal);
+            command.env("FIRST_JOB", first_job.to_string());
             Process::start(command, &journal.join(log))
         };
         let (worker, producer) = (start(worker, "worker.log")?, start(producer, "producer.log")?);
@@ -99,12 +110,20 @@ impl Application {
         })
     }
 
+    /// Waits until the target of a migration has refused the application.
+    pub fn await_refusal(&mut self) -> Outcome {
+        self.await_worker("a refusal", PROGRESS_MS, |application| {
+            let logs = ["errors", "worker.log", "producer.log"];
+            logs.iter().any(|name| application.read(name).contains("A migration is filling"))
+        })
+    }
+
     pub fn stop_producer(&mut self) {
         self.producer.kill();
     }
 
-    /// Waits for all enqueued jobs, and checks the errors that the application has seen. The producer is stopped.
-    pub fn finish(mut self) -> Outcome {
+    /// Waits for all enqueued jobs. The producer is stopped.
+    pub fn await_all_jobs(&mut self) -> Outcome {
         let accepted = self.jobs("accepted");
         let drained = self.await_worker("the remaining jobs", DRAIN_MS, |application| {
             accepted.is_subset(&application.jobs("completed"))
@@ -119,7 +138,12 @@ impl Application {
             self.read("completed").lines().count().saturating_sub(completed.len()),
             self.read("errors").lines().count(),
         );
-        drained.during(|| format!("jobs {lost:?} have not run"))?;
+        drained.during(|| format!("jobs {lost:?} have not run"))
+    }
+
+    /// Like [`Application::await_all_jobs`], and checks the errors that the application has seen.
+    pub fn finish(mut self) -> Outcome {
+        self.await_all_jobs()?;
         ["errors", "worker.log", "producer.log"].into_iter().try_for_each(|name| {
             let text = self.read(name);
             let error = FORBIDDEN_ERRORS.iter().find(|error| text.contains(**error));

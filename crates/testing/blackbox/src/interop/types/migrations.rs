@@ -6,6 +6,7 @@
 pub mod guards;
 pub mod harm;
 mod sides;
+pub mod sources;
 mod tool;
 mod traffic;
 
