@@ -1,7 +1,8 @@
 //! The open connections of a listener, and the policy for closing them.
 //!
 //! A connection is either being handled or waiting for its client: for a TLS handshake, for a request, or for the
-//! client to read a response. Only a complete request restarts the waiting time, so trickling bytes does not extend it.
+//! client to read a response. Only a complete request, or a part of a response, restarts the waiting time, so trickling
+//! bytes does not extend it.
 //! At the connection limit, the connection that has waited longest is closed in favor of the new one.
 
 use base::{Millis, clock};

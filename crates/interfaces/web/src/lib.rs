@@ -7,11 +7,13 @@
 //! number of connections and threads and the size of a request head are limited; request bodies are ignored.
 
 mod connections;
+mod parts;
 mod request;
 mod response;
 mod server;
 mod stream;
 
+pub use parts::Parts;
 pub use request::Request;
 pub use response::Response;
 pub use server::{Encrypt, listen, serve};

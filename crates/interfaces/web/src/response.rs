@@ -1,23 +1,26 @@
 //! HTTP responses, their common headers and their compression.
 
+use crate::connections::Activity;
+use crate::parts::{Parts, PartsBody};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use http_body_util::Full;
+use http_body_util::{Either, Full};
 use hyper::HeaderMap;
 use hyper::body::Bytes;
 use hyper::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use std::io::{self, Write};
+use std::sync::Arc;
 
 /// Smaller bodies fit in one packet and are not compressed.
 const GZIP_BYTES_MIN: usize = 1024;
 
 /// A response in the form that `hyper` sends.
-pub(crate) type Encoded = hyper::Response<Full<Bytes>>;
+pub(crate) type Encoded = hyper::Response<Either<Full<Bytes>, PartsBody>>;
 
 /// The response of a handler.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Response {
     /// The status code, such as 200.
     pub status: u16,
@@ -27,12 +30,19 @@ pub struct Response {
     pub headers: Vec<(&'static str, String)>,
     /// The uncompressed body.
     pub body: String,
+    /// The parts that are sent instead of `body`, without compression.
+    parts: Option<Parts>,
 }
 
 impl Response {
     /// Returns a successful response with the content type `kind`.
     pub fn page(kind: &'static str, body: impl Into<String>) -> Response {
-        Response { status: 200, kind, headers: Vec::new(), body: body.into() }
+        Response { status: 200, kind, headers: Vec::new(), body: body.into(), parts: None }
+    }
+
+    /// Returns a successful response whose body is produced while the client reads it.
+    pub fn parts(kind: &'static str, parts: Parts) -> Response {
+        Response { parts: Some(parts), ..Response::page(kind, "") }
     }
 
     /// Returns a response with one line of plain text.
@@ -53,7 +63,11 @@ impl Response {
     }
 
     /// Adds the common headers, and compresses the body if the request's headers allow it.
-    pub(crate) fn encode(self, request: &HeaderMap) -> io::Result<Encoded> {
+    pub(crate) fn encode(
+        self,
+        request: &HeaderMap,
+        activity: Arc<Activity>,
+    ) -> io::Result<Encoded> {
         let mut builder = hyper::Response::builder()
             .status(self.status)
             .header(CONTENT_TYPE, self.kind)
@@ -63,6 +77,11 @@ impl Response {
         for (name, value) in self.headers {
             builder = builder.header(name, value);
         }
+        if let Some(parts) = self.parts {
+            return builder
+                .body(Either::Right(parts.into_body(activity)))
+                .map_err(io::Error::other);
+        }
         let mut body = self.body.into_bytes();
         if body.len() >= GZIP_BYTES_MIN && accepts_gzip(request) {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
@@ -70,7 +89,7 @@ impl Response {
             body = encoder.finish()?;
             builder = builder.header(CONTENT_ENCODING, "gzip");
         }
-        builder.body(body.into()).map_err(io::Error::other)
+        builder.body(Either::Left(body.into())).map_err(io::Error::other)
     }
 }
 

@@ -123,6 +123,7 @@ impl Connection {
 
     async fn respond(&self, head: Parts) -> io::Result<Encoded> {
         let (handler, peer) = (Arc::clone(&self.handler), self.peer);
+        let activity = Arc::clone(&self.activity);
         self.activity.start_handling();
         let response = task::spawn_blocking(move || {
             let response = match head.method {
@@ -130,7 +131,7 @@ impl Connection {
                 _ => Response::text(405, "Method Not Allowed")
                     .with_header("Allow", "GET, HEAD, POST"),
             };
-            response.encode(&head.headers)
+            response.encode(&head.headers, activity)
         })
         .await;
         self.activity.start_waiting();

@@ -2,13 +2,13 @@
 
 use crate::connections::CONNECTIONS_MAX;
 use crate::server::HEAD_BYTES_MAX;
-use crate::{Encrypt, Request, Response, listen, serve};
+use crate::{Encrypt, Parts, Request, Response, listen, serve};
 use flate2::read::GzDecoder;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Barrier};
+use std::sync::{Arc, Barrier, mpsc};
 use std::time::Duration;
 use transport::Socket;
 use transport::tls::authority::{Authority, Lifetime};
@@ -118,6 +118,43 @@ fn the_body_is_compressed_if_the_client_accepts_gzip() {
         }
         assert_eq!(body, [b'x'; 5000]);
     }
+}
+
+#[test]
+fn a_body_in_parts_has_its_last_chunk_only_if_all_parts_succeed() {
+    let address = start_with(None, |request| {
+        let last =
+            if request.path == "/fails" { Err(io::Error::other("")) } else { Ok(vec![b'b']) };
+        let source = [Ok(vec![b'a']), Ok(Vec::new()), last].into_iter();
+        let len = request.parameter(&["len"]).map(|len| len.parse().unwrap());
+        Response::parts("text/plain", Parts::new(source, len))
+    });
+    let get = |target: &str| {
+        read_to_end(send(address, format!("GET {target} HTTP/1.1\r\nConnection: close\r\n\r\n")))
+    };
+    assert!(get("/").ends_with("\r\n\r\n1\r\na\r\n1\r\nb\r\n0\r\n\r\n"));
+    assert!(!get("/fails").ends_with("\r\n0\r\n\r\n"));
+    let sized = get("/?len=2");
+    assert!(sized.contains("Content-Length: 2\r\n") && sized.ends_with("\r\n\r\nab"), "{sized}");
+}
+
+#[test]
+fn an_endless_body_is_produced_on_demand_and_dropped_with_its_client() {
+    let (sender, receiver) = mpsc::channel();
+    let address = start_with(None, move |_| {
+        let (alive, dropped) = mpsc::channel::<()>();
+        sender.send(dropped).unwrap();
+        let source = std::iter::repeat_with(move || {
+            let _alive = &alive;
+            Ok(vec![b'x'; 1 << 16])
+        });
+        Response::parts("text/plain", Parts::new(source, None))
+    });
+    let mut stream = send(address, "GET / HTTP/1.1\r\n\r\n");
+    stream.read_exact(&mut vec![0; LARGE_BYTES]).unwrap();
+    drop(stream);
+    let result = receiver.recv().unwrap().recv_timeout(Duration::from_secs(30));
+    assert_eq!(result, Err(mpsc::RecvTimeoutError::Disconnected));
 }
 
 #[test]
