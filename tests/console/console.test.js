@@ -1,7 +1,7 @@
 // Browser tests of the console, run by `cargo xtask console`. PROGRAM is the server, CHROMIUM the browser, PORTS a
 // list of free ports, and SCRATCH a directory that also receives the screenshots.
 const assert = require("node:assert/strict");
-const { execFile, spawn } = require("node:child_process");
+const { execFile, execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
 const fs = require("node:fs");
 const path = require("node:path");
@@ -48,7 +48,7 @@ async function open(context, node, view = "", user = null) {
   page.setDefaultTimeout(TIMEOUT_MS);
   page.on("pageerror", error => problems.push(error.message));
   page.on("console", message => message.text().includes("Content Security Policy") && problems.push(message.text()));
-  page.on("request", request => request.url().startsWith(node.url) || problems.push(request.url()));
+  page.on("request", request => request.url().replace(/^blob:/, "").startsWith(node.url) || problems.push(request.url()));
   context.after(async () => { await page.close(); assert.deepEqual(problems, []) });
   await page.goto(node.url + "#" + view);
   return page;
@@ -60,6 +60,25 @@ async function find(page, name) {
 }
 
 const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+
+// Downloads the value that is open, and returns the name and the contents of the file.
+async function download(page) {
+  const [file] = await Promise.all([page.waitForEvent("download"), page.click("#download")]);
+  return { name: file.suggestedFilename(), bytes: fs.readFileSync(await file.path()) };
+}
+
+// Checks that the element is entirely visible on a phone and on a laptop, without scrolling the page or a list.
+async function assertOnScreen(page, selector, hasText) {
+  for (const [width, height] of [[390, 700], [1280, 600]]) {
+    await page.setViewportSize({ width, height });
+    const isOnScreen = await page.evaluate(([selector, hasText]) => {
+      scrollTo(0, 0);
+      const element = [...document.querySelectorAll(selector)].find(element => element.textContent.includes(hasText));
+      return element.getBoundingClientRect().bottom <= Math.min(innerHeight, element.parentElement.getBoundingClientRect().bottom);
+    }, [selector, hasText]);
+    assert.ok(isOnScreen, `${hasText} at ${width} x ${height}`);
+  }
+}
 
 async function screenshots(page, name) {
   for (const width of [390, 1440]) {
@@ -103,6 +122,7 @@ test("a group: the page follows a failover, has history, and turns red on NOREPL
   await shows(page, "#state.warn", /the backup is \d+ d behind/);
   await first.kill();
   await shows(page, "#events", "is the new primary, replacing " + first.address);
+  await assertOnScreen(page, "#events li", "");
   await shows(page, ".node.gone", first.address);
   await shows(page, "#findings", first.address);
   const name = await page.locator(".node.primary h3").first().textContent(), primary = others.find(node => node.address === name);
@@ -161,6 +181,10 @@ async function findsKeysOnAllShards(context, page, nodes, ids) {
   }
   await find(page, HOSTILE);
   await shows(page, "#key-list", `The key ${HOSTILE} does not exist`);
+  await page.click("#measure");
+  await shows(page, "#largest-basis", "Scanned all 7 keys.");
+  await page.locator("#largest button").first().click();
+  assert.equal(String((await download(page)).bytes), HOSTILE);
   await page.click("#estimate");
   await shows(page, "#prefixes tr", /^app:3/);
   await page.getByRole("button", { name: "Prefixes in app:" }).click();
@@ -177,6 +201,9 @@ async function findsKeysOnAllShards(context, page, nodes, ids) {
   await shows(restricted, "#key-list", "app:eu:{a}");
   await restricted.click("#estimate");
   await shows(restricted, "#prefixes tr", /^app:3/);
+  await restricted.click("#measure");
+  await shows(restricted, "#largest-basis", "Scanned all");
+  assert.equal(await restricted.locator("#largest button").count(), 3);
   assert.doesNotMatch(await restricted.content(), /secret/);
   for (const [name, expected] of [["secret:{a}", "NOPERM"], ["app:eu:{a}", "string"], ["missing:{a}", "NOPERM"]]) {
     await find(restricted, name);
@@ -191,6 +218,7 @@ async function findsKeysOnAllShards(context, page, nodes, ids) {
   await find(page, "app:eu:{a}");
   await shows(page, "#value", "third");
   await shows(page, "#value-facts", "on " + nodes[3].address);
+  assert.equal(String((await download(page)).bytes), "third");
 }
 
 // The fourth node is the primary of the first shard, and the first node is its replica.
@@ -226,6 +254,57 @@ test("without sentinels, the timeline survives a reload", async context => {
   await shows(page, "#events", "replica → down");
   await page.reload();
   await shows(page, "#events", "replica → down");
+  const findings = Array.from({ length: 30 }, (_, at) => ({ name: "finding-" + at, cause: "cause " + at, evidence: [], fix: [] }));
+  await page.route(/\/findings/, route => route.fulfill({ json: { findings } }));
+  await page.reload();
+  await shows(page, "#findings", "cause 29");
+  await assertOnScreen(page, "#events li", "replica → down");
+});
+
+test("among many keys, the browser finds a rare match, a type and the largest keys", async context => {
+  const node = await start(context, () => ["enable-debug-command yes"]);
+  await node.call("debug", "populate", 200000);
+  await node.call("setrange", HOSTILE, 12 * 2 ** 20 - 3, "end");
+  await node.call("rpush", "queue", "x".repeat(5000));
+  const page = await open(context, node, "keys");
+  await shows(page, "#key-list", "key:");
+  // One request scans less than half of the keys.
+  const [cursor] = (await node.call("scan", 0, "count", 190000, "match", "nothing")).split("\n");
+  const [, late] = (await node.call("scan", cursor)).split("\n");
+  for (const [pattern, expected] of [[late, new RegExp(`^KeyTypeMemoryTTL${late}string[^:]*$`)], ["nothing", /^No matching keys\.$/]]) {
+    await page.fill("#keys-match", pattern);
+    await page.keyboard.press("Enter");
+    await shows(page, "#key-list", expected);
+  }
+  await page.fill("#keys-match", "");
+  await page.selectOption("#keys-type", "list");
+  await shows(page, "#key-list tbody", /^queuelist[^:]*$/);
+
+  await page.click("#measure");
+  await shows(page, "#largest-basis", "Scanned all 200,002 keys.");
+  const names = await page.locator("#largest button").allTextContents();
+  assert.deepEqual([names.length, ...names.slice(0, 2)], [20, HOSTILE, "queue"]);
+  await page.locator("#largest button").first().click();
+  const { name, bytes } = await download(page);
+  assert.match(name, /^_script_window\w+\.bin$/);
+  assert.ok(bytes.equals(Buffer.concat([Buffer.alloc(12 * 2 ** 20 - 3), Buffer.from("end")])));
+  assert.equal(await page.evaluate(() => window.injected), undefined);
+  await screenshots(page, "largest");
+
+  // These scans never complete.
+  await page.route(/\/(keys|largest)\?/, route => route.fulfill({ json: { keys: [], cursor: "1", scanned: 1, total: 9 } }));
+  await page.click("#measure");
+  await page.click("#stop-largest");
+  await shows(page, "#largest-basis", "Incomplete");
+  await page.selectOption("#keys-type", "");
+  await page.click("#stop-keys");
+  await shows(page, "#key-list", "No matching keys so far.");
+
+  await node.call("eval", "for i = 1, 40 do redis.call('rpush', 'queue', string.rep('x', 2 ^ 20)) end", 0);
+  await find(page, "queue");
+  await shows(page, "#value-facts", "list, length 41");
+  await page.click("#download");
+  await shows(page, "#download-status", /Cannot download a value of \d+ MB/);
 });
 
 test("the key browser shows every type as text, in pages", async context => {
@@ -252,6 +331,7 @@ test("the key browser shows every type as text, in pages", async context => {
   for (const [, command] of keys) await node.call(...command);
   await node.call("ft.create", HOSTILE, "prefix", 1, "t:", "schema", "item-0", "text", "sortable");
   const page = await open(context, node, "keys");
+  const files = new Map();
   for (const [name, , expected, rows] of keys) {
     await page.getByRole("button", { name, exact: true }).click();
     for (let loaded = 0; ; await page.click("#more-value")) {
@@ -260,6 +340,23 @@ test("the key browser shows every type as text, in pages", async context => {
       if (await page.isHidden("#more-value")) { assert.equal(loaded, rows ?? loaded, name); break }
     }
     assert.ok((await page.textContent("#value")).includes(expected), name);
+    const file = await download(page);
+    files.set(file.name, file.bytes);
+  }
+  const json = name => JSON.parse(files.get(name + ".json"));
+  const numbered = row => many.map((_, at) => row(at));
+  assert.equal(String(files.get("t_text.bin")), "x".repeat(20000) + "the end");
+  assert.deepEqual(json("t_list"), many);
+  assert.deepEqual(json("t_set").sort(), many.toSorted());
+  assert.deepEqual(Object.entries(json("t_zset")), numbered(at => ["m" + at, at + ".5"]));
+  assert.deepEqual(Object.entries(json("t_hash")).flat().sort(), many.toSorted());
+  assert.deepEqual(json("t_stream"), numbered(at => ["1-" + at, ["field", String(at)]]));
+  assert.deepEqual(json("t_array"), numbered(at => [1000 + at, many[at]]));
+  assert.deepEqual(json("t_series"), numbered(at => [at, "7"]));
+  assert.deepEqual(json("t_json"), { a: ["b"] });
+  for (const name of ["vectors", "bloom", "cuckoo", "sketch", "digest", "top"]) {
+    const restore = ["cli", "-e", "-p", String(node.port), "-n", "1", "-x", "restore", name, "0"];
+    assert.equal(String(execFileSync(PROGRAM, restore, { input: files.get(`t_${name}.dump`) })).trim(), "OK");
   }
   await page.click("#estimate");
   await shows(page, "#prefixes tr", /^t:15/);
@@ -269,6 +366,11 @@ test("the key browser shows every type as text, in pages", async context => {
   await page.fill("#keys-match", "t:s*");
   await page.keyboard.press("Enter");
   await page.waitForFunction(() => document.querySelectorAll("#key-list tbody tr").length === 4);
+  await page.fill("#keys-match", "t:*");
+  for (const type of await page.locator("#keys-type option:not([value=''])").evaluateAll(options => options.map(option => option.value))) {
+    await page.selectOption("#keys-type", type);
+    await page.waitForFunction(type => [...document.querySelectorAll("#key-list td:nth-child(2)")].map(cell => cell.textContent).join() === type, type);
+  }
   await page.getByRole("link", { name: "Indexes" }).click();
   await shows(page, "#index-list tr", HOSTILE + "HASH t:*item-0 TEXT1");
   assert.equal(await page.evaluate(() => window.injected), undefined);
@@ -289,7 +391,7 @@ test("a restricted user sees activity and keys, but no forbidden key", async con
   assert.doesNotMatch(await page.content(), /secret/);
   assert.equal(await node.call("acl", "log"), "");
   const status = (target, method) => page.evaluate(([url, method]) => fetch(url, { method }).then(response => response.status), [target, method]);
-  for (const view of ["key", "value"]) assert.equal(await status(view + "?key=" + Buffer.from("secret:a").toString("hex"), "GET"), 403);
+  for (const view of ["key", "value", "download"]) assert.equal(await status(view + "?key=" + Buffer.from("secret:a").toString("hex"), "GET"), 403);
   // The sample may have ended already.
   await node.call("hotkeys", "stop").catch(error => assert.match(error.message, /not active/));
   assert.equal(await status("hot-keys?token=guess", "POST"), 400);

@@ -6,6 +6,7 @@
 use client::{Client, ClientError};
 use resp::Value;
 use std::borrow::Cow;
+use std::time::Duration;
 
 /// A connection to a server that is unusable after its first failure.
 #[derive(Debug)]
@@ -55,10 +56,54 @@ impl Connection {
         requests.iter().map(reply).collect()
     }
 
-    fn next(&mut self) -> Result<Value, String> {
-        if let Some(text) = &self.failed {
-            return Err(text.clone());
+    /// Sets the timeout of each read and write.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) -> Result<(), String> {
+        self.client.set_timeout(Some(timeout)).map_err(|error| reason(&error))
+    }
+
+    /// Sends a command. The caller must read its entire reply with [`Connection::receive_raw`] before the next query.
+    pub(crate) fn send(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        self.check()?;
+        if self.is_asking {
+            self.client.send(&["ASKING"]).map_err(|error| reason(&error))?;
+            self.next()?;
         }
+        self.client.send(arguments).map_err(|error| reason(&error))
+    }
+
+    /// Returns the next bytes of a reply, at most `bytes_max`.
+    pub(crate) fn receive_raw(&mut self, bytes_max: usize) -> Result<Vec<u8>, String> {
+        let bytes = self.client.receive_raw(bytes_max).map_err(|error| reason(&error));
+        bytes.inspect_err(|text| self.failed = Some(text.clone()))
+    }
+
+    /// Like [`Connection::query`], but returns `None` and fails the connection once the reply exceeds `bytes_max`.
+    pub(crate) fn query_bounded(
+        &mut self,
+        arguments: &[&[u8]],
+        bytes_max: usize,
+    ) -> Result<Option<Value>, String> {
+        self.send(arguments)?;
+        let mut decoder = resp::Decoder::new();
+        let mut input = Vec::new();
+        while input.len() < bytes_max {
+            input.extend(self.receive_raw(bytes_max - input.len())?);
+            if let Some((reply, _)) = decoder.decode(&input).map_err(|error| error.to_string())? {
+                let error = reply.as_error().map(Cow::into_owned);
+                return error.map_or(Ok(Some(reply)), Err);
+            }
+        }
+        self.failed = Some(format!("a reply exceeded {bytes_max} bytes"));
+        Ok(None)
+    }
+
+    /// Returns the cause of the failure, if the connection has failed.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.failed.clone().map_or(Ok(()), Err)
+    }
+
+    fn next(&mut self) -> Result<Value, String> {
+        self.check()?;
         let reply = self.client.receive().map_err(|error| reason(&error));
         let reply = reply.inspect_err(|text| self.failed = Some(text.clone()))?;
         match reply.as_error() {

@@ -1,5 +1,6 @@
 //! The data that a server with `metrics-port` serves: its own metrics, and the state of all nodes of its group for the
-//! console. [`activity`], [`browser`] and [`prefixes`] provide the console's views of one node, and [`lookup`] finds a key.
+//! console. [`activity`], [`browser`], [`largest`] and [`prefixes`] provide the console's views of one node. [`lookup`] finds
+//! a key, and [`download`] returns its value as a file.
 //!
 //! Other nodes are discovered as a client would discover them, through the sentinel, the primary, the replicas and
 //! CLUSTER NODES. They are queried concurrently, so an unreachable node costs only one timeout.
@@ -11,6 +12,8 @@ pub mod activity;
 pub mod browser;
 mod charts;
 pub mod cluster_events;
+pub mod download;
+pub mod largest;
 pub mod lookup;
 mod node;
 pub mod prefixes;
@@ -47,6 +50,7 @@ pub const FILES: [(&str, &str, &str); 3] = [
             include_str!("live/console/timeline.js"),
             include_str!("live/console/details.js"),
             include_str!("live/console/keys.js"),
+            include_str!("live/console/largest.js"),
             include_str!("live/console/main.js"),
         ),
     ),

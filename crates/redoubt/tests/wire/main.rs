@@ -11,6 +11,7 @@ mod backup;
 mod check_config;
 mod closing;
 mod cluster;
+mod console;
 mod credentials;
 mod data_directory;
 mod debugger;

@@ -42,6 +42,26 @@ fn the_endpoints_enforce_the_users_permissions() {
 }
 
 #[test]
+fn downloads_and_the_largest_keys_enforce_the_users_permissions() {
+    let (server, port) = start(&["--requirepass", "secret"]);
+    let mut client = server.connect();
+    client.call(&["auth", "secret"]);
+    client.call(&["acl", "setuser", "guest", "on", ">secret", "~a", "+@read", "+@connection"]);
+    client.call(&["mset", "a", "mine", "b", "classified"]);
+    for path in ["/download?key=61", "/largest"] {
+        assert_eq!(get(port, path, "").0, 401, "{path}");
+    }
+    assert_eq!(get(port, "/download?key=61", GUEST), (200, "mine".to_owned()));
+    assert_eq!(get(port, "/download?key=62", GUEST).0, 403);
+    let largest = get(port, "/largest", GUEST).1;
+    assert!(largest.contains(r#""name":"a""#) && !largest.contains(r#""name":"b""#), "{largest}");
+    client.call(&["acl", "setuser", "guest", "-get", "-memory|usage"]);
+    for path in ["/download?key=61", "/largest"] {
+        assert_eq!(get(port, path, GUEST).0, 403, "{path}");
+    }
+}
+
+#[test]
 fn the_state_follows_a_replica_that_is_killed() {
     let (server, port) = start(&[]);
     let replica = Server::start(&["--replicaof", "127.0.0.1", &server.port.to_string()]);

@@ -9,7 +9,7 @@ use harness::{run, workspace};
 use std::process::Command;
 
 /// The number of ports that the tests use.
-const PORTS: usize = 36;
+const PORTS: usize = 38;
 
 /// Runs the task.
 ///

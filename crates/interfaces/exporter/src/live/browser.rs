@@ -1,7 +1,7 @@
 //! The console's key browser: pages of keys and of values.
 //!
-//! Invariants: only read commands are sent, and each covers a bounded number of keys or elements. A key is listed only
-//! if the filter accepts it and the node permits `TYPE` on it.
+//! Invariants: only read commands are sent, and each covers a bounded number of keys or elements. A page of a value is
+//! bounded in bytes too. A key is listed only if the filter accepts it and the node permits `TYPE` on it.
 
 use crate::connection::Connection;
 use client::lossless::Status;
@@ -12,6 +12,21 @@ use std::fmt::Write as _;
 /// Returns whether the user may see a key.
 pub type KeyFilter<'a> = dyn Fn(&[u8]) -> bool + 'a;
 
+/// The keys that a scan returns.
+#[derive(Clone, Copy, Debug)]
+pub struct KeySelection<'a> {
+    /// The glob pattern of their names.
+    pub pattern: &'a str,
+    /// Their type as `TYPE` returns it, or `None` for all types.
+    pub kind: Option<&'a str>,
+}
+
+impl KeySelection<'_> {
+    pub(super) const ALL: KeySelection<'static> = KeySelection { pattern: "*", kind: None };
+}
+
+/// The error for a key that has been deleted.
+pub(super) const MISSING_KEY: &str = "The key does not exist.";
 /// The number of keys or elements that one command requests.
 pub(super) const PAGE: u64 = 100;
 /// The COUNT up to which a `SCAN` grows while it finds no keys.
@@ -22,14 +37,20 @@ pub(super) const SCANS_MAX: usize = 50;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The memory of the largest JSON document that is shown.
 const DOCUMENT_BYTES_MAX: i64 = 1 << 20;
+/// The memory of the elements on one page, judging by their mean size.
+const PAGE_BYTES: u64 = 1 << 20;
+/// The largest reply for one page. The console stores it in the server's process, outside the budget of any command.
+const REPLY_BYTES_MAX: usize = 4 << 20;
 
 /// How the command of a page refers to the next page.
 #[derive(Clone, Copy)]
 enum Paging {
     /// The reply has a cursor and the elements.
     Cursor,
-    /// `{from}` and `{to}` are indexes, with this many on a page.
-    Index(u64),
+    /// `{from}` and `{to}` are the indexes of elements.
+    Index,
+    /// `{from}` and `{to}` are the offsets of bytes.
+    Offset,
     /// `{from}` is the first column of the last row, preceded by `(`.
     After,
     /// `{from}` is the number after that in the first column of the last row.
@@ -42,21 +63,14 @@ enum Paging {
 type TypeRow<'a> = (&'a str, &'a str, &'a str, Paging, &'a str, &'a [&'a str]);
 
 const TYPES: [TypeRow<'_>; 15] = [
-    (
-        "string",
-        "STRLEN",
-        "GETRANGE {key} {from} {to}",
-        Paging::Index(TEXT_BYTES_MAX as u64),
-        "0",
-        &["Value"],
-    ),
-    ("list", "LLEN", "LRANGE {key} {from} {to}", Paging::Index(PAGE), "0", &["Element"]),
+    ("string", "STRLEN", "GETRANGE {key} {from} {to}", Paging::Offset, "0", &["Value"]),
+    ("list", "LLEN", "LRANGE {key} {from} {to}", Paging::Index, "0", &["Element"]),
     ("set", "SCARD", "SSCAN {key} {from} COUNT {count}", Paging::Cursor, "0", &["Member"]),
     (
         "zset",
         "ZCARD",
         "ZRANGE {key} {from} {to} WITHSCORES",
-        Paging::Index(PAGE),
+        Paging::Index,
         "0",
         &["Member", "Score"],
     ),
@@ -166,11 +180,13 @@ pub fn enter(connection: &mut Connection, db: u32) -> Result<(), String> {
 pub(super) fn scan(
     connection: &mut Connection,
     cursor: &str,
-    pattern: &str,
+    selection: KeySelection<'_>,
     count: u64,
 ) -> Result<(String, Vec<Vec<u8>>), String> {
-    let reply =
-        connection.query(&["SCAN", cursor, "MATCH", pattern, "COUNT", &count.to_string()])?;
+    let count = count.to_string();
+    let mut command = vec!["SCAN", cursor, "MATCH", selection.pattern, "COUNT", &count];
+    command.extend(selection.kind.into_iter().flat_map(|kind| ["TYPE", kind]));
+    let reply = connection.query(&command)?;
     let Some([cursor, keys]) = reply.as_array() else {
         return Err("the reply to SCAN is malformed".to_owned());
     };
@@ -196,19 +212,20 @@ pub(super) fn each(
     connection.query_all(&requests).into_iter().map(Result::ok).collect()
 }
 
-/// Returns a page of the keys that match `pattern`, and the cursor of the next page, if there is one.
+/// Returns a page of the selected keys, and the cursor of the next page, if there is one. The work is bounded, so a page
+/// can be empty although a later one is not.
 ///
 /// # Errors
 /// Returns an error if the node is unreachable or rejects `SCAN`.
 pub fn keys(
     connection: &mut Connection,
     cursor: &str,
-    pattern: &str,
+    selection: KeySelection<'_>,
     is_visible: &KeyFilter<'_>,
 ) -> Result<Json, String> {
     let (mut cursor, mut keys, mut count) = (cursor.to_owned(), Vec::new(), PAGE);
     for _ in 0..SCANS_MAX {
-        let (next, found) = scan(connection, &cursor, pattern, count)?;
+        let (next, found) = scan(connection, &cursor, selection, count)?;
         if found.is_empty() {
             count = SCAN_COUNT_MAX.min(2 * count);
         }
@@ -219,24 +236,32 @@ pub fn keys(
         }
     }
     keys.sort();
-    Ok(json!({ "keys": rows(connection, &keys), "cursor": (cursor != "0").then_some(cursor) }))
+    Ok(json!({ "keys": rows(connection, &keys)?, "cursor": (cursor != "0").then_some(cursor) }))
 }
 
 /// Returns the name, type, time to live and memory of each of `keys`.
-pub(super) fn rows(connection: &mut Connection, keys: &[Vec<u8>]) -> Vec<Json> {
+pub(super) fn rows(connection: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<Json>, String> {
     let [types, lifetimes, sizes] =
         ["TYPE", "PTTL", "MEMORY USAGE"].map(|command| each(connection, command, keys));
+    connection.check()?;
     let rows = keys.iter().zip(types).zip(lifetimes.into_iter().zip(sizes)).filter_map(|((key, kind), (ttl, bytes))| {
         let [ttl, bytes] = [ttl, bytes].map(|reply| reply.as_ref().and_then(Value::as_integer));
         Some(json!({ "id": hex(key), "name": text(key), "type": cell(&kind?), "ttl": ttl, "bytes": bytes }))
     });
-    rows.collect()
+    Ok(rows.collect())
 }
 
 /// Divides `items` into rows. A row is either an array, or as many consecutive items as there are `columns`.
 fn rows_of(items: &[Value], columns: usize) -> Vec<&[Value]> {
     let arrays: Option<Vec<_>> = items.iter().map(Value::as_array).collect();
     arrays.unwrap_or_else(|| items.chunks(columns).collect())
+}
+
+/// Returns the number of elements on a page, for a value with `length` elements in `bytes` of memory.
+fn elements_per_page(length: Option<u64>, bytes: Option<i64>) -> u64 {
+    let mean_bytes =
+        bytes.zip(length).and_then(|(bytes, length)| bytes.unsigned_abs().checked_div(length));
+    mean_bytes.and_then(|bytes| PAGE_BYTES.checked_div(bytes)).unwrap_or(PAGE).clamp(1, PAGE)
 }
 
 /// Returns a page of the value of `key` as a table. An empty `cursor` requests the first page.
@@ -248,17 +273,15 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
     let Some(&(_, length, command, paging, start, heads)) = TYPES.iter().find(|row| row.0 == kind)
     else {
         return Err(if kind == "none" {
-            "The key does not exist.".to_owned()
+            MISSING_KEY.to_owned()
         } else {
             format!("Cannot show a value of type {kind}.")
         });
     };
-    if kind == "ReJSON-RL"
-        && connection.query(&[&b"MEMORY"[..], b"USAGE", key])?.as_integer()
-            > Some(DOCUMENT_BYTES_MAX)
-    {
+    let memory = connection.query(&[&b"MEMORY"[..], b"USAGE", key]).map(|reply| reply.as_integer());
+    if kind == "ReJSON-RL" && memory.clone()? > Some(DOCUMENT_BYTES_MAX) {
         return Err(
-            "Cannot show a document that is larger than 1 MB. Use JSON.GET with a path.".to_owned()
+            "Cannot show a document that is larger than 1 MB. Download it, or use JSON.GET with a path.".to_owned()
         );
     }
     let length =
@@ -266,12 +289,13 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
     let length = length.as_ref().and_then(Value::as_integer).map(i64::unsigned_abs);
     let from = if cursor.is_empty() { start.as_bytes() } else { cursor };
     let integer = |bytes: &[u8]| str::from_utf8(bytes).ok()?.parse::<u64>().ok();
-    let mut end = integer(from).unwrap_or(0).saturating_add(if let Paging::Index(count) = paging {
-        count
-    } else {
-        1
-    });
-    let (last, count) = ((end - 1).to_string(), PAGE.to_string());
+    let page_len = match paging {
+        Paging::Offset => TEXT_BYTES_MAX as u64,
+        _ => elements_per_page(length, memory.unwrap_or_default()),
+    };
+    let mut end = integer(from).unwrap_or(0).saturating_add(page_len);
+    let last = (end - 1).to_string();
+    let count = page_len.to_string();
     let argument = |word: &'static str| match word {
         "{key}" => key,
         "{from}" => from,
@@ -279,8 +303,11 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
         "{count}" => count.as_bytes(),
         _ => word.as_bytes(),
     };
-    let mut reply = connection.query(&command.split(' ').map(argument).collect::<Vec<_>>())?;
-    if let (Paging::Index(_), Value::Bulk(bytes)) = (paging, &mut reply)
+    let command: Vec<_> = command.split(' ').map(argument).collect();
+    let mut reply = connection
+        .query_bounded(&command, REPLY_BYTES_MAX)?
+        .ok_or("Cannot show a page that is larger than 4 MB. Download the value.")?;
+    if let (Paging::Offset, Value::Bulk(bytes)) = (paging, &mut reply)
         && length.is_some_and(|length| end < length)
     {
         end -= remove_partial_character(bytes);
@@ -292,10 +319,10 @@ pub fn value(connection: &mut Connection, key: &[u8], cursor: &[u8]) -> Result<J
         (_, items) => (None, items.unwrap_or(std::slice::from_ref(&reply))),
     };
     let rows = rows_of(items, heads.len());
-    let newest = rows.last().and_then(|row| row.first()).filter(|_| rows.len() as u64 >= PAGE);
+    let newest = rows.last().and_then(|row| row.first()).filter(|_| rows.len() as u64 >= page_len);
     let next = match paging {
         Paging::Cursor => scanned.filter(|cursor| *cursor != b"0").map(<[u8]>::to_vec),
-        Paging::Index(_) => {
+        Paging::Index | Paging::Offset => {
             length.is_some_and(|length| end < length).then(|| end.to_string().into_bytes())
         }
         Paging::After => newest.and_then(Value::as_bytes).map(|name| [b"(", name].concat()),

@@ -61,7 +61,7 @@ pub fn find(
         (found, node) = (exists(&mut connection, name), Some(importer));
     }
     let row =
-        if found? { browser::rows(&mut connection, &[name.key.to_vec()]).pop() } else { None };
+        if found? { browser::rows(&mut connection, &[name.key.to_vec()])?.pop() } else { None };
     Ok(json!({ "key": row, "node": node.map(|node| node.to_string()), "asking": is_asking }))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The tree comes from the first keys of a scan, whose order is that of a hash, so its cost does not depend on the dataset.
 
-use super::browser::{KeyFilter, PAGE, SCANS_MAX, each, scan, text};
+use super::browser::{KeyFilter, KeySelection, PAGE, SCANS_MAX, each, scan, text};
 use crate::connection::Connection;
 use resp::Value;
 use serde_json::{Value as Json, json};
@@ -85,7 +85,7 @@ pub fn tree(connection: &mut Connection, is_visible: &KeyFilter<'_>) -> Result<J
     let total = connection.query(&["DBSIZE"])?.as_integer();
     let (mut cursor, mut sampled, mut root) = ("0".to_owned(), 0, Prefix::default());
     for _ in 0..SCANS_MAX {
-        let (next, mut keys) = scan(connection, &cursor, "*", PAGE)?;
+        let (next, mut keys) = scan(connection, &cursor, KeySelection::ALL, PAGE)?;
         sampled += keys.len();
         keys.retain(|key| is_visible(key));
         for (key, bytes) in keys.iter().zip(each(connection, "MEMORY USAGE", &keys)) {

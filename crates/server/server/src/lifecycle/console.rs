@@ -9,13 +9,12 @@ use engine::telemetry::history::PERIOD_S;
 use engine::telemetry::sampling::{Reading, sample};
 use exporter::Connection;
 use exporter::live::cluster_events::{ClusterNode, Role};
-use exporter::live::{self, activity, browser, lookup, prefixes};
+use exporter::live::{self, activity, browser, download, largest, lookup, prefixes};
 use keyspace::{DbId, Slot};
 use rustix::time::{ClockId, clock_gettime};
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use web::Request;
+use web::{Request, Response};
 
 /// The reason why a page of `metrics-port` cannot be served. The first word of its text selects the HTTP status.
 #[derive(Debug, thiserror::Error)]
@@ -46,8 +45,18 @@ impl From<String> for PageError {
 }
 
 /// The paths of the views.
-pub(super) const VIEWS: [&str; 8] =
-    ["/clients", "/commands", "/hot-keys", "/indexes", "/key", "/keys", "/prefixes", "/value"];
+pub(super) const VIEWS: [&str; 10] = [
+    "/clients",
+    "/commands",
+    "/download",
+    "/hot-keys",
+    "/indexes",
+    "/key",
+    "/keys",
+    "/largest",
+    "/prefixes",
+    "/value",
+];
 
 /// The state of the console.
 pub(super) struct Console {
@@ -107,7 +116,7 @@ impl Console {
         request: &Request,
         mut connection: Connection,
         connect: &dyn Fn(&HostPort) -> Result<Connection, String>,
-    ) -> Result<Value, PageError> {
+    ) -> Result<Response, PageError> {
         let parameter = |name| request.parameter(&[name]);
         let invalid = PageError::Parameter;
         let bytes =
@@ -121,44 +130,41 @@ impl Console {
         let key =
             || Some(bytes("key")?).filter(|key| is_visible(key)).ok_or(PageError::ForbiddenKey);
         live::name_connection(&mut connection);
-        if request.path == "/key" {
-            let key = &key()?;
-            return Ok(lookup::find(
-                connection,
-                lookup::KeyName { db, key, slot: Slot::of(key).0 },
-                connect,
-            )?);
+        let path = request.path.as_str();
+        if matches!(path, "/download" | "/keys" | "/largest" | "/prefixes" | "/value") {
+            browser::enter(&mut connection, db)?;
         }
-        let connection = &mut connection;
-        match request.path.as_str() {
-            "/clients" => return Ok(activity::clients(connection)?),
-            "/commands" => return Ok(activity::commands(connection)?),
-            "/indexes" => return Ok(activity::indexes(connection)?),
+        if matches!(path, "/download" | "/value") && parameter("asking") == Some("true") {
+            connection.enable_asking();
+        }
+        let cursor = parameter("cursor").unwrap_or("0");
+        let view = match path {
+            "/clients" => activity::clients(&mut connection),
+            "/commands" => activity::commands(&mut connection),
+            "/download" => return Ok(download::response(connection, &key()?)?),
             "/hot-keys" if request.method != "POST" => {
-                return Ok(activity::hot_keys(connection, &is_visible)?);
+                activity::hot_keys(&mut connection, &is_visible)
             }
             "/hot-keys" if parameter("token") == Some(&self.token) => {
-                return Ok(activity::start_hot_keys(connection)?);
+                activity::start_hot_keys(&mut connection)
             }
             "/hot-keys" => return Err(invalid("token")),
-            _ => browser::enter(connection, db)?,
-        }
-        let view = match request.path.as_str() {
-            "/prefixes" => prefixes::tree(connection, &is_visible),
-            "/value" => {
-                if parameter("asking") == Some("true") {
-                    connection.enable_asking();
-                }
-                browser::value(connection, &key()?, &bytes("cursor")?)
+            "/indexes" => activity::indexes(&mut connection),
+            "/key" => {
+                let key = &key()?;
+                let name = lookup::KeyName { db, key, slot: Slot::of(key).0 };
+                lookup::find(connection, name, connect)
             }
-            _ => browser::keys(
-                connection,
-                parameter("cursor").unwrap_or("0"),
-                parameter("match").unwrap_or("*"),
-                &is_visible,
-            ),
+            "/largest" => largest::page(&mut connection, cursor, &is_visible),
+            "/prefixes" => prefixes::tree(&mut connection, &is_visible),
+            "/value" => browser::value(&mut connection, &key()?, &bytes("cursor")?),
+            _ => {
+                let pattern = parameter("match").unwrap_or("*");
+                let selection = browser::KeySelection { pattern, kind: parameter("type") };
+                browser::keys(&mut connection, cursor, selection, &is_visible)
+            }
         };
-        Ok(view?)
+        Ok(Response::page("application/json", view?.to_string()))
     }
 }
 

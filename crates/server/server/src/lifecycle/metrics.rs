@@ -155,7 +155,7 @@ impl Pages {
                 .map_err(PageError::Query),
             (_, "/state") => self.state(request, &mut own).map(json),
             (_, "/findings") => self.findings(request, &mut own).map(json),
-            _ => self.view(request, own).map(json),
+            _ => self.view(request, own),
         });
         made.unwrap_or_else(|error| refusal(&error.to_string()))
     }
@@ -192,13 +192,13 @@ impl Pages {
     }
 
     /// Returns a view of the node that the request names, or of this node.
-    fn view(&self, request: &Request, own: Connection) -> Result<String, PageError> {
+    fn view(&self, request: &Request, own: Connection) -> Result<Response, PageError> {
         let name = request.parameter(&["node"]);
         let connection = name.map_or(Ok(own), |name| self.reach_peer(name, request))?;
         let connect = |node: &HostPort| {
             self.reach_peer(&node.to_string(), request).map_err(|error| error.to_string())
         };
-        self.console.view(request, connection, &connect).map(|view| view.to_string())
+        self.console.view(request, connection, &connect)
     }
 
     /// Connects to the node `name`, if the last state has found it.

@@ -56,12 +56,18 @@ const took = usec => usec < 1000 ? rounded(usec) + " µs" : usec < 1e6 ? rounded
 const clock = ms => new Date(ms).toLocaleTimeString("en-GB");
 const sum = numbers => numbers.reduce((total, number) => total + number, 0);
 
-async function request(path, parameters = {}, method = "GET") {
+// Returns the response to a request, and throws its error.
+async function send(path, parameters, options) {
   // `fetch` rejects a URL with credentials, which the address of the page may contain.
   const url = new URL(path + "?" + new URLSearchParams(parameters), location.origin + location.pathname);
-  const response = await fetch(url, { method, signal: AbortSignal.timeout(path === "state" ? 5000 : 30000) });
+  const response = await fetch(url, options);
   if (response.status === 431) throw new Error("The key name or pattern is too long for the console. Use redoubt cli.");
   if (!response.ok) throw new Error((await response.text()).trim());
+  return response;
+}
+
+async function request(path, parameters = {}, method = "GET") {
+  const response = await send(path, parameters, { method, signal: AbortSignal.timeout(path === "state" ? 5000 : 30000) });
   return response.json();
 }
 

@@ -1,5 +1,5 @@
-// The Keys view: lookup by name, pages of keys and values, and the tree of prefixes.
-const ALL_SHARDS = "All shards", KEYS_PER_PAGE = 50;
+// The Keys view: lookup by name, pages of keys and values, downloads, and the tree of prefixes.
+const ALL_SHARDS = "All shards", KEYS_PER_PAGE = 50, DOWNLOAD_RETAINED_MS = 60000;
 let scan = null, shownValue = null, shownTree = null;
 
 const database = () => $("keys-db").value || 0;
@@ -23,7 +23,7 @@ async function showValue(view) {
   $("value-pane").hidden = false;
   $("value-name").textContent = view.key.name;
   $("more-value").hidden = true;
-  if (!view.rows.length) for (const id of ["value", "value-facts"]) $(id).replaceChildren();
+  if (!view.rows.length) for (const id of ["value", "value-facts", "download-status"]) $(id).replaceChildren();
   const page = await request("value", { ...view.place, key: view.key.id, cursor: view.cursor });
   if (shownValue !== view) return;
   view.rows.push(...page.rows);
@@ -38,29 +38,59 @@ async function showValue(view) {
 
 const openKey = (place, key) => attempt("value", () => showValue({ place, key, cursor: "", rows: [] }));
 
-function listKeys(rows, empty) {
-  table("key-list", ["Key", "Type", "Memory", "TTL"], rows.map(({ place, key }) => {
+// The file is saved only when all of it has arrived.
+async function downloadValue() {
+  const view = shownValue;
+  const report = (...notes) => shownValue === view && $("download-status").replaceChildren(...notes);
+  report(note("Downloading…"));
+  try {
+    const response = await send("download", { ...view.place, key: view.key.id });
+    const file = await response.blob().catch(() => {
+      throw new Error("The download was interrupted, and no file was saved.");
+    });
+    const [, name] = response.headers.get("Content-Disposition").split('"');
+    const url = URL.createObjectURL(file);
+    make("a", { href: url, download: name }).click();
+    setTimeout(() => URL.revokeObjectURL(url), DOWNLOAD_RETAINED_MS);
+    report();
+  } catch (error) {
+    report(note(error.message, "warn"));
+  }
+}
+
+function listKeys(id, rows, empty) {
+  table(id, ["Key", "Type", "Memory", "TTL"], rows.map(({ place, key }) => {
     const button = make("button", { class: "link" }, code(key.name || '""'));
     button.addEventListener("click", () => openKey(place, key));
     return [button, key.type, optional(key.bytes, bytes), optional(key.ttl, expiry)];
   }), empty);
 }
 
-// Continues the current scan, or starts a new one. It reads one node after another.
+// Continues the current scan, or starts a new one. It reads one node after another, until it finds a key or is stopped.
 async function showKeys(isNew) {
-  if (isNew) scan = { places: selectedPlaces(), match: $("keys-match").value, cursor: "", rows: [], errors: [] };
-  const own = scan, enough = own.rows.length + KEYS_PER_PAGE;
+  if (isNew) {
+    const filter = { match: $("keys-match").value, type: $("keys-type").value };
+    scan = { places: selectedPlaces(), filter, cursor: "", rows: [], errors: [] };
+  }
+  const own = scan;
+  const listed = own.rows.length;
+  own.isStopped = false;
   $("more-keys").hidden = true;
-  while (own.places.length) {
-    const [place] = own.places, page = await requestOrNote("keys", { ...place, match: own.match, cursor: own.cursor }, own.errors);
+  $("stop-keys").hidden = false;
+  while (own.places.length && !own.isStopped) {
+    const [place] = own.places;
+    const page = await requestOrNote("keys", { ...place, ...own.filter, cursor: own.cursor }, own.errors);
     if (scan !== own) return;
     own.rows.push(...(page?.keys || []).map(key => ({ place, key })));
     own.cursor = page?.cursor || "";
     if (!own.cursor) own.places.shift();
-    if (own.cursor || own.rows.length >= enough) break;
+    const found = own.rows.length - listed;
+    if (found >= (own.cursor ? 1 : KEYS_PER_PAGE)) break;
+    if (!own.rows.length) listKeys("key-list", [], "Scanning…");
   }
-  listKeys(own.rows, own.places.length || own.errors.length ? "No matching keys so far." : "No matching keys.");
+  listKeys("key-list", own.rows, own.places.length || own.errors.length ? "No matching keys so far." : "No matching keys.");
   $("key-errors").replaceChildren(...own.errors);
+  $("stop-keys").hidden = true;
   $("more-keys").hidden = !own.places.length;
 }
 
@@ -75,17 +105,17 @@ function keyIds(name) {
 async function findKey() {
   const own = scan = {}, name = $("key-name").value, start = { ...latest.members.length ? { node: "" } : target("keys-node"), db: database() };
   shownValue = null;
-  for (const id of ["more-keys", "value-pane"]) $(id).hidden = true;
+  for (const id of ["more-keys", "stop-keys", "value-pane"]) $(id).hidden = true;
   for (const id of ["key-list", "key-errors"]) $(id).replaceChildren();
   for (const id of keyIds(name)) {
     const { key, node, asking } = await request("key", { ...start, key: id });
     if (scan !== own) return;
     if (!key) continue;
     const place = { ...start, node: node || start.node || ownNode.address || "", asking };
-    listKeys([{ place, key }]);
+    listKeys("key-list", [{ place, key }]);
     return openKey(place, key);
   }
-  listKeys([], `The key ${name} does not exist in database ${start.db}.`);
+  listKeys("key-list", [], `The key ${name} does not exist in database ${start.db}.`);
 }
 
 // Adds the sampled prefixes of one node to `tree`, which maps names to estimates.
@@ -139,5 +169,5 @@ async function showPrefixes() {
   for (const { prefixes, sampled, total } of samples) addPrefixes(tree, prefixes, total / (sampled || 1));
   drawPrefixes();
   const [sampled, total] = ["sampled", "total"].map(field => count(sum(samples.map(sample => sample[field]))));
-  $("prefix-basis").replaceChildren(...errors, make("p", { class: "soft" }, `Estimated from ${sampled} of ${total} keys.`));
+  $("prefix-basis").replaceChildren(...errors, make("p", { class: "soft" }, `Estimated from ${sampled} of ${total} keys. A sample can miss a single large key; see "Largest keys".`));
 }

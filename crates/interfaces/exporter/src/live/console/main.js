@@ -96,12 +96,16 @@ on("pause", "click", () => {
   $("pause").textContent = isPaused ? "Resume" : "Pause";
 });
 for (const id of ["chart-node", "chart-period", "activity-node", "indexes-node"]) on(id, "change", showView);
-for (const id of ["keys-node", "keys-db"]) on(id, "change", clearPrefixes);
-on("keys-node", "change", () => $("scan").requestSubmit());
+for (const id of ["keys-node", "keys-db"]) on(id, "change", () => { clearPrefixes(); clearLargest() });
+for (const id of ["keys-node", "keys-type"]) on(id, "change", () => $("scan").requestSubmit());
 on("find", "submit", event => { event.preventDefault(); attempt("key-list", findKey) });
 on("scan", "submit", event => { event.preventDefault(); attempt("key-list", () => showKeys(true)) });
 on("more-keys", "click", () => attempt("key-list", () => showKeys(false)));
+on("stop-keys", "click", () => { scan.isStopped = true });
 on("more-value", "click", () => attempt("value", () => showValue(shownValue)));
+on("download", "click", downloadValue);
+on("measure", "click", () => attempt("largest", showLargest));
+on("stop-largest", "click", stopLargest);
 on("estimate", "click", () => attempt("prefixes", showPrefixes));
 on("sample", "click", () => attempt("hot-keys", async () => {
   await request("hot-keys", { ...target("activity-node"), token: latest.token }, "POST");

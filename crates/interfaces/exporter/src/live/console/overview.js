@@ -177,6 +177,7 @@ function showFindings(found) {
   // A rejected login is a limit of the user, not a problem of the group: sentinels often have their own password.
   findings = found.filter(({ name }) => name !== "no-access");
   const skipped = found.length > findings.length ? [make("li", { class: "soft" }, "Servers or sentinels that reject your login were not checked.")] : [];
+  $("findings-pane").hidden = !found.length;
   $("findings").replaceChildren(...findings.map(({ name, cause, evidence, fix }) =>
     make("li", { class: "card" }, make("details", { "data-name": name, ...open.has(name) && { open: "" } }, make("summary", {}, cause),
       ...evidence.map(line => make("p", { class: "soft" }, line)),
