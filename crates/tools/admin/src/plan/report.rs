@@ -4,6 +4,9 @@ use crate::plan::sizing::{CLUSTER_SHARDS_MIN, HOT_PERCENT, Load, RuleOfThumb, Si
 use client::bytes;
 use std::fmt::Write;
 
+/// A `--data` below this size probably lacks its unit.
+const UNITLESS_BYTES_MAX: u64 = 1000;
+
 /// Formats bytes per second in decimal megabytes.
 fn rate(bytes: u64) -> String {
     format!("{} MB/s", bytes.div_ceil(1_000_000))
@@ -48,6 +51,13 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
     out.push('\n');
     for line in advice(load, sizing).into_iter().chain(tiering(load)) {
         let _ = writeln!(out, "{line}");
+    }
+    if from.is_none() && load.data < UNITLESS_BYTES_MAX {
+        let _ = writeln!(
+            out,
+            "--data without a unit is in bytes; for gigabytes, specify --data {}gb.",
+            load.data
+        );
     }
     out
 }
@@ -219,6 +229,16 @@ mod tests {
             let load = Load { shards, replicas, ..example() };
             let report = text(&load, &Sizing::of(&load).unwrap(), None);
             assert_eq!(report.contains("sentinel"), expected, "{report}");
+        }
+    }
+
+    #[test]
+    fn tiny_data_gets_a_memory_limit() {
+        for data in [1, 7, 20, 94] {
+            let load = Load { data, offloadable: Some(data), ..example() };
+            let report = text(&load, &Sizing::of(&load).unwrap(), None);
+            assert!(!report.contains(" 0mb"), "{report}");
+            assert!(report.contains(&format!("--data {data}gb")), "{report}");
         }
     }
 

@@ -24,6 +24,8 @@ const REQUEST_US: u64 = 5;
 const SHARDS_MAX: u64 = 1000;
 /// The memory of the smallest host.
 const NODE_BYTES_MIN: u64 = 1 << 30;
+/// The smallest recommended `maxmemory`. It is rounded to megabytes, and 0 would mean no limit.
+const MAXMEMORY_BYTES_MIN: u64 = 1 << 20;
 /// The smallest recommended `repl-backlog-size`, which is also the smallest that `doctor` recommends.
 const BACKLOG_BYTES_MIN: u64 = 64 << 20;
 /// The default hard limit of `client-output-buffer-limit replica`.
@@ -131,7 +133,7 @@ impl Sizing {
             let budget = node.saturating_sub(SYSTEM_BYTES) / 100 * BUDGET_PERCENT;
             budget.min(node.saturating_sub(overhead) / (100 + FRAGMENTATION_PERCENT) * 100)
         };
-        let needed = data / FILLED_PERCENT * 100;
+        let needed = (data / FILLED_PERCENT * 100).max(MAXMEMORY_BYTES_MIN);
         let mut sizes = std::iter::successors(Some(NODE_BYTES_MIN), |size| size.checked_mul(2));
         let node = sizes.find(|size| limit(*size) >= needed).unwrap_or(u64::MAX);
         Sizing {
@@ -179,7 +181,7 @@ impl Tiering {
         Some(Tiering {
             offloadable,
             shards,
-            maxmemory: (memory / shards).next_multiple_of(1 << 20),
+            maxmemory: (memory / shards).max(MAXMEMORY_BYTES_MIN).next_multiple_of(1 << 20),
             disk: (offloadable / shards / 2 * 5).next_multiple_of(1 << 30),
         })
     }
