@@ -24,5 +24,17 @@ pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Cl
         console.print(lines)?;
         sleep(session.options.interval);
     }
+    if session.options.follows_redirects && is_cluster_node(session) {
+        console.print_error(
+            "Note: --scan lists the keys of one shard, even with -c. To list all keys, connect to the cluster's \
+             endpoint (endpoint-port).",
+        );
+    }
     Ok(())
+}
+
+/// Returns whether the server reports cluster mode, which it does not on the endpoint.
+fn is_cluster_node(session: &mut Session) -> bool {
+    let Some(reply) = session.query_silently(&["INFO", "cluster"]) else { return false };
+    reply.as_text().is_some_and(|text| client::info::field(&text, "cluster_enabled") == Some("1"))
 }

@@ -159,3 +159,25 @@ fn latency_in_a_pipe_is_one_line() {
     let (code, output, _) = run_line(&server, "--csv --latency -i 0.01", "");
     assert_eq!((code, output.split(',').count()), (0, 4), "{output}");
 }
+
+fn cluster_node(request: &str) -> Option<&'static str> {
+    match request {
+        "INFO cluster" => Some("$19\r\ncluster_enabled:1\r\n\r\n"),
+        "set a 1" => Some("-MOVED 15495 127.0.0.1:1\r\n"),
+        _ if request.starts_with("ECHO ") => None,
+        _ => scanned(request),
+    }
+}
+
+#[test]
+fn modes_that_reach_one_shard_suggest_the_endpoint() {
+    let node = server(cluster_node);
+    for (mode, input) in [("--scan", ""), ("--pipe", "set a 1\r\n")] {
+        let (code, output, errors) = run_line(&node, mode, input);
+        assert!(!errors.contains("endpoint"), "{errors}");
+        let with_redirects = run_line(&node, &format!("-c {mode}"), input);
+        assert!(with_redirects.2.contains("endpoint"), "{with_redirects:?}");
+        assert_eq!((with_redirects.0, with_redirects.1), (code, output));
+    }
+    assert_eq!(run_line(&server(scanned), "-c --scan", "").2, "");
+}

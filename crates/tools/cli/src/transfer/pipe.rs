@@ -17,7 +17,14 @@ const POLL_TIMEOUT: Duration = Duration::from_micros(1);
 pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
     session.connect(console)?;
     let timeout = session.options.pipe_timeout;
-    let sent = send(session.client()?, console, timeout);
+    let mut tally = Tally::default();
+    let sent = send(session.client()?, console, timeout, &mut tally);
+    if session.options.follows_redirects && tally.has_redirects {
+        console.print_error(
+            "Note: --pipe does not follow redirects, even with -c. To write to all shards, connect to the cluster's \
+             endpoint (endpoint-port).",
+        );
+    }
     sent.map_err(|failure| failure.report(console))
 }
 
@@ -25,9 +32,10 @@ fn send(
     client: &mut Client,
     console: &mut Console,
     timeout: Option<Duration>,
+    tally: &mut Tally,
 ) -> Result<(), Failure> {
     let mark = format!("{:020}", base::random::system_u64());
-    let (mut tally, mut chunk) = (Tally::default(), vec![0; SENT_AT_ONCE]);
+    let mut chunk = vec![0; SENT_AT_ONCE];
     client.set_read_timeout(Some(POLL_TIMEOUT))?;
     loop {
         let read = console.input.read(&mut chunk)?;
@@ -48,7 +56,7 @@ fn send(
         console.print_error(format!("No replies for {seconds} seconds: exiting."));
         tally.errors += 1;
     }
-    let Tally { errors, replies } = tally;
+    let Tally { errors, replies, .. } = *tally;
     console.print(format!("errors: {errors}, replies: {replies}\n"))?;
     if errors > 0 { Err(Failure::Reported) } else { Ok(()) }
 }
@@ -58,6 +66,8 @@ fn send(
 struct Tally {
     errors: u64,
     replies: u64,
+    /// Whether a reply has redirected its request to another node.
+    has_redirects: bool,
 }
 
 impl Tally {
@@ -79,6 +89,7 @@ impl Tally {
             self.replies += 1;
             if let Some(text) = reply.as_error() {
                 self.errors += 1;
+                self.has_redirects |= text.starts_with("MOVED ") || text.starts_with("ASK ");
                 console.print_error(text.as_bytes());
             }
         }
