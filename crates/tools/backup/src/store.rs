@@ -8,6 +8,7 @@ mod backend;
 mod cloud;
 mod directory;
 mod encryption;
+mod error_reply;
 mod fallback;
 mod http;
 mod lease;

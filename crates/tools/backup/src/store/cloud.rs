@@ -5,6 +5,7 @@
 
 use super::aws;
 use super::backend::{Backend, LEASE, Lease, Listing, Upload};
+use super::error_reply;
 use super::fallback::{self, Fallback};
 use super::http::Connector;
 use super::lease::ObjectLease;
@@ -182,7 +183,7 @@ pub(super) fn describe(error: &dyn std::error::Error) -> String {
         }
         cause = next.source();
     }
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    error_reply::summarize(&text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 impl Backend for Cloud {
