@@ -4,6 +4,7 @@
 //! Object stores and their credentials are tested by `tests/backup`.
 
 mod members;
+mod migrations;
 mod renames;
 mod repeats;
 mod selective;
@@ -177,7 +178,9 @@ fn a_time_when_no_backup_was_running_cannot_be_restored() {
     let error = failure(&["sync", &site.address, "--wait", "0s"], site.store.path());
     assert!(error.contains("bytes behind"), "{error}");
     stop(site.run());
-    assert!(site.backup(&["list"]).contains("; gap from "));
+    let list = site.backup(&["list"]);
+    let column = |text| list.lines().find_map(|line| line.find(text));
+    assert_eq!(column("gap from "), Some(column("notes").unwrap()), "{list}");
     let address = format!("127.0.0.1:{}", target.port);
     for (time, expected) in
         [(&*during, "have a gap from"), ("1000", "no backup that old"), ("9999999999", "end at")]

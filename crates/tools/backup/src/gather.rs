@@ -9,7 +9,7 @@ use crate::selection::Selection;
 use crate::servers::{DryRun, Servers};
 use crate::store::Store;
 use crate::time::{self, Moment};
-use crate::{output, parallel};
+use crate::{output, parallel, transit};
 use base::Millis;
 use client::Progress;
 use std::collections::BTreeMap;
@@ -106,15 +106,16 @@ pub(crate) fn select_shards(
                 return Err(unreachable(moment, &format!("for {}, {reason}", part.directory)));
             }
             Some(selection) => sources.push((selection, part)),
-            None if part.only_absent => {}
             None => missing.push(part),
         }
     }
     // A shard that has just received its first slots may have no backup yet; then their previous owner has the keys.
     let is_covered = |slot: u16| sources.iter().any(|(_, part)| part.slots.contains(slot));
-    if let Some(part) = missing.iter().find(|part| !part.slots.iter().all(is_covered)) {
+    let is_required = |part: &RestorePart| !part.only_absent && !part.slots.iter().all(is_covered);
+    if let Some(part) = missing.iter().find(|part| is_required(part)) {
         return Err(unreachable(moment, &format!("{} has no backup that old", part.directory)));
     }
+    transit::resolve(store, &mut sources, &missing, moment.last, *goal != Goal::default())?;
     Ok(sources
         .into_iter()
         .map(|(selection, part)| Source::Backup(Box::new(selection), Some(part)))
@@ -219,7 +220,11 @@ pub(crate) fn restore(
             servers.probe(&mut scratch, part).map_err(unchanged)?;
             servers.flush(&mut scratch)?;
         }
-        count += servers.fill(&mut scratch, part)?;
+        let written = servers.fill(&mut scratch, part)?;
+        if let Some(transit) = part.and_then(|part| part.transit.as_ref()) {
+            transit.warn_if_uncertain(written);
+        }
+        count += written;
         if index + 1 == sources.len() {
             servers.finish(scratch);
         }

@@ -49,6 +49,7 @@ mod status;
 mod store;
 mod sync;
 mod time;
+mod transit;
 mod verification;
 mod watermark;
 mod writer;

@@ -1,4 +1,4 @@
-//! `redoubt backup list`: one row for each backup, followed by its gaps if it has any.
+//! `redoubt backup list`: one row for each backup. Its last column has the damage, break and gaps of the backup.
 
 use crate::archive::{self, Backup};
 use crate::history_break::Break;
@@ -7,11 +7,20 @@ use crate::store::Store;
 use crate::verification::Verified;
 use crate::{parallel, selection, time};
 use client::bytes;
-use std::fmt::Write as _;
 use std::io;
 
 /// The number of gaps that a row shows.
 const GAPS_MAX: usize = 5;
+
+/// The columns of one backup.
+#[derive(Clone)]
+struct Row {
+    name: String,
+    size: String,
+    end: String,
+    verified: String,
+    notes: String,
+}
 
 /// Lists the backups of `shards`, the directories of a cluster's shards or the store of a group.
 pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
@@ -32,29 +41,30 @@ pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
             let next = backups.get(index + 1).map(|next| next.snapshot.position.time);
             let own: Vec<_> =
                 gaps.extract_if(.., |gap| next.is_none_or(|next| gap.since < next)).collect();
-            let mut text = verified.map_or("no".to_owned(), |verified| {
+            let verified = verified.map_or("no".to_owned(), |verified| {
                 format!("{}, {} keys", time::seconds(verified.time), verified.keys)
             });
-            // Writing to a string cannot fail.
-            if let Some(damage) = backup.damage() {
-                let _ = write!(text, "; {damage}");
-            }
+            let mut notes = Vec::from_iter(backup.damage());
             if let Some(open) = open_break.as_ref().filter(|open| open.backup == backup.name) {
-                let _ = write!(text, "; {}", open.summary());
+                notes.push(open.summary());
             }
             for gap in own.iter().take(GAPS_MAX) {
-                let _ = write!(
-                    text,
-                    "; gap from {} to {}",
+                notes.push(format!(
+                    "gap from {} to {}",
                     time::millis(gap.since),
                     time::millis(gap.until)
-                );
+                ));
             }
             if own.len() > GAPS_MAX {
-                let _ = write!(text, "; {} more gaps", own.len() - GAPS_MAX);
+                notes.push(format!("{} more gaps", own.len() - GAPS_MAX));
             }
-            let (size, end) = (bytes(backup.snapshot.bytes), time::seconds(backup.end.time));
-            rows.push((naming::path(shard, &backup.name), size, end, text));
+            rows.push(Row {
+                name: naming::path(shard, &backup.name),
+                size: bytes(backup.snapshot.bytes),
+                end: time::seconds(backup.end.time),
+                verified,
+                notes: notes.join("; "),
+            });
         }
         io::Result::Ok(rows)
     })?;
@@ -62,11 +72,26 @@ pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
     if rows.is_empty() {
         crate::output::warn("The store has no backups; check its address");
     }
-    let width = rows.iter().map(|row| row.0.len() + 2).max().unwrap_or(0).max(22);
-    let mut table =
-        format!("{:<width$}{:>10}  {:<22}verified\n", "backup", "snapshot", "reaches to");
-    for (name, size, end, text) in rows {
-        let _ = writeln!(table, "{name:<width$}{size:>10}  {end:<22}{text}");
+    Ok(table(&rows))
+}
+
+fn table(rows: &[Row]) -> String {
+    let header = Row {
+        name: "backup".to_owned(),
+        size: "snapshot".to_owned(),
+        end: "reaches to".to_owned(),
+        verified: "verified".to_owned(),
+        notes: "notes".to_owned(),
+    };
+    let rows = || std::iter::once(&header).chain(rows);
+    let name_width = rows().map(|row| row.name.len() + 2).max().unwrap_or(0).max(22);
+    let verified_width = rows().map(|row| row.verified.len()).max().unwrap_or(0);
+    let mut table = String::new();
+    for Row { name, size, end, verified, notes } in rows() {
+        let line =
+            format!("{name:<name_width$}{size:>10}  {end:<22}{verified:<verified_width$}  {notes}");
+        table.push_str(line.trim_end());
+        table.push('\n');
     }
-    Ok(table)
+    table
 }

@@ -19,6 +19,7 @@
 use crate::naming::{self, SHARD};
 use crate::parallel;
 use crate::store::Store;
+use crate::transit::Transit;
 use base::Millis;
 use client::slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,7 @@ use std::io;
 /// The directory of the slot maps.
 pub(crate) const DIRECTORY: &str = "slots";
 /// The time within which a key that one shard migrates to another is reflected in the backups of both.
-const MIGRATION_LAG_MAX: Millis = Millis(2_000);
+pub(crate) const MIGRATION_LAG_MAX: Millis = Millis(2_000);
 
 /// The slots of one shard in a slot map.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,6 +147,8 @@ pub(crate) struct RestorePart {
     pub(crate) slots: Slots,
     /// Whether to restore only keys that no earlier part has restored.
     pub(crate) only_absent: bool,
+    /// For an earlier state of migrating slots: which of its keys have not been deleted since.
+    pub(crate) transit: Option<Transit>,
 }
 
 /// Returns the parts to restore, in order, for the state of the cluster at `until`. Returns `None` if no map is that
@@ -153,7 +156,7 @@ pub(crate) struct RestorePart {
 ///
 /// Each shard contributes its own slots. While a slot is migrating, its keys may be missing from the backups of both
 /// the source and the target. So the plan also restores the keys that the new owner has, and then the remaining keys
-/// that the old owner had just before. A key that was deleted during the migration may reappear, but no key is lost.
+/// that the old owner had just before. [`Transit`] excludes those of them that have been deleted.
 pub(crate) fn plan(maps: &[Map], until: Millis) -> Option<Vec<RestorePart>> {
     let count = maps.partition_point(|map| map.time <= until);
     let current = maps.get(..count)?.last()?;
@@ -184,7 +187,13 @@ pub(crate) fn plan(maps: &[Map], until: Millis) -> Option<Vec<RestorePart>> {
     }
     let take = |directory: &str, until, slots: Slots, only_absent| {
         let directory = directory.to_owned();
-        (!slots.is_empty()).then_some(RestorePart { directory, until, slots, only_absent })
+        (!slots.is_empty()).then_some(RestorePart {
+            directory,
+            until,
+            slots,
+            only_absent,
+            transit: None,
+        })
     };
     let own =
         current.lines.iter().map(|line| take(&line.directory, until, line.slots.clone(), false));
@@ -266,7 +275,7 @@ mod tests {
         let found = |until: u64| {
             let takes = plan(&maps, Millis(until)).unwrap_or_default();
             let text = |take: RestorePart| {
-                let RestorePart { directory, until, slots, only_absent } = take;
+                let RestorePart { directory, until, slots, only_absent, .. } = take;
                 let sign = if only_absent { "+" } else { "" };
                 format!("{sign}{}@{} {slots}", &directory[SHARD.len()..], until.0)
             };

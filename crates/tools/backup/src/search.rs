@@ -47,10 +47,10 @@ pub(crate) struct Filter {
 }
 
 /// A command with its context.
-struct Entry<'a> {
-    time: Millis,
-    db: u64,
-    command: Command<'a>,
+pub(crate) struct Entry<'a> {
+    pub(crate) time: Millis,
+    pub(crate) db: u64,
+    pub(crate) command: Command<'a>,
     /// The command with its original name, if it is renamed.
     original: Option<Vec<Vec<u8>>>,
 }
@@ -107,13 +107,17 @@ impl Entry<'_> {
         [self.command.arguments].into_iter().chain(self.original.as_deref())
     }
 
+    /// Returns the command with its original name.
+    pub(crate) fn arguments(&self) -> &[Vec<u8>] {
+        self.original.as_deref().unwrap_or(self.command.arguments)
+    }
+
     fn restore_step(&self) -> Option<RestoreStep> {
         RestoreStep::of(self.command.arguments)
     }
 
     fn line(&self, shard: &str) -> String {
-        let arguments = self.original.as_deref().unwrap_or(self.command.arguments);
-        let mut command = render(arguments, ARGUMENT_BYTES_MAX);
+        let mut command = render(self.arguments(), ARGUMENT_BYTES_MAX);
         if self.restore_step().is_some() {
             let (name, rest) = command.split_once(' ').unwrap_or((&command, ""));
             command = format!("{} {rest} # sent by a restore", name.to_ascii_uppercase());
@@ -126,8 +130,14 @@ impl Entry<'_> {
     }
 }
 
+/// Reads the auxiliary fields of the snapshot of the backup whose directory is `store`.
+pub(crate) fn snapshot_fields(store: &Store) -> io::Result<Fields> {
+    let snapshot = store.read(SNAPSHOT).map_err(|error| store.failed("read", SNAPSHOT, &error))?;
+    Ok(Fields::of_head(BufReader::new(snapshot)).0)
+}
+
 /// Visits the commands of `backup` up to the time `until`, except SELECT.
-fn scan(
+pub(crate) fn scan(
     store: &Store,
     backup: &Backup,
     until: Millis,
@@ -137,8 +147,7 @@ fn scan(
         return Ok(());
     }
     let store = store.within(&backup.name);
-    let snapshot = store.read(SNAPSHOT).map_err(|error| store.failed("read", SNAPSHOT, &error))?;
-    let mut db = restore::stream_db(&Fields::of_head(BufReader::new(snapshot)).0);
+    let mut db = restore::stream_db(&snapshot_fields(&store)?);
     let renames = Renames::load(&store)?;
     let last = backup.segments.iter().find(|segment| segment.time > until);
     let range =

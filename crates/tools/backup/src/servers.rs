@@ -232,6 +232,9 @@ impl Servers {
             // A shard stages the keys of slots that it is importing in databases of their own.
             let db = db.checked_sub(scratch.first_stage).filter(|_| part.is_some()).unwrap_or(db);
             keys.retain(|key| part.is_none_or(|part| part.slots.contains(Slot::of(key).0)));
+            if let Some(transit) = part.and_then(|part| part.transit.as_ref()) {
+                keys.retain(|key| !transit.is_deleted(db, key));
+            }
             self.filter.apply(db, &mut keys);
             if keys.is_empty() {
                 return Ok(());
