@@ -10,7 +10,8 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} -v or --version
        {} -h or --help
        {} --check-config /path/to/redis.conf
-       {} ... --allow-empty-start (set aside an append-only file that has no manifest)
+       {} ... --allow-empty-start (set aside a corrupt snapshot, or an AOF without a manifest)
+       {} ... --allow-dropped-keys (start without the keys whose values are corrupt)
        {} ... --restore-to SECONDS (load the append-only file up to that Unix time)
 
 Examples:

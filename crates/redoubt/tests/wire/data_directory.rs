@@ -112,7 +112,7 @@ fn a_snapshot_saved_with_aof_disabled_is_retained_next_to_the_older_aof() {
 }
 
 #[test]
-fn a_partially_loaded_file_is_retained_when_it_is_replaced() {
+fn a_file_with_a_corrupt_value_is_loaded_only_on_request_and_is_retained() {
     const ODD_SET: &[u8] = b"\x0b\x03odd\x0c\x02\0\0\0\x02\0\0\0\x05\0\x03\0";
     const OF_A_MODULE: &[u8] =
         b"\x07\x03doc\x81\x45\xe2\x52\x38\xdf\x91\x30\x03\x05\xc3\x02\x05\x00a\x00";
@@ -120,7 +120,7 @@ fn a_partially_loaded_file_is_retained_when_it_is_replaced() {
         [(&[][..], "dump.rdb", "save"), (&APPEND_ONLY, "appendonlydir/base.rdb", "bgrewriteaof")]
     {
         for (lost, count) in [(ODD_SET, 1), (OF_A_MODULE, 0), (&[][..], 0)] {
-            let dir = tempfile::tempdir().unwrap();
+            let mut dir = tempfile::tempdir().unwrap();
             let path = dir.path().join(name);
             let directory = path.parent().unwrap().to_owned();
             fs::create_dir_all(&directory).unwrap();
@@ -134,8 +134,16 @@ fn a_partially_loaded_file_is_retained_when_it_is_replaced() {
                 let paths = fs::read_dir(directory).unwrap().flatten().map(|entry| entry.path());
                 paths.filter(|path| path.to_string_lossy().contains(".rdb.kept-")).collect()
             };
-            // The file is retained only once, however often it is loaded.
-            let server = Server::start_in(dir, options).unwrap();
+            if count > 0 {
+                // The hard link of a backup script is no consent to the loss.
+                fs::hard_link(&path, dir.path().join("hourly.rdb")).unwrap();
+                let (same_dir, output_text) = Server::start_in(dir, options).err().unwrap();
+                assert!(output_text.contains("the values of 1 keys are corrupt"), "{output_text}");
+                dir = same_dir;
+            }
+            // The loss is accepted once and the file is retained once, however often it is loaded.
+            let server =
+                Server::start_in(dir, &[options, &["--allow-dropped-keys"]].concat()).unwrap();
             let server = Server::start_in(server.kill(), options).unwrap();
             let mut client = server.connect();
             assert_eq!(get(&mut client, "k").as_deref(), Some("v"));
@@ -147,6 +155,37 @@ fn a_partially_loaded_file_is_retained_when_it_is_replaced() {
             assert!(kept.iter().all(|path| fs::read(path).unwrap() == bytes), "{name}");
         }
     }
+}
+
+#[test]
+fn allow_empty_start_sets_aside_only_a_corrupt_snapshot() {
+    const ALLOW: [&str; 1] = ["--allow-empty-start"];
+    let server = Server::start(&[]);
+    server.connect().call(&["set", "k", "v"]);
+    server.connect().call(&["save"]);
+    let server = Server::start_in(server.kill(), &ALLOW).unwrap();
+    assert_eq!(get(&mut server.connect(), "k").as_deref(), Some("v"));
+    let intact = fs::read(server.dir.path().join("dump.rdb")).unwrap();
+    let mut flipped = intact.clone();
+    *flipped.last_mut().unwrap() ^= 1;
+    let directory_with = |bytes: &[u8]| {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("dump.rdb"), bytes).unwrap();
+        dir
+    };
+    for corrupt in [&flipped[..], &intact[..intact.len() / 2], b"no snapshot", b""] {
+        let (dir, output_text) = Server::start_in(directory_with(corrupt), &[]).err().unwrap();
+        assert!(output_text.contains(ALLOW[0]), "{output_text}");
+        let server = Server::start_in(dir, &ALLOW).unwrap();
+        assert_eq!(get(&mut server.connect(), "k"), None);
+        let names = server.names();
+        let kept = names.iter().find(|name| name.starts_with("dump.rdb.kept-")).unwrap();
+        assert_eq!(fs::read(server.dir.path().join(kept)).unwrap(), corrupt);
+        assert!(Server::start_in(server.kill(), &[]).is_ok());
+    }
+    // A newer release can load this file.
+    let newer = [b"REDIS0079", &intact[9..]].concat();
+    assert!(Server::start_in(directory_with(&newer), &ALLOW).is_err());
 }
 
 #[test]

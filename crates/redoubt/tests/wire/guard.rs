@@ -32,6 +32,38 @@ fn a_server_queries_its_sentinel_on_the_bind_address() {
     }
 }
 
+#[test]
+fn a_replaced_primary_refuses_a_restored_snapshot() {
+    let old = Server::start(&[]);
+    old.connect().call(&["set", "k", "backup"]);
+    old.connect().call(&["save"]);
+    let mut dir = old.kill();
+    let snapshot = dir.path().join("dump.rdb");
+    let copy = dir.path().join("copy.rdb");
+    std::fs::copy(&snapshot, &copy).unwrap();
+    std::fs::rename(&copy, &snapshot).unwrap();
+    let promoted = Server::start(&[]);
+    let port = promoted.port.to_string();
+    let group = with_sentinel(&format!("sentinel monitor m 127.0.0.1 {port} 1"));
+    let file = group.path().join("group.conf");
+    let options = ["--include", file.to_str().unwrap()];
+    // A supervisor repeats the start.
+    for _ in 0..2 {
+        let (same_dir, output_text) = Server::start_in(dir, &options).err().unwrap();
+        let cause = format!("a failover has made 127.0.0.1:{port} the primary");
+        assert!(output_text.contains(&cause), "{output_text}");
+        dir = same_dir;
+    }
+    // A replica may be seeded with a snapshot.
+    let as_replica = [&options[..], &["--replicaof", "127.0.0.1", &port]].concat();
+    let replica = Server::start_in(dir, &as_replica).unwrap();
+    replica.wait_for_log("will replace the restored data");
+    // A restore that has taken effect does not prevent a later failover.
+    let restored = Server::start_in(replica.kill(), &[]).unwrap();
+    let demoted = Server::start_in(restored.kill(), &options).unwrap();
+    assert_eq!(role(&demoted), Value::Bulk(b"slave".to_vec()));
+}
+
 fn replica_with_keys(priority: &str) -> Server {
     let replica_options = ["--replicaof", "127.0.0.1", "1", "--replica-priority", priority];
     let replica = Server::start(&replica_options);

@@ -83,7 +83,8 @@ fn a_valkey_replica_gets_no_snapshot_without_the_arrays() {
 #[test]
 fn dropped_keys_are_reported_and_their_names_can_be_hidden() {
     for (hides, name) in [("no", "\"secret\""), ("yes", "\"*redacted*\"")] {
-        let server = start_with(&[b"\x10\x06secret\x03odd"], &["--hide-user-data-from-log", hides]);
+        let options = ["--allow-dropped-keys", "--hide-user-data-from-log", hides];
+        let server = start_with(&[b"\x10\x06secret\x03odd"], &options);
         assert!(log(&server).contains(&format!("Dropped corrupt key {name} in database 0")));
         assert_eq!(log(&server).contains("secret"), hides == "no");
         let report = output(&["doctor", &format!("127.0.0.1:{}", server.port)]);

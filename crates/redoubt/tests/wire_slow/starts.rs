@@ -1,5 +1,6 @@
 //! Startup with the files of an earlier process.
 
+use crate::support::cluster;
 use crate::support::server::{Client, Server, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
@@ -197,4 +198,41 @@ fn replicas_resync_partially_after_a_slow_shutdown_save() {
     client.set("rdb-key-save-delay", "100000");
     let primary = save_and_restart(primary, &replica);
     assert_eq!(primary.infos(["sync_full", "sync_partial_ok"]), [0, 1]);
+}
+
+#[test]
+fn a_replaced_cluster_primary_refuses_a_restored_snapshot() {
+    for switches_over in [true, false] {
+        let mut nodes = cluster::cluster();
+        let replica = nodes.pop().unwrap();
+        let mut primary = nodes.remove(0);
+        // The slot of this key belongs to the first shard.
+        primary.ok("set b backup");
+        primary.ok("save");
+        let snapshot = primary.server.dir.path().join("dump.rdb");
+        let backup = std::fs::read(&snapshot).unwrap();
+        let mut client = primary.server.connect();
+        client.call(&["set", "b", "mistake"]);
+        assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+        client.send(if switches_over {
+            b"SHUTDOWN SAVE FAILOVER\r\n"
+        } else {
+            b"SHUTDOWN SAVE\r\n"
+        });
+        assert_eq!(primary.server.code(), Some(0));
+        if !switches_over {
+            replica.ok("cluster failover takeover");
+        }
+        replica.wait("info replication", |text| text.contains("role:master"));
+        let dir = primary.server.kill();
+        let copy = dir.path().join("copy.rdb");
+        std::fs::write(&copy, backup).unwrap();
+        std::fs::rename(copy, &snapshot).unwrap();
+        let (dir, output_text) = cluster::start_with(dir, &[]).err().unwrap();
+        assert!(output_text.contains("would undo the restore"), "{output_text}");
+        std::fs::remove_file(&snapshot).unwrap();
+        let rejoined = cluster::start_in(dir);
+        rejoined.wait("info replication", |text| text.contains("role:slave"));
+        rejoined.server.wait_for_file("redoubt.dump.rdb.primary", false);
+    }
 }

@@ -238,6 +238,8 @@ impl ScratchServer {
                 "",
             ]);
             command.args(["--aof-load-truncated", "no", "--enable-debug-command", "local"]);
+            // `if_complete` reports dropped keys.
+            command.arg("--allow-dropped-keys");
             // Without this setting, the server would drop replicated users.
             command.args(["--acl-replication", "yes"]);
             command.args(["--user", USER, "on", "nopass", "~*", "&*", "+@all"]);

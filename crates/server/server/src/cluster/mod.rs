@@ -60,6 +60,8 @@ const BACKLOG: i32 = 511;
 /// Maximum number of queued Pub/Sub messages. Each one wakes the thread, so a longer queue means that the thread is
 /// stuck.
 const PUBLICATIONS_MAX: usize = 100_000;
+/// How long a starting primary waits for a replica to report its slots.
+const SUCCESSOR_TIMEOUT: Millis = Millis(2_000);
 
 /// The resources acquired at startup before data is loaded: the bus port and the configuration file.
 #[derive(Debug)]
@@ -78,6 +80,24 @@ impl StartupResources {
     /// Returns whether this server is a replica.
     pub(crate) fn follows(&self) -> bool {
         !self.machine.is_primary()
+    }
+
+    /// Queries the replicas of this primary, and returns the one that has taken over its slots since it last ran.
+    pub(crate) fn find_successor(&self, node: &Node) -> Option<HostPort> {
+        let members = self.machine.members();
+        let shard = members.iter().find(|member| member.is_self)?.shard;
+        let slots = self.machine.own_slots();
+        let has_taken_over = |address: &HostPort| {
+            let options =
+                Peer::Cluster.options(node, SUCCESSOR_TIMEOUT).with_login(Login::of(node));
+            let reply =
+                BlockingLink::connect(address, options).ok()?.call(&["CLUSTER", "NODES"]).ok()?;
+            let replica = client::member::myself(&reply.as_text()?)?;
+            Some(slots.iter().any(|slot| replica.slots.contains(slot)))
+        };
+        let replicas =
+            members.into_iter().filter(|member| member.shard == shard && !member.is_primary);
+        replicas.map(|member| member.address).find(|address| has_taken_over(address) == Some(true))
     }
 }
 

@@ -3,8 +3,11 @@
 //! The append-only file is loaded with `appendonly yes`, and never with `appendonly no`. A snapshot is loaded despite
 //! `appendonly yes` in two cases: there is no append-only file, or a user has restored the snapshot since the server
 //! last ran ([`restored`]). In the second case, the old append-only file is preserved. A server never starts empty if
-//! the directory contains data that it cannot read, unless `--allow-empty-start` is given.
+//! the directory contains data that it cannot read, unless `--allow-empty-start` is given. It never starts without a key
+//! whose value is corrupt, unless `--allow-dropped-keys` is given ([`damage`]).
 
+mod damage;
+pub(super) mod last_primary;
 mod restored;
 
 use super::error::{ConfigError, DataError};
@@ -28,6 +31,8 @@ use std::sync::Arc;
 pub(crate) struct StartOptions {
     /// Start without data even if the directory contains unreadable data.
     pub(crate) allow_empty: bool,
+    /// Start without the keys whose values are corrupt.
+    pub(crate) allow_dropped_keys: bool,
     /// Load the append-only file up to the end of this Unix second.
     pub(crate) restore_to: Option<u64>,
 }
@@ -42,6 +47,10 @@ impl StartOptions {
         if let Some(at) = arguments.iter().position(|word| word == "--allow-empty-start") {
             arguments.remove(at);
             options.allow_empty = true;
+        }
+        if let Some(at) = arguments.iter().position(|word| word == "--allow-dropped-keys") {
+            arguments.remove(at);
+            options.allow_dropped_keys = true;
         }
         if let Some(at) = arguments.iter().position(|word| word == "--restore-to") {
             arguments.remove(at);
@@ -81,6 +90,22 @@ impl StartupData {
     /// # Errors
     /// Returns an error if the server cannot start.
     pub(crate) fn inspect(
+        settings: &Settings,
+        disk: &Arc<dyn Disk>,
+        start: &StartOptions,
+    ) -> Result<StartupData, DataError> {
+        let selected = StartupData::select(settings, disk, start)?;
+        // This precedes the startup check, which would otherwise compare the replicas with data that cannot be loaded.
+        if start.allow_empty
+            && matches!(selected, StartupData::Snapshot { .. })
+            && damage::set_aside_if_corrupt(settings, &**disk)?
+        {
+            return StartupData::select(settings, disk, start);
+        }
+        Ok(selected)
+    }
+
+    fn select(
         settings: &Settings,
         disk: &Arc<dyn Disk>,
         start: &StartOptions,
@@ -158,6 +183,7 @@ impl StartupData {
         self,
         node: &Arc<Node>,
         will_follow: bool,
+        start: &StartOptions,
     ) -> Result<Option<AofTail>, DataError> {
         let settings = node.settings();
         let directory = append_only::directory(settings, node.persistence().disk());
@@ -178,7 +204,7 @@ impl StartupData {
                     );
                 }
                 let keeps_expired = head.history.is_some();
-                load_snapshot(node, LoadOptions { keeps_expired, ..options })?;
+                load_snapshot(node, LoadOptions { keeps_expired, ..options }, start)?;
                 tracing::info!("DB loaded from disk: {}", took());
                 if replaces_file {
                     set_aside(&directory)?;
@@ -190,6 +216,12 @@ impl StartupData {
                 let options = LoadOptions { expired_before: None, ..options };
                 node.data().loading().begin(file.bytes);
                 let loaded = load::load(node, &directory, *file, options)?;
+                // Only a base file can contain serialized values.
+                let base =
+                    loaded.tail.manifest.base.as_ref().map(|base| directory.file(&base.name));
+                if let Some(base) = &base {
+                    damage::check_dropped_keys(base, loaded.dataset.lost, start)?;
+                }
                 let lost = loaded.dataset.lost + loaded.dataset.left_out;
                 adopt(node, loaded.dataset);
                 tracing::info!("DB loaded from append only file: {}", took());
@@ -202,8 +234,8 @@ impl StartupData {
                 if spares_snapshot {
                     spare_snapshot(settings)?;
                 }
-                if let Some(base) = &loaded.tail.manifest.base {
-                    spare_lost(&directory.file(&base.name), lost);
+                if let Some(base) = &base {
+                    spare_lost(base, lost);
                 }
                 Ok(Some(loaded.tail))
             }
@@ -310,10 +342,10 @@ fn spare_snapshot(settings: &Settings) -> Result<(), DataError> {
 /// Preserves the file at `path` if `count` of its keys could not be loaded, because the next save or rewrite replaces
 /// it.
 fn spare_lost(path: &Path, count: u64) {
-    if count == 0 {
+    if count == 0 || damage::is_preserved(path) {
         return;
     }
-    match keep_once(path) {
+    match keep(path) {
         Ok(Some(preserved)) => tracing::warn!(
             "{count} keys of {} could not be loaded. The file will be replaced, so it is preserved as {}.",
             path.display(),
@@ -334,7 +366,11 @@ fn save_preserving_old(node: &Node) -> Result<(), DataError> {
     Ok(persist::snapshot::save_now(node, &exclusive)?)
 }
 
-fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), DataError> {
+fn load_snapshot(
+    node: &Arc<Node>,
+    options: LoadOptions<'_>,
+    start: &StartOptions,
+) -> Result<(), DataError> {
     let name = node.settings().dbfilename.string();
     node.data()
         .loading()
@@ -348,6 +384,12 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), DataE
         },
     );
     let loaded = loaded.map_err(|error| {
+        if damage::is_corruption(&error) {
+            tracing::warn!(
+                "{name} is corrupt. Restore a backup, or start once with --allow-empty-start, which preserves the \
+                 file and starts without it."
+            );
+        }
         // The checker's report contains key names.
         if !options.hides_keys {
             log_corruption(node.settings(), &error);
@@ -357,7 +399,9 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), DataE
     })?;
     let Some(dataset) = loaded else { return Ok(()) };
     dataset.log_loaded();
-    spare_lost(&inventory::snapshot(node.settings()), dataset.lost + dataset.left_out);
+    let path = inventory::snapshot(node.settings());
+    damage::check_dropped_keys(&path, dataset.lost, start)?;
+    spare_lost(&path, dataset.lost + dataset.left_out);
     adopt(node, dataset);
     Ok(())
 }

@@ -112,6 +112,18 @@ pub(crate) enum DataError {
     ReadSnapshot(String, io::Error),
     #[error("Fatal error loading the DB from {0}: {1}")]
     LoadSnapshot(String, rdb::LoadError),
+    #[error(
+        "Cannot load {}: the values of {count} keys are corrupt; the log above names them. Restore a backup, or start \
+         once with --allow-dropped-keys, which preserves the file and starts without those keys",
+        path.display()
+    )]
+    CorruptValues { path: PathBuf, count: u64 },
+    #[error(
+        "Cannot start with restored data: a failover has made {primary} the primary, and its data would undo the \
+         restore. Move {snapshot} out of the data directory, or omit --restore-to, and start this server again. Then \
+         restore into the running servers with: redoubt backup restore FILE HOST:PORT --flush"
+    )]
+    ReplacedPrimary { snapshot: String, primary: String },
     #[error("Cannot determine the origin of the snapshot: {0}")]
     Origin(io::Error),
     #[error("there is no append-only file to restore from")]

@@ -1,6 +1,7 @@
 //! Starts, runs and stops a server.
 
-use super::data::{StartupData, is_small};
+use super::data::last_primary::{self, ReplicaRole};
+use super::data::{StartOptions, StartupData, is_small};
 use super::error::StartError;
 use super::guard;
 use super::key_monitor::KeyMonitor;
@@ -121,12 +122,34 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
     let primary = primary_to_follow(settings, &verdict);
     let found =
         inspected.map_or_else(|| StartupData::inspect(settings, &disk, &ready.start), Ok)?;
-    load_and_activate(&mut running, found, identity, primary, (cluster, vote, ready.registry))?;
+    let is_new_restore = ready.start.restore_to.is_some()
+        || found.head().is_restored && !last_primary::has_served_snapshot(settings, &identity);
+    // In any role, a voter rejects restored data, and an active-active region merges it with that of the others.
+    if is_new_restore && !vote.is_voter() && !settings.is_active_active() {
+        replica_role(&node, verdict, cluster.as_ref())
+            .map_or(Ok(()), |role| last_primary::check_restore(settings, &role))?;
+    }
+    load_and_activate(&mut running, ready, found, identity, primary, (cluster, vote))?;
+    last_primary::clear(settings);
     at_rest::convert_files(&node, &encrypted);
     running.key_monitor = KeyMonitor::start(&node, encrypted)?;
     running.threads.extend(run_loops(&node, late)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
+}
+
+/// Returns the reason why the server's group or cluster makes it a replica, if it does.
+fn replica_role(
+    node: &Node,
+    verdict: Verdict,
+    cluster: Option<&cluster::StartupResources>,
+) -> Option<ReplicaRole> {
+    match (cluster, verdict) {
+        (Some(cluster), _) if cluster.follows() => Some(ReplicaRole::Cluster),
+        (Some(cluster), _) => cluster.find_successor(node).map(ReplicaRole::Successor),
+        (None, Verdict::Follow(primary)) => Some(ReplicaRole::Sentinel(primary)),
+        (None, _) => None,
+    }
 }
 
 /// Gives the node access to the process.
@@ -239,14 +262,20 @@ fn load_data(
     found: StartupData,
     identity: &mut Identity,
     follows: bool,
+    start: &StartOptions,
 ) -> Result<Option<append_only::AofTail>, StartError> {
+    if follows && found.head().is_restored {
+        tracing::warn!(
+            "This server starts as a replica, so the data of its primary will replace the restored data."
+        );
+    }
     let is_restored = !follows && found.head().is_restored;
     if is_restored {
         // The higher epoch makes replicas and sentinels accept the restored data, even if theirs has a higher offset.
         identity.advance(identity.group, identity.epoch + 1)?;
     }
     persist::kept::discover(node);
-    let tail = found.load(node, follows)?;
+    let tail = found.load(node, follows, start)?;
     if tail.is_none() && node.settings().lossless.get() || !follows {
         // Only the append-only file has everything that a voter has acknowledged.
         node.role().lossless().set_records(Records::default());
@@ -262,14 +291,11 @@ fn load_data(
 /// Loads the data, starts persistence and replication, and starts serving clients.
 fn load_and_activate(
     running: &mut RunningServer,
+    ready: &PreparedConfig,
     found: StartupData,
     mut identity: Identity,
     primary: Option<HostPort>,
-    (cluster, vote, registry): (
-        Option<cluster::StartupResources>,
-        lossless::StartupState,
-        engine::extension::Registry,
-    ),
+    (cluster, vote): (Option<cluster::StartupResources>, lossless::StartupState),
 ) -> Result<(), StartError> {
     let node = &running.node;
     let region_file = identity.path().unwrap_or("./redoubt.id".as_ref()).with_extension("region");
@@ -279,8 +305,8 @@ fn load_and_activate(
     let follows = replicates
         || vote.is_voter()
         || cluster.as_ref().is_some_and(cluster::StartupResources::follows);
-    let tail = load_data(node, found, &mut identity, follows)?;
-    registry.serve(node);
+    let tail = load_data(node, found, &mut identity, follows, &ready.start)?;
+    ready.registry.serve(node);
     // Start the append-only file first, so that it misses nothing in the log.
     append_only::start(node, tail)?;
     let handle = replication::start(Arc::clone(node), identity);
@@ -399,11 +425,16 @@ fn serve(running: &mut RunningServer) {
             monitor.prepare_shutdown(&is_aborted);
         }
         let cluster = running.cluster.get().map(Arc::as_ref);
+        let can_fail_over = cluster.is_some() || running.sentinel.is_some();
+        let was_primary = !running.node.role().is_local_replica();
         let may_end = shutdown::release_slots(&running.node, cluster, &request, &is_aborted)
             && shutdown::prepare(&running.node, running.sentinel.as_ref(), &request, &is_aborted);
         drop(busy);
         if may_end {
             running.supervisor.stopping();
+            if can_fail_over && was_primary {
+                last_primary::record(running.node.settings());
+            }
             if let Some(cluster) = cluster.filter(|_| !request.now) {
                 shutdown::release_subscribers(&running.node, cluster);
             }
