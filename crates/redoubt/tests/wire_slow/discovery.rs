@@ -1,7 +1,7 @@
 //! All tools find the same primary, from the same addresses and with the same options.
 
 use crate::support::doctor::start;
-use crate::support::server::{Server, ask, wait_until};
+use crate::support::server::{Client, Server, ask, wait_until};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -32,12 +32,11 @@ fn every_tool_finds_the_primary_of_every_deployment() {
     let primary = start(&options);
     let replica = replica_of(&primary, &options);
     let chained = replica_of(&replica, &options);
-    let monitor = format!(
-        "--sentinel-port {sentinel_port} --sentinel-requirepass own --sentinel monitor g 127.0.0.1 {} 1",
-        primary.port
-    );
-    let _monitoring =
-        replica_of(&primary, &[&options[..], &Vec::from_iter(monitor.split(' '))].concat());
+    let _monitoring = start(&["--sentinel-port", &sentinel_port, "--sentinel-requirepass", "own"]);
+    let mut sentinel = Client::connect(("127.0.0.1", sentinel_port.parse().unwrap()));
+    assert_eq!(ask(&mut sentinel, "auth own"), "OK");
+    let monitor = format!("sentinel monitor g 127.0.0.1 {} 1", primary.port);
+    assert_eq!(ask(&mut sentinel, &monitor), "OK");
     let target = start(&[]);
     ask(&mut primary.connect(), "set key value");
     let found = format!("127.0.0.1:{}", primary.port);

@@ -191,6 +191,7 @@ const FOR_UP: &[(&str, CaseFn)] = &[
     ("migrate-without-a-feed", types::migrations::sources::without_a_feed),
     ("migrate-without-statistics", types::migrations::sources::without_statistics),
     ("migrate-a-flushed-database", types::migrations::sources::flushed_database),
+    ("migrate-a-search-index", types::migrations::sources::search_index),
     ("types-survive-a-failover", types::failover),
     ("types-survive-resharding", types::resharding::under_writes),
 ];

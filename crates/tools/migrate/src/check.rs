@@ -45,7 +45,8 @@ pub(crate) fn run(source: &mut Servers, target: &mut Servers, format: Format) ->
     let mut findings = obstacles(source, target)?;
     findings.extend(guards::retirement(source)?.map(|message| Event::Problem { message }));
     let (from, to) = (inventory(source)?, inventory(target)?);
-    findings.extend(advice(source, target, &from, &to)?);
+    findings.extend(procedure(source)?);
+    findings.extend(warnings(source, target, &from, &to)?);
     findings.extend(oversized_keys(source, target)?);
     findings.extend(definitions::predict(source, target, None)?);
     let to = Inventory {
@@ -214,13 +215,8 @@ fn inventory(servers: &mut Servers) -> Result<Inventory> {
     })
 }
 
-/// Returns notes on how the migration will proceed, and warnings.
-fn advice(
-    source: &mut Servers,
-    target: &mut Servers,
-    from: &Inventory,
-    to: &Inventory,
-) -> Result<Vec<Event>> {
+/// Returns notes on how the migration will proceed.
+fn procedure(source: &mut Servers) -> Result<[Event; 2]> {
     let method = feed::expected_method(source.first())?;
     let is_old = source.first().is_before_redis_7()?;
     let cutover = match fence::is_set(source.first())? {
@@ -233,6 +229,17 @@ fn advice(
         }
     };
     let notes = [format!("The copy will follow changes by {method}"), cutover.to_owned()];
+    Ok(notes.map(|message| Event::Note { message }))
+}
+
+fn warnings(
+    source: &mut Servers,
+    target: &mut Servers,
+    from: &Inventory,
+    to: &Inventory,
+) -> Result<Vec<Event>> {
+    let method = feed::expected_method(source.first())?;
+    let is_old = source.first().is_before_redis_7()?;
     let limits = target.field("memory", "maxmemory")?;
     let limit = target.total("memory", "maxmemory")?;
     let is_too_small = !limits.iter().any(|limit| limit == "0") && limit < from.used_memory;
@@ -282,9 +289,6 @@ fn advice(
             format!("{} has command options that Redoubt does not; see the manual's list of differences", from.version),
         ),
     ];
-    let warnings = warnings
-        .into_iter()
-        .filter(|(applies, _)| *applies)
-        .map(|(_, message)| Event::Warning { message });
-    Ok(notes.into_iter().map(|message| Event::Note { message }).chain(warnings).collect())
+    let warnings = warnings.into_iter().filter(|(applies, _)| *applies);
+    Ok(warnings.map(|(_, message)| Event::Warning { message }).collect())
 }

@@ -194,6 +194,18 @@ fn roll_back(
     copy(migration, (target, source), store, state, options, Trigger::Automatic(cutover))
 }
 
+/// Fails if the addresses of the sides do not permit a complete copy.
+fn check_addresses(origin: &Deployment, destination: &Deployment) -> Result<()> {
+    if destination.has_separate_shards {
+        return Err(Error::Fatal(
+            "cannot copy keys back to separate shards, because only their proxy knows where each belongs. Use `rollback \
+             --discard-writes`"
+                .to_owned(),
+        ));
+    }
+    origin.check_seeds().and_then(|()| destination.check_seeds())
+}
+
 fn copy(
     migration: &Migration,
     (origin, destination): (&Deployment, &Deployment),
@@ -203,15 +215,7 @@ fn copy(
     trigger: Trigger,
 ) -> Result<bool> {
     let format = migration.format;
-    if destination.has_separate_shards {
-        return Err(Error::Fatal(
-            "cannot copy keys back to separate shards, because only their proxy knows where each belongs. Use `rollback \
-             --discard-writes`"
-                .to_owned(),
-        ));
-    }
-    origin.check_seeds()?;
-    destination.check_seeds()?;
+    check_addresses(origin, destination)?;
     let (mut from, mut to) =
         (connect(origin, state.as_ref())?, connect(destination, state.as_ref())?);
     let mut findings = check::obstacles(&mut from, &mut to)?;

@@ -144,6 +144,33 @@ pub fn flushed_database(context: &CaseContext) -> Outcome {
     require_reply(&target, &["GET k"], r#""v""#)
 }
 
+/// JSON documents and their index move in and back. No packaged peer has those modules, so the source is Redoubt.
+pub fn search_index(context: &CaseContext) -> Outcome {
+    let context = &CaseContext { redis: context.redoubt.clone(), ..context.clone() };
+    let source = Side::single(context, "", &[])?;
+    let target = Side::redoubt(context, &[&[0]])?;
+    let add = |side: &Side, number: u32| {
+        run(side, &[&format!(r#"JSON.SET order:{number} $ {{"item":"book"}}"#)])
+    };
+    let require_count = |side: &Side, expected: &str| {
+        wait::retry("the index", || {
+            require_reply(side, &["FT.SEARCH orders @item:{book} LIMIT 0 0"], expected)
+        })
+    };
+    run(&source, &["FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA $.item AS item TAG"])?;
+    add(&source, 1)?;
+    let tool = Tool::new(context, &source, &target);
+    let mut copy = tool.start("copy", &[])?;
+    tool.run("verify", &[])?.require(0, "verified")?;
+    add(&source, 2)?;
+    tool.run("cutover", &CUTOVER)?.require(0, "cut_over")?;
+    copy.finish()?;
+    require_count(&target, "[:2]")?;
+    add(&target, 3)?;
+    tool.run("rollback", &CUTOVER)?.require(0, "cut_over")?;
+    require_count(&source, "[:3]")
+}
+
 /// Starts a relay to `port` that hides fields of INFO, and returns its port.
 fn start_relay(port: u16) -> Outcome<u16> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
