@@ -9,6 +9,7 @@ use thiserror::Error;
 /// The command-line form of a [`Login`].
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Connection options")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct LoginArgs {
     /// User name for all servers
     #[arg(long)]

@@ -399,7 +399,9 @@ mod tests {
         ] {
             let mut login = Login::default();
             login.take_address("redis://admin:server@db").unwrap();
-            options.iter().for_each(|(name, value)| assert!(login.set_value(name, value)));
+            for (name, value) in options {
+                assert!(login.set_value(name, value));
+            }
             let config = ConnectionConfig::new(&login).unwrap();
             let sentinels = config.for_sentinels();
             assert_eq!((sentinels.user.as_deref(), sentinels.password.as_deref()), expected);

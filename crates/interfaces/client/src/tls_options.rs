@@ -7,6 +7,7 @@ use transport::tls::{Authorities, ClientTlsOptions, Connector, Pair, ProtocolCon
 
 /// Parsed TLS command-line options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct TlsOptions {
     /// Whether connections use TLS.
     pub is_on: bool,

@@ -424,7 +424,7 @@ impl Chain {
         match Break::detect(&self.store, snapshot.position) {
             Ok(None) => {}
             Ok(Some(found)) => {
-                output::warn(&format!("In {}, {}", self.store.label(), found.summary()))
+                output::warn(&format!("In {}, {}", self.store.label(), found.summary()));
             }
             // A damaged earlier backup must not prevent new ones.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {

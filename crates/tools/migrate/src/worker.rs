@@ -349,7 +349,9 @@ impl Worker {
             Effect::Modifies(keys) => self.invalidate(keys),
             // The keys that a separate shard has had are unknown.
             Effect::Flush if self.other_shards.is_empty() => {
-                *self.flushes.entry(db).or_default() += 1
+                *self.flushes.entry(db).or_default() += 1;
+                // The destination may not have these keys, so its scan would miss them.
+                self.stale.extend(self.rejected.keys().filter(|key| key.db == db).cloned());
             }
             Effect::Flush | Effect::Everything => return Err(self.unreported_command(request)),
             Effect::Unknown => {
@@ -371,9 +373,11 @@ impl Worker {
     }
 
     fn replays(&self) -> bool {
-        // A command has another result on a key that the destination has evicted.
-        let has_all_keys = self.destination.is_importing && !self.options.allow_eviction;
-        self.is_scanned && self.method() == Method::Replication && has_all_keys
+        // A command has another result on a key that the destination has evicted, or has received from another shard.
+        let is_only_writer = self.destination.is_importing
+            && !self.options.allow_eviction
+            && self.other_shards.is_empty();
+        self.is_scanned && self.method() == Method::Replication && is_only_writer
     }
 
     fn is_current(&self, key: &Key) -> bool {

@@ -374,11 +374,19 @@ impl World<'_> {
                 self.kernel().hosts[node].disk.restore(&copy, |_| true);
                 self.elections.borrow_mut().forget_votes(node);
             }
-            Fault::OldData => self.kernel().hosts[node].disk.restore(&copy, is_data),
+            Fault::OldData => {
+                // Without its inventory, a snapshot counts as restored on purpose, and wins.
+                let is_selected =
+                    |path: &std::path::Path| is_data(path) || path.ends_with(INVENTORY);
+                self.kernel().hosts[node].disk.restore(&copy, is_selected);
+            }
             _ => damage_file(&mut self.kernel(), node),
         }
     }
 }
+
+/// The file in which a server lists the data files that it has written.
+const INVENTORY: &str = "redoubt.dump.rdb.note";
 
 fn is_data(path: &std::path::Path) -> bool {
     path.iter().any(|name| name == "appendonlydir" || name == "dump.rdb")

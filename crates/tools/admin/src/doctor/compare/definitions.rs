@@ -30,7 +30,7 @@ fn compare(pair: &mut Pair) -> Result<Vec<String>, String> {
     ]) {
         match sides {
             (Some(on_primary), Some(on_replica)) => {
-                lines.extend(describe(&on_primary, &on_replica))
+                lines.extend(describe(&on_primary, &on_replica));
             }
             _ => lines.extend(compare_counts(pair, field, noun)?),
         }
