@@ -95,8 +95,10 @@ fn a_restore_does_not_guess_after_the_server_has_returned_empty() {
     let time = text.split_whitespace().skip_while(|word| *word != "--to").nth(1).expect(&text);
     backup(&["restore", &address, "--to", time], store.path());
     assert_eq!(server.connect().call(&["dbsize"]), Value::Integer(1000));
-    let is_verified = || command(&["verify"], store.path()).output().unwrap().status.success();
-    wait_until(is_verified, || "the break is still open".to_owned());
+    backup(&["sync", &address], store.path());
+    assert!(!command(&["verify"], store.path()).output().unwrap().status.success());
+    fs::remove_file(store.path().join("break")).unwrap();
+    backup(&["verify"], store.path());
 }
 
 #[test]

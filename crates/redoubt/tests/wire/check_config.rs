@@ -39,6 +39,22 @@ fn the_check_reports_the_error_of_the_start() {
 }
 
 #[test]
+fn the_check_predicts_the_failures_of_later_steps() {
+    for (lines, error) in [
+        ("cluster-enabled yes\nreplicaof 127.0.0.1 1", "not allowed in cluster mode"),
+        ("cluster-enabled yes\ncluster-config-file junk", "junk"),
+        ("port 7\nsentinel-port 7", "port and sentinel-port are both 7"),
+        ("unixsocket absent/redoubt.sock", "absent is not a directory"),
+        ("appendonly yes\nappenddirname junk", "junk is not a directory"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("junk"), "junk\n").unwrap();
+        let (has_passed, text) = check(directory.path(), "server", lines);
+        assert!(!has_passed && text.contains(error), "{lines}: {text}");
+    }
+}
+
+#[test]
 fn the_users_of_a_sentinel_are_checked() {
     let directory = tempfile::tempdir().unwrap();
     for (rule, is_valid) in [("+ping", true), ("+@raed", false)] {

@@ -180,7 +180,7 @@ fn check_config(name: &str, arguments: &[String], sentinel: bool, registry: Regi
     let checked = if ready.loaded.sentinel_mode {
         sentinel_mode::configure_standalone(&ready).map(drop)
     } else {
-        Preflight::run(&ready).map(drop)
+        Preflight::run(&ready).and_then(|_| preflight::predict(&ready.settings))
     };
     if let Err(error) = checked {
         return print_error(&format!("{error}\n"));

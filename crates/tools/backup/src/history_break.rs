@@ -4,8 +4,8 @@
 //! break    the last backup before the break, the end of its log, and its number of keys
 //! ```
 //!
-//! The latest state may then be a loss or a new start, which only the user can decide. A break is *open* until the servers have
-//! half of those keys again, or the user deletes the object. Retention keeps the backup that it names.
+//! The latest state may then be a loss or a new start, which only the user can decide. A break is *open* until the user deletes
+//! the object, because new keys do not replace the lost ones. Retention keeps the backup that it names.
 
 use crate::archive::{self, Backup, Position};
 use crate::fields::{field, number};
@@ -25,7 +25,7 @@ pub(crate) struct Break {
 }
 
 impl Break {
-    /// Reads the recorded break, which may no longer be open.
+    /// Reads the recorded break.
     pub(crate) fn load(store: &Store) -> io::Result<Option<Break>> {
         store.parse(BREAK, |text| {
             Some(Break {
@@ -39,38 +39,30 @@ impl Break {
     /// Returns the break that is open as of the `latest` backup.
     pub(crate) fn open(store: &Store, latest: &Backup) -> io::Result<Option<Break>> {
         let recorded = Break::load(store)?;
-        Ok(recorded.filter(|known| known.backup < latest.name && !known.is_repaired_at(latest.end)))
+        Ok(recorded.filter(|known| known.backup < latest.name))
     }
 
     /// Records a break, and returns it, if the snapshot at `start` is one. Call it before that snapshot becomes visible.
     pub(crate) fn detect(store: &Store, start: Position) -> io::Result<Option<Break>> {
         let Some(previous) = newest(store)? else { return Ok(None) };
         let Some(keys) = previous.end.keys else { return Ok(None) };
-        // The first of several breaks in a row has the most data.
-        if previous.end.replid == start.replid || Break::open(store, &previous)?.is_some() {
+        let has_lost_most = start.keys.is_some_and(|remaining| remaining < keys.div_ceil(2));
+        if previous.end.replid == start.replid || !has_lost_most {
+            return Ok(None);
+        }
+        // Of several breaks, the one with the most data is retained.
+        if Break::open(store, &previous)?.is_some_and(|earlier| earlier.keys > keys) {
             return Ok(None);
         }
         let found = Break { backup: previous.name, time: previous.end.time, keys };
-        if start.keys.is_none() || found.is_repaired_at(start) {
-            return Ok(None);
-        }
         let text = format!("backup {}\ntime {}\nkeys {keys}\n", found.backup, found.time.0);
         store.put(BREAK, text.as_bytes()).map(|()| Some(found))
     }
 
-    /// Returns the open break. Removes one that is over, so that later deletions do not reopen it.
-    pub(crate) fn refresh(store: &Store) -> io::Result<Option<Break>> {
+    /// Returns the open break.
+    pub(crate) fn current(store: &Store) -> io::Result<Option<Break>> {
         let Some(recorded) = Break::load(store)? else { return Ok(None) };
-        match newest(store)?.filter(|latest| recorded.backup < latest.name) {
-            Some(latest) if recorded.is_repaired_at(latest.end) => {
-                store.remove([BREAK.to_owned()]).map(|()| None)
-            }
-            later => Ok(later.map(|_| recorded)),
-        }
-    }
-
-    fn is_repaired_at(&self, position: Position) -> bool {
-        position.keys.is_some_and(|keys| keys >= self.keys.div_ceil(2))
+        Ok(newest(store)?.filter(|latest| recorded.backup < latest.name).map(|_| recorded))
     }
 
     /// Describes the break in one line.
@@ -94,10 +86,10 @@ pub(crate) fn refuse(store: &Store, latest: &Backup) -> Result<(), String> {
     };
     let keys = latest.end.keys.map_or("its".to_owned(), |keys| keys.to_string());
     Err(format!(
-        "In {}, {}. Choose the state to restore:\n  \
+        "In {}, {}. Choose the state to restore; in a cluster, the numbers are those of this shard:\n  \
          redoubt backup restore ... --to {}    before the break, with {} keys\n  \
          redoubt backup restore ... --to {}    the latest, with {keys} keys\n\
-         If the loss is intended, delete the object {} from the store",
+         Afterward, or if the loss is intended, delete the object {} from the store",
         store.label(),
         open.summary(),
         time::millis(open.time),
@@ -141,13 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn a_break_outlasts_later_snapshots_and_retention_until_the_keys_return() {
+    fn a_break_outlasts_later_snapshots_and_retention_until_it_is_deleted() {
         let (_, store) = Memory::store();
         add(&store, 1_000, b'a', 100);
         add(&store, 2_000, b'b', 10);
         assert!(!add(&store, 3_000, b'c', 0));
         let retained = || {
-            Break::refresh(&store).unwrap();
             retention::run(&store, Millis(9_000), || false).unwrap();
             archive::names(&store).unwrap()
         };
@@ -157,6 +148,8 @@ mod tests {
         assert!(text.contains("--to 1970-01-01T00:00:03.000Z    the latest"), "{text}");
 
         add(&store, 4_000, b'c', 100);
+        assert!(refusal(&store).is_some(), "new keys do not replace the lost ones");
+        store.remove([BREAK.to_owned()]).unwrap();
         assert_eq!(refusal(&store), None);
         assert_eq!(retained(), [naming::name(Millis(4_000))]);
         add(&store, 5_000, b'c', 0);

@@ -198,10 +198,10 @@ fn resume(store: &Store, options: &Run) -> io::Result<Option<Backup>> {
     Ok(None)
 }
 
-/// Updates the state of a break, which protects a backup, and removes the old backups.
+/// Reports a break, which protects a backup, and removes the old backups.
 fn apply_retention(store: &Store, shard: &str, job: Job<'_>, is_stopped: impl Fn() -> bool) {
     let since = Millis(clock::unix().0.saturating_sub(job.options.keep.0));
-    let result = Break::refresh(store).and_then(|open| {
+    let result = Break::current(store).and_then(|open| {
         job.status.set_break(shard, open.map_or(Millis(0), |open| open.time));
         retention::run(store, since, is_stopped)
     });

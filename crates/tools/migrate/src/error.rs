@@ -7,11 +7,15 @@ use base::HostPort;
 const TRANSIENT: [&str; 5] = ["LOADING ", "READONLY ", "MASTERDOWN ", "BUSY ", "NOREPLICAS "];
 
 /// Parts of errors, with their remedies.
-const REMEDIES: [(&str, &str); 10] = [
-    ("OOM ", "Raise its maxmemory or, for a cache, add --allow-eviction"),
+const REMEDIES: [(&str, &str); 11] = [
+    ("OOM ", "Raise its maxmemory or, if both sides have an eviction policy, add --allow-eviction"),
     ("rejected PSUBSCRIBE", "Permit that, or add --no-follow"),
     ("NOAUTH ", "Put the user and the password in the URI, or use a password file option"),
     ("WRONGPASS ", "Check the user and the password; for a sentinel, use --sentinel-password"),
+    (
+        "not valid for name",
+        "Check --sni, --source-sni and --target-sni, or the host in the address",
+    ),
     ("certificate verify", "Use --cacert, or --target-cacert"),
     ("NOPERM ", "Permit this to the user, or use an administrator"),
     ("DB index is out of range", "Raise its `databases`, or `cluster-databases` in a cluster"),

@@ -31,12 +31,14 @@ pub(crate) fn protect_destination(
 /// Fails if the origin has apparently lost the keys of a shard, as in a restart without persistence.
 pub(crate) fn protect_last_copy(origin: &mut Servers, destination: &mut Servers) -> Result<()> {
     let (keys, copied) = (origin.keys()?, destination.keys()?);
+    // Evictions explain a difference, and a restart would have reset their count.
+    let explained = keys + origin.total("stats", "evicted_keys")?;
     let half_a_shard = copied / (2 * origin.primaries.len() as u64);
     let (from, to) = (origin.side, destination.side);
     let reason = format!(
-        "the {from} has only {keys} keys and may have lost its data, while the {to} has {copied}"
+        "the {from} has only {keys} keys and may have lost its data in a restart or a flush, while the {to} has {copied}"
     );
-    refuse((keys + half_a_shard < copied).then_some(reason), to)
+    refuse((explained + half_a_shard < copied).then_some(reason), to)
 }
 
 fn refuse(reason: Option<String>, destination: Side) -> Result<()> {

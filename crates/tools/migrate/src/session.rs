@@ -14,6 +14,7 @@ use crate::servers::{Fingerprint, Servers, Writes};
 use crate::tally::Tally;
 use crate::worker::{Handle, Order, Report, Worker};
 use crate::writer::Writer;
+use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
 use client::shard::Shard;
 use std::sync::Arc;
@@ -100,6 +101,7 @@ impl Session {
         let shards = &session.origin.layout.shards;
         let open_reader =
             |shard: &Shard| Reader::new(Connection::open(from, &shard.group.primary)?);
+        let turn = Arc::new(Mutex::new(Rank::GlobalLock, ()));
         let connect = |shard: &Shard| {
             let writer = Writer::connect(to, layout, &shard.slots, &session.tallies)?;
             let feed = if options.no_follow { Feed::Nothing } else { Feed::open(from, shard)? };
@@ -107,7 +109,8 @@ impl Session {
                 Worker::new(open_reader(shard)?, feed, writer, shard.slots.clone(), options);
             if session.origin.layout.has_separate_shards() {
                 let others = shards.iter().filter(|other| *other != shard);
-                worker.other_shards = others.map(open_reader).collect::<Result<_>>()?;
+                let others = others.map(open_reader).collect::<Result<_>>()?;
+                worker.share_keys_with(others, Arc::clone(&turn));
             }
             Ok(worker)
         };

@@ -198,8 +198,8 @@ fn roll_back(
 fn check_addresses(origin: &Deployment, destination: &Deployment) -> Result<()> {
     if destination.has_separate_shards {
         return Err(Error::Fatal(
-            "cannot copy keys back to separate shards, because only their proxy knows where each belongs. Use `rollback \
-             --discard-writes`"
+            "cannot copy keys back to separate shards, because only their proxy knows where each belongs. `rollback \
+             --discard-writes` returns to them, but loses every write since the cutover"
                 .to_owned(),
         ));
     }

@@ -25,6 +25,7 @@ use crate::reader::{Batch, Reader};
 use crate::record::{Key, Record};
 use crate::writer::{Outcome, Writer};
 use allowance::{Allowance, AssumedSize};
+use base::lock::Mutex;
 use base::{Millis, Offset, clock};
 use client::slots::Slots;
 use handle::Progress;
@@ -47,7 +48,9 @@ type Visit<'a> = &'a mut dyn FnMut(&mut Worker, &[Key]) -> Result<()>;
 pub(crate) struct Worker {
     origin: Reader,
     /// The other shards of the origin, if they are separate and can therefore have the same keys.
-    pub(crate) other_shards: Vec<Reader>,
+    other_shards: Vec<Reader>,
+    /// The lock with which the workers of such shards take turns.
+    turn: Option<Arc<Mutex<()>>>,
     feed: Feed,
     destination: Writer,
     slots: Slots,
@@ -82,6 +85,7 @@ impl Worker {
         Worker {
             origin,
             other_shards: Vec::new(),
+            turn: None,
             feed,
             destination,
             slots,
@@ -98,6 +102,12 @@ impl Worker {
             databases: BTreeSet::new(),
             is_scanned: false,
         }
+    }
+
+    /// Makes this the worker of one of several separate shards. All of them receive the same `turn`.
+    pub(crate) fn share_keys_with(&mut self, other_shards: Vec<Reader>, turn: Arc<Mutex<()>>) {
+        self.other_shards = other_shards;
+        self.turn = Some(turn);
     }
 
     pub(crate) fn method(&self) -> Method {
@@ -135,12 +145,23 @@ impl Worker {
                 match first_size.filter(|bytes| *bytes > allowance.key_bytes) {
                     // Such a key exceeds a batch, so it is alone in this one.
                     Some(bytes) => self.reject_oversized(&keys[start], bytes),
-                    None => visit(self, &keys[start..end])?,
+                    None => self.visit_in_turn(&keys[start..end], visit)?,
                 }
                 start = end;
             }
         }
         Ok(())
+    }
+
+    /// Visits one batch. If a key moves between separate shards, two workers write it, and the later read must win. The lock is
+    /// therefore held during I/O, from the read until the write has run. A verification follows the scan, which needs no lock.
+    fn visit_in_turn(&mut self, keys: &[Key], visit: Visit<'_>) -> Result<()> {
+        let Some(turn) = self.turn.clone().filter(|_| self.is_scanned) else {
+            return visit(self, keys);
+        };
+        let _turn = turn.lock();
+        visit(self, keys)?;
+        self.settle()
     }
 
     fn reject_oversized(&mut self, key: &Key, bytes: u64) {
@@ -205,6 +226,10 @@ impl Worker {
             self.invalidate(changed);
         }
         self.advance_to_present()?;
+        if !self.other_shards.is_empty() {
+            // The other shard does not tell this worker that it has deleted its copy.
+            self.stale.extend(self.rejected.keys().cloned());
+        }
         self.pace.is_suspended = stage != Stage::Writable;
         let copied =
             self.copy_stale().and_then(|()| if is_final { self.copy_unreported() } else { Ok(()) });
@@ -229,6 +254,9 @@ impl Worker {
         if misses_keys {
             // Copying a key that differs counts as a write.
             self.verify()?;
+        }
+        if misses_keys && !self.other_shards.is_empty() {
+            self.prune()?;
         }
         let writes = self.progress.writes();
         self.stale.extend(self.streams.iter().cloned());

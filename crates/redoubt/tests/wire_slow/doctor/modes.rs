@@ -91,13 +91,21 @@ fn a_group_whose_sentinels_have_their_own_password() {
 
 #[test]
 fn a_cluster() {
-    let nodes = cluster::sharded(&[&[0, 1], &[2, 3]], &QUIET);
+    let nodes = cluster::sharded(&[&[0, 1], &[2, 3], &[4, 5]], &QUIET);
     let [primary, replica, other, _] = [0, 1, 2, 3].map(|index| &nodes[index].server);
     assert_healthy(primary, replica, &[&address(other)]);
     run(replica, "config set replica-read-only no; flushall");
-    run(other, &format!("cluster setslot 16000 migrating {}", run(primary, "cluster myid")));
+    run(other, &format!("cluster setslot 8000 migrating {}", run(primary, "cluster myid")));
     let expected = ["replica-data-differs", "slots-between-nodes", "writable-replica"];
     assert_eq!(Report::of(&[&address(other)]).names(), expected);
+}
+
+#[test]
+fn a_cluster_that_cannot_elect_a_replica() {
+    let nodes = cluster::sharded(&[&[0, 1], &[2, 3]], &QUIET);
+    nodes[1].ok("config set cluster-replica-no-failover yes");
+    let report = Report::of(&[&address(&nodes[0].server)]);
+    assert_eq!(report.names(), ["nobody-to-promote", "too-few-primaries"]);
 }
 
 #[test]

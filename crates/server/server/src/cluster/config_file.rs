@@ -55,9 +55,7 @@ impl ConfigFile {
         if let Some(id) = noted.filter(|_| text.is_empty() && path.exists()) {
             return Err(StartError::Emptied(name, id));
         }
-        let text = String::from_utf8_lossy(&text);
-        let remembered = SavedConfig::parse(&text, base::clock::monotonic())
-            .map_err(|error| StartError::Corrupted(name.clone(), error))?;
+        let remembered = parse(&name, &text)?;
         let (has_databases, is_new) = (settings.cluster_databases.get() > 1, remembered.is_none());
         if noted.is_some() && !is_new && note.ends_with(DATABASES) != has_databases {
             let had = if has_databases { "one database" } else { "several databases" };
@@ -84,6 +82,19 @@ impl ConfigFile {
             self.noted = Some(id);
         }
     }
+}
+
+/// Reads the configuration file without locking it.
+pub(super) fn check(settings: &Settings) -> Result<(), StartError> {
+    let name = settings.cluster_config_file.string();
+    let text =
+        file::read(Path::new(&name)).map_err(|error| StartError::Open(name.clone(), error))?;
+    parse(&name, &text).map(drop)
+}
+
+fn parse(name: &str, text: &[u8]) -> Result<Option<SavedConfig>, StartError> {
+    SavedConfig::parse(&String::from_utf8_lossy(text), base::clock::monotonic())
+        .map_err(|error| StartError::Corrupted(name.to_owned(), error))
 }
 
 impl Shared {

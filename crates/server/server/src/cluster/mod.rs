@@ -113,15 +113,29 @@ impl fmt::Debug for Handle {
     }
 }
 
+/// Returns the port of the bus, if the settings permit cluster mode.
+fn check_settings(settings: &Settings) -> Result<u16, StartError> {
+    if settings.replicaof.get().is_some() {
+        return Err(StartError::ReplicaOf);
+    }
+    settings::bus_port(settings).ok_or(StartError::PortTooHigh)
+}
+
+/// Performs the steps of [`prepare`] that only read, and returns the port of the bus.
+///
+/// # Errors
+/// Returns an error if the settings or the configuration file are invalid.
+pub(crate) fn check(settings: &Settings) -> Result<u16, StartError> {
+    let port = check_settings(settings)?;
+    config_file::check(settings).map(|()| port)
+}
+
 /// Reads or creates the configuration file, and listens on the bus port.
 ///
 /// # Errors
 /// Returns an error if this server cannot run in cluster mode.
 pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, StartError> {
-    if settings.replicaof.get().is_some() {
-        return Err(StartError::ReplicaOf);
-    }
-    let port = settings::bus_port(settings).ok_or(StartError::PortTooHigh)?;
+    let port = check_settings(settings)?;
     let (config_file, remembered) = ConfigFile::open(settings)?;
     let listeners =
         net::listen(&crate::bind::addresses(settings), port, settings.tls_cluster.get(), BACKLOG)

@@ -51,6 +51,10 @@ pub(crate) enum StartError {
     Listen { error: net::BindError, port: i64, kind: &'static str },
     #[error("Cannot start: no listener is configured. Set port, tls-port or unixsocket.")]
     NoListeners,
+    #[error("Cannot start: {first} and {second} are both {port}. Change one of them.")]
+    SamePort { first: &'static str, second: &'static str, port: i64 },
+    #[error("Cannot start: {} is not a directory. Create it, or change {setting}.", path.display())]
+    NoDirectory { setting: &'static str, path: PathBuf },
     #[error("cannot use the data directory: {0}")]
     Directory(io::Error),
     #[error(transparent)]

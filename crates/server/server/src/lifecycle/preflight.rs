@@ -3,11 +3,12 @@
 
 use super::error::StartError;
 use super::{PreparedConfig, at_rest, sentinel_mode, tier, users};
-use crate::sentinel;
 use crate::tls::Tls;
+use crate::{cluster, sentinel};
 use encryption::EncryptedDisk;
 use engine::connections::accounts::Accounts;
 use engine::role::fence::Fence;
+use std::path::Path;
 use std::sync::Arc;
 
 /// What the files that a configuration names contain.
@@ -35,6 +36,37 @@ impl Preflight {
         tier::check(settings)?;
         Ok(Preflight { tls, encrypted, accounts, fence, sentinel })
     }
+}
+
+/// Predicts the failures of the steps that lock files, create them or bind ports. A start performs those steps instead.
+pub(super) fn predict(settings: &conf::Settings) -> Result<(), StartError> {
+    let bus_port = settings.cluster_enabled.get().then(|| cluster::check(settings)).transpose()?;
+    let ports = [
+        ("port", settings.port.get()),
+        ("tls-port", settings.tls_port.get()),
+        ("endpoint-port", settings.endpoint_port.get()),
+        ("endpoint-tls-port", settings.endpoint_tls_port.get()),
+        ("sentinel-port", settings.sentinel_port.get()),
+        ("cluster-port", bus_port.map_or(0, i64::from)),
+    ];
+    for (index, &(second, port)) in ports.iter().enumerate() {
+        if let Some(&(first, _)) = ports[..index].iter().find(|(_, own)| port != 0 && *own == port)
+        {
+            return Err(StartError::SamePort { first, second, port });
+        }
+    }
+    let socket = settings.unixsocket.string();
+    let directory = Path::new(&socket).parent().filter(|path| !path.as_os_str().is_empty());
+    // A service manager creates these directories for each start.
+    let is_transient = |path: &Path| path.starts_with("/run") || path.starts_with("/var/run");
+    if let Some(path) = directory.filter(|path| !path.is_dir() && !is_transient(path)) {
+        return Err(StartError::NoDirectory { setting: "unixsocket", path: path.to_owned() });
+    }
+    let name = settings.appenddirname.string();
+    if settings.appendonly.get() && Path::new(&name).is_file() {
+        return Err(StartError::NoDirectory { setting: "appenddirname", path: name.into() });
+    }
+    Ok(())
 }
 
 /// With `active-replica`, turns the `replicaof` lines into regions. Then checks the modes and the regions.

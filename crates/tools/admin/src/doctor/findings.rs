@@ -92,6 +92,7 @@ const RULES: &[Rule] = &[
     regions::modes,
     cluster::slots,
     |all, found| cluster::primaries_without_replicas(&lossless::asynchronous(all), found),
+    |all, found| cluster::no_election(&lossless::asynchronous(all), found),
     |all, found| sentinels::no_quorum(&lossless::asynchronous(all), found),
     |all, found| sentinels::disagreement(&lossless::asynchronous(all), found),
     |all, found| sentinels::too_few(&lossless::asynchronous(all), found),

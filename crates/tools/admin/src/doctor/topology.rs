@@ -67,6 +67,8 @@ pub(crate) struct Sentinel {
     pub(crate) addresses: Vec<HostPort>,
     pub(crate) run_id: String,
     pub(crate) groups: Vec<MonitoredGroup>,
+    /// The users of other sentinels that may not ask this one for its vote.
+    pub(crate) users_without_votes: Vec<String>,
     /// The queries that failed, each with its error.
     pub(crate) rejections: Vec<String>,
 }
@@ -377,7 +379,7 @@ pub(crate) mod tests {
                 addresses: vec![at(port)],
                 run_id: port.to_string(),
                 groups: vec![group],
-                rejections: Vec::new(),
+                ..Sentinel::default()
             }
         });
         Topology { sentinels: sentinels.into(), ..group() }

@@ -141,7 +141,21 @@ fn sentinel(client: Client, at: &HostPort, info: &str) -> Sentinel {
     let groups = masters.as_array().unwrap_or_default().iter().map(fields);
     let groups = groups.map(|group| watched(&mut node, &group)).collect();
     let run_id = info::field(info, "run_id").unwrap_or_default().to_owned();
-    Sentinel { addresses: vec![at.clone()], run_id, groups, rejections: node.rejections }
+    let users_without_votes = users_without_votes(&mut node.client);
+    let addresses = vec![at.clone()];
+    Sentinel { addresses, run_id, groups, users_without_votes, rejections: node.rejections }
+}
+
+/// Returns the users of the connected sentinels that may not request a vote. An embedded sentinel has no users of its own, and
+/// rejects the test; those of its server are tested instead.
+fn users_without_votes(client: &mut Client) -> Vec<String> {
+    let clients = client.call(&["CLIENT", "LIST"]).unwrap_or(Value::Null);
+    let is_denied = |user: &String| {
+        let vote = ["SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", "1", "0", "*"];
+        let reply = client.call(&[&["ACL", "DRYRUN", user], &vote[..]].concat());
+        reply.is_ok_and(|reply| !reply.is_error() && !reply.is_status("OK"))
+    };
+    sentinel_users(&clients).into_iter().filter(is_denied).collect()
 }
 
 fn watched(node: &mut OptionalQueries, group: &BTreeMap<String, String>) -> MonitoredGroup {

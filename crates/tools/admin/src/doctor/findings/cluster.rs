@@ -5,6 +5,9 @@ use crate::doctor::topology::{Server, Topology};
 use client::slots::{SLOTS, Slots};
 use std::collections::BTreeSet;
 
+/// With fewer primaries, the failure of one leaves no majority.
+const PRIMARIES_MIN: usize = 3;
+
 /// Reports uncovered slots, nodes that return CLUSTERDOWN for another reason, and open slots.
 pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
     let nodes: Vec<&Server> =
@@ -113,6 +116,38 @@ pub(super) fn primaries_without_replicas(topology: &Topology, findings: &mut Vec
             cause: format!("{host}:{port} has no replica, so its slots cannot fail over"),
             evidence: vec![format!("it serves {} slots", bare.slots.len())],
             fix,
+        });
+    }
+}
+
+/// Reports shards whose replicas would not be elected.
+pub(super) fn no_election(topology: &Topology, findings: &mut Vec<Finding>) {
+    let Some(node) = topology.servers.iter().find(|server| !server.members.is_empty()) else {
+        return;
+    };
+    let voters = node.members.iter().filter(|member| !member.slots.is_empty()).count();
+    let has_replicas = node.members.iter().any(|member| member.primary.is_some());
+    if has_replicas && (1..PRIMARIES_MIN).contains(&voters) {
+        findings.push(Finding {
+            name: "too-few-primaries",
+            cause: format!("the cluster has {voters} of {PRIMARIES_MIN} primaries, and cannot fail over"),
+            evidence: vec![
+                "without the failed primary, the others are no majority that could elect its replica"
+                    .to_owned(),
+            ],
+            fix: vec![Step::manual("add a shard, and move slots to it")],
+        });
+    }
+    for primary in topology.primaries().filter(|primary| primary.is_cluster_node()) {
+        let replicas = topology.replicas_of(primary);
+        if replicas.is_empty() || replicas.iter().any(|replica| replica.is_promotable()) {
+            continue;
+        }
+        findings.push(Finding {
+            name: "nobody-to-promote",
+            cause: format!("no replica can be promoted to replace {}", primary.at()),
+            evidence: vec!["all have cluster-replica-no-failover yes".to_owned()],
+            fix: super::set("allow their promotion", replicas, "cluster-replica-no-failover", "no"),
         });
     }
 }

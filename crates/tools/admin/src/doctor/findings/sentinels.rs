@@ -122,6 +122,18 @@ pub(super) fn no_promotable_replica(topology: &Topology, findings: &mut Vec<Find
 
 /// Reports servers on which the sentinels may not run the commands of a failover. Only a failover would show that.
 pub(super) fn missing_permissions(topology: &Topology, findings: &mut Vec<Finding>) {
+    for sentinel in topology.sentinels.iter().filter(|sentinel| !sentinel.groups.is_empty()) {
+        for user in &sentinel.users_without_votes {
+            let rule = "+sentinel|is-master-down-by-addr";
+            let words = format!("ACL SETUSER {} '{rule}'", client::shell_word(user));
+            findings.push(Finding {
+                name: "sentinel-not-permitted",
+                cause: format!("the other sentinels cannot ask {} for its vote", sentinel.at()),
+                evidence: vec![format!("their user {user} lacks {rule}")],
+                fix: vec![Step::run("grant the permission", sentinel.at(), words)],
+            });
+        }
+    }
     for server in &topology.servers {
         let missing = &server.rejected_logins.missing_permissions;
         if missing.is_empty() {

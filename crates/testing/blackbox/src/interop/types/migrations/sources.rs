@@ -38,6 +38,14 @@ pub fn separate_shards(context: &CaseContext) -> Outcome {
     copy = tool.start("copy", &[])?;
     tool.run("verify", &[])?.require(0, "verified")?;
     run(&shards[0], &["INCRBY counter:0 2"])?;
+    // The proxy ejects the first shard for a moment, and an administrator then rebalances some keys.
+    run(&shards[1], &["SET moved temporary", "INCR counter:0"])?;
+    tool.run("cutover", &CUTOVER)?.require_error("cannot be copied")?;
+    run(&shards[1], &["DEL moved counter:0"])?;
+    let port = shards[1].port();
+    let migrate = |number| format!("MIGRATE 127.0.0.1 {port} {{0}}static:{number} 0 60000");
+    let moves: Vec<String> = (0..300).map(migrate).collect();
+    run(&shards[0], &moves.iter().map(String::as_str).collect::<Vec<_>>())?;
     tool.run("cutover", &CUTOVER)?.require(0, "cut_over")?;
     copy.finish()?;
     target.require_filled(2_000)?;
