@@ -200,10 +200,12 @@ impl Call<'_, '_> {
         {
             return Err(Obstacle::Oversized);
         }
-        if node.has_room_for(demand.peak_bytes()) {
+        // After a lease has failed, the status does not show yet that offloading cannot help.
+        let is_stuck = had_lease || tier.status() != Status::Ok;
+        if node.has_room_for(demand.unpaced_bytes()) {
             Ok(())
-        } else if tier.status() != Status::Ok && self.worker.defer_for_memory(demand.peak_bytes()) {
-            // A cache can still evict.
+        } else if is_stuck && self.worker.defer_for_memory(demand.unpaced_bytes()) {
+            // Defragmentation may still free memory, and a cache can evict.
             Err(Obstacle::Pending)
         } else {
             Err(Obstacle::Refused(Exceeded::ProcessMemory.into()))
@@ -234,7 +236,7 @@ impl Call<'_, '_> {
         }
         let may_run = self.session.is_replaying
             || demand.is_small(node)
-            || node.has_room_for(demand.peak_bytes());
+            || node.has_room_for(demand.unpaced_bytes());
         if may_run { Ok(()) } else { Err(Exceeded::ProcessMemory) }
     }
 

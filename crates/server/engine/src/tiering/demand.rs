@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 
 /// The percentage of `maxmemory` that the values of one request may displace.
 const DISPLACED_PERCENT_MAX: u64 = 75;
+/// The largest margin for a read under the shard locks.
+const UNPACED_MARGIN_BYTES_MAX: usize = 8 << 20;
 
 /// The size of a cold value.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +107,13 @@ impl Demand {
     pub(crate) fn peak_bytes(&self) -> usize {
         let bytes = self.total_bytes.min(self.changed_bytes + self.command_bytes_max);
         usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the free memory that the request needs to read the values itself. Such a read cannot wait or stop, and the
+    /// memory of other threads and the allocator's unused pages grow meanwhile.
+    pub(crate) fn unpaced_bytes(&self) -> usize {
+        let bytes = self.peak_bytes();
+        bytes.saturating_add(UNPACED_MARGIN_BYTES_MAX.min(bytes / 4))
     }
 
     /// Returns whether the request may read the values under its locks: none is large, and every thread could read as much at once.
