@@ -2,7 +2,7 @@
 
 use crate::support::cluster;
 use crate::support::endpoint::open_endpoint;
-use crate::support::server::{Server, request};
+use crate::support::server::{Server, request, wait_until};
 use std::process::Command;
 
 /// Returns the output of `redoubt plan`.
@@ -18,11 +18,14 @@ fn data(args: &[&str]) -> u64 {
     size.unwrap_or_else(|| panic!("{report}")).parse().unwrap()
 }
 
-/// Asserts that the estimate is within 10% of the memory used.
+/// Waits until the estimate is within 10% of the memory `used`. The buffers of a load or a save are freed a little later.
 #[track_caller]
-fn is_close(planned: u64, used: u64, what: &str) {
-    let tenth = used / 10;
-    assert!((used - tenth..used + tenth).contains(&planned), "{what}: {planned} instead of {used}");
+fn await_close(planned: u64, used: impl Fn() -> u64, what: &str) {
+    let is_close = || {
+        let used = used();
+        planned.abs_diff(used) < used / 10
+    };
+    wait_until(is_close, || format!("{what}: {planned} instead of {}", used()));
 }
 
 #[test]
@@ -61,18 +64,22 @@ fn the_memory_estimate_matches_a_filled_server() {
         }
         (0..AHEAD).for_each(|_| drop(client.reply()));
         server.connect().call(&["save"]);
-        let used = server.info("used_memory") - empty;
+        let used = || server.info("used_memory") - empty;
         let (keys, elements) = (keys.to_string(), elements.to_string());
         let shape = ["--type", kind, "--keys", &keys, "--elements", &elements];
         let sizes =
             ["--key-bytes", "20", "--value-bytes", &bytes.to_string(), "--field-bytes", "10"];
-        is_close(data(&[shape, sizes].concat()), used, kind);
-        is_close(data(&[&format!("127.0.0.1:{}", server.port)]), used, &format!("a live {kind}"));
+        await_close(data(&[shape, sizes].concat()), used, kind);
+        await_close(
+            data(&[&format!("127.0.0.1:{}", server.port)]),
+            used,
+            &format!("a live {kind}"),
+        );
         // Loaded values have no spare capacity.
         let dir = server.kill();
         let snapshot = data(&[dir.path().join("dump.rdb").to_str().unwrap()]);
         let loaded = Server::start_in(dir, &[]).ok().unwrap();
-        is_close(snapshot, loaded.info("used_memory") - empty, &format!("a loaded {kind}"));
+        await_close(snapshot, || loaded.info("used_memory") - empty, &format!("a loaded {kind}"));
     }
 }
 

@@ -49,9 +49,12 @@ mod tests {
 
     #[test]
     fn the_slowest_promotable_replica_sets_the_limit() {
-        let others = "slave0:ip=a,port=0,offset=3\r\nslave1:ip=b.invalid,port=1,offset=4\r\n";
-        assert_eq!(replicated_offset(others), Offset(0));
-        let all = format!("{others}slave2:ip=c,port=1,offset=9\r\nslave3:ip=d,port=1,offset=7\r\n");
+        let row = |host: &str, port: u16, offset: u64| {
+            format!("slave0:ip={host},port={port},state=online,offset={offset}\r\n")
+        };
+        let others = [row("a", 0, 3), row("b.invalid", 1, 4)].concat();
+        assert_eq!(replicated_offset(&others), Offset(0));
+        let all = [others, row("c", 1, 9), row("d", 1, 7)].concat();
         assert_eq!(replicated_offset(&all), Offset(7));
     }
 }

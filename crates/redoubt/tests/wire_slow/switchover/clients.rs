@@ -144,7 +144,9 @@ fn all_nodes_delay_messages_for_the_subscribers_of_a_node_that_shuts_down() {
         }
         let subscribers = [(1, "subscribe room"), (2, "psubscribe r*")]
             .map(|(at, line)| connect(&nodes[at].server, line));
-        nodes.iter().for_each(|node| node.server.connect().set(SCALE, "1"));
+        for node in &nodes {
+            node.server.connect().set(SCALE, "1");
+        }
         for mut subscriber in subscribers {
             assert_eq!([(); 4].map(|()| next_message(&mut subscriber)), ["after"; 4], "{command}");
         }
