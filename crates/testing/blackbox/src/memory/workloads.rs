@@ -87,7 +87,8 @@ pub(super) const WORKLOADS: &[Workload] = &[
     displacing("large-strings", requests::large_strings),
     displacing("large-replies", requests::large_replies),
     rerunning("large-transactions", requests::large_transactions),
-    Workload { evicted_percent_max: 75, ..evicting("atomic-writes", requests::atomic_writes) },
+    // The loan can take 75% of `maxmemory`, and the stored values another 12%.
+    Workload { evicted_percent_max: 87, ..evicting("atomic-writes", requests::atomic_writes) },
     Workload { evicted_percent_max: 75, ..evicting("many-writers", requests::many_writers) },
     rerunning("large-scripts", requests::large_scripts),
     displacing("write-pipeline", requests::write_pipeline),
