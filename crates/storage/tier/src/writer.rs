@@ -10,8 +10,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
-/// The size at which the buffer is written.
-const BUFFER_BYTES: usize = 1 << 20;
+/// The size at which the buffer is written. Its spare capacity and the aligned copy take up to twice as much again, at a time when
+/// memory is scarce. A smaller buffer would waste more of the disk on padding.
+const BUFFER_BYTES: usize = 384 << 10;
 /// An upper bound on the padding of one write.
 pub(crate) const PADDING_BYTES_MAX: u64 = 2 * BLOCK_BYTES as u64;
 
