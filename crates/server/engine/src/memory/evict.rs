@@ -321,9 +321,6 @@ impl Worker<'_> {
             return fail_eviction(node);
         }
         match self.evict(over) {
-            EvictionResult::None if self.evictor.sampler.was_locked_out() => {
-                EvictionResult::Waiting
-            }
             EvictionResult::None => fail_eviction(node),
             result => result,
         }
@@ -369,7 +366,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Evicts keys until `bytes` are freed.
+    /// Evicts keys until `bytes` are freed. Writers wait if the remaining keys may be in shards that other threads hold.
     fn evict(&mut self, bytes: u64) -> EvictionResult {
         let (node, mut freed) = (self.node(), 0);
         let result = self.evict_until(|evictor, effects| {
@@ -377,7 +374,12 @@ impl Worker<'_> {
             Some(freed >= bytes)
         });
         node.memory().usage().set_evicting(result == EvictionResult::Later);
-        result
+        match result {
+            EvictionResult::None if self.evictor.sampler.was_locked_out() => {
+                EvictionResult::Waiting
+            }
+            result => result,
+        }
     }
 
     /// Calls `evict_one` until it returns that this is enough, it finds no key, or the time is up.
