@@ -340,9 +340,10 @@ impl Setup {
         );
         let (mut parts, mut settings) = (vec![COMMON.to_owned()], self.settings.clone());
         if self.is_cluster_node(node) {
+            // A validity factor of 0 alone lets a replica that has lost its disk replace an isolated primary, as in Redis.
             parts.push(format!(
                 "cluster-enabled yes\ncluster-node-timeout {timeout_ms}\ncluster-replica-validity-factor 0\n\
-                 cluster-allow-replica-migration no"
+                 cluster-replica-no-failover if-empty\ncluster-allow-replica-migration no"
             ));
         } else if self.redis_sentinel == Some(node) || !shard.sentinels.contains(&node) {
             disk.put("sentinel.conf", format!("bind 0.0.0.0\n{sentinel}").into_bytes());
