@@ -34,7 +34,7 @@ pub(crate) struct ShardStatus {
     /// The Unix time of the last test restore.
     pub(crate) verified: Millis,
     /// The Unix time of an open break in the history, or 0.
-    pub(crate) broken: Millis,
+    pub(crate) break_time: Millis,
 }
 
 /// The status of each shard, by directory name. A group has one entry with an empty name.
@@ -79,7 +79,7 @@ impl BackupStatus {
 
     /// Sets the time of the open break of `shard`.
     pub(crate) fn set_break(&self, shard: &str, time: Millis) {
-        self.shard(&mut self.shards.lock(), shard).progress.broken = time;
+        self.shard(&mut self.shards.lock(), shard).progress.break_time = time;
     }
 
     fn shard<'s>(
@@ -106,18 +106,18 @@ impl BackupStatus {
     }
 
     /// Returns the worst value of each field over the shards that have slots.
-    fn least(&self) -> ShardStatus {
+    fn worst(&self) -> ShardStatus {
         let shards = self.shards.lock();
         let counted = shards.values().filter(|shard| shard.counts);
-        let least = counted.map(|shard| shard.progress.clone()).reduce(|one, other| ShardStatus {
+        let worst = counted.map(|shard| shard.progress.clone()).reduce(|one, other| ShardStatus {
             name: one.name.min(other.name),
             until: one.until.min(other.until),
             reach: Offset(0),
             last_contact: one.last_contact.min(other.last_contact),
             verified: one.verified.min(other.verified),
-            broken: one.broken.max(other.broken),
+            break_time: one.break_time.max(other.break_time),
         });
-        least.unwrap_or(ShardStatus { last_contact: self.started, ..ShardStatus::default() })
+        worst.unwrap_or(ShardStatus { last_contact: self.started, ..ShardStatus::default() })
     }
 
     /// Serves the status over HTTP on `port` until the process exits.
@@ -128,7 +128,7 @@ impl BackupStatus {
         let listener = listen(port)?;
         let state = Arc::clone(self);
         web::serve(listener, None, move |request| {
-            respond(&request.path, &state.least(), clock::monotonic())
+            respond(&request.path, &state.worst(), clock::monotonic())
         })
         .map_err(|error| error.to_string())
     }
@@ -192,11 +192,12 @@ fn metrics(all: &ShardStatus) -> String {
         "Unix time up to which every change is backed up; 0 if there is no backup.";
     let deprecated = "Deprecated: use redoubt_backup_recovery_point_timestamp_seconds instead.";
     let verified = "Unix time of the last successful test restore; 0 if there was none.";
-    let broken = "Unix time after which the servers lost most of their keys; 0 if they have not.";
+    let break_time =
+        "Unix time after which the servers lost most of their keys; 0 if they have not.";
     series("recovery_point", recovery_point, all.until)
         + &series("kept", deprecated, all.until)
         + &series("verified", verified, all.verified)
-        + &series("break", broken, all.broken)
+        + &series("break", break_time, all.break_time)
 }
 
 #[cfg(test)]
@@ -215,7 +216,7 @@ mod tests {
                 &ShardStatus { name, until, last_contact, verified, ..ShardStatus::default() },
             );
         };
-        let all = || state.least();
+        let all = || state.worst();
         assert_eq!(respond("/ready", &all(), Millis(0)).status, 503);
         record("b", 7_999);
         record("", 9_000);
@@ -251,9 +252,9 @@ mod tests {
         };
         state.count(&["a", "b"]);
         state.record("a", &progress("n", 9_000));
-        assert_eq!(respond("/ready", &state.least(), Millis(0)).status, 503);
+        assert_eq!(respond("/ready", &state.worst(), Millis(0)).status, 503);
         state.record("b", &progress("m", 7_000));
-        let status = || respond("/status", &state.least(), Millis(0)).body;
+        let status = || respond("/status", &state.worst(), Millis(0)).body;
         assert_eq!(status(), "{\"backup\":\"m\",\"kept_until\":7}\n");
         // Shard b no longer has slots.
         state.count(&["a"]);

@@ -101,7 +101,7 @@ impl Session {
         let shards = &session.origin.layout.shards;
         let open_reader =
             |shard: &Shard| Reader::new(Connection::open(from, &shard.group.primary)?);
-        let turn = Arc::new(Mutex::new(Rank::GlobalLock, ()));
+        let write_lock = Arc::new(Mutex::new(Rank::GlobalLock, ()));
         let connect = |shard: &Shard| {
             let writer = Writer::connect(to, layout, &shard.slots, &session.tallies)?;
             let feed = if options.no_follow { Feed::Nothing } else { Feed::open(from, shard)? };
@@ -110,7 +110,7 @@ impl Session {
             if session.origin.layout.has_separate_shards() {
                 let others = shards.iter().filter(|other| *other != shard);
                 let others = others.map(open_reader).collect::<Result<_>>()?;
-                worker.share_keys_with(others, Arc::clone(&turn));
+                worker.share_keys_with(others, Arc::clone(&write_lock));
             }
             Ok(worker)
         };

@@ -49,8 +49,8 @@ pub(crate) struct Worker {
     origin: Reader,
     /// The other shards of the origin, if they are separate and can therefore have the same keys.
     other_shards: Vec<Reader>,
-    /// The lock with which the workers of such shards take turns.
-    turn: Option<Arc<Mutex<()>>>,
+    /// Serializes the batches of the workers of such shards.
+    write_lock: Option<Arc<Mutex<()>>>,
     feed: Feed,
     destination: Writer,
     slots: Slots,
@@ -85,7 +85,7 @@ impl Worker {
         Worker {
             origin,
             other_shards: Vec::new(),
-            turn: None,
+            write_lock: None,
             feed,
             destination,
             slots,
@@ -104,10 +104,14 @@ impl Worker {
         }
     }
 
-    /// Makes this the worker of one of several separate shards. All of them receive the same `turn`.
-    pub(crate) fn share_keys_with(&mut self, other_shards: Vec<Reader>, turn: Arc<Mutex<()>>) {
+    /// Makes this the worker of one of several separate shards. All of them receive the same `write_lock`.
+    pub(crate) fn share_keys_with(
+        &mut self,
+        other_shards: Vec<Reader>,
+        write_lock: Arc<Mutex<()>>,
+    ) {
         self.other_shards = other_shards;
-        self.turn = Some(turn);
+        self.write_lock = Some(write_lock);
     }
 
     pub(crate) fn method(&self) -> Method {
@@ -145,7 +149,7 @@ impl Worker {
                 match first_size.filter(|bytes| *bytes > allowance.key_bytes) {
                     // Such a key exceeds a batch, so it is alone in this one.
                     Some(bytes) => self.reject_oversized(&keys[start], bytes),
-                    None => self.visit_in_turn(&keys[start..end], visit)?,
+                    None => self.visit_locked(&keys[start..end], visit)?,
                 }
                 start = end;
             }
@@ -155,11 +159,11 @@ impl Worker {
 
     /// Visits one batch. If a key moves between separate shards, two workers write it, and the later read must win. The lock is
     /// therefore held during I/O, from the read until the write has run. A verification follows the scan, which needs no lock.
-    fn visit_in_turn(&mut self, keys: &[Key], visit: Visit<'_>) -> Result<()> {
-        let Some(turn) = self.turn.clone().filter(|_| self.is_scanned) else {
+    fn visit_locked(&mut self, keys: &[Key], visit: Visit<'_>) -> Result<()> {
+        let Some(write_lock) = self.write_lock.clone().filter(|_| self.is_scanned) else {
             return visit(self, keys);
         };
-        let _turn = turn.lock();
+        let _guard = write_lock.lock();
         visit(self, keys)?;
         self.settle()
     }

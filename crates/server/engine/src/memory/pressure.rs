@@ -208,9 +208,9 @@ impl Node {
         }
         // The purge has skipped the pages that another thread is purging.
         self.memory().usage().confirm();
-        let purged_bytes = usage::dirty_bytes().min(levels.unit() / 4);
+        let purging_bytes = usage::dirty_bytes().min(levels.unit() / 4);
         let resident_bytes = process.resident_bytes();
-        if resident_bytes <= level + purged_bytes {
+        if resident_bytes <= level + purging_bytes {
             Pressure::High
         } else {
             pressure(resident_bytes)

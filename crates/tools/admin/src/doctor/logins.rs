@@ -185,9 +185,10 @@ impl<'s> ReplicaLogin<'s> {
         let password = replica.settings.get("masterauth")?;
         let is_binary = password.contains(char::REPLACEMENT_CHARACTER);
         let uses_certificate = !["", "off"].contains(&primary.setting("tls-auth-clients-user"));
-        let is_missing = !primary.setting("requirepass").is_empty();
+        let requires_password = !primary.setting("requirepass").is_empty();
         let is_cut_off = replica.text("master_link_status") == "down";
-        if is_binary || is_cut_off || password.is_empty() && (uses_certificate || is_missing) {
+        if is_binary || is_cut_off || password.is_empty() && (uses_certificate || requires_password)
+        {
             return None;
         }
         let is_optional = !replica.text("redoubt_version").is_empty();
