@@ -39,7 +39,7 @@ fn a_backup_finds_a_replica_that_joined_after_it() {
     let site = Site::new();
     let _run = site.run();
     let replica = replica_of(&site.server);
-    // The backup queries the members on a new connection each time. Of two queries, the first is complete.
+    // The backup opens 2 connections in each round of discovery, so the third follows a complete query.
     let mut client = site.server.connect();
     let mut connections = || {
         let stats = ask(&mut client, "info stats");
@@ -47,7 +47,7 @@ fn a_backup_finds_a_replica_that_joined_after_it() {
         count.unwrap().parse::<u64>().unwrap()
     };
     let before = connections();
-    wait_until(|| connections() >= before + 2, || "the members are not queried".to_owned());
+    wait_until(|| connections() >= before + 3, || "the members are not queried".to_owned());
     drop(site.server);
     ask(&mut replica.connect(), "replicaof no one");
     ask(&mut replica.connect(), "set k v");
