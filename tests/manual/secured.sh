@@ -10,6 +10,10 @@ if [ "$name" = redoubt ]; then
     program+=("$1")
     shift
 fi
+# An example that sets up TLS itself also has its own credentials.
+for argument; do
+    case $argument in --tls | rediss://*) exec "${program[@]}" "$@" ;; esac
+done
 export REDISCLI_AUTH=secret
 tls=(--tls --cacert "$CERTIFICATES/ca.crt" --cert "$CERTIFICATES/redis.crt" --key "$CERTIFICATES/redis.key" --sni localhost)
 
@@ -22,6 +26,7 @@ server | redis-server)
         previous=$argument
     done
     exec "${program[@]}" "$@" --port 0 --tls-port "$port" --requirepass "$REDISCLI_AUTH" \
+        --masterauth "$REDISCLI_AUTH" --tls-replication yes \
         --tls-ca-cert-file "$CERTIFICATES/ca.crt" --tls-cert-file "$CERTIFICATES/redis.crt" --tls-key-file "$CERTIFICATES/redis.key"
     ;;
 cli | redis-cli) exec "${program[@]}" "${tls[@]}" "$@" ;;

@@ -26,7 +26,14 @@ const INIT: &str = r#"ip link set lo up && "$@"; exit $?"#;
 /// The number of pages that run concurrently.
 const CONCURRENCY: usize = 2;
 /// The pages whose examples run a second time, with a password and TLS.
-const SECURED_PAGES: [&str; 2] = ["docs/operate/recovery.md", "docs/start/migrate.md"];
+const SECURED_PAGES: [&str; 6] = [
+    "docs/operate/backup.md",
+    "docs/operate/disaster-recovery.md",
+    "docs/operate/recovery.md",
+    "docs/reference/migration.md",
+    "docs/start/migrate-in-place.md",
+    "docs/start/migrate.md",
+];
 /// The timeout for one page.
 const PAGE_MS: u64 = 300_000;
 
