@@ -177,27 +177,34 @@ impl<'n> Driver<'n> {
         }
         // Until the peers are known, there is no site, and clients continue to wait.
         let Some(peers) = self.membership.update() else { return Ok(()) };
+        if self.store.term != term {
+            (self.store.term, self.marked) = (term, SlotMap::all(false));
+            self.unacknowledged.clear();
+        }
+        // A migration ends the service of a slot before its ownership, so a loss need not change the scope.
+        self.reset_lost_slots()?;
         let scope = Scope { term, slots: self.slots.2.clone(), peers };
         if self.scope.as_ref() == Some(&scope) {
             return Ok(());
         }
         (self.site, self.scope) = (None, None);
         self.peers.configure(self.node, self.service, &scope.peers);
-        if self.store.term != term {
-            (self.store.term, self.marked) = (term, SlotMap::all(false));
-            self.unacknowledged.clear();
-        }
-        // The keys of lost slots are deleted. If such a slot is assigned again, it must not seem complete.
-        let lost = self.marked.zip(&self.slots.1, |was, is| *was && !is);
-        if lost.any() {
-            self.store.update(&Update::reset(&lost, Marks::default()))?;
-        }
-        self.marked = self.slots.1.clone();
         let mut site =
             Site::new(Arc::clone(self.node.journal()), &scope.slots, scope.peers.len(), now());
         site.limits = self.store.spool.limits();
         self.site = Some(site);
         self.scope = Some(scope);
+        Ok(())
+    }
+
+    /// Resets the marks of the slots that another node now owns. Their keys are deleted, so they must not seem complete
+    /// if they are assigned again.
+    fn reset_lost_slots(&mut self) -> Result<(), Unavailable> {
+        let lost = self.marked.zip(&self.slots.1, |was, is| *was && !is);
+        if lost.any() {
+            self.store.update(&Update::reset(&lost, Marks::default()))?;
+        }
+        self.marked = self.slots.1.clone();
         Ok(())
     }
 

@@ -147,6 +147,10 @@ impl Driver<'_> {
         if !self.node.records_changes() {
             return Some(error("this node is not a primary"));
         }
+        // The slots may have just left this node. A later reset would erase the imported marks, and the data would then
+        // be replaced with that of any other region, however stale.
+        self.refresh();
+        self.reset_lost_slots().ok()?;
         self.service.access.note_import();
         self.store.update(update).ok().map(|()| OK.to_vec())
     }
