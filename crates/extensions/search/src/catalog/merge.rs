@@ -42,15 +42,12 @@ fn definition_commands(new: &Definition, old: Option<&Definition>) -> Vec<Vec<By
             ["SCHEMA".into(), "ADD".into()].into_iter().chain(fields),
         )],
     };
-    let mut groups: BTreeMap<&Bytes, Vec<Bytes>> = BTreeMap::new();
+    let mut groups: BTreeMap<&[u8], Vec<Bytes>> = BTreeMap::new();
     for (word, own) in &new.synonyms.by_word {
-        let is_new = |group: &&Bytes| {
-            old.and_then(|old| old.synonyms.by_word.get(word))
-                .is_none_or(|known| !known.contains(*group))
-        };
-        own.iter().filter(is_new).for_each(|group| {
-            groups.entry(group).or_insert_with(|| vec![group.clone()]).push(word.clone());
-        });
+        let known = old.and_then(|old| old.synonyms.by_word.get(word));
+        for group in own.iter().filter(|group| known.is_none_or(|known| !known.contains(*group))) {
+            groups.entry(group).or_insert_with(|| vec![group.to_vec()]).push(word.to_vec());
+        }
     }
     commands.extend(groups.into_values().map(|words| command(SYNONYMS, &new.name, words)));
     let aliases =

@@ -119,7 +119,7 @@ pub(crate) fn matches_word(
     definition: &Definition,
     language: Language,
 ) -> bool {
-    let synonyms = definition.synonyms.groups(word).map(|group| language::synonym(group));
+    let synonyms = definition.synonyms.groups(word).map(language::synonym);
     let sound = language::sound(word)
         .filter(|_| definition.mask_of(|field| field.has(option::PHONETIC)) != 0);
     let derived: Vec<_> = synonyms.chain(sound).chain(language.stem(word)).collect();

@@ -88,7 +88,9 @@ impl<'a> Matcher<'a> {
             Kind::Expansion(term) if let Some(group) = language::synonym_group(term) => {
                 self.add_term(&mut terms, term, self.definition.synonyms.words(group))?;
             }
-            Kind::Term(term) | Kind::Expansion(term) => self.add_term(&mut terms, term, [term])?,
+            Kind::Term(term) | Kind::Expansion(term) => {
+                self.add_term(&mut terms, term, [&term[..]])?
+            }
             _ => {}
         }
         terms.lists.sort_unstable();
@@ -103,7 +105,7 @@ impl<'a> Matcher<'a> {
         &self,
         terms: &mut Terms,
         term: &[u8],
-        words: impl IntoIterator<Item = &'w Bytes>,
+        words: impl IntoIterator<Item = &'w [u8]>,
     ) -> Result<()> {
         terms.factors.push((term.to_vec(), 0.0));
         for word in words {

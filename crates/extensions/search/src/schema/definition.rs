@@ -256,9 +256,6 @@ impl Definition {
 
     /// Returns whether FT.ALTER and FT.SYNUPDATE can turn `old` into this definition.
     pub(crate) fn extends(&self, old: &Definition) -> bool {
-        let has_groups = |(word, groups): (&Bytes, &BTreeSet<Bytes>)| {
-            self.synonyms.by_word.get(word).is_some_and(|own| own.is_superset(groups))
-        };
         self.head_arguments() == old.head_arguments()
             && self
                 .fields
@@ -266,6 +263,6 @@ impl Definition {
                 .take(old.fields.len())
                 .map(Field::arguments)
                 .eq(old.fields.iter().map(Field::arguments))
-            && old.synonyms.by_word.iter().all(has_groups)
+            && self.synonyms.includes(&old.synonyms)
     }
 }

@@ -87,9 +87,9 @@ impl Output<'_> {
         }
     }
 
-    fn strings<'a>(&mut self, texts: impl ExactSizeIterator<Item = &'a Bytes>) {
+    fn strings(&mut self, texts: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
         self.count(texts.len());
-        texts.for_each(|text| self.string(text));
+        texts.for_each(|text| self.string(text.as_ref()));
     }
 }
 
