@@ -17,6 +17,7 @@ pub mod marks;
 pub mod message;
 pub mod name;
 pub mod operation;
+pub mod patch;
 pub mod position;
 mod resolve;
 pub mod site;

@@ -17,6 +17,7 @@ use crate::{output, parallel};
 use base::Millis;
 use client::slots::Slots;
 use keyspace::{Slot, first_stage};
+use region::patch::{self, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -117,8 +118,11 @@ impl Arrivals {
             let [command, key, ..] = entry.arguments() else { return Ok(()) };
             let is = |name: &str| command.eq_ignore_ascii_case(name.as_bytes());
             imports_with_any_command |= is("CLUSTER") && key.eq_ignore_ascii_case(b"SYNCSLOTS");
-            // The records of active-active replication do not have their key as an argument.
-            self.is_complete &= !is("REGION");
+            let key = match entry.arguments() {
+                [_, _, key, patch] if is("REGION") && sets_value(patch) => key,
+                _ if is("REGION") => return Ok(()),
+                _ => key,
+            };
             if entry.time <= since || !self.slots.contains(Slot::of(key).0) {
                 return Ok(());
             }
@@ -144,6 +148,17 @@ impl Arrivals {
         }
         Ok(())
     }
+}
+
+/// Returns whether a patch of active-active replication can create its key. Others only delete or record writes.
+fn sets_value(patch: &[u8]) -> bool {
+    let mut has_value = false;
+    let result = patch::read(patch, |step| {
+        has_value |= matches!(step, Step::Set(_, Some(_)));
+        Ok(())
+    });
+    // No key is omitted because of a patch that a later version has written.
+    has_value || result.is_err()
 }
 
 /// Sets [`RestorePart::transit`] in the `sources` that are older than `until`, the restored time. The parts in `missing` have
@@ -236,6 +251,22 @@ mod tests {
             transit: None,
         };
         (state, part)
+    }
+
+    #[test]
+    fn only_a_patch_with_an_element_creates_a_key() {
+        let name = region::Tag::String.name();
+        for (step, is_created) in [
+            (Step::Set(&name, Some(b"v")), true),
+            (Step::Set(&name, None), false),
+            (Step::SetRecord(&name, Some(b"r")), false),
+        ] {
+            let mut patch = Vec::new();
+            Step::Delete.put(&mut patch);
+            step.put(&mut patch);
+            assert_eq!(sets_value(&patch), is_created, "{step:?}");
+        }
+        assert!(sets_value(&[u8::MAX]));
     }
 
     #[test]

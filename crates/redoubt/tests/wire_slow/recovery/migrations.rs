@@ -3,6 +3,7 @@
 use super::restored;
 use crate::support::backup::{backup, command};
 use crate::support::cluster::{self, Node};
+use crate::support::regions;
 use crate::support::server::{Process, Server, wait_until};
 use base::clock;
 use resp::value::Value;
@@ -12,6 +13,11 @@ use std::process::Stdio;
 const KEYS: [&str; 4] = ["{b}stays", "{b}moved", "{b}deleted", "{b}moved-and-deleted"];
 /// The time after the restored one that the backups must cover, with a margin.
 const LAG_MS: u64 = 2_500;
+
+fn wait_for_lag() {
+    let since = clock::unix();
+    wait_until(|| clock::unix().since(since).0 > LAG_MS, || "the clock is stopped".to_owned());
+}
 
 #[test]
 fn keys_that_were_deleted_during_a_migration_stay_deleted() {
@@ -26,9 +32,6 @@ fn keys_that_were_deleted_during_a_migration_stay_deleted() {
     let _run =
         Process(command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap());
     let sync = || backup(&["sync", &address], store.path());
-    let wait_for_lag = |since| {
-        wait_until(|| clock::unix().since(since).0 > LAG_MS, || "the clock is stopped".to_owned());
-    };
     sync();
     let slot = source.server.connect().call(&["cluster", "keyslot", "b"]).as_integer().unwrap();
     let id = |node: &Node| node.ask("cluster myid");
@@ -38,7 +41,7 @@ fn keys_that_were_deleted_during_a_migration_stay_deleted() {
         source.ok(&format!("migrate 127.0.0.1 {} {key} 0 60000", target.server.port));
     }
     sync();
-    wait_for_lag(clock::unix());
+    wait_for_lag();
 
     let mut importing = target.server.connect();
     assert_eq!(source.server.connect().call(&["del", KEYS[2]]), Value::Integer(1));
@@ -52,9 +55,39 @@ fn keys_that_were_deleted_during_a_migration_stay_deleted() {
     };
     wait_until(|| received().len() == 3, || format!("{:?}", received()));
     let time = received().into_iter().max().unwrap();
-    wait_for_lag(clock::unix());
+    wait_for_lag();
     sync();
 
     let server = Server::start(&[]);
     assert_eq!(restored(store.path(), &server, &["--to", &time], "0", &KEYS), "v v - -");
+}
+
+#[test]
+fn a_key_that_an_active_region_deleted_before_a_migration_stays_deleted() {
+    let nodes = cluster::primaries(2, &["--region-name", "a"]);
+    let (source, target) = (&nodes[0], &nodes[1]);
+    let address = format!("127.0.0.1:{}", source.server.port);
+    let keys = [KEYS[1], KEYS[2]];
+    for key in keys {
+        regions::expect(&source.server, &format!("set {key} v"), "OK");
+    }
+    let store = tempfile::tempdir().unwrap();
+    let _run =
+        Process(command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap());
+    let sync = || backup(&["sync", &address], store.path());
+    sync();
+    wait_for_lag();
+
+    let slot = regions::run(&source.server, "cluster keyslot b");
+    regions::expect(&source.server, &format!("del {}", KEYS[2]), "1");
+    target.ask(&format!("cluster migration import {slot} {slot}"));
+    regions::wait_for(&target.server, "set {b}marker v", "OK");
+    let received = || backup(&["log", "--grep", "^set .*marker"], store.path());
+    wait_until(|| received().contains("marker"), received);
+    let time = received().split(' ').next().unwrap().to_owned();
+    wait_for_lag();
+    sync();
+
+    let server = Server::start(&[]);
+    assert_eq!(restored(store.path(), &server, &["--to", &time], "0", &keys), "v -");
 }

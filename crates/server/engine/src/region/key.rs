@@ -1,6 +1,5 @@
 //! A key of the keyspace, seen as the named elements that regions merge.
 
-use super::patch::Step;
 use super::records::assignment_of;
 use crate::data::access::AccessClock;
 use crate::data::image::{self, Limits};
@@ -15,6 +14,7 @@ use keyspace::{DbId, DbKind, Entry, ReadError, Shard, StoredEntry};
 use rdb::{Encoder, payload};
 use region::journal::Transaction;
 use region::operation::Origin;
+use region::patch::Step;
 use region::{Assignment, Key, KeyId, Kind, Name, Stamp, Tag, Write};
 use smallvec::SmallVec;
 use structures::NewValue;
