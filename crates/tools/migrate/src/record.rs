@@ -3,8 +3,12 @@
 //! Equal values can have different payloads, which depend on the encoding and on the order of a hash table. Payloads that
 //! differ are therefore decoded and compared by a digest of their contents.
 
+mod document;
+
+use crate::event::Method;
 use base::Millis;
 use engine::data::image::{self, Limits};
+use json::Document;
 use rdb::format::value_type;
 use rdb::{LoadedValue, StreamImage};
 use std::fmt;
@@ -43,7 +47,23 @@ pub(crate) enum Difference {
     StreamState,
     /// The value has a module type whose serialization depends on chance or on its history.
     ModuleValue,
+    /// Two JSON documents differ only in the values of floats.
+    Floats,
+    /// Two JSON documents differ only as Redis changes one that it loads: in the last digit of floats, or the width of their arrays.
+    FloatFormat,
     Expiry(Option<Millis>, Option<Millis>),
+}
+
+impl Difference {
+    /// Returns whether following the changes with `method` can cause this difference, which copying the key again removes.
+    pub(crate) fn is_expected(self, method: Method) -> bool {
+        use Difference::{FloatFormat, Floats, ModuleValue, StreamState};
+        match method {
+            Method::Replication => matches!(self, ModuleValue | Floats | FloatFormat),
+            Method::Tracking | Method::Notifications => self == StreamState,
+            Method::Comparison => false,
+        }
+    }
 }
 
 impl fmt::Display for Difference {
@@ -53,6 +73,9 @@ impl fmt::Display for Difference {
             Difference::Missing => out.write_str("missing from the copy"),
             Difference::Extra => out.write_str("exists only in the copy"),
             Difference::Value | Difference::ModuleValue => out.write_str("the value differs"),
+            Difference::Floats | Difference::FloatFormat => {
+                out.write_str("floating-point numbers in the document differ")
+            }
             Difference::StreamState => out.write_str("the last ID or the consumer groups differ"),
             Difference::Expiry(original, copy) => {
                 write!(out, "the expiry is {} instead of {} (Unix ms)", time(copy), time(original))
@@ -195,7 +218,11 @@ pub(crate) fn compare(
     };
     let difference =
         (!is_same_expiry).then_some(Difference::Expiry(original.expire_at, copy.expire_at));
-    compare_values(original, copy, horizon).or(difference)
+    match compare_values(original, copy, horizon) {
+        // The caller may accept this difference, so it must not hide another one.
+        Some(Difference::FloatFormat) => difference.or(Some(Difference::FloatFormat)),
+        value => value.or(difference),
+    }
 }
 
 fn compare_values(original: &Record, copy: &Record, horizon: Millis) -> Option<Difference> {
@@ -211,8 +238,17 @@ fn compare_values(original: &Record, copy: &Record, horizon: Millis) -> Option<D
         _ if original.module().is_some_and(|name| name != "ReJSON-RL") => {
             Some(Difference::ModuleValue)
         }
-        _ => Some(Difference::Value),
+        _ => Some(compare_documents(original, copy).unwrap_or(Difference::Value)),
     }
+}
+
+/// Classifies the difference between two unequal values. Returns `None` unless both are JSON documents.
+fn compare_documents(original: &Record, copy: &Record) -> Option<Difference> {
+    let decode = |record: &Record| match record.module().and_then(|_| record.decode())? {
+        LoadedValue::Extension(value) => value.get::<Document>().cloned(),
+        _ => None,
+    };
+    Some(document::classify(decode(original)?.root(), decode(copy)?.root()))
 }
 
 #[cfg(test)]
@@ -230,6 +266,55 @@ mod tests {
     /// A hash of Valkey 9 with the field `f`, which expires at `at`.
     fn expiring_field(at: u64) -> Record {
         record(&[b"\x16\x01\x01f\x01v", &at.to_le_bytes()[..]].concat(), 80, None)
+    }
+
+    /// A JSON document of less than 64 bytes, as text (`encoding` 3) or as CBOR (4).
+    fn json(encoding: u16, contents: &[u8], expire_at: Option<u64>) -> Record {
+        let id = ModuleTypeId::new("ReJSON-RL", encoding).0.to_be_bytes();
+        let len = u8::try_from(contents.len()).unwrap();
+        record(&[b"\x07\x81", &id[..], &[5, len], contents, &[0]].concat(), 12, expire_at)
+    }
+
+    #[test]
+    fn json_floats_are_distinguished_from_other_differences() {
+        use Difference::{FloatFormat, Floats, Value};
+        let text = |text: &str| json(3, text.as_bytes(), None);
+        // `[1.5,2.5]` as Redis 8.8 stores it, in 16 bits.
+        let narrow = json(4, b"\xd8\x54\x44\x00\x3e\x00\x41", None);
+        for (original, copy, expected) in [
+            (json(4, b"\x82\x01\x02", None), "[1,2]", None),
+            (narrow.clone(), "[1.5,2.5]", Some(FloatFormat)),
+            (text("[0.9238829120510785]"), "[0.9238829120510784]", Some(FloatFormat)),
+            (text("[0.9238829120510785]"), "[0.92388291205108]", Some(Floats)),
+            (narrow, "[1.5,2.6]", Some(Floats)),
+            (text("[1.5]"), "[-1.5]", Some(Floats)),
+            (text("[1.5,1]"), "[2.5,2]", Some(Value)),
+            (text("[1.0]"), "[1]", Some(Value)),
+            (text("[1.5]"), "[1.5,1.5]", Some(Value)),
+            (text("[]"), "{}", Some(Value)),
+            (text(r#"{"a":1.5}"#), r#"{"b":1.5}"#, Some(Value)),
+            (text(r#"{"a":1,"b":1}"#), r#"{"b":1,"a":1}"#, Some(Value)),
+            (text(r#"{"a":"x"}"#), r#"{"a":"y"}"#, Some(Value)),
+        ] {
+            assert_eq!(compare(Some(&original), Some(&text(copy)), NOW), expected, "{copy}");
+        }
+    }
+
+    #[test]
+    fn a_float_format_does_not_hide_an_expiry() {
+        let original = json(3, b"0.9238829120510785", Some(9_000_000));
+        let copy = json(3, b"0.9238829120510784", None);
+        let expected = Difference::Expiry(original.expire_at, None);
+        assert_eq!(compare(Some(&original), Some(&copy), NOW), Some(expected));
+    }
+
+    #[test]
+    fn only_replayed_commands_explain_other_floats() {
+        for difference in [Difference::Floats, Difference::FloatFormat] {
+            assert!(difference.is_expected(Method::Replication));
+            assert!(!difference.is_expected(Method::Tracking));
+        }
+        assert!(!Difference::Value.is_expected(Method::Replication));
     }
 
     #[test]

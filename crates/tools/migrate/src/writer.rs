@@ -51,6 +51,7 @@ struct Primary {
     databases: BTreeSet<u32>,
     /// Counts the writes of all workers.
     tally: Arc<Tally>,
+    is_redoubt: bool,
 }
 
 pub(crate) struct Writer {
@@ -96,7 +97,8 @@ impl Writer {
             }
             let mut connection = Connection::open(config, &shard.group.primary)?;
             writer.is_importing &= connection.try_call(&["CLIENT", "IMPORT-SOURCE", "ON"])?.is_ok();
-            if info::field(&connection.info("server")?, "valkey_version").is_some() {
+            let server = connection.info("server")?;
+            if info::field(&server, "valkey_version").is_some() {
                 writer.valkey = Some(Encoder::new(true).with_dialect(Dialect::Valkey));
             }
             let limit =
@@ -108,6 +110,7 @@ impl Writer {
                 pending: Vec::new(),
                 databases: BTreeSet::new(),
                 tally: Arc::clone(tally),
+                is_redoubt: info::field(&server, "redoubt_version").is_some(),
             });
         }
         Ok(writer)
@@ -115,6 +118,11 @@ impl Writer {
 
     fn owner(&self, key: &Key) -> usize {
         if self.primaries.len() == 1 { 0 } else { self.owners[usize::from(Slot::of(&key.name).0)] }
+    }
+
+    /// Returns whether the owner of `key` runs Redoubt.
+    pub(crate) fn is_redoubt(&self, key: &Key) -> bool {
+        self.primaries[self.owner(key)].is_redoubt
     }
 
     /// Returns whether one command can access all of `keys`.

@@ -6,7 +6,7 @@
 
 use super::Worker;
 use crate::error::Result;
-use crate::event::{Event, Method};
+use crate::event::Event;
 use crate::record::{self, Difference, Key};
 use base::clock;
 
@@ -96,13 +96,17 @@ impl Worker {
                 record::compare(batch.records[index].as_ref(), copies[index].as_ref(), now);
             let is_compared = holders[index].is_none() && !self.rejected.contains_key(key);
             let Some(difference) = difference.filter(|_| is_compared) else { continue };
+            // Redis does the same to a document that a client writes, so another copy cannot be closer.
+            if difference == Difference::FloatFormat && !self.destination.is_redoubt(key) {
+                continue;
+            }
             let has_changed = !self.is_current(key);
             if difference == Difference::Missing && self.options.allow_eviction && !has_changed {
                 report.evicted += 1;
                 continue;
             }
             self.stale.insert(key.clone());
-            if !is_copied[index] && (has_changed || self.is_expected(difference)) {
+            if !is_copied[index] && (has_changed || difference.is_expected(self.method())) {
                 changed.push(key.clone());
             } else {
                 report.differing.add(key, difference.to_string());
@@ -113,15 +117,6 @@ impl Worker {
             self.destination.require_no_other_writer()?;
         }
         Ok(changed)
-    }
-
-    /// Returns whether `difference` can arise in a correct copy.
-    fn is_expected(&self, difference: Difference) -> bool {
-        match self.method() {
-            Method::Replication => difference == Difference::ModuleValue,
-            Method::Tracking | Method::Notifications => difference == Difference::StreamState,
-            Method::Comparison => false,
-        }
     }
 
     pub(super) fn with_rejected(&self, mut report: Report) -> Report {
