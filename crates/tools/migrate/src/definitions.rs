@@ -174,8 +174,16 @@ pub(crate) fn copy(
     let (mut replicas, primaries) = (destination.replicas()?, destination.primaries.len());
     let mut failures = BTreeMap::new();
     for (position, node) in destination.nodes(&mut replicas).enumerate() {
-        let present =
+        let mut present =
             if position < primaries { read_primary(node)? } else { read_configuration(node)? };
+        if position == 0 {
+            let changed = wanted.iter().filter(|(id, _)| id.0 == Kind::Index && !is_unchanged(id));
+            for (id, requests) in changed {
+                if let Some(existing) = present.get_mut(id) {
+                    indexes::extend(node, existing, requests)?;
+                }
+            }
+        }
         let has_kind = |kind| match kind {
             Kind::Setting | Kind::Role | Kind::User => true,
             Kind::Library => position < primaries,

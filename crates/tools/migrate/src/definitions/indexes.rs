@@ -60,6 +60,48 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
     Ok(definitions)
 }
 
+/// Turns the `existing` index into the `required` one, if that only adds fields and synonyms. Creating it again would lose its
+/// aliases and the options that FT.INFO omits.
+pub(super) fn extend(
+    node: &mut Connection,
+    existing: &mut Vec<Request>,
+    required: &[Request],
+) -> Result<()> {
+    // In both early returns, `existing` still differs, so the caller replaces the index.
+    let Some(additions) = additions(existing, required) else { return Ok(()) };
+    for addition in additions {
+        if node.try_call(&addition)?.is_err() {
+            return Ok(());
+        }
+    }
+    *existing = required.to_vec();
+    Ok(())
+}
+
+/// Returns the commands that add what `required` has beyond `existing`, or `None` if they differ in anything else.
+fn additions(existing: &[Request], required: &[Request]) -> Option<Vec<Request>> {
+    let (old_creation, old_groups) = existing.split_first()?;
+    let (creation, groups) = required.split_first()?;
+    // The terms of a group follow FT.SYNUPDATE, the index and the ID.
+    let is_retained = |old: &Request| {
+        let group = groups.iter().find(|group| group[..3] == old[..3]);
+        group.is_some_and(|group| old[3..].iter().all(|term| group[3..].contains(term)))
+    };
+    if !old_groups.iter().all(is_retained) {
+        return None;
+    }
+    let mut additions = match creation.strip_prefix(&old_creation[..])? {
+        [] => Vec::new(),
+        fields @ [_, keyword, ..] if keyword == "AS" => {
+            vec![[&request(&["FT.ALTER", &creation[1], "SCHEMA", "ADD"]), fields].concat()]
+        }
+        // The last field has more options.
+        _ => return None,
+    };
+    additions.extend(groups.iter().filter(|group| !old_groups.contains(group)).cloned());
+    Some(additions)
+}
+
 /// Returns the FT.CREATE of the index `name`, whose FT.INFO is `info`.
 fn creation(name: &str, info: &Value) -> Request {
     let definition = entry(info, "index_definition").unwrap_or(&Value::Null);
@@ -129,4 +171,34 @@ fn flatten(value: &Value) -> Vec<String> {
     value
         .as_array()
         .map_or_else(|| vec![text(value)], |parts| parts.iter().flat_map(flatten).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn requests(lines: &str) -> Vec<Request> {
+        let request = |line: &str| line.split(' ').map(str::to_owned).collect();
+        lines.split_terminator(';').map(request).collect()
+    }
+
+    #[test]
+    fn only_new_fields_and_synonyms_are_added_in_place() {
+        let creation = "FT.CREATE i ON HASH SCHEMA a AS a TEXT";
+        let existing = requests(&format!("{creation};FT.SYNUPDATE i 1 x y"));
+        for (rest, expected) in [
+            (";FT.SYNUPDATE i 1 x y", Some("")),
+            (" b AS b TAG;FT.SYNUPDATE i 1 x y", Some("FT.ALTER i SCHEMA ADD b AS b TAG")),
+            (";FT.SYNUPDATE i 1 w x y", Some("FT.SYNUPDATE i 1 w x y")),
+            (";FT.SYNUPDATE i 1 x y;FT.SYNUPDATE i 2 z", Some("FT.SYNUPDATE i 2 z")),
+            (" SORTABLE b AS b TAG;FT.SYNUPDATE i 1 x y", None),
+            (";FT.SYNUPDATE i 1 x", None),
+            (";FT.SYNUPDATE i 2 x y", None),
+        ] {
+            let required = requests(&format!("{creation}{rest}"));
+            assert_eq!(additions(&existing, &required), expected.map(requests), "{rest}");
+        }
+        let other = requests("FT.CREATE i ON JSON SCHEMA a AS a TEXT;FT.SYNUPDATE i 1 x y");
+        assert_eq!(additions(&existing, &other), None);
+    }
 }
