@@ -5,6 +5,7 @@ use super::sides::Side;
 use super::tool::Tool;
 use super::{CUTOVER, CaseContext, MANAGED};
 use harness::failure::{Outcome, ensure};
+use harness::setup::peers::{self, Peer};
 use harness::wait;
 use harness::wire::{ValueExt, Wire};
 use std::io::{self, Read, Write};
@@ -152,31 +153,47 @@ pub fn flushed_database(context: &CaseContext) -> Outcome {
     require_reply(&target, &["GET k"], r#""v""#)
 }
 
-/// JSON documents and their index move in and back. No packaged peer has those modules, so the source is Redoubt.
+/// JSON documents and their index move in and back. No packaged peer has those modules, so the source is Redoubt, unless
+/// [`peers::redis8_modules`] includes `redisearch.so`.
 pub fn search_index(context: &CaseContext) -> Outcome {
-    let context = &CaseContext { redis: context.redoubt.clone(), ..context.clone() };
-    let source = Side::single(context, "", &[])?;
-    let target = Side::redoubt(context, &[&[0]])?;
-    let add = |side: &Side, number: u32| {
-        run(side, &[&format!(r#"JSON.SET order:{number} $ {{"item":"book"}}"#)])
+    // Redis misses the last digit of the weight, and stores the sizes in 16 bits.
+    const ORDER: &str = r#"{"item":"book","weight":0.49557743033253876,"sizes":[1.5,2.5]}"#;
+    let modules = peers::redis8_modules()?;
+    let (redis, settings) = if modules.iter().any(|line| line.contains("redisearch.so")) {
+        (Peer::Redis8.program()?, modules.iter().map(String::as_str).collect())
+    } else {
+        (context.redoubt.clone(), Vec::new())
     };
+    let context = &CaseContext { redis, ..context.clone() };
+    let source = Side::single(context, "", &settings)?;
+    let target = Side::redoubt(context, &[&[0]])?;
+    let add =
+        |side: &Side, number: u32| run(side, &[&format!("JSON.SET order:{number} $ {ORDER}")]);
     let require_count = |side: &Side, expected: &str| {
         wait::retry("the index", || {
             require_reply(side, &["FT.SEARCH orders @item:{book} LIMIT 0 0"], expected)
         })
     };
     run(&source, &["FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA $.item AS item TAG"])?;
+    run(&source, &["FT.ALIASADD current orders"])?;
     add(&source, 1)?;
     let tool = Tool::new(context, &source, &target);
     let mut copy = tool.start("copy", &[])?;
     tool.run("verify", &[])?.require(0, "verified")?;
     add(&source, 2)?;
+    tool.run("verify", &[])?.require(0, "verified")?;
     tool.run("cutover", &CUTOVER)?.require(0, "cut_over")?;
     copy.finish()?;
     require_count(&target, "[:2]")?;
     add(&target, 3)?;
+    run(&target, &["FT.ALTER orders SCHEMA ADD $.item AS title TEXT"])?;
+    run(&target, &["FT.SYNUPDATE orders 1 book novel"])?;
     tool.run("rollback", &CUTOVER)?.require(0, "cut_over")?;
-    require_count(&source, "[:3]")
+    require_count(&source, "[:3]")?;
+    // The index of the source has gained the field and the synonym, and retains its alias.
+    wait::retry("the alias", || {
+        require_reply(&source, &["FT.SEARCH current @title:novel LIMIT 0 0"], "[:3]")
+    })
 }
 
 /// Starts a relay to `port` that hides fields of INFO, and returns its port.
