@@ -8,6 +8,7 @@ mod cold;
 mod delay;
 mod fragmented;
 mod load;
+mod pace;
 mod records;
 mod save;
 mod shared;
@@ -26,6 +27,7 @@ use base::{Millis, Offset, RunId};
 use engine::memory::usage::used_memory;
 use engine::{AuxData, Node};
 use keyspace::{DbId, Exclusive, Keyspace, Record, SnapshotScan, Step};
+use pace::Pace;
 use psync::Ancestors;
 use rdb::{Dialect, Encoder};
 use records::{Encoding, FLUSH_BYTES, LIMITS, RecordSink, Records};
@@ -248,6 +250,7 @@ impl SnapshotPoint {
         };
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
         let mut delay = self.delay.map(|setting| Delay::new(setting(node.settings())));
+        let mut pace = Pace::default();
         let complete = node.data().keyspace().run_scan(&self.scan, |step| {
             if failure.is_some() {
                 return false;
@@ -257,7 +260,7 @@ impl SnapshotPoint {
             if let Some(delay) = &mut delay {
                 delay.wait(keys.saturating_sub(before), || !self.scan.is_aborted());
             }
-            failure.is_none() && progress(self.records.keys())
+            failure.is_none() && pace.wait(node, &self.scan, || progress(self.records.keys()))
         });
         if let Some(error) = failure {
             return Err(error);
@@ -320,13 +323,11 @@ impl<W: io::Write> Sink<'_, W> {
     fn step(&mut self, step: Step<'_>) -> io::Result<()> {
         match step {
             Step::Entries => {
-                if self.cut.records.spool.memory_bytes() >= FLUSH_BYTES {
-                    self.flush()?;
-                }
+                self.flush()?;
                 self.write_shared()?;
                 self.write_cold(false)?;
             }
-            Step::Fragments(record) => self.write(record.db(), &record.take())?,
+            Step::Fragments(record) => self.write_fragments(record)?,
             Step::LastFragments(record) => self.end_record(record)?,
         }
         if self.cut.records.spool.has_overflowed() {
@@ -335,9 +336,13 @@ impl<W: io::Write> Sink<'_, W> {
         Ok(())
     }
 
+    fn write_fragments(&mut self, record: &dyn Record) -> io::Result<()> {
+        record.drain(&mut |bytes| self.write(record.db(), bytes))
+    }
+
     /// Writes the rest of a record. A record with missing members invalidates the snapshot.
     fn end_record(&mut self, record: &dyn Record) -> io::Result<()> {
-        self.write(record.db(), &record.take())?;
+        self.write_fragments(record)?;
         let is_void = self.cut.records.spool.has_overflowed() || self.cut.scan.is_aborted();
         if is_void || record.is_complete() {
             return Ok(());
@@ -389,12 +394,12 @@ impl<W: io::Write> Sink<'_, W> {
         Ok(true)
     }
 
-    /// Writes the records that are buffered in memory.
+    /// Writes the records that are buffered in memory, until few remain.
     fn flush(&mut self) -> io::Result<()> {
-        for piece in self.cut.records.spool.take() {
-            self.write_piece(&piece)?;
-            self.cut.records.spool.reuse(piece);
-        }
+        let spool = &self.cut.records.spool;
+        while spool.memory_bytes() >= FLUSH_BYTES
+            && spool.write_next(|piece| self.write_piece(piece))?
+        {}
         Ok(())
     }
 

@@ -12,8 +12,8 @@ use crate::snapshot_scan::{Recorder, SCANS_MAX, SnapshotScan, Step};
 use base::clock;
 use base::lock::{Mutex, MutexGuard, Rank};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 use structures::KeyHash;
@@ -41,6 +41,7 @@ pub struct Keyspace {
     census: Mutex<Census>,
     epoch: AtomicU32,
     scans: AtomicUsize,
+    started_scans: Mutex<Vec<Weak<SnapshotScan>>>,
 }
 
 impl Keyspace {
@@ -55,6 +56,7 @@ impl Keyspace {
             census: Mutex::new(Rank::Census, Census::new()),
             epoch: AtomicU32::new(0),
             scans: AtomicUsize::new(0),
+            started_scans: Mutex::new(Rank::Leaf, Vec::new()),
         }
     }
 
@@ -195,7 +197,11 @@ impl Keyspace {
         }
         self.scans.fetch_add(1, Ordering::AcqRel);
         let scan_epoch = self.epoch.fetch_add(1, Ordering::AcqRel) + 1;
-        let scan = Arc::new(SnapshotScan::new(scan_epoch, recorder));
+        let mut started = self.started_scans.lock();
+        started.retain(|scan| scan.strong_count() > 0);
+        let scan = Arc::new(SnapshotScan::new(scan_epoch, recorder, started.clone()));
+        started.push(Arc::downgrade(&scan));
+        drop(started);
         self.each_shard(|_, shard| shard.join(&scan));
         Some(scan)
     }

@@ -14,10 +14,10 @@ use crate::db_id::DbId;
 use crate::fragments::CollectionScan;
 use base::lock::{Mutex, Rank};
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::{fmt, io};
 use structures::{ValueMut, ValueRef};
 use values::fragment::{CollectionHeader, Fragment, Fragmented};
 
@@ -43,6 +43,10 @@ pub trait Recorder: Send + Sync {
     fn begin(&self, db: DbId, entry: &Entry, outline: CollectionHeader) -> Arc<dyn Record>;
     /// Returns whether the recorded data should be flushed before the scan thread continues.
     fn is_full(&self) -> bool;
+    /// Returns whether so much recorded data is waiting in memory that later scans should add no more.
+    fn is_lagging(&self) -> bool {
+        false
+    }
 }
 
 /// The record of a large collection while it is being assembled. Buffers the members that writers save before the scan
@@ -54,8 +58,11 @@ pub trait Record: fmt::Debug + Send + Sync {
     fn retain(&self, bytes: usize);
     /// Stops accounting for `bytes` of retained memory.
     fn release(&self, bytes: usize);
-    /// Takes the bytes that were added to the record since the last call.
-    fn take(&self) -> Vec<u8>;
+    /// Passes the bytes that were added to the record since the last call to `write`, in pieces.
+    ///
+    /// # Errors
+    /// Returns any error from `write`.
+    fn drain(&self, write: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()>;
     /// Returns the database of the collection.
     fn db(&self) -> DbId;
     /// Returns whether the record has as many members as its header declares.
@@ -83,13 +90,34 @@ pub struct SnapshotScan {
     ahead_bytes: AtomicU64,
     /// The number of flushed databases whose entries have yet to be saved; see `flushed`.
     pub(crate) flushed_dbs: AtomicUsize,
+    /// The scans that existed at the snapshot point.
+    predecessors: Vec<Weak<SnapshotScan>>,
 }
 
 impl SnapshotScan {
-    pub(crate) fn new(scan_epoch: u32, recorder: Box<dyn Recorder>) -> SnapshotScan {
+    pub(crate) fn new(
+        scan_epoch: u32,
+        recorder: Box<dyn Recorder>,
+        predecessors: Vec<Weak<SnapshotScan>>,
+    ) -> SnapshotScan {
         let pending = Mutex::new(Rank::SnapshotScan, VecDeque::new());
         let (ahead_bytes, flushed_dbs, is_aborted) = Default::default();
-        SnapshotScan { scan_epoch, recorder, is_aborted, pending, ahead_bytes, flushed_dbs }
+        SnapshotScan {
+            scan_epoch,
+            recorder,
+            is_aborted,
+            pending,
+            ahead_bytes,
+            flushed_dbs,
+            predecessors,
+        }
+    }
+
+    /// Returns whether an earlier scan [is lagging](Recorder::is_lagging). Whatever this scan visits first, it must also
+    /// record for that one, so overtaking it costs memory.
+    pub fn has_lagging_predecessor(&self) -> bool {
+        let mut scans = self.predecessors.iter().filter_map(Weak::upgrade);
+        scans.any(|scan| !scan.is_aborted() && scan.recorder.is_lagging())
     }
 
     /// Returns the memory of the entries that writers saved before the scan reached them. This is equivalent to the

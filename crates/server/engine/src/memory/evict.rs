@@ -382,7 +382,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Calls `evict_one` until it returns that this is enough, it finds no key, or the time is up.
+    /// Calls `evict_one` until it returns that this is enough, it finds no key, the time is up, or a snapshot lags.
     fn evict_until(
         &mut self,
         mut evict_one: impl FnMut(&mut Evictor, &mut Effects) -> Option<bool>,
@@ -393,6 +393,10 @@ impl Worker<'_> {
         self.effects.begin(node);
         let mut count = 0_usize;
         let result = loop {
+            // A running snapshot copies each key before it is evicted, so nothing is freed until the copies are written.
+            if node.persistence().snapshot_queues().are_full() {
+                break EvictionResult::Waiting;
+            }
             count += 1;
             match evict_one(&mut self.evictor, &mut self.effects) {
                 None => break EvictionResult::None,

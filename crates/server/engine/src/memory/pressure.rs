@@ -217,12 +217,18 @@ impl Node {
         }
     }
 
-    /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`. Usually costs three comparisons. Also keeps
-    /// the measurement current, which activates [`gates::LIMITED`] in time.
+    /// Like [`Node::memory_pressure`] if that may be critical, and otherwise `None`.
     #[inline]
     pub fn watch_memory(&self) -> Option<Pressure> {
+        self.is_memory_tight().then(|| self.memory_pressure())
+    }
+
+    /// Returns whether the process is near its limit. Usually costs three comparisons. Also keeps the measurement current, which
+    /// activates [`gates::LIMITED`] in time.
+    #[inline]
+    pub fn is_memory_tight(&self) -> bool {
         self.room();
-        self.memory().process().is_tight().then(|| self.memory_pressure())
+        self.memory().process().is_tight()
     }
 
     /// Returns whether the process has no room for state that clients can do without.
@@ -397,7 +403,9 @@ impl Node {
             process.write_pauses.add(1);
         }
         process.is_full.store(is_full, Relaxed);
-        process.is_tight.store(resident_bytes > levels.high(), Relaxed);
+        let is_tight = resident_bytes > levels.high();
+        process.is_tight.store(is_tight, Relaxed);
+        self.persistence().snapshot_queues().set_room_bytes(is_tight.then(|| levels.unreserved()));
         process.is_claimed.store(false, Relaxed);
         // Many threads may allocate their step at the same time.
         let step_bytes = levels.ceiling().saturating_sub(committed_bytes) / 32;

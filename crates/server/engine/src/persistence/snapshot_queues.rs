@@ -8,6 +8,8 @@ pub struct SnapshotQueues {
     /// The number of scans whose queue is full, which makes writers wait.
     full_queues: AtomicUsize,
     bytes: AtomicUsize,
+    /// See [`SnapshotQueues::room_bytes`]. 0 means no limit.
+    room_bytes: AtomicUsize,
 }
 
 impl SnapshotQueues {
@@ -20,6 +22,19 @@ impl SnapshotQueues {
     /// Returns the queued bytes, including values that stay allocated until they are saved.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns how many bytes each scan may keep in memory. That is limited only while the process is near its limit.
+    pub fn room_bytes(&self) -> usize {
+        match self.room_bytes.load(Ordering::Relaxed) {
+            0 => usize::MAX,
+            bytes => bytes,
+        }
+    }
+
+    /// Sets or removes the limit of [`SnapshotQueues::room_bytes`].
+    pub fn set_room_bytes(&self, bytes: Option<usize>) {
+        self.room_bytes.store(bytes.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Adds to the queued bytes.

@@ -106,7 +106,7 @@ impl Worker<'_> {
         count
     }
 
-    /// Processes one batch of a slot's keys. Returns `None` if the shard is reserved or writes are paused.
+    /// Processes one batch of a slot's keys. Returns `None` if the shard is reserved or writes must wait.
     fn process_batch(&mut self, operation: Operation, slot: Slot) -> Option<usize> {
         let node = self.node;
         if !node.originates() {
@@ -127,6 +127,7 @@ impl Worker<'_> {
         let mut shard = node.data().keyspace().lock(slot.shard());
         if node.data().reservations().holds(slot.shard())
             || node.active_gates() & (PAUSED | PAUSED_WRITES) != 0
+            || node.persistence().snapshot_queues().are_full()
         {
             return None;
         }

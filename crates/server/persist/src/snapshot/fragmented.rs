@@ -11,9 +11,9 @@ use keyspace::{DbId, Entry, Record};
 use rdb::{Draft, Encoder, LongText};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::{fmt, mem};
+use std::{fmt, io, mem};
 use values::Kind;
-use values::fragment::{CollectionHeader, Fragment};
+use values::fragment::{CollectionHeader, FRAGMENTED_TEXT_BYTES_MIN, Fragment};
 
 /// A record that is assembled from fragments.
 pub(super) struct FragmentedRecord {
@@ -108,24 +108,25 @@ impl FragmentedRecord {
         FragmentedRecord { records, db, outline, parts, text }
     }
 
-    /// Compresses `draft` and appends it to `out`.
-    fn compress(&self, draft: &Draft, out: &mut Vec<u8>) {
-        let mut compressor = self.records.compressor.lock();
-        let written = draft.write(&mut compressor, &mut |bytes| {
-            out.extend_from_slice(bytes);
-            Ok(())
-        });
-        debug_assert!(written.is_ok(), "writing to memory cannot fail");
-    }
-
-    /// Adds the next `bytes` of a string, and appends any finished output to `out`.
-    fn compress_text(&self, bytes: &[u8], out: &mut Vec<u8>) {
-        let mut text = self.text.lock();
-        let before = text.held();
-        text.push(bytes, out);
-        let (spool, held) = (&self.records.spool, text.held());
-        spool.keep(held.saturating_sub(before));
-        spool.release_retained(before.saturating_sub(held));
+    /// Adds the next `bytes` of a string, and passes any finished output to `write`.
+    fn write_text(
+        &self,
+        bytes: &[u8],
+        write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut out = Vec::new();
+        for piece in bytes.chunks(FRAGMENTED_TEXT_BYTES_MIN) {
+            let mut text = self.text.lock();
+            let before = text.held();
+            text.push(piece, &mut out);
+            let held = text.held();
+            drop(text);
+            self.records.spool.keep(held.saturating_sub(before));
+            self.records.spool.release_retained(before.saturating_sub(held));
+            write(&out)?;
+            out.clear();
+        }
+        Ok(())
     }
 }
 
@@ -145,22 +146,29 @@ impl Record for FragmentedRecord {
         self.records.spool.release_retained(bytes);
     }
 
-    fn take(&self) -> Vec<u8> {
+    fn drain(&self, write: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let mut parts = self.parts.lock();
         let (head, body) = (mem::take(&mut parts.head), mem::take(&mut parts.body));
         let is_whole = parts.len == self.outline.len;
         let expiries = if is_whole { mem::take(&mut parts.expiries) } else { Draft::default() };
         drop(parts);
-        let mut out = Vec::new();
-        self.compress(&head, &mut out);
-        if self.outline.kind == Kind::String {
-            self.compress_text(&body.bytes, &mut out);
-        } else {
-            self.compress(&body, &mut out);
-        }
-        self.compress(&expiries, &mut out);
-        self.records.spool.release(head.len() + body.len() + expiries.len());
-        out
+        // `write` can block, so the compressor is not used under its lock.
+        let mut compressor = mem::take(&mut *self.records.compressor.lock());
+        let mut write_all = || {
+            head.write(&mut compressor, write)?;
+            if self.outline.kind == Kind::String {
+                self.write_text(&body.bytes, write)?;
+            } else {
+                body.write(&mut compressor, write)?;
+            }
+            expiries.write(&mut compressor, write)
+        };
+        let written = write_all();
+        *self.records.compressor.lock() = compressor;
+        let bytes = head.len() + body.len() + expiries.len();
+        drop((head, body, expiries));
+        self.records.spool.release(bytes);
+        written
     }
 
     fn db(&self) -> DbId {

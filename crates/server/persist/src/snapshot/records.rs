@@ -155,6 +155,10 @@ impl Recorder for RecordSink {
             || !self.0.shared.lock().is_empty()
             || self.0.cold.lock().has_full_batch()
     }
+
+    fn is_lagging(&self) -> bool {
+        self.0.spool.is_lagging()
+    }
 }
 
 fn encode(

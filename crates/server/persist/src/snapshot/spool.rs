@@ -5,6 +5,8 @@
 //! thread ([`Spool::spill`]) moves chunks to an unnamed temporary file, so a slow sink costs disk space instead of
 //! memory. Records can leave in any order, as long as each chunk contains one database.
 //!
+//! Near the limit of the process, the spool has less [room](SnapshotQueues::room_bytes), and writers wait for the file.
+//!
 //! Invariant: `memory_bytes` is the total size of the chunks in `open` and `full` and of the one being spilled. Each
 //! chunk is in exactly one of `open`, `full`, the spill thread and `spilled`.
 
@@ -20,8 +22,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 
-/// The size at which a chunk is full and the next one starts.
-const PIECE_BYTES: usize = 1 << 20;
+/// The size at which a chunk is full and the next one starts. A buffer of 256 KB usually has room for its last record too.
+const PIECE_BYTES: usize = 240 << 10;
 
 /// The memory limits of a spool.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +84,13 @@ pub(super) struct Spool {
     has_overflowed: AtomicBool,
 }
 
+impl State {
+    /// Removes a chunk, if possible a full one.
+    fn pop(&mut self) -> Option<Chunk> {
+        self.full.pop().or_else(|| self.open.pop())
+    }
+}
+
 /// A guard that stops [`Spool::spill`] when it is dropped.
 pub(super) struct CloseGuard<'a>(&'a Spool);
 
@@ -119,6 +128,21 @@ impl Spool {
 
     fn held_bytes(&self) -> usize {
         self.held_bytes.load(Ordering::Acquire)
+    }
+
+    /// Returns whether pending records take much more memory than spilling would leave.
+    pub(super) fn is_lagging(&self) -> bool {
+        (self.memory_bytes() + self.held_bytes()) / 2 > self.spill_bytes()
+    }
+
+    /// Returns the number of bytes in memory above which chunks are spilled.
+    fn spill_bytes(&self) -> usize {
+        self.limits.spill_bytes.min(self.room_bytes())
+    }
+
+    /// Returns the number of bytes in memory that the process can afford.
+    fn room_bytes(&self) -> usize {
+        self.queues.room_bytes().max(PIECE_BYTES)
     }
 
     /// Accounts for `bytes` of a record that is stored elsewhere. Writers wait if the total exceeds the limit.
@@ -173,7 +197,9 @@ impl Spool {
         encode(&mut piece.draft);
         let (added, is_full) = (piece.draft.len() - before, piece.draft.len() >= PIECE_BYTES);
         if is_full {
-            let piece = state.open.swap_remove(at);
+            let mut piece = state.open.swap_remove(at);
+            // Spare capacity would count as data, and evicting keys for it would only add more chunks.
+            piece.draft.bytes.shrink_to_fit();
             state.full.push(piece);
         }
         self.queues.add(added);
@@ -181,19 +207,35 @@ impl Spool {
         if in_memory + self.held_bytes() > self.limits.max_bytes {
             self.enforce_limit(&mut state);
         }
-        if is_full && in_memory > self.limits.spill_bytes {
+        let lacks_room = in_memory / 2 > self.room_bytes() && !state.has_failed;
+        if lacks_room {
+            self.throttle(&mut state);
+        }
+        if lacks_room || is_full && in_memory > self.spill_bytes() {
             self.wake_spiller();
         }
     }
 
-    /// Removes and returns all chunks in memory, and subtracts their size.
-    pub(super) fn take(&self) -> Vec<Chunk> {
+    /// Passes one of the chunks in memory to `write`, and returns whether there was one. The others can be spilled
+    /// while `write` blocks.
+    ///
+    /// # Errors
+    /// Returns any error from `write`.
+    pub(super) fn write_next(
+        &self,
+        write: impl FnOnce(&Chunk) -> io::Result<()>,
+    ) -> io::Result<bool> {
         let mut state = self.state.lock();
-        let mut pieces = mem::take(&mut state.full);
-        pieces.append(&mut state.open);
-        let bytes = pieces.iter().map(|piece| piece.draft.len()).sum();
+        let Some(piece) = state.pop() else { return Ok(false) };
+        let bytes = piece.draft.len();
+        // The chunk stays allocated, so it must not count as data yet.
+        self.keep(bytes);
         self.forget(&mut state, bytes);
-        pieces
+        drop(state);
+        let written = write(&piece);
+        self.reuse(piece);
+        self.release_retained(bytes);
+        written.map(|()| true)
     }
 
     /// Reads one chunk back from the spill file, if there is one.
@@ -223,10 +265,7 @@ impl Spool {
         mut write: impl FnMut(&Chunk) -> io::Result<()>,
     ) -> io::Result<()> {
         loop {
-            for piece in self.take() {
-                write(&piece)?;
-                self.reuse(piece);
-            }
+            while self.write_next(&mut write)? {}
             while let Some(piece) = self.take_spilled()? {
                 write(&piece)?;
             }
@@ -237,11 +276,13 @@ impl Spool {
         }
     }
 
-    /// Stores a chunk's buffer for reuse.
-    pub(super) fn reuse(&self, piece: Chunk) {
+    /// Stores a chunk's buffer for reuse, unless it is large.
+    fn reuse(&self, piece: Chunk) {
         let mut draft = piece.draft;
-        draft.clear();
-        self.state.lock().spare = draft;
+        if draft.bytes.capacity() < PIECE_BYTES {
+            draft.clear();
+            self.state.lock().spare = draft;
+        }
     }
 
     /// Returns a guard that stops [`Spool::spill`] at the end of the scope.
@@ -282,6 +323,7 @@ impl Spool {
                 self.fail(&mut state);
                 return;
             }
+            drop(piece);
             state.spilled.push(Extent { db, at: end, records_len, gaps_len });
             self.forget(&mut state, length);
             end += length as u64;
@@ -290,10 +332,10 @@ impl Spool {
 
     /// Returns a chunk to spill, if memory use exceeds the spill limit.
     fn next_to_spill(&self) -> Option<Chunk> {
-        if self.memory_bytes() <= self.limits.spill_bytes {
+        if self.memory_bytes() <= self.spill_bytes() {
             return None;
         }
-        self.state.lock().full.pop()
+        self.state.lock().pop()
     }
 
     /// Handles the loss of the spill file: releases waiting writers, and discards the records if they exceed the limit.
@@ -313,8 +355,14 @@ impl Spool {
             state.full.clear();
             let bytes = self.memory_bytes();
             self.forget(state, bytes);
-        } else if !state.is_throttling {
-            state.is_throttling = true;
+        } else {
+            self.throttle(state);
+        }
+    }
+
+    /// Applies backpressure to writers.
+    fn throttle(&self, state: &mut State) {
+        if !mem::replace(&mut state.is_throttling, true) {
             self.queues.mark_full();
         }
     }
@@ -323,8 +371,7 @@ impl Spool {
     fn forget(&self, state: &mut State, bytes: usize) {
         self.queues.take(bytes);
         let left = self.memory_bytes.fetch_sub(bytes, Ordering::AcqRel).saturating_sub(bytes);
-        let left = left + self.held_bytes();
-        if left <= self.limits.max_bytes / 2 {
+        if left <= self.room_bytes() && left + self.held_bytes() <= self.limits.max_bytes / 2 {
             self.mark_not_full(state);
         }
     }

@@ -365,6 +365,29 @@ fn shared_large_value_blocks_no_writer() {
     }
 }
 
+#[test]
+fn a_scan_does_not_fill_the_memory_of_a_slower_one() {
+    let node = Node::new(Arc::new(Settings::default()), &[], 1);
+    let node = node.another(Arc::clone(node.settings()), Arc::new(MemoryDisk::default()), 1);
+    for key in (0..20).map(key) {
+        let mut shard = node.data().keyspace().lock(Keyspace::shard_of(&key));
+        shard.insert(DbId::ZERO, Keyspace::hash(&key), large(&key, Kind::Hash));
+    }
+    let limits = Limits { spill_bytes: 16 << 10, ..LIMITS };
+    let take = || {
+        let exclusive = node.data().keyspace().global_lock.exclusive();
+        SnapshotPoint::with_limits(&node, &exclusive, form(&node), limits).expect("a scan")
+    };
+    let writer = || rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
+    let (earlier, later) = (take(), take());
+    // The scan waits, until it is canceled.
+    let mut calls = 0..500;
+    let written = later.write(&node, &mut writer(), |_| calls.next().is_some());
+    assert_eq!(written.unwrap_err().kind(), io::ErrorKind::Interrupted);
+    assert!(node.persistence().snapshot_queues().bytes() < 8 * limits.spill_bytes);
+    assert_eq!(earlier.write(&node, &mut writer(), |_| true).expect("written"), 20);
+}
+
 /// Returns a snapshot of `node` and the attributes of each key in it.
 fn told(node: &Node) -> (Vec<u8>, Vec<(Vec<u8>, Attributes)>) {
     let exclusive = node.data().keyspace().global_lock.exclusive();

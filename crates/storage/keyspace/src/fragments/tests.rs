@@ -159,8 +159,8 @@ impl Record for TestRecord {
         self.recorder.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    fn take(&self) -> Vec<u8> {
-        Vec::new()
+    fn drain(&self, _: &mut dyn FnMut(&[u8]) -> std::io::Result<()>) -> std::io::Result<()> {
+        Ok(())
     }
 
     fn db(&self) -> DbId {

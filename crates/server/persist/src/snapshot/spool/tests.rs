@@ -57,9 +57,10 @@ fn each_chunk_contains_one_database() {
     spool.append(DbId::client(1), |out| out.bytes.extend_from_slice(b"b"));
     spool.append(DbId::client(0), |out| out.bytes.extend_from_slice(b"c"));
     assert_eq!(spool.memory_bytes(), 3);
-    let pieces = spool.take();
-    let rows: Vec<_> =
+    let pieces = take_all(&spool).unwrap();
+    let mut rows: Vec<_> =
         pieces.iter().map(|piece| (piece.db.number(), &piece.draft.bytes[..])).collect();
+    rows.sort_unstable();
     assert_eq!(rows, [(0, &b"ac"[..]), (1, b"b")]);
     assert_eq!(spool.memory_bytes(), 0);
     for number in 0..3 {
@@ -86,13 +87,42 @@ fn excess_chunks_are_spilled_and_read_back() {
 }
 
 #[test]
+fn writers_wait_for_the_spill_file_near_the_limit_of_the_process() {
+    let (spool, disk) = (spool(), MemoryDisk::default());
+    spool.queues.set_room_bytes(Some(PIECE_BYTES));
+    // No chunk is full.
+    for db in 0..6 {
+        spool.append(DbId::client(db), |out| out.bytes.resize(PIECE_BYTES / 2, 7));
+    }
+    assert!(is_throttling(&spool));
+    spill_until(&spool, &disk, || !is_throttling(&spool));
+    assert!(spool.memory_bytes() <= PIECE_BYTES);
+    let expected: Vec<_> = (0..6).map(|db| (db, 7, PIECE_BYTES / 2)).collect();
+    assert_eq!(summary(&take_all(&spool).unwrap()), expected);
+}
+
+#[test]
+fn all_memory_of_a_chunk_is_accounted_for_until_it_is_written() {
+    let spool = spool();
+    for _ in 0..PIECE_BYTES / 1_000 + 1 {
+        spool.append(DbId::ZERO, |out| out.bytes.extend_from_slice(&[1; 1_000]));
+    }
+    let is_accounted_for = |piece: &Chunk| {
+        assert_eq!(spool.queues.bytes(), piece.draft.bytes.capacity());
+        Ok(())
+    };
+    assert!(spool.write_next(is_accounted_for).unwrap());
+    assert_eq!(spool.queues.bytes(), 0);
+}
+
+#[test]
 fn dropping_the_spool_releases_backpressure() {
     let queues = Arc::new(SnapshotQueues::default());
     let spool = Spool::new(LIMITS, Arc::clone(&queues));
     (0..9).for_each(|number| fill(&spool, 0, number));
     spool.hold(77);
     assert_eq!((queues.are_full(), queues.bytes()), (true, 9 * PIECE_BYTES + 77));
-    spool.take();
+    take_all(&spool).unwrap();
     assert_eq!((queues.are_full(), queues.bytes()), (false, 77));
     (0..9).for_each(|number| fill(&spool, 0, number));
     drop(spool);
