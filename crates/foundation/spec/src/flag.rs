@@ -53,8 +53,6 @@ pub enum Flag {
     EntersShards,
     /// Runs immediately inside MULTI instead of being queued.
     NotQueued,
-    /// Ends MULTI, and is allowed there even if the memory limit is reached.
-    EndsMulti,
     /// Runs the commands queued by MULTI, and counts as a write if they do.
     RunsQueued,
     /// Runs a script, whose commands execute in the context of this command.
@@ -153,7 +151,6 @@ impl Flag {
             | Flag::LinksKeys
             | Flag::CreatesLinkedKeys
             | Flag::NotQueued
-            | Flag::EndsMulti
             | Flag::RunsQueued
             | Flag::RunsScript
             | Flag::ForSubscribers

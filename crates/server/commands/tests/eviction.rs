@@ -114,11 +114,14 @@ fn noeviction_refuses_writes(server: &mut Server<'_>) {
     let refused = format!("set k {}", value(2000));
     assert_eq!(server.run(&refused), OOM);
     assert_eq!(server.run("get k0").len(), 1009);
-    // A command queued in a transaction is refused too, which aborts the transaction.
-    for line in [&refused, "get k0", "del k0", "multi", "ping"] {
+    // It is refused in a transaction too, which aborts that. As in Redis 8.8, other commands are queued.
+    assert_eq!(server.run("multi"), "+OK\r\n");
+    assert_eq!(server.run(&refused), OOM);
+    assert!(server.run("exec").starts_with("-EXECABORT "));
+    for (line, reply) in [("strlen k0", ":1000"), ("del absent", ":0"), ("ping", "+PONG")] {
         assert_eq!(server.run("multi"), "+OK\r\n");
-        assert_eq!(server.run(line), OOM, "{line}");
-        assert!(server.run("exec").starts_with("-EXECABORT "));
+        assert_eq!(server.run(line), "+QUEUED\r\n", "{line}");
+        assert_eq!(server.run("exec"), format!("*1\r\n{reply}\r\n"));
     }
     assert_eq!(server.run("multi"), "+OK\r\n");
     assert_eq!(server.run("discard"), "+OK\r\n");

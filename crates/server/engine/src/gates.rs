@@ -318,7 +318,7 @@ pub fn check(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
         lossless::hold_replies(&case);
         return Verdict::Pass;
     }
-    check_each(case, active, own)
+    check_each(case, active)
 }
 
 /// Checks ACL permissions. The commands of a transaction or script are checked individually as they run.
@@ -337,12 +337,8 @@ fn check_permissions(case: &Admission<'_>, context: Context) -> Result<(), Comma
 }
 
 #[cold]
-fn check_each(case: Admission<'_>, mut active: u32, own: u32) -> Verdict {
+fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
     let Admission { node, session, command, .. } = case;
-    if session.queue.is_some() && !command.flags.has(Flag::EndsMulti) {
-        // Any queued command uses memory.
-        active |= own & MEMORY;
-    }
     let login = &session.info.login;
     if !login.is_authenticated() && !command.flags.has(Flag::NoAuth) {
         return Verdict::Refuse(CommandError::NoAuth);

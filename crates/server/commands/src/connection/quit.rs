@@ -16,7 +16,6 @@ const FLAGS: &[Flag] = &[
     Flag::NoAuth,
     Flag::AllowBusy,
     Flag::NotQueued,
-    Flag::EndsMulti,
     Flag::ForSubscribers,
     Flag::EndsBatch,
 ];

@@ -44,7 +44,6 @@ pub const EXEC: Command = Command {
             Flag::Stale,
             Flag::SkipSlowlog,
             Flag::NotQueued,
-            Flag::EndsMulti,
             Flag::RunsQueued,
         ],
         reply: &[
@@ -72,7 +71,6 @@ pub const DISCARD: Command = Command {
             Flag::Fast,
             Flag::AllowBusy,
             Flag::NotQueued,
-            Flag::EndsMulti,
         ],
         reply: &[ReplyShape::Status("OK")],
         ..CommandSpec::EMPTY

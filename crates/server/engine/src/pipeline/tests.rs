@@ -56,10 +56,10 @@ static CHECK: Command = command(row("check", WHOLE, &[], &[]), check_role);
 static SEND: Command = command(row("send", &[Flag::Write], KEY, &[Arg::key("key")]), send);
 static COPY: Command = command(row("copy", &[Flag::Write], KEY, &[Arg::key("key")]), send);
 static MULTI: Command = command(row("multi", &[Flag::NotQueued], &[], &[]), multi);
-static EXEC: Command = command(
-    row("exec", &[Flag::NotQueued, Flag::EndsMulti, Flag::RunsQueued], &[], &[]),
-    |_, _| Err(CommandError::Syntax),
-);
+static EXEC: Command =
+    command(row("exec", &[Flag::NotQueued, Flag::RunsQueued], &[], &[]), |_, _| {
+        Err(CommandError::Syntax)
+    });
 
 const COMMANDS: [&Command; 11] =
     [&PUT, &TAKE, &UNTIL, &BOOM, &BOOM_READ, &BOOM_ALL, &CHECK, &SEND, &COPY, &MULTI, &EXEC];
