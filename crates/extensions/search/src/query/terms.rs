@@ -89,7 +89,7 @@ impl<'a> Matcher<'a> {
                 self.add_term(&mut terms, term, self.definition.synonyms.words(group))?;
             }
             Kind::Term(term) | Kind::Expansion(term) => {
-                self.add_term(&mut terms, term, [&term[..]])?
+                self.add_term(&mut terms, term, [&term[..]])?;
             }
             _ => {}
         }

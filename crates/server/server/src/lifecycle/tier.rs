@@ -30,7 +30,19 @@ pub(super) fn start(node: &Arc<Node>) -> Result<(), StartError> {
     node.start_tier(&TierConfig { directory: directory.clone(), ..config })
         .map_err(|error| failed(error.into()))?;
     let capacity = node.tier().map_or(0, |tier| tier.store().capacity_bytes());
-    tracing::info!("Tiered storage uses up to {} MB in {}", capacity >> 20, directory.display());
+    if node.persistence().disk().free_bytes(&directory).is_ok_and(|bytes| bytes == 0) {
+        tracing::warn!(
+            "The directory of tiered storage, {}, is full or in memory (tmpfs). Files in memory count \
+             toward the limit of a container, which is then killed. Use a disk with free space",
+            directory.display()
+        );
+    } else {
+        let megabytes = capacity >> 20;
+        tracing::info!("Tiered storage uses up to {megabytes} MB in {}", directory.display());
+    }
+    if !settings.storage_provider.get().is_empty() && !settings.tiered_prefix.get().is_empty() {
+        tracing::warn!("tiered_prefix has no effect, because storage-provider is set. Remove one");
+    }
     if config.limit_bytes.is_some_and(|limit| limit > capacity) {
         tracing::warn!(
             "The size in storage-provider exceeds the free space in {}",
