@@ -132,7 +132,7 @@ impl Spool {
 
     /// Returns whether pending records take much more memory than spilling would leave.
     pub(super) fn is_lagging(&self) -> bool {
-        (self.memory_bytes() + self.held_bytes()) / 2 > self.spill_bytes()
+        self.memory_bytes() + self.held_bytes() > 2 * self.spill_bytes()
     }
 
     /// Returns the number of bytes in memory above which chunks are spilled.

@@ -104,7 +104,7 @@ fn writers_wait_for_the_spill_file_near_the_limit_of_the_process() {
 #[test]
 fn all_memory_of_a_chunk_is_accounted_for_until_it_is_written() {
     let spool = spool();
-    for _ in 0..PIECE_BYTES / 1_000 + 1 {
+    for _ in 0..PIECE_BYTES.div_ceil(1_000) {
         spool.append(DbId::ZERO, |out| out.bytes.extend_from_slice(&[1; 1_000]));
     }
     let is_accounted_for = |piece: &Chunk| {
