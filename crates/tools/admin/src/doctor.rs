@@ -13,12 +13,14 @@ mod diagnosis;
 mod findings;
 mod info_reply;
 mod logins;
+mod obstacles;
 mod options;
 mod report;
 mod survey;
 mod topology;
 mod visit;
 
+pub use obstacles::Obstacles;
 pub use options::command;
 
 use client::ConnectionConfig;

@@ -50,7 +50,12 @@ impl Node {
                 failure.has_failed(),
                 gates::FAILED | when(failure.has_resigned(), gates::RESIGNED),
             )
-            | when(role.needs_fence() && role.fence.extent(now).is_some(), gates::FENCED)
+            | when(self.is_fenced(now), gates::FENCED)
+    }
+
+    /// Returns whether this is a primary that delays writes, because it may have been replaced.
+    pub fn is_fenced(&self, now: Millis) -> bool {
+        self.role().needs_fence() && self.role().fence.extent(now).is_some()
     }
 
     fn replica_gates(&self, now: Millis) -> u32 {

@@ -128,6 +128,7 @@ const RULES: &[Rule] = &[
     settings::unwritable_primary,
     settings::failed_saves,
     settings::paused_writes,
+    settings::fenced_writes,
     candidates::unusable_disk,
     settings::missing_password,
     candidates::rejected_login,
@@ -143,8 +144,47 @@ const RULES: &[Rule] = &[
 
 /// Runs all rules and returns their findings.
 pub(crate) fn all(topology: &Topology) -> Vec<Finding> {
+    apply(RULES, topology)
+}
+
+/// Returns the reasons why a primary rejects or delays writes now.
+pub(crate) fn of_writes(topology: &Topology) -> Vec<Finding> {
+    let primaries = |is_affected: fn(&Server) -> bool| Topology {
+        servers: topology.primaries().filter(|server| is_affected(server)).cloned().collect(),
+        ..Topology::default()
+    };
+    let rules: [Rule; 4] = [
+        lossless::rejected_writes,
+        settings::unwritable_primary,
+        settings::paused_writes,
+        settings::fenced_writes,
+    ];
+    let mut findings = apply(&rules, topology);
+    settings::failed_saves(&primaries(settings::stops_writes), &mut findings);
+    memory::full(&primaries(memory::is_over_limit), &mut findings);
+    findings
+}
+
+/// Returns the reasons why a server cannot write the data files that its settings require.
+pub(crate) fn of_storage(topology: &Topology) -> Vec<Finding> {
+    let servers = topology.servers.iter().filter(|server| settings::cannot_persist(server));
+    let affected = Topology { servers: servers.cloned().collect(), ..Topology::default() };
+    apply(&[settings::failed_saves, lossless::disk_space], &affected)
+}
+
+/// Returns the reasons why the disk of a server is unusable, although no write has failed.
+pub(crate) fn of_disk(topology: &Topology) -> Vec<Finding> {
+    apply(&[candidates::unusable_disk], topology)
+}
+
+/// Returns the reasons why a sentinel cannot lead a failover.
+pub(crate) fn of_election(topology: &Topology) -> Vec<Finding> {
+    apply(&[sentinels::no_quorum], topology)
+}
+
+fn apply(rules: &[Rule], topology: &Topology) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for rule in RULES {
+    for rule in rules {
         rule(topology, &mut findings);
     }
     findings

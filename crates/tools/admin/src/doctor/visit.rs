@@ -48,12 +48,12 @@ fn query(
     }
     let info = reply.as_text().unwrap_or_default().into_owned();
     if info::field(&info, "redis_mode") == Some("sentinel") {
-        return Ok(Visit::Sentinel(sentinel(client, at, &info)));
+        return Ok(Visit::Sentinel(sentinel(&mut client, at, &info)));
     }
     info::require_node(at, &info).map_err(|error| FailureCause::Endpoint(error.to_string()))?;
     let mut server = Server { addresses: vec![at.clone()], info: info.into(), ..Server::default() };
     // If one of these commands is not permitted, only the rules that need it are skipped.
-    let mut node = OptionalQueries { client, rejections: Vec::new() };
+    let mut node = OptionalQueries { client: &mut client, rejections: Vec::new() };
     server.settings = fields(&node.query(&["CONFIG", "GET", "*"]));
     if !server.settings.is_empty() {
         // The pattern does not match this setting.
@@ -75,13 +75,33 @@ fn query(
     Ok(Visit::Server(Box::new(server)))
 }
 
+/// Queries only the state and the settings of a server. The cost does not depend on its clients or its cluster.
+pub(crate) fn server_status(client: &mut Client, at: &HostPort) -> Result<Server, ClientError> {
+    let info = client.call(&["INFO", "default", "lossless", "tier"])?;
+    let info = info.as_text().unwrap_or_default().into_owned().into();
+    let settings = fields(&client.call(&["CONFIG", "GET", "*"])?);
+    Ok(Server { addresses: vec![at.clone()], info, settings, ..Server::default() })
+}
+
+/// Queries only the groups of a sentinel.
+pub(crate) fn sentinel_status(client: &mut Client, at: &HostPort) -> Result<Sentinel, ClientError> {
+    let masters = client.call(&["SENTINEL", "MASTERS"])?;
+    let mut node = OptionalQueries { client, rejections: Vec::new() };
+    let groups = groups(&mut node, &masters);
+    // After a timeout, a late reply would be mistaken for that of the next command.
+    if !node.rejections.is_empty() || !client.call(&["PING"])?.is_status("PONG") {
+        return Err(ClientError::Closed);
+    }
+    Ok(Sentinel { addresses: vec![at.clone()], groups, ..Sentinel::default() })
+}
+
 /// A connection that records failed queries instead of returning their errors.
-struct OptionalQueries {
-    client: Client,
+struct OptionalQueries<'c> {
+    client: &'c mut Client,
     rejections: Vec<String>,
 }
 
-impl OptionalQueries {
+impl OptionalQueries<'_> {
     /// Returns the reply, or null if the query fails.
     fn query(&mut self, arguments: &[&str]) -> Value {
         let error = match self.client.call(arguments) {
@@ -135,13 +155,12 @@ fn has_import_source(clients: &Value) -> bool {
     clients.split(' ').filter_map(|word| word.strip_prefix("flags=")).any(|it| it.contains('I'))
 }
 
-fn sentinel(client: Client, at: &HostPort, info: &str) -> Sentinel {
+fn sentinel(client: &mut Client, at: &HostPort, info: &str) -> Sentinel {
     let mut node = OptionalQueries { client, rejections: Vec::new() };
     let masters = node.query(&["SENTINEL", "MASTERS"]);
-    let groups = masters.as_array().unwrap_or_default().iter().map(fields);
-    let groups = groups.map(|group| watched(&mut node, &group)).collect();
+    let groups = groups(&mut node, &masters);
     let run_id = info::field(info, "run_id").unwrap_or_default().to_owned();
-    let users_without_votes = users_without_votes(&mut node.client);
+    let users_without_votes = users_without_votes(node.client);
     let addresses = vec![at.clone()];
     Sentinel { addresses, run_id, groups, users_without_votes, rejections: node.rejections }
 }
@@ -158,7 +177,13 @@ fn users_without_votes(client: &mut Client) -> Vec<String> {
     sentinel_users(&clients).into_iter().filter(is_denied).collect()
 }
 
-fn watched(node: &mut OptionalQueries, group: &BTreeMap<String, String>) -> MonitoredGroup {
+/// Queries each group in a reply to SENTINEL MASTERS.
+fn groups(node: &mut OptionalQueries<'_>, masters: &Value) -> Vec<MonitoredGroup> {
+    let rows = masters.as_array().unwrap_or_default().iter();
+    rows.map(|row| watched(node, &fields(row))).collect()
+}
+
+fn watched(node: &mut OptionalQueries<'_>, group: &BTreeMap<String, String>) -> MonitoredGroup {
     let text = |name: &str| group.get(name).cloned().unwrap_or_default();
     let number = |name: &str| text(name).parse().unwrap_or(0);
     let name = text("name");

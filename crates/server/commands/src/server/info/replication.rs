@@ -110,6 +110,7 @@ pub(super) const FIELDS: &[Field] = &[
         let end = end.filter(|_| info.node.settings().fence_isolated_primary.get())?;
         Some(end.since(info.now).0.to_string())
     }),
+    When("redoubt_writes_fenced", |info| info.node.is_fenced(info.now).then(|| flag(true))),
     When("min_slaves_good_slaves", |info| {
         let settings = info.node.settings();
         let counts =

@@ -90,5 +90,19 @@ pub(super) fn groups(topology: &Topology, findings: &mut Vec<Finding>) {
     }
 }
 
+/// Reports the groups whose primary rejects writes although it has a quorum.
+pub(super) fn rejected_writes(topology: &Topology, findings: &mut Vec<Finding>) {
+    let groups = Group::all(topology);
+    let led = groups.iter().filter(|group| group.primary().is_some());
+    findings.extend(
+        led.filter_map(|group| quorum::read_only(group).or_else(|| quorum::short_of_space(group))),
+    );
+}
+
+/// Reports the voters that need their free disk space for a rewrite.
+pub(super) fn disk_space(topology: &Topology, findings: &mut Vec<Finding>) {
+    findings.extend(Group::all(topology).iter().filter_map(quorum::short_of_space));
+}
+
 #[cfg(test)]
 mod tests;

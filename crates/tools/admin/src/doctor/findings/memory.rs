@@ -65,6 +65,11 @@ fn is_full(server: &Server) -> bool {
     limit > 0 && !can_evict && !can_offload && is_above(used, limit, FULL_PERCENT)
 }
 
+/// Returns whether the data exceeds its limit.
+pub(super) fn is_over_limit(server: &Server) -> bool {
+    server.counted_memory() > data_limit(server)
+}
+
 /// Returns a higher `maxmemory` for a full server, if its host has enough memory.
 fn raised_limit(server: &Server) -> Option<u64> {
     let raised = (server.counted_memory() * 2).next_multiple_of(1 << 20);

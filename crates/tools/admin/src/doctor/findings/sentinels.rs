@@ -14,7 +14,8 @@ pub(super) fn no_quorum(topology: &Topology, findings: &mut Vec<Finding>) {
             views.iter().find_map(|view| Some((view, view.1.quorum_error.as_ref()?)));
         let Some(((sentinel, group), text)) = no_quorum_view else { continue };
         let known = group.sentinels.len() + 1;
-        let mut fix = vec![Step::manual("restart the failed sentinels")];
+        let mut fix =
+            vec![Step::manual("restart the failed sentinels, or let them reach each other")];
         if known < 3 {
             // A quorum of 1 would hide the cause, and allow a split brain.
             fix.push(Step::manual("run at least 3 sentinels, and check that they announce addresses at which they reach each other (sentinel announce-ip)"));

@@ -66,6 +66,19 @@ pub(super) fn failed_saves(topology: &Topology, findings: &mut Vec<Finding>) {
     }
 }
 
+/// Returns whether a server cannot write a file that its settings require. A failed manual snapshot does not count.
+pub(super) fn cannot_persist(server: &Server) -> bool {
+    server.text("aof_last_write_status") == "err"
+        || server.text("rdb_last_bgsave_status") == "err" && !server.setting("save").is_empty()
+        || server.number("lossless_short_of_space") == 1
+}
+
+/// Returns whether a primary replies to writes with MISCONF.
+pub(super) fn stops_writes(server: &Server) -> bool {
+    server.text("aof_last_write_status") == "err"
+        || cannot_persist(server) && server.setting("stop-writes-on-bgsave-error") == "yes"
+}
+
 /// Reports servers that need `masterauth` but have none. On a primary, the problem appears only after a failover.
 pub(super) fn missing_password(topology: &Topology, findings: &mut Vec<Finding>) {
     for primary in topology.primaries() {
@@ -160,6 +173,18 @@ pub(super) fn paused_writes(topology: &Topology, findings: &mut Vec<Finding>) {
             cause: format!("{} delays all writes", primary.at()),
             evidence: vec![format!("CLIENT PAUSE lasts for another {} s", remaining_ms / 1_000)],
             fix: vec![Step::run("unless it is intended, end it", primary.at(), "CLIENT UNPAUSE")],
+        });
+    }
+}
+
+/// Reports primaries that delay all writes, because they cannot rule out a failover.
+pub(super) fn fenced_writes(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries().filter(|one| one.number("redoubt_writes_fenced") == 1) {
+        findings.push(Finding {
+            name: "primary-isolated",
+            cause: format!("{} delays all writes, because it may have been replaced", primary.at()),
+            evidence: vec!["redoubt_writes_fenced is 1".to_owned()],
+            fix: vec![Step::manual("restore its connections to the other nodes, or start them")],
         });
     }
 }
