@@ -58,4 +58,7 @@ affinity:
               operator: In
               values:
                 - redis
+        # Without this, the servers of other groups in the namespace match too.
+        matchLabelKeys:
+          - redisfailovers.databases.spotahome.com/name
         topologyKey: kubernetes.io/hostname

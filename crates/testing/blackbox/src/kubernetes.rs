@@ -12,6 +12,7 @@ mod conflicts;
 mod drills;
 mod examples;
 mod flash;
+mod health;
 mod images;
 mod isolation;
 mod key_file;
@@ -70,6 +71,9 @@ const CONCURRENT: &[Scenario] = &[
     ("all-deleted", drills::all_deleted),
     ("primary-isolated", isolation::partitioned),
     ("hung-server", drills::hung),
+    ("crashing-sidecar", health::crashing_sidecar),
+    ("corrected-sidecar", health::corrected_sidecar),
+    ("orphaned", health::orphaned),
     ("new-image", drills::rolled),
     ("bad-image", drills::rolled_badly),
     ("setting", drills::set),
@@ -143,7 +147,14 @@ const EXCLUSIVE: &[Scenario] = &[
     ("zones", policies::zones),
     ("node-drained", placement::drained),
     ("primaries-spread", placement::spread),
+    ("cpus-saturated", health::saturated),
+    ("primaries-lost", health::primaries_lost),
+    ("hung-kubelet", health::hung_kubelet),
+    ("hung-kubelet-lossless", health::hung_kubelet_lossless),
+    ("majority-cut-off", isolation::majority_cut_off),
     ("last-server", isolation::last_server),
+    ("default-node-lost", health::node_lost),
+    ("cluster-node-lost", health::cluster_node_lost),
     ("node-lost", drills::node_lost),
     (UPGRADE, clients::upgrade),
     // Last, because the Deployment controller stays busy for minutes afterwards.

@@ -12,5 +12,10 @@ pub const RESTARTED_AT: &str = "redoubt.io/restarted-at";
 /// If `true`, the operator makes no changes to this group. The `.../skip-reconcile` of other operators has the same
 /// effect.
 pub const PAUSED: &str = "redoubt.io/paused";
+/// A comma-separated list of nodes that are powered off. The controller deletes their pods without waiting for the nodes,
+/// and then removes the annotation.
+pub const DEAD_NODES: &str = "redoubt.io/dead-nodes";
+/// `Wait` or `AssumeStopped`; see [`crate::group::UnreachableNodes`].
+pub const UNREACHABLE_NODES: &str = "redoubt.io/unreachable-nodes";
 /// A comma-separated list of the destructive changes that the user allows; see [`crate::consent`].
 pub const ALLOW: &str = "redoubt.io/allow";

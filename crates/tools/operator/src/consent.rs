@@ -11,6 +11,9 @@ use kube::ResourceExt;
 use kube::api::DynamicObject;
 use std::collections::BTreeSet;
 
+/// The token that lets the operator discard data that no volume or other pod has, or that would not be loaded again.
+pub const DATA_LOSS: &str = "data-loss";
+
 /// The tokens of the destructive changes that the user allows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Consent(BTreeSet<String>);
@@ -36,12 +39,17 @@ impl Consent {
         self.0.iter().filter_map(move |token| token.strip_prefix(prefix))
     }
 
+    /// Returns whether the user allows the change that `token` identifies.
+    pub fn allows(&self, token: &str) -> bool {
+        self.0.contains(token)
+    }
+
     /// Checks that the user allows the change that `token` identifies.
     ///
     /// # Errors
     /// Returns a refusal that states `consequence` and how to consent.
     pub fn require(&self, token: &str, consequence: &str) -> Result<(), Refusal> {
-        if self.0.contains(token) {
+        if self.allows(token) {
             return Ok(());
         }
         let message = format!("{consequence}; to proceed, add `{token}` to the annotation {ALLOW}");

@@ -5,6 +5,7 @@
 //!
 //! Pods outlive operator versions, so a field that the other side does not send yet takes its default value.
 
+use admin::doctor::Obstacles;
 use client::lossless::Status;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,6 +54,9 @@ pub const AGENT_PORT: u16 = 8181;
 pub const BUS_PORT_OFFSET: u16 = 10_000;
 /// The port of a pod's sentinel.
 pub const SENTINEL_PORT: u16 = 26379;
+/// The pod label that every Service with a cluster IP selects. A new primary sets it to `false` on the pods that do not
+/// respond, because Kubernetes needs about a minute to notice the loss of a node.
+pub const IN_SERVICE_LABEL: &str = "redoubt.io/in-service";
 
 /// Another pod of the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +132,9 @@ pub struct Facts {
     pub fenced: Vec<String>,
     /// The name of the Lease that records the most recently elected primary and its epoch.
     pub lease: String,
+    /// An isolated primary does not assume that the pods on unreachable nodes have stopped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_nodes: bool,
     /// The upstream group that all servers replicate from. If set, no server accepts writes.
     pub follows: Option<Upstream>,
     /// The connection to other regions.
@@ -224,6 +231,13 @@ pub struct Report {
     pub is_password_pending: bool,
     /// The agent implements [`Facts::has_bridge`].
     pub can_bridge: bool,
+    /// The agent implements [`Facts::waits_for_nodes`].
+    pub can_wait_for_nodes: bool,
+    /// The server has no AOF and cannot save a snapshot, so its volume does not have the latest data.
+    pub is_unsaved: bool,
+    /// What the server and its sentinel cannot do now.
+    #[serde(flatten)]
+    pub obstacles: Obstacles,
     /// The pod's DNS name does not resolve to its address yet, so other nodes and Sentinel clients cannot reach it.
     pub has_stale_name: bool,
     /// The server is the standby primary of a passive region.

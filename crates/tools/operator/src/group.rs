@@ -170,6 +170,21 @@ pub struct Policy {
 
 /// The default `cluster-node-timeout` of a new cluster.
 const NODE_TIMEOUT_MS: u64 = 2_000;
+/// The default `down-after-milliseconds` of a new group.
+const DOWN_AFTER_MS: u64 = 2_000;
+
+/// What the primary of an asynchronous group does when most other pods are on unreachable nodes. Those may have stopped, or
+/// may have elected another primary behind a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UnreachableNodes {
+    /// It pauses writes until the nodes return or are declared dead.
+    #[default]
+    Wait,
+    /// It resumes writes once Kubernetes reports the nodes as not ready.
+    AssumeStopped,
+    /// Like `AssumeStopped`, in a group of an earlier release whose user has not chosen yet.
+    Inherited,
+}
 
 /// The inputs to a group's objects other than its manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,6 +199,11 @@ pub struct Environment {
     /// The default `cluster-node-timeout`, which a group retains for life. `None` for a group of an earlier release, which
     /// uses the server's default.
     pub node_timeout_ms: Option<u64>,
+    /// The default `down-after-milliseconds`, which a group retains for life. `None` for a group of an earlier release,
+    /// which uses the agent's default.
+    pub down_after_ms: Option<u64>,
+    /// The policy for unreachable nodes.
+    pub unreachable_nodes: UnreachableNodes,
     /// The platform assigns user and group IDs, as `OpenShift` does.
     pub assigns_ids: bool,
 }
@@ -195,6 +215,8 @@ impl Default for Environment {
             pull_secrets: Vec::new(),
             domain: Some("cluster.local".into()),
             node_timeout_ms: Some(NODE_TIMEOUT_MS),
+            down_after_ms: Some(DOWN_AFTER_MS),
+            unreachable_nodes: UnreachableNodes::Wait,
             assigns_ids: false,
         }
     }
@@ -322,6 +344,8 @@ pub struct Group {
     /// The recorded members. A pod that the manifest no longer specifies remains in the group, and is recreated if
     /// necessary, until the planner removes it from this list.
     pub roster: Vec<Member>,
+    /// Pods behind a partition may have elected a primary, so no member may be added.
+    pub may_be_split: bool,
     /// The pods whose servers must currently be stopped.
     pub fenced: Vec<String>,
     /// A backup must be restored before Services route clients to the group.
@@ -396,6 +420,7 @@ impl Default for Group {
             has_pods_without_internal_user: false,
             is_stopped: false,
             roster: Vec::new(),
+            may_be_split: false,
             fenced: Vec::new(),
             awaits_backup: false,
             refusals: Vec::new(),
@@ -475,6 +500,9 @@ impl Group {
 
     /// Returns the desired members and those that have not been removed yet.
     pub fn all_members(&self) -> Vec<Member> {
+        if self.may_be_split {
+            return self.roster.clone();
+        }
         let mut all = self.members();
         for member in &self.roster {
             if all.iter().all(|known| known.name != member.name) {

@@ -11,6 +11,7 @@
 //! watch       polls the server and its sentinel
 //! reload      applies changed settings, users and passwords to the running server
 //! label       updates the pod labels and the lease
+//! notify      tells the operator when the health of the server changes
 //! forwarding  serves clients that the Service still routes to a former primary
 //! bridge      accepts both plaintext and TLS while the group turns TLS on or off
 //! dns         checks whether the pod's name resolves to its address yet
@@ -34,6 +35,8 @@ mod label;
 mod last_valid;
 mod lease;
 mod listener;
+mod lost_pods;
+mod notify;
 mod observation;
 mod oom;
 mod options;
@@ -111,6 +114,7 @@ fn run(options: Options) -> Result<ExitCode, String> {
     duty("watch", watch::run)?;
     duty("live", reload::run)?;
     duty("label", label::run)?;
+    duty("notify", notify::run)?;
     duty("forwarding", forwarding::run)?;
     duty("bridge", bridge::run)?;
     duty("dns", dns::run)?;

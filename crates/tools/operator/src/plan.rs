@@ -3,7 +3,7 @@
 //! There are few steps, and each is idempotent. The operator may crash after any of them, because the next round plans
 //! from the state that it observes. Rules are tried in order, and the first one that returns a step wins.
 //!
-//! Invariants: no step deletes a PVC. A ready pod is removed only while all others are ready, and a primary performs a
+//! Invariants: no step deletes a PVC, or without consent the last copy of the data. A ready pod is removed only while all others are ready, and a primary performs a
 //! switchover first. The planner designates a primary only for a new group; elections are left to the sentinels, the
 //! cluster and the voters.
 
@@ -13,10 +13,12 @@ mod condition;
 mod context;
 mod display;
 mod disruption;
+mod health;
 mod inputs;
 mod lossless;
 mod maintenance;
 mod migration;
+mod nodes;
 mod placement;
 mod pods;
 mod restore;
@@ -41,6 +43,7 @@ pub use inputs::{
 };
 use lineage::{Position, compare};
 pub use lossless::VoterChange;
+pub use nodes::may_be_split;
 pub use restore::awaits_backup;
 pub use state::conditions;
 pub use volumes::{assigned_claim, with_assigned_claims};
@@ -131,6 +134,8 @@ pub enum Step {
     Restore,
     /// Report the result of a promotion request, and remove its annotation.
     ReportPromotion(String),
+    /// Report the result of declaring nodes dead, and remove the annotation.
+    ReportDeadNodes(String),
     /// Wait until the described condition changes.
     Wait(String),
     /// The group is in its desired state.
@@ -153,14 +158,17 @@ const RULES: &[Rule] = &[
     volumes::record,
     restore::end,
     restore::restart,
+    nodes::remove_dead,
     pods::stop,
     pods::remove_ended,
-    pods::remove_lost,
+    nodes::await_majority,
+    nodes::remove_lost,
     rollout::refuse,
     pods::record_members,
     pods::make_claims,
     pods::make_pods,
     rollout::replace_stuck,
+    disruption::reroute,
     pods::grow_claims,
     lossless::arrange_group,
     cluster::arrange,

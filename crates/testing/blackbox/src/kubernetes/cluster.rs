@@ -103,6 +103,10 @@ pub enum Fault {
     Crash,
     /// The node keeps running without a network.
     Partition,
+    /// The nodes reach only each other.
+    CutOff,
+    /// The kubelet is suspended, and the pods keep running.
+    HungKubelet,
     /// The node's pods cannot reach the API server.
     NoApiServer,
 }
@@ -124,6 +128,8 @@ pub fn with_fault(nodes: &[&str], fault: Fault, body: impl FnOnce() -> Outcome) 
                 ensure(is_killed, || format!("{node} is not running"))?;
             }
             Fault::Partition => run::quietly("ip", &["link", "set", node, "down"])?,
+            Fault::CutOff => nft(node, &only_between(nodes))?,
+            Fault::HungKubelet => signal_kubelet(node, Signal::STOP)?,
             Fault::NoApiServer => nft(node, BLOCK)?,
         }
     }
@@ -134,10 +140,34 @@ pub fn with_fault(nodes: &[&str], fault: Fault, body: impl FnOnce() -> Outcome) 
                 run::finish(Command::new(script("node.sh")).arg(node.trim_start_matches("node")))?;
             }
             Fault::Partition => run::quietly("ip", &["link", "set", node, "up"])?,
-            Fault::NoApiServer => nft(node, "delete table ip fault")?,
+            Fault::HungKubelet => signal_kubelet(node, Signal::CONT)?,
+            Fault::CutOff | Fault::NoApiServer => nft(node, "delete table ip fault")?,
         }
     }
     outcome
+}
+
+/// Returns the rules with which a node exchanges packets only with `nodes` and their pods.
+fn only_between(nodes: &[&str]) -> String {
+    let numbers = nodes.iter().map(|node| node.trim_start_matches("node"));
+    let ranges: Vec<String> =
+        numbers.map(|at| format!("172.30.0.1{at}, 10.244.{at}.0/24")).collect();
+    let ranges = ranges.join(", ");
+    format!(
+        "table ip fault {{ \
+         chain in {{ type filter hook prerouting priority 0; iifname eth0 ip saddr != {{ {ranges} }} drop; }}; \
+         chain out {{ type filter hook postrouting priority 0; oifname eth0 ip daddr != {{ {ranges} }} drop; }}; }}"
+    )
+}
+
+fn signal_kubelet(node: &str, signal: Signal) -> Outcome {
+    let init = process_id(&format!("{node}/pid"))?;
+    let children = fs::read_to_string(format!("/proc/{init}/task/{init}/children"))?;
+    let is_kubelet = |id: &&str| {
+        fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|name| name.trim() == "kubelet")
+    };
+    let id = children.split_whitespace().find(is_kubelet).and_then(|id| id.parse().ok());
+    ensure(id.is_some_and(|id| signal_process(id, signal)), || format!("{node} has no kubelet"))
 }
 
 /// Makes the nodes hand out their lowest free pod addresses next.

@@ -1,16 +1,18 @@
 //! A primary that reaches the API server, but none of the other pods.
 
 use super::cluster::{self, Fault};
+use super::health::{self, node_of};
 use super::login::Login;
 use super::namespace::{Namespace, READY_MS};
-use super::workload::{OPEN, SHOP, STORAGE};
+use super::operator;
+use super::workload::{OPEN, SHOP, STORAGE, await_ready};
 use harness::failure::{Outcome, ensure};
 use harness::wait;
 
 const PODS: &str = "redoubt.io/group=shop";
 const PRIMARY: &str = "redoubt.io/role=primary";
 /// The default of `down-after-milliseconds` on Kubernetes.
-const DOWN_AFTER_MS: u64 = 5_000;
+const DOWN_AFTER_MS: u64 = 2_000;
 
 /// A new group, seen from its primary.
 struct Group {
@@ -24,9 +26,15 @@ impl Group {
         namespace.group("shop", &format!("{OPEN}, {STORAGE}"))?;
         namespace.ready(PODS, 3, READY_MS)?;
         namespace.condition(SHOP, "Progressing", "False")?;
-        let primary = namespace.pod(PRIMARY)?;
-        let pods = (0..3).map(|number| format!("shop-{number}"));
-        let replicas = pods.filter(|pod| *pod != primary).collect();
+        // The operator must survive the faults of the replicas' nodes.
+        let leader = operator::leader_node()?;
+        let mut replicas: Vec<String> = (0..3).map(|number| format!("shop-{number}")).collect();
+        let at = replicas.iter().position(|pod| node_of(namespace, pod) == leader);
+        let primary = replicas.remove(at.unwrap_or(0));
+        namespace.kubectl(&["annotate", SHOP, &format!("redoubt.io/promote={primary}")])?;
+        let promoted = || namespace.pod(PRIMARY).ok().filter(|pod| *pod == primary);
+        wait::until("a switchover", READY_MS, promoted)?;
+        namespace.ready(PODS, 3, READY_MS)?;
         let group = Group { address: address(namespace, &primary), primary, replicas };
         wait::until("a lease", READY_MS, || group.lease_ms().filter(|left| *left > 0))?;
         Ok(group)
@@ -37,6 +45,10 @@ impl Group {
         let mut client = Login::default().enter(&self.address, 6379).ok()?;
         let info = client.call(&["INFO", "replication"]).ok()?;
         client::info::number(&info.as_text()?, "redoubt_lease_ms")
+    }
+
+    fn replica_nodes(&self, namespace: &Namespace) -> Vec<String> {
+        self.replicas.iter().map(|pod| node_of(namespace, pod)).collect()
     }
 
     fn write(&self) -> Outcome<String> {
@@ -69,7 +81,23 @@ pub fn partitioned(namespace: &Namespace) -> Outcome {
     namespace.ready(PODS, 3, READY_MS)
 }
 
-/// Both replicas are stopped, and then their nodes fail. Nothing can replace the primary, so it accepts writes.
+/// Both replicas are cut off together with their nodes, and elect a primary. The old one must not resume writes.
+pub fn majority_cut_off(namespace: &Namespace) -> Outcome {
+    let group = Group::create(namespace)?;
+    let nodes = group.replica_nodes(namespace);
+    health::with_true_condition(namespace, || {
+        cluster::with_fault(&[&nodes[0], &nodes[1]], Fault::CutOff, || {
+            wait::until("a write that is not accepted", READY_MS, || group.write().err())?;
+            namespace.condition(SHOP, "Progressing", "most pods are on unreachable nodes")?;
+            // Each write waits for its timeout.
+            let is_fenced = (0..8).all(|_| group.write().is_err());
+            ensure(is_fenced, || "the primary has resumed writes".to_owned())
+        })?;
+        await_ready(namespace, SHOP)
+    })
+}
+
+/// Both replicas are stopped, and then their nodes fail. The primary accepts writes once nothing can replace it.
 pub fn last_server(namespace: &Namespace) -> Outcome {
     let group = Group::create(namespace)?;
     let await_isolation =
@@ -81,10 +109,13 @@ pub fn last_server(namespace: &Namespace) -> Outcome {
     namespace.kubectl(&["annotate", SHOP, "redoubt.io/fenced-"])?;
     wait::until("a lease", READY_MS, || group.lease_ms().filter(|left| *left > 0))?;
     namespace.ready(PODS, 3, READY_MS)?;
-    let node = |pod: &String| namespace.field(&format!("pod/{pod}"), "{.spec.nodeName}");
-    let nodes: Vec<String> = group.replicas.iter().map(node).collect();
+    let nodes = group.replica_nodes(namespace);
     cluster::with_fault(&[&nodes[0], &nodes[1]], Fault::Crash, || {
         await_isolation()?;
+        namespace.condition(SHOP, "Progressing", "most pods are on unreachable nodes")?;
+        ensure(group.write().is_err(), || "the primary has resumed writes".to_owned())?;
+        let dead = format!("redoubt.io/dead-nodes={}", nodes.join(","));
+        namespace.kubectl(&["annotate", SHOP, &dead])?;
         wait::until("writes", READY_MS, || group.write().ok()).map(drop)
     })?;
     namespace.ready(PODS, 3, READY_MS)

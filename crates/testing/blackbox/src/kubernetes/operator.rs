@@ -47,6 +47,15 @@ pub fn restarts() -> Outcome<String> {
     ])
 }
 
+/// Returns the node of the operator's leader.
+///
+/// # Errors
+/// Returns an error if the API server does not respond.
+pub fn leader_node() -> Outcome<String> {
+    let pod = kubectl(&[SPACE, "get", "leases", "-o=jsonpath={.items[0].spec.holderIdentity}"])?;
+    kubectl(&[SPACE, "get", "pod", &pod, "-o=jsonpath={.spec.nodeName}"])
+}
+
 /// Scales the operator to zero.
 ///
 /// # Errors

@@ -2,7 +2,8 @@
 
 use super::observe::{self, Pods};
 use super::servers::{PodAddress, Servers};
-use super::{Failure, Operator, StoredState, agents, annotations, backup_store, secrets};
+use super::stored_state::StoredState;
+use super::{Failure, Operator, agents, annotations, backup_store, secrets};
 use crate::consent::{Consent, Refusal};
 use crate::facts::Report;
 use crate::group::{Environment, Group};
@@ -26,7 +27,11 @@ impl Operator {
         let read = || StoredState::read(&self.writer, &owner, &self.environment);
         let stored = read().await?;
         let assigns_ids = observe::assigns_ids(self, &owner.namespace).await?;
-        let environment = Environment { assigns_ids, ..stored.environment(&self.environment) };
+        let mut environment = Environment { assigns_ids, ..stored.environment(&self.environment) };
+        let choice = annotations::unreachable_nodes(object);
+        if let Ok(Some(policy)) = choice {
+            environment.unreachable_nodes = policy;
+        }
         let selector =
             Selector { object, related, environment: &environment, memory: &stored.memory };
         let before = match stored.manifest_to_adopt() {
@@ -48,6 +53,7 @@ impl Operator {
             }
         }
         let Selection { mut group, good, history } = selection;
+        group.refusals.extend(choice.err());
         if group.follows.is_some() && stored.memory.has_begun {
             let reason = "a group that has had a primary cannot replicate from another server; create a new group";
             return Err(Failure::Manifest(reason.to_owned()));

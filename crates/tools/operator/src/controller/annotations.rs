@@ -1,6 +1,8 @@
 //! Reads the annotations that request operations on a group; see [`crate::annotations`].
 
-use crate::annotations::{FENCED, PAUSED, PROMOTE, RESTARTED_AT};
+use crate::annotations::{DEAD_NODES, FENCED, PAUSED, PROMOTE, RESTARTED_AT, UNREACHABLE_NODES};
+use crate::consent::Refusal;
+use crate::group::UnreachableNodes;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
@@ -17,8 +19,34 @@ pub(super) fn is_paused(object: &DynamicObject) -> bool {
 
 /// Returns the fenced pods.
 pub(super) fn fenced(object: &DynamicObject) -> BTreeSet<String> {
-    let names = object.annotations().get(FENCED).map(String::as_str).unwrap_or_default();
+    names(object, FENCED)
+}
+
+/// Returns the nodes that are declared dead.
+pub(super) fn dead_nodes(object: &DynamicObject) -> BTreeSet<String> {
+    names(object, DEAD_NODES)
+}
+
+fn names(object: &DynamicObject, annotation: &str) -> BTreeSet<String> {
+    let names = object.annotations().get(annotation).map(String::as_str).unwrap_or_default();
     names.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+/// Returns the policy for unreachable nodes, if the user has chosen one.
+pub(super) fn unreachable_nodes(
+    object: &DynamicObject,
+) -> Result<Option<UnreachableNodes>, Refusal> {
+    match object.annotations().get(UNREACHABLE_NODES).map(String::as_str) {
+        None => Ok(None),
+        Some("Wait") => Ok(Some(UnreachableNodes::Wait)),
+        Some("AssumeStopped") => Ok(Some(UnreachableNodes::AssumeStopped)),
+        Some(value) => Err(Refusal {
+            reason: "InvalidManifest",
+            message: format!(
+                "the annotation {UNREACHABLE_NODES} is {value:?}; set it to Wait or AssumeStopped"
+            ),
+        }),
+    }
 }
 
 /// Returns the pod to promote.
@@ -56,6 +84,13 @@ mod tests {
         let both = fenced(&object(&json!({ FENCED: "db-1, db-2," })));
         assert_eq!(both.into_iter().collect::<Vec<_>>(), ["db-1", "db-2"]);
         assert!(fenced(&object(&json!({}))).is_empty());
+    }
+
+    #[test]
+    fn a_mistyped_policy_is_refused() {
+        let read = |value| unreachable_nodes(&object(&json!({ UNREACHABLE_NODES: value })));
+        assert_eq!(read("AssumeStopped"), Ok(Some(UnreachableNodes::AssumeStopped)));
+        assert!(read("wait").unwrap_err().message.contains("Wait or AssumeStopped"));
     }
 
     #[test]

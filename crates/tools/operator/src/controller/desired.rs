@@ -54,6 +54,8 @@ fn policies(group: &Group, former: Option<&Group>) -> Policies {
         needs_replica: former.is_some_and(|former| {
             !group.loads_data_of(former) || former.tls_stage() != group.tls_stage()
         }),
+        is_volatile: former.into_iter().chain([group]).any(|one| !one.loads_data_of(one)),
+        unreachable_nodes: group.environment.unreachable_nodes,
         is_held: group.is_rollout_held,
         autoscaling: operations.autoscaling,
         shared_settings: operations.shared_settings.clone(),

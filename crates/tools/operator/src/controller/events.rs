@@ -14,7 +14,10 @@ use serde_json::{Value, json};
 const NOTE_BYTES_MAX: usize = 1000;
 /// Conditions whose messages are also published as events: the condition type, its reason, the event's reason, and
 /// whether the event is a warning.
-const EVENT_CONDITIONS: [(&str, &str, &str, bool); 9] = [
+const EVENT_CONDITIONS: [(&str, &str, &str, bool); 12] = [
+    ("VolumeFull", "CannotSave", "VolumeFull", true),
+    ("SplitBrainPossible", "EarlierDefault", "SplitBrainPossible", true),
+    ("SplitBrainPossible", "ImageTooOld", "SplitBrainPossible", true),
     ("OutOfMemory", "OOMKilled", "OutOfMemory", true),
     ("VolumeMigrationFailed", "PodDoesNotStart", "VolumeMigrationFailed", true),
     ("ScalingLimited", "MaxShards", "ScalingLimited", true),
@@ -139,6 +142,7 @@ impl Operator {
             Step::Lossless(_) => "VotersChanged",
             Step::Restore => "Restoring",
             Step::ReportPromotion(_) => "Promotion",
+            Step::ReportDeadNodes(_) => "DeadNodes",
         };
         self.counters.add("redoubt_operator_steps_total", format!("step=\"{reason}\""), 1.0);
         tracing::info!(

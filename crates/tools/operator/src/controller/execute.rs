@@ -2,9 +2,10 @@
 
 use super::observe::{MOUNTED, Pods, RELEASE, SETTINGS, WITNESS};
 use super::servers::{PodAddress, Servers};
+use super::stored_state::StoredState;
 use super::volumes::{TURN, record_patch};
-use super::{Failure, KubeWriter, StoredState, claims, desired, voters};
-use crate::annotations::PROMOTE;
+use super::{Failure, KubeWriter, claims, desired, voters};
+use crate::annotations::{DEAD_NODES, PROMOTE};
 use crate::group::{Group, Member, SHARD_LABEL};
 use crate::objects;
 use crate::plan::{ClusterOperation, Step, assigned_claim};
@@ -98,6 +99,9 @@ impl StepContext<'_> {
             },
             Step::ReportPromotion(_) => {
                 writer.annotate(self.object, self.resource, PROMOTE, None).await
+            }
+            Step::ReportDeadNodes(_) => {
+                writer.annotate(self.object, self.resource, DEAD_NODES, None).await
             }
             Step::Wait(_) | Step::Idle => Ok(()),
         }

@@ -7,7 +7,7 @@
 use super::observe::Pods;
 use super::secrets::{Data, data, text};
 use super::servers::{PodAddress, Servers};
-use super::{Failure, KubeWriter, last_valid};
+use super::{Failure, KubeWriter, last_valid, orphans};
 use crate::consent::Refusal;
 use crate::facts::KEY_FILE;
 use crate::group::{Group, SecretKey};
@@ -50,7 +50,8 @@ pub(super) async fn update_copy(
     let Some(at) = &group.operations.encryption else { return Ok(()) };
     let api: Api<Secret> = Api::namespaced(writer.client.clone(), &group.owner.namespace);
     let name = group.keys_copy();
-    let copy = api.get_opt(&name).await?.filter(|copy| last_valid::is_owned(copy, group));
+    let copy =
+        api.get_opt(&name).await?.filter(|copy| orphans::belongs_to(&copy.metadata, &group.owner));
     let previous = copy.and_then(|copy| text(&copy.data?, &name, KEY_FILE).ok());
     let problem = match read(&api, at).await {
         Ok((mut file, keyring)) => {

@@ -4,7 +4,7 @@
 //! is valid, when no pod needs the copy.
 
 use super::secrets::{Data, data, directory, write};
-use super::{Failure, KubeWriter};
+use super::{Failure, KubeWriter, orphans};
 use crate::facts::{TLS_FILES, USERS_FILE};
 use crate::group::{Group, Tls, Users};
 use crate::{objects, validation};
@@ -75,11 +75,6 @@ pub(super) async fn certificates(
     Ok(copy.map_or(source, |copy| rename(&copy, TLS_FILES, keys)))
 }
 
-/// Returns whether `copy` belongs to `group`. Any other copy is that of a deleted group, which Kubernetes is about to remove.
-pub(super) fn is_owned(copy: &Secret, group: &Group) -> bool {
-    copy.owner_references().iter().any(|owner| owner.uid == group.owner.uid)
-}
-
 /// Stores `files` in the Secret `name` if they are a valid replacement for its content. Otherwise returns that content.
 pub(super) async fn update(
     writer: &KubeWriter,
@@ -90,7 +85,11 @@ pub(super) async fn update(
     is_valid: impl FnOnce(Option<&Data>) -> bool,
 ) -> Result<Option<Data>, Failure> {
     let copy = api.get_opt(name).await?;
-    let is_final = |copy: &Secret| copy.data.as_ref() == Some(files) || !is_owned(copy, group);
+    // An orphan is created again, because the operator may not patch Secrets.
+    let is_final = |copy: &Secret| {
+        copy.data.as_ref() == Some(files) && !orphans::is_orphan(&copy.metadata)
+            || !orphans::belongs_to(&copy.metadata, &group.owner)
+    };
     if copy.as_ref().is_some_and(is_final) {
         return Ok(None);
     }

@@ -1,15 +1,15 @@
 //! Observes the state of a group by querying Kubernetes, the agents and the servers.
 
 use super::servers::{PodAddress, Servers};
-use super::{Failure, Operator, agents, annotations, desired, pods};
-use crate::facts::BackupReport;
+use super::{Failure, Operator, agents, annotations, desired, orphans, pods};
+use crate::facts::{BackupReport, IN_SERVICE_LABEL};
 use crate::group::operations::ZONE_LABEL;
 use crate::group::{Group, Labels, ROLE_LABEL, SHARD_LABEL};
 use crate::objects;
 use crate::plan::{PlannerState, Pod as ObservedPod, RestorePhase, RestorePod, Stage, View};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
-use kube::api::{DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, ResourceExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,6 +35,10 @@ pub struct Pods {
     pub mounted: BTreeMap<String, String>,
     /// The config maps that the pods mount.
     pub config_maps: BTreeSet<String>,
+    /// The pods without an owner.
+    pub orphans: Vec<ObjectMeta>,
+    /// The pods without [`IN_SERVICE_LABEL`].
+    pub unlabelled: Vec<String>,
     /// Some pods were created by a release without the internal user.
     pub is_any_legacy: bool,
 }
@@ -44,6 +48,7 @@ pub struct Pods {
 struct NodeState {
     unresponsive_for: Option<Duration>,
     is_draining: bool,
+    is_dead: bool,
     zone: Option<String>,
 }
 
@@ -81,12 +86,16 @@ pub async fn pods(
         let is_old = restarted_at.is_some_and(|time| made.is_some_and(|made| made < time));
         let is_missing_primary_label =
             pod.labels().get(ROLE_LABEL) != group.primary_labels().get(ROLE_LABEL);
+        let in_service = pod.labels().get(IN_SERVICE_LABEL);
+        pods.unlabelled.extend(in_service.is_none().then(|| name.clone()));
+        pods.orphans.extend(orphans::is_orphan(&pod.metadata).then(|| pod.metadata.clone()));
         pods.is_any_legacy |= !objects::has_internal_user(&pod);
         pods.config_maps.extend(objects::config_map(&pod));
         let observed = ObservedPod {
             is_of_this_release: pod.annotations().get(RELEASE) == Some(&release),
             is_old,
             is_missing_primary_label,
+            is_out_of_service: in_service.is_some_and(|value| value != "true"),
             report,
             view,
             ..self::pod(operator, &pod, node, is_fenced).await
@@ -150,9 +159,9 @@ pub async fn restorer(
     Ok(found.filter(|pod| is_of(pod, group)).as_ref().map(pods::restorer))
 }
 
-/// Returns whether the pod is owned by the group's custom resource.
+/// Returns whether the operator has created the pod for the group.
 fn is_of(pod: &Pod, group: &Group) -> bool {
-    pod.owner_references().iter().any(|owner| owner.uid == group.owner.uid)
+    orphans::belongs_to(&pod.metadata, &group.owner) && !objects::template(pod).is_empty()
 }
 
 /// Returns the IP address and DNS name of a pod.
@@ -195,7 +204,9 @@ async fn pod(operator: &Operator, pod: &Pod, node: NodeState, is_fenced: bool) -
         stage,
         since,
         node_silent: node.unresponsive_for,
+        is_node_dead: node.is_dead,
         is_leaving_node: node.is_draining,
+        has_started: pods::has_started(pod),
         node: node_name(pod).cloned(),
         shard: pod.labels().get(SHARD_LABEL).and_then(|shard| shard.parse().ok()).unwrap_or(0),
         claim: objects::data_claim(pod).cloned(),
@@ -214,20 +225,24 @@ fn node_name(pod: &Pod) -> Option<&String> {
 /// Returns the state of a node. If the operator may not read nodes, it assumes that they are healthy.
 async fn node(operator: &Operator, name: &str) -> NodeState {
     let api: Api<Node> = Api::all(operator.writer.client.clone());
-    let (is_node_ready, is_draining, zone) = match api.get_opt(name).await {
-        Ok(Some(node)) => (
-            pods::is_node_ready(&node),
-            pods::is_draining(&node),
-            node.labels().get(ZONE_LABEL).cloned(),
-        ),
-        Ok(None) => (false, true, None),
-        Err(_) => (true, false, None),
+    let (is_node_ready, state) = match api.get_opt(name).await {
+        Ok(Some(node)) => {
+            let state = NodeState {
+                unresponsive_for: None,
+                is_draining: pods::is_draining(&node),
+                is_dead: pods::is_out_of_service(&node),
+                zone: node.labels().get(ZONE_LABEL).cloned(),
+            };
+            (pods::is_node_ready(&node), state)
+        }
+        Ok(None) => (false, NodeState { is_draining: true, ..NodeState::default() }),
+        Err(_) => (true, NodeState::default()),
     };
     let since = operator
         .timers
         .since(&format!("node {name}"), if is_node_ready { "heard" } else { "silent" })
         .await;
-    NodeState { unresponsive_for: (!is_node_ready).then_some(since), is_draining, zone }
+    NodeState { unresponsive_for: (!is_node_ready).then_some(since), ..state }
 }
 
 /// Returns whether the platform assigns the user IDs of a namespace.

@@ -1,5 +1,6 @@
 //! Converts the Kubernetes status of pods and nodes into the planner's types.
 
+use crate::group::SERVER_CONTAINER;
 use crate::objects;
 use crate::plan::{RestorePod, Stage};
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
@@ -17,12 +18,15 @@ const STUCK: [&str; 9] = [
     "RunContainerError",
 ];
 
+/// The taint with which an administrator declares that a node is shut down.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
 /// Taints of nodes that are being drained or are about to be.
 const LEAVING: [&str; 5] = [
     "DeletionCandidateOfClusterAutoscaler",
     "ToBeDeletedByClusterAutoscaler",
     "karpenter.sh/disrupted",
-    "node.kubernetes.io/out-of-service",
+    OUT_OF_SERVICE,
     "node.kubernetes.io/unschedulable",
 ];
 
@@ -41,6 +45,16 @@ pub fn stage(pod: &Pod) -> Stage {
     let containers =
         status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     containers.into_iter().find_map(stuck).map_or(Stage::Starting, Stage::Stuck)
+}
+
+/// Returns whether the server's container has run.
+pub fn has_started(pod: &Pod) -> bool {
+    let containers =
+        pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let states = containers
+        .filter(|container| container.name == SERVER_CONTAINER)
+        .flat_map(|container| container.state.iter().chain(&container.last_state));
+    states.into_iter().any(|state| state.running.is_some() || state.terminated.is_some())
 }
 
 /// Returns the state of the pod that restores a backup.
@@ -107,6 +121,12 @@ fn failure_message(container: &ContainerStatus) -> Option<String> {
 pub fn is_node_ready(node: &Node) -> bool {
     let conditions = node.status.iter().filter_map(|status| status.conditions.as_ref()).flatten();
     conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+/// Returns whether a node is declared to be shut down. Like Kubernetes, this ignores the taint while the node is ready.
+pub fn is_out_of_service(node: &Node) -> bool {
+    let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+    !is_node_ready(node) && taints.any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
 /// Returns whether a node is being drained.

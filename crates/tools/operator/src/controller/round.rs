@@ -4,16 +4,18 @@ use super::execute::StepContext;
 use super::observe::Pods;
 use super::servers::Servers;
 use super::status::Outcome;
+use super::stored_state::StoredState;
 use super::{
-    Failure, Operator, StoredState, annotations, desired, key_file, observe, readiness, secrets,
-    status, takeover, volumes,
+    Failure, Operator, annotations, desired, key_file, observe, readiness, secrets, status,
+    takeover, volumes,
 };
+use crate::consent::{Consent, DATA_LOSS};
 use crate::group::Group;
 use crate::kinds::{Kind, RelatedObjects};
 use crate::objects;
 use crate::plan::{
-    DesiredState, ObservedState, PlannerState, Step, awaits_backup, first_primary, next, pressure,
-    stopped,
+    DesiredState, ObservedState, PlannerState, Step, awaits_backup, first_primary, may_be_split,
+    next, pressure, stopped,
 };
 use kube::api::DynamicObject;
 
@@ -51,12 +53,10 @@ impl Operator {
         let mut obstacle = None;
         // Services keep routing to the previous operator's servers while those exist.
         if !observed.is_paused && observed.former.is_none() {
+            self.adopt(kind, &group, &pods, &stored).await?;
+            self.admit_pods(&group, &pods).await?;
             obstacle = self.apply(shared, &group, &related).await?;
-            for (pod, _) in pods.mounted.iter().filter(|(_, known)| **known != mounted) {
-                self.writer
-                    .mark_pod(&group.owner.namespace, pod, observe::MOUNTED, &mounted)
-                    .await?;
-            }
+            self.record_mounts(&group, &pods, &mounted).await?;
         }
         let step = match &obstacle {
             Some(obstacle) if pods.observed.is_empty() => Step::Wait(obstacle.to_string()),
@@ -90,6 +90,14 @@ impl Operator {
             dropped.unwrap_or_else(|error| tracing::warn!("{}: {error}", group.owner.name));
         }
         Ok(step)
+    }
+
+    /// Annotates the pods with the hash of the files that they mount, which makes their kubelets refresh those.
+    async fn record_mounts(&self, group: &Group, pods: &Pods, hash: &str) -> Result<(), Failure> {
+        for (pod, _) in pods.mounted.iter().filter(|(_, known)| *known != hash) {
+            self.writer.mark_pod(&group.owner.namespace, pod, observe::MOUNTED, hash).await?;
+        }
+        Ok(())
     }
 
     /// Returns how long the group has had its current number of shards and memory pressure.
@@ -136,6 +144,7 @@ impl Operator {
         memory: &PlannerState,
     ) -> Result<ObservedState, Failure> {
         let has_pods = !pods.observed.is_empty();
+        let consent = Consent::of(object);
         Ok(ObservedState {
             pods: pods.observed.clone(),
             claims: volumes::observe(self, group, memory).await?,
@@ -143,10 +152,12 @@ impl Operator {
             is_paused: annotations::is_paused(object),
             fenced: annotations::fenced(object),
             promoted: annotations::promoted(object),
+            dead_nodes: annotations::dead_nodes(object),
+            allows_data_loss: consent.allows(DATA_LOSS),
             former: if has_pods {
                 None
             } else {
-                takeover::detect(self, group, servers, related, memory.has_begun).await?
+                takeover::detect(self, group, servers, related, memory.has_begun, &consent).await?
             },
             restorer: observe::restorer(self, group, memory).await?,
             ..ObservedState::default()
@@ -167,6 +178,7 @@ fn add_observations(group: &mut Group, desired: &DesiredState, observed: &Observ
     group.fenced = stopped(desired, observed);
     group.starts_lossless = observed.memory.is_lossless;
     group.roster.clone_from(&observed.memory.roster);
+    group.may_be_split = may_be_split(desired, observed);
     group.awaits_backup = awaits_backup(desired, observed);
     group.pod_zones = observed
         .pods

@@ -1,7 +1,7 @@
 //! The credentials with which the operator authenticates to the servers of a group.
 
 use super::servers::Servers;
-use super::{Failure, KubeWriter, key_file, last_valid};
+use super::{Failure, KubeWriter, key_file, last_valid, orphans};
 use crate::consent::Refusal;
 use crate::group::{Backups, Group, SecretKey, Tls, Users};
 use crate::objects;
@@ -61,9 +61,8 @@ pub async fn retain_password(writer: &KubeWriter, group: &mut Group) -> Result<(
     let password = data(&api, &at.secret).await.and_then(|data| text(&data, &at.secret, &at.key));
     let Err(Failure::Manifest(cause)) = password else { return password.map(drop) };
     let secret = group.password_copy();
-    let owners =
-        api.get_metadata_opt(&secret).await?.and_then(|copy| copy.metadata.owner_references);
-    if owners.iter().flatten().any(|owner| owner.uid == group.owner.uid) {
+    let copy = api.get_metadata_opt(&secret).await?;
+    if copy.is_some_and(|copy| orphans::belongs_to(&copy.metadata, &group.owner)) {
         group.password_fallback =
             Some(SecretKey { secret, key: "password".into(), is_made: false });
         let message =

@@ -186,6 +186,9 @@ impl Servers {
                 let args = [cluster(&["MIGRATESLOTS", "SLOTSRANGE"]), slots, to].concat();
                 self.send_command(&pod_address(from)?, &args, &[])
             }
+            ClusterOperation::TakeOver { at } => {
+                self.send_command(&pod_address(at)?, &cluster(&["FAILOVER", "TAKEOVER"]), &[])
+            }
             ClusterOperation::Forget { at, id } => {
                 for pod in at {
                     self.send_command(

@@ -3,8 +3,8 @@
 //!
 //! Writes use optimistic concurrency, and happen before any action that depends on them.
 
-use super::{Failure, KubeWriter};
-use crate::group::{Environment, Owner};
+use super::{Failure, KubeWriter, orphans};
+use crate::group::{Environment, Owner, UnreachableNodes};
 use crate::plan::PlannerState;
 use crate::revision::History;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -19,6 +19,9 @@ const REVISIONS: &str = "revisions.json";
 const MANIFEST: &str = "manifest.json";
 const DOMAIN: &str = "domain";
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
+const DOWN_AFTER: &str = "down-after-milliseconds";
+/// Present if the group was created with [`UnreachableNodes::Wait`] as its default.
+const WAITS_FOR_NODES: &str = "waits-for-nodes";
 
 /// The stored state, as it was read.
 #[derive(Clone, Debug)]
@@ -37,8 +40,16 @@ impl StoredState {
         Environment {
             domain: text(DOMAIN).cloned(),
             node_timeout_ms: text(NODE_TIMEOUT).and_then(|text| text.parse().ok()),
+            down_after_ms: text(DOWN_AFTER).and_then(|text| text.parse().ok()),
+            unreachable_nodes: text(WAITS_FOR_NODES)
+                .map_or(UnreachableNodes::Inherited, |_| UnreachableNodes::Wait),
             ..current.clone()
         }
+    }
+
+    /// Returns the metadata of the config map, if that exists and has no owner.
+    pub fn orphan(&self) -> Option<&ObjectMeta> {
+        Some(&self.map.metadata).filter(|metadata| orphans::is_orphan(metadata))
     }
 
     /// Returns the last known good spec, if an earlier release has stored it.
@@ -60,11 +71,7 @@ impl StoredState {
         let name = format!("{}-{}-memory", owner.kind.to_lowercase(), owner.name);
         let found = api.get_opt(&name).await?;
         // The config map of a deleted group with the same name will soon be garbage-collected.
-        let is_own = |map: &ConfigMap| {
-            let owners = map.metadata.owner_references.iter().flatten();
-            owners.into_iter().any(|reference| reference.uid == owner.uid)
-        };
-        if found.as_ref().is_some_and(|map| !is_own(map)) {
+        if found.as_ref().is_some_and(|map| !orphans::belongs_to(&map.metadata, owner)) {
             return Err(Failure::Server(format!(
                 "ConfigMap {name} still belongs to a deleted group with the same name"
             )));
@@ -122,8 +129,14 @@ impl StoredState {
 
 /// Returns the entries that [`StoredState::environment`] reads.
 fn defaults(environment: &Environment) -> BTreeMap<String, String> {
-    let timeout = environment.node_timeout_ms.map(|timeout| timeout.to_string());
-    let entries = [(DOMAIN, environment.domain.clone()), (NODE_TIMEOUT, timeout)];
+    let text = |ms: Option<u64>| ms.map(|ms| ms.to_string());
+    let waits = environment.unreachable_nodes == UnreachableNodes::Wait;
+    let entries = [
+        (DOMAIN, environment.domain.clone()),
+        (NODE_TIMEOUT, text(environment.node_timeout_ms)),
+        (DOWN_AFTER, text(environment.down_after_ms)),
+        (WAITS_FOR_NODES, waits.then(|| "true".to_owned())),
+    ];
     entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
@@ -141,6 +154,20 @@ mod tests {
     use super::*;
     use crate::group::{Group, Member, Shape};
     use crate::objects;
+
+    #[test]
+    fn only_a_new_group_waits_for_unreachable_nodes() {
+        let current = Environment::default();
+        for (data, expected) in [
+            (defaults(&current), (UnreachableNodes::Wait, Some(2_000))),
+            ([(DOMAIN.into(), "cluster.local".into())].into(), (UnreachableNodes::Inherited, None)),
+        ] {
+            let map = ConfigMap { data: Some(data), ..ConfigMap::default() };
+            let (memory, history) = (PlannerState::default(), History::default());
+            let found = StoredState { memory, history, map }.environment(&current);
+            assert_eq!((found.unreachable_nodes, found.down_after_ms), expected);
+        }
+    }
 
     #[test]
     fn only_a_new_cluster_without_its_own_value_gets_the_default_node_timeout() {

@@ -9,6 +9,7 @@ use super::ownership::MANAGED_BY;
 use super::servers::Servers;
 use super::writer::MANAGER;
 use super::{Failure, Operator, list, pods};
+use crate::consent::{Consent, DATA_LOSS};
 use crate::group::{Group, Member};
 use crate::kinds::{self, RelatedObjects};
 use crate::objects;
@@ -30,6 +31,8 @@ struct Blockers {
     foreign: Vec<String>,
     /// Terminating pods.
     ending: Vec<String>,
+    /// Pods that do not mount the PVC from which their successors would start.
+    volatile: Vec<String>,
 }
 
 /// Looks for objects that block the group.
@@ -42,6 +45,7 @@ pub async fn detect(
     servers: &Servers,
     related: &RelatedObjects,
     has_begun: bool,
+    consent: &Consent,
 ) -> Result<Option<PreviousServers>, Failure> {
     let mut manifests = vec![group.owner.uid.clone()];
     manifests.extend(kinds::of_group(group, related).filter_map(ResourceExt::uid));
@@ -63,7 +67,7 @@ pub async fn detect(
         Api::namespaced(operator.writer.client.clone(), &group.owner.namespace);
     let deployments = Vec::from_iter(api.get_opt(&group.sentinel_service).await?);
     let blockers = blockers(&manifests, &members, &pods, &sets, &deployments, &budgets);
-    let Some(request) = request(group, &blockers) else {
+    let Some(request) = request(group, &blockers, consent) else {
         let names = objects::service_names(group);
         let services =
             all(operator, group, |service: &Service| names.contains(&service.name_any())).await?;
@@ -140,6 +144,10 @@ fn blockers(
         }
     }
     for pod in pods {
+        let member = members.iter().find(|member| member.name == pod.name_any());
+        if member.is_some_and(|member| !member.is_witness && !mounts_claim(pod, member)) {
+            blockers.volatile.push(pod.name_any());
+        }
         let owner = pod.owner_references().iter().find(|owner| owner.controller == Some(true));
         let is_kept = |owner: &str| sets.iter().any(|set| set.uid().as_deref() == Some(owner));
         match owner {
@@ -153,8 +161,14 @@ fn blockers(
     blockers
 }
 
+fn mounts_claim(pod: &Pod, member: &Member) -> bool {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    claims.any(|source| Some(&source.claim_name) == member.claim.as_ref())
+}
+
 /// Returns the action required before the group can start, or `None` if there is none.
-fn request(group: &Group, blockers: &Blockers) -> Option<String> {
+fn request(group: &Group, blockers: &Blockers, consent: &Consent) -> Option<String> {
     let namespace = &group.owner.namespace;
     if !blockers.foreign.is_empty() {
         let which = blockers.foreign.join(", ");
@@ -164,10 +178,13 @@ fn request(group: &Group, blockers: &Blockers) -> Option<String> {
         ));
     }
     if !blockers.made.is_empty() {
-        let data = match group.claim {
-            Some(_) => "the volumes are retained",
-            None => "ALL DATA WILL BE LOST, because the pods have no persistent volumes",
-        };
+        let is_saved = blockers.volatile.is_empty() && group.loads_data_of(group);
+        let consequence = "the pods of the previous operator do not save their data on volumes that this group would \
+                           load, so replacing them erases it; copy it to a new group with `redoubt migrate`";
+        if !is_saved && let Err(refusal) = consent.require(DATA_LOSS, consequence) {
+            return Some(refusal.message);
+        }
+        let data = if is_saved { "the volumes are retained" } else { "ALL DATA WILL BE LOST" };
         return Some(format!(
             "the pods of the previous operator are still running; stop client writes, then replace the pods ({data}) with: \
              kubectl delete --namespace {namespace} {}",
@@ -241,10 +258,17 @@ mod tests {
         let manifests = [group.owner.uid.clone()];
         let set = members[0].name.rsplit_once('-').unwrap().0;
         let asked = |pods: &[Pod], sets: &[StatefulSet], deployments: &[Deployment]| {
-            request(&group, &blockers(&manifests, &members, pods, sets, deployments, &[]))
+            let blockers = blockers(&manifests, &members, pods, sets, deployments, &[]);
+            request(&group, &blockers, &Consent::default())
         };
-        let pod = [made(&members[0].name, &owned(set))];
+        let mut pod: [Pod; 1] = [made(&members[0].name, &owned(set))];
         let sentinels = [made("rfs-x", &mine)];
+        // The manifest has storage, but the pod does not.
+        let message = asked(&pod, &[made(set, &mine)], &sentinels).unwrap();
+        assert!(message.contains("`data-loss`") && !message.contains("kubectl"), "{message}");
+        let claim = json!({ "claimName": members[0].claim });
+        let volumes = json!([{ "name": "data", "persistentVolumeClaim": claim }]);
+        pod[0].spec = serde_json::from_value(json!({ "volumes": volumes })).unwrap();
         let message = asked(&pod, &[made(set, &mine)], &sentinels).unwrap();
         let command = format!(
             "kubectl delete --namespace {} deployment/rfs-x statefulset/{set}",

@@ -1,16 +1,20 @@
 //! All writes of the operator to Kubernetes. Each write first checks that this operator is still the leader.
 
 use super::{Failure, Leader};
+use crate::group::Owner;
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{
-    ApiResource, DeleteParams, DynamicObject, EvictParams, GroupVersionKind, Patch, PatchParams,
-    PostParams, Preconditions,
+    ApiResource, DeleteParams, DynamicObject, EvictParams, GroupVersionKind, ObjectMeta, Patch,
+    PatchParams, PostParams, Preconditions,
 };
 use kube::core::gvk::ParseGroupVersionError;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::fmt::Debug;
 use std::process;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -131,6 +135,25 @@ impl KubeWriter {
         let metadata =
             json!({ "resourceVersion": found.resource_version, "ownerReferences": owners });
         self.change_claim(namespace, name, &json!({ "metadata": metadata })).await
+    }
+
+    /// Makes `owner` the owner of an object that has none.
+    ///
+    /// # Errors
+    /// Returns an error if this operator is not the leader, the object was modified concurrently, or the API server
+    /// rejects the request.
+    pub async fn adopt<K>(&self, object: &ObjectMeta, owner: &Owner) -> Result<(), Failure>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+        K: Clone + DeserializeOwned + Debug,
+    {
+        let api: Api<K> = Api::namespaced(self.client.clone(), &owner.namespace);
+        let metadata = json!({
+            "resourceVersion": object.resource_version, "ownerReferences": [owner.reference()],
+        });
+        let (name, how) = (object.name.clone().unwrap_or_default(), PatchParams::default());
+        let change = Patch::Merge(json!({ "metadata": metadata }));
+        self.change(api.patch_metadata(&name, &how, &change)).await.map(drop)
     }
 
     /// Configures a stateful set to retain its PVCs when it is deleted or scaled down.

@@ -4,6 +4,7 @@
 //! policies. Redoubt adds `redoubt.io/kind`, `/group`, `/shard` and `/role`, which have the same meaning for all kinds.
 
 use super::{Group, Member, Naming, SecretKey, Shape};
+use crate::facts::IN_SERVICE_LABEL;
 use std::collections::BTreeMap;
 
 /// The labels of a pod, or a label selector.
@@ -149,6 +150,7 @@ impl Group {
         all.extend(self.shared_labels());
         all.extend(labels([
             (SHARD_LABEL, &self.shard_of(member).to_string()),
+            (IN_SERVICE_LABEL, "true"),
             ("app.kubernetes.io/component", component),
         ]));
         if !self.is_sharded() {

@@ -5,6 +5,7 @@
 
 use super::paths::Paths;
 use crate::facts::{Facts, Peer};
+use conf::rewrite::file;
 use conf::{LoadRequest, Settings};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -65,12 +66,21 @@ impl MountedFiles {
     }
 }
 
-/// Replaces a file atomically.
+/// Replaces a file atomically, unless it is unchanged. On a full volume, it reuses the blocks of the file instead, so that the
+/// server can start and serve reads.
 ///
 /// # Errors
 /// Returns a message with the path and the cause.
 pub(super) fn write(path: &Path, text: &str) -> Result<(), String> {
-    conf::rewrite::file::replace(path, text.as_bytes())
+    if fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
+        return Ok(());
+    }
+    let overwrite = |error: io::Error| {
+        let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        if is_full && path.is_file() { file::overwrite(path, text.as_bytes()) } else { Err(error) }
+    };
+    file::replace(path, text.as_bytes())
+        .or_else(overwrite)
         .map_err(|error| format!("cannot write {}: {}", path.display(), base::reason(&error)))
 }
 

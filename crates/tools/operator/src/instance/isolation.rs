@@ -3,6 +3,8 @@
 //! The sentinels elect a primary without Kubernetes, so access to the API server does not rule out a failover. The agent
 //! therefore looks for other evidence that a pod is not voting for one, and counts it as a [lease](lineage::lease) from
 //! that pod: its sentinel is not running, or its server replicates from this one.
+//!
+//! A node that Kubernetes cannot reach may still run its pods, so that is evidence only if the user has chosen so.
 
 use super::lease::Kubernetes;
 use super::observation::Observation;
@@ -29,7 +31,7 @@ pub(super) fn lease_end(
 ) -> Result<Option<Millis>, String> {
     let now = base::clock::unix();
     let start = |peer: &Peer| {
-        if !kubernetes.pod(&peer.name)?.as_ref().is_some_and(may_vote) {
+        if !kubernetes.pod(&peer.name)?.as_ref().is_some_and(|pod| may_vote(pod, facts)) {
             return Ok(Some(now));
         }
         Ok(observed.last_ack(&peer.host))
@@ -43,21 +45,21 @@ pub(super) fn lease_end(
 }
 
 /// Returns false if the pod's sentinel is known not to be running. Connects by address, because DNS may be stale.
-fn may_vote(pod: &Pod) -> bool {
-    running_address(pod).is_some_and(|address| {
+fn may_vote(pod: &Pod, facts: &Facts) -> bool {
+    running_address(pod, facts).is_some_and(|address| {
         let sentinel = SocketAddr::new(address, SENTINEL_PORT);
         !TcpStream::connect_timeout(&sentinel, PROBE_TIMEOUT)
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     })
 }
 
-/// Returns the address of a pod, unless it has not started, has ended, or is on a node that Kubernetes considers lost.
-fn running_address(pod: &Pod) -> Option<IpAddr> {
+/// Returns the address of a pod, unless it has not started, has ended, or is assumed to have stopped with its node.
+fn running_address(pod: &Pod, facts: &Facts) -> Option<IpAddr> {
     let status = pod.status.as_ref()?;
     let condition = |kind: &str| status.conditions.iter().flatten().find(|one| one.type_ == kind);
     // The node controller changes only `Ready`, and gives no reason. The kubelet always gives one.
-    let is_lost =
-        condition("Ready").is_some_and(|one| one.status != "True" && one.reason.is_none());
+    let is_lost = !facts.waits_for_nodes
+        && condition("Ready").is_some_and(|one| one.status != "True" && one.reason.is_none());
     let has_ended = matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"));
     status.pod_ip.as_ref().filter(|_| !is_lost && !has_ended)?.parse().ok()
 }
@@ -68,19 +70,21 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pod_that_is_not_ready_is_running_unless_its_node_is_lost() {
-        for (phase, ready, reason, is_running) in [
-            ("Running", "True", None, true),
-            ("Running", "False", Some("ContainersNotReady"), true),
-            ("Pending", "False", Some("ContainersNotReady"), true),
-            ("Running", "False", None, false),
-            ("Failed", "False", Some("PodFailed"), false),
+    fn a_pod_that_is_not_ready_is_running_unless_its_node_is_assumed_to_have_stopped() {
+        for (phase, ready, reason, waits_for_nodes, is_running) in [
+            ("Running", "True", None, false, true),
+            ("Running", "False", Some("ContainersNotReady"), false, true),
+            ("Pending", "False", Some("ContainersNotReady"), false, true),
+            ("Running", "False", None, false, false),
+            ("Running", "False", None, true, true),
+            ("Failed", "False", Some("PodFailed"), true, false),
         ] {
             let conditions = [json!({ "type": "Ready", "status": ready, "reason": reason })];
             let status = json!({ "phase": phase, "podIP": "10.0.0.7", "conditions": conditions });
             let pod = serde_json::from_value(json!({ "status": status })).unwrap();
-            assert_eq!(running_address(&pod).is_some(), is_running, "{status}");
+            let facts = Facts { waits_for_nodes, ..Facts::default() };
+            assert_eq!(running_address(&pod, &facts).is_some(), is_running, "{status}");
         }
-        assert_eq!(running_address(&Pod::default()), None);
+        assert_eq!(running_address(&Pod::default(), &Facts::default()), None);
     }
 }

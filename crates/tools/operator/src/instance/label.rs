@@ -12,10 +12,12 @@ use super::connector::{Connector, call, refusal};
 use super::control::with_server;
 use super::isolation;
 use super::lease::{Kubernetes, LeaseState};
+use super::lost_pods;
 use super::observation::Observation;
 use super::sentinels::Sentinels;
 use super::shared::ServerStart;
-use crate::facts::Role;
+use crate::facts::{IN_SERVICE_LABEL, Role};
+use crate::group::Labels;
 use base::{HostPort, Millis};
 use std::thread;
 use std::time::Duration;
@@ -87,7 +89,7 @@ pub(super) fn run(agent: &Agent) {
         if demoted.is_some_and(|at| now.since(at) < SUCCESSOR_WAIT) {
             continue;
         }
-        let is_isolated = role_update.leads && is_isolated(&observed, &started);
+        let is_isolated = role_update.leads && is_isolated(agent, &observed);
         let is_new = published.as_ref() != Some(&role_update);
         let period = match () {
             () if !last_error.is_empty() => RETRY,
@@ -124,10 +126,10 @@ fn publish_role(
     held: &mut Option<LeaseState>,
     is_new: bool,
 ) -> Result<(), String> {
-    let (facts, pod) = (&started.mounted.facts, agent.options.pod.as_str());
+    let (facts, pod) = (agent.shared.facts(), agent.options.pod.as_str());
     if !role_update.leads {
         *held = None;
-        return kubernetes.label(pod, [(pod, &facts.replica_labels)]);
+        return kubernetes.label(pod, [(pod, &in_service(&facts.replica_labels, true))]);
     }
     if !facts.is_sharded && !take_lease(agent, kubernetes, started, role_update.epoch, held)? {
         return Ok(());
@@ -137,7 +139,19 @@ fn publish_role(
     let others = facts.servers.iter().filter(|peer| loses(&peer.name));
     let others = others.map(|peer| (peer.name.as_str(), &facts.replica_labels));
     // Label this pod first: clients are waiting for it, and the first request uses the open connection.
-    kubernetes.label(pod, [(pod, &facts.primary_labels)].into_iter().chain(others))
+    let own = in_service(&facts.primary_labels, true);
+    kubernetes.label(pod, [(pod, &own)].into_iter().chain(others))?;
+    // A pod that is still running labels itself again.
+    let lost = if is_new { lost_pods::find(agent, started, &facts) } else { Vec::new() };
+    let labels = in_service(&facts.replica_labels, false);
+    kubernetes.label(pod, lost.into_iter().map(|peer| (peer.name.as_str(), &labels)))
+}
+
+/// Returns the labels of a role, and the label that admits a pod to the Services or removes it from all of them.
+fn in_service(role: &Labels, is_in_service: bool) -> Labels {
+    let mut labels = role.clone();
+    labels.insert(IN_SERVICE_LABEL.to_owned(), is_in_service.to_string());
+    labels
 }
 
 /// Acquires or renews the lease. Returns false if it belongs to a newer primary.
@@ -166,7 +180,7 @@ fn take_lease(
         // After a concurrent update, read the lease again.
         *held = kubernetes.give(&known, facts, pod, epoch)?;
         if held.is_some() {
-            if is_isolated(&observed, started) {
+            if is_isolated(agent, &observed) {
                 extend_server_lease(agent, kubernetes, started);
             }
             return Ok(true);
@@ -175,22 +189,22 @@ fn take_lease(
 }
 
 /// Returns how long a primary may accept writes after it has reached the sentinels.
-fn lease_duration(started: &ServerStart) -> Millis {
-    Millis(Sentinels::read(&started.mounted.facts).down_after().0 / 2)
+fn lease_duration(agent: &Agent) -> Millis {
+    Millis(Sentinels::read(&agent.shared.facts()).down_after().0 / 2)
 }
 
 /// Returns whether the lease that the other sentinels have granted to a primary is running out.
-fn is_isolated(observed: &Observation, started: &ServerStart) -> bool {
+fn is_isolated(agent: &Agent, observed: &Observation) -> bool {
     observed.voter().is_none()
-        && observed.lease_ms.is_some_and(|left| left < lease_duration(started).0 / 2)
+        && observed.lease_ms.is_some_and(|left| left < lease_duration(agent).0 / 2)
 }
 
 /// Lets the server accept writes for as long as a failover is ruled out. If that fails, it pauses them until the next renewal.
 fn extend_server_lease(agent: &Agent, kubernetes: &Kubernetes, started: &ServerStart) {
-    let (facts, pod) = (&started.mounted.facts, agent.options.pod.as_str());
+    let (facts, pod) = (&*agent.shared.facts(), agent.options.pod.as_str());
     let observed = agent.shared.observed();
     let extend = |end: Millis| send_to_server(agent, started, &["EXTENDLEASE", &end.0.to_string()]);
-    let end = isolation::lease_end(kubernetes, facts, pod, &observed, lease_duration(started));
+    let end = isolation::lease_end(kubernetes, facts, pod, &observed, lease_duration(agent));
     if let Err(reason) = end.and_then(|end| end.map_or(Ok(()), extend)) {
         super::log(&format!("cannot extend the server's lease: {reason}"));
     }
@@ -205,8 +219,8 @@ fn send_to_server(agent: &Agent, started: &ServerStart, args: &[&str]) -> Result
 /// Makes this server a replica of the pod that was elected later. Returns false if that pod is not a primary: the group
 /// may have lost its election state and restarted its epochs.
 fn yields_to(agent: &Agent, started: &ServerStart, held: &LeaseState) -> Result<bool, String> {
-    let servers = &started.mounted.facts.servers;
-    let Some(holder) = servers.iter().find(|peer| peer.name == held.holder) else {
+    let facts = agent.shared.facts();
+    let Some(holder) = facts.servers.iter().find(|peer| peer.name == held.holder) else {
         return Ok(false);
     };
     let connector = Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);

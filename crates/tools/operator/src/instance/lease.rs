@@ -212,6 +212,17 @@ impl Kubernetes {
         self.wait(join_all(calls))?.into_iter().collect()
     }
 
+    /// Sets an annotation on a pod.
+    ///
+    /// # Errors
+    /// Returns an error if the request to the API server fails.
+    pub(super) fn annotate(&self, pod: &str, name: &str, value: &str) -> Result<(), String> {
+        let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
+        let patch = Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }));
+        let patched = self.wait(api.patch_metadata(pod, &PatchParams::default(), &patch))?;
+        patched.map(drop).map_err(|error| error.to_string())
+    }
+
     fn wait<T>(&self, call: impl Future<Output = T>) -> Result<T, String> {
         let (timeout_ms, start) =
             (self.timeout_ms.load(Ordering::Relaxed), base::clock::monotonic());

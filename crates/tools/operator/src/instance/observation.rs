@@ -1,6 +1,7 @@
 //! The state that a server and its embedded sentinel report.
 
 use crate::facts::Role;
+use admin::doctor::Obstacles;
 use base::host_port::parse_port;
 use base::{HostPort, Millis};
 use client::lossless::Status;
@@ -47,6 +48,10 @@ pub(super) struct Observation {
     pub(super) region_links: BTreeMap<String, Option<String>>,
     /// The lossless section of INFO.
     pub(super) lossless_info: String,
+    /// See [`crate::facts::Report::is_unsaved`].
+    pub(super) is_unsaved: bool,
+    /// What the server and its sentinel cannot do now.
+    pub(super) obstacles: Obstacles,
     /// The version of the server.
     pub(super) version: String,
 }
@@ -87,6 +92,7 @@ impl Observation {
         let syncing = is_on("standby_link_up", "0").then_some("the sync is not complete");
         self.standby_error = info::field(text, "standby_last_error").or(syncing).map(str::to_owned);
         self.region_links = text.lines().filter_map(region_link).collect();
+        self.is_unsaved = is_on("aof_enabled", "0") && is_on("rdb_last_bgsave_status", "err");
         self.lease_ms = number("redoubt_lease_ms");
     }
 

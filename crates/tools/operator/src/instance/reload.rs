@@ -98,6 +98,7 @@ impl AppliedConfig {
     /// Validates the mounted files, and applies them if the server is ready for that.
     fn update(&mut self, agent: &Agent, started: &ServerStart) -> Result<(), String> {
         let mut mounted = MountedFiles::read(&agent.paths)?;
+        agent.shared.set_facts(mounted.facts.clone());
         if users::copy_saved(&agent.paths, &mounted)? {
             return Ok(());
         }

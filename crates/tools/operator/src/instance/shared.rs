@@ -6,7 +6,7 @@ use super::files::MountedFiles;
 use super::observation::Observation;
 use super::passwords::Passwords;
 use super::settings::Values;
-use crate::facts::{Report, Role};
+use crate::facts::{Facts, Report, Role};
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use std::sync::Arc;
@@ -56,6 +56,8 @@ struct State {
     process: Process,
     is_empty: bool,
     started: Arc<ServerStart>,
+    /// The latest group configuration. Its members and policies change while the server runs.
+    facts: Arc<Facts>,
     passwords: Passwords,
     observed: Observation,
     generation: Option<i64>,
@@ -92,6 +94,7 @@ impl SharedState {
         (state.process, state.last_reply, state.problem) = (Process::Running, None, None);
         state.is_empty = started.is_empty;
         state.passwords = started.passwords.clone();
+        state.facts = Arc::new(started.mounted.facts.clone());
         state.started = Arc::new(started);
     }
 
@@ -113,6 +116,15 @@ impl SharedState {
     pub(super) fn running(&self) -> Option<Arc<ServerStart>> {
         let state = self.0.lock();
         (state.process == Process::Running).then(|| Arc::clone(&state.started))
+    }
+
+    /// Returns the latest group configuration.
+    pub(super) fn facts(&self) -> Arc<Facts> {
+        Arc::clone(&self.0.lock().facts)
+    }
+
+    pub(super) fn set_facts(&self, facts: Facts) {
+        self.0.lock().facts = Arc::new(facts);
     }
 
     /// Returns the current passwords.
@@ -214,6 +226,9 @@ impl SharedState {
             refused: [&state.refused[..], &state.refused_files].concat(),
             version: state.observed.version.clone(),
             can_bridge: true,
+            can_wait_for_nodes: true,
+            is_unsaved: state.observed.is_unsaved,
+            obstacles: state.observed.obstacles.clone(),
             wants_password: (state.started.number > 0).then(|| !state.passwords.desired.is_empty()),
             is_password_pending: state.passwords.toggles_auth(),
             has_stale_name: state.has_stale_name,

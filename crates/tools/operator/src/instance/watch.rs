@@ -4,6 +4,8 @@ use super::Agent;
 use super::connector::{Connector, call};
 use super::observation::Observation;
 use super::shared::ServerStart;
+use admin::doctor::Obstacles;
+use base::{HostPort, Millis};
 use client::{Client, info};
 use std::sync::Arc;
 use std::thread;
@@ -11,6 +13,8 @@ use std::time::Duration;
 
 /// The polling interval. It is short so that labels follow a promotion promptly.
 const PERIOD: Duration = Duration::from_millis(100);
+/// The interval of the checks of `doctor`.
+const CHECK_PERIOD: Millis = Millis(1_000);
 /// The timeout for a reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -23,6 +27,8 @@ struct Watch {
     /// The server has been a voter. Elections do not update `replicaof` in its file, which applies again once the group
     /// has left lossless mode.
     has_outdated_role: bool,
+    /// The monotonic time of the last check.
+    checked_at: Millis,
     /// The sequence number of the server start that they belong to.
     number: u64,
 }
@@ -35,6 +41,7 @@ pub(super) fn run(agent: &Agent) {
             Some(started) => {
                 watch.poll(agent, &started);
                 agent.shared.see(watch.observed.clone());
+                watch.check(agent, &started);
             }
             None => watch = Watch::default(),
         }
@@ -66,7 +73,7 @@ impl Watch {
         let row = call(&mut self.sentinel, &["SENTINEL", "MASTER", name]);
         if let (Some(address), Some(row)) = (address, row) {
             self.observed.read_group(&row, &address);
-            super::voters::forget_removed(&mut self.sentinel, &started.mounted.facts, &row);
+            super::voters::forget_removed(&mut self.sentinel, &agent.shared.facts(), &row);
         }
         if let Some(status) = self.observed.voter() {
             self.observed.epoch = status.term;
@@ -75,6 +82,21 @@ impl Watch {
             && let Some(named) = &self.observed.named
         {
             self.observed.primary.clone_from(&named.host);
+        }
+    }
+
+    /// Updates the obstacles, if that is due.
+    fn check(&mut self, agent: &Agent, started: &ServerStart) {
+        let now = base::clock::monotonic();
+        if now.since(self.checked_at) < CHECK_PERIOD {
+            return;
+        }
+        self.checked_at = now;
+        let at = HostPort::new(agent.options.pod.as_str(), started.mounted.facts.port);
+        if let Ok(obstacles) = Obstacles::find(&at, self.server.as_mut(), self.sentinel.as_mut()) {
+            self.observed.obstacles = obstacles;
+        } else {
+            (self.server, self.sentinel) = (None, None);
         }
     }
 

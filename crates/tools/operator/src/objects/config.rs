@@ -7,7 +7,7 @@ use super::object;
 use crate::facts::{
     FACTS_FILE, Facts, MEMORY_LIMIT_COMMENT, Peer, SETTINGS_FILE, TlsFacts, USERS_DIR,
 };
-use crate::group::{Group, Member, Naming, Shape, Users};
+use crate::group::{Group, Member, Naming, Shape, UnreachableNodes, Users};
 use fixed::Configuration;
 use kube::core::DynamicObject;
 use serde_json::json;
@@ -99,6 +99,9 @@ fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
             .map(|member| Peer { host: group.host(&member), name: member.name })
             .collect()
     };
+    // The default comes first, so that the user's value replaces it.
+    let down_after = group.environment.down_after_ms.filter(|_| !group.is_sharded());
+    let down_after = down_after.map(|ms| ("down-after-milliseconds".to_owned(), ms.to_string()));
     Facts {
         name: group.sentinel_name.clone(),
         generation: group.owner.generation,
@@ -107,12 +110,13 @@ fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
         servers: peers(servers),
         witnesses: peers(witnesses),
         quorum: sentinels / 2 + 1,
-        sentinel_settings: group.sentinel_settings.clone(),
+        sentinel_settings: down_after.into_iter().chain(group.sentinel_settings.clone()).collect(),
         first_primary: first_primary.map(str::to_owned),
         primary_labels: group.primary_labels(),
         replica_labels: group.replica_labels(),
         fenced: group.fenced.clone(),
         lease: group.lease(),
+        waits_for_nodes: group.environment.unreachable_nodes == UnreachableNodes::Wait,
         follows: group.follows.clone(),
         region: group.region.clone(),
         allows_empty_password: group.allows_empty_password,

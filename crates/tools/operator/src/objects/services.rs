@@ -6,7 +6,7 @@
 //! While a backup is being restored into a new cluster, only the headless Services select any pods.
 
 use super::object;
-use crate::facts::{AGENT_PORT, SENTINEL_PORT};
+use crate::facts::{AGENT_PORT, BUS_PORT_OFFSET, IN_SERVICE_LABEL, SENTINEL_PORT};
 use crate::group::{Group, Labels, Naming, ROLE_LABEL};
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
@@ -144,6 +144,9 @@ fn made(group: &Group, service: &Service) -> DynamicObject {
     {
         selector = self::selector(group, &ServiceTarget::Primary);
     }
+    if !service.is_headless {
+        selector.insert(IN_SERVICE_LABEL.to_owned(), "true".to_owned());
+    }
     if group.awaits_backup && !service.is_headless {
         selector.insert(RESTORED.to_owned(), "true".to_owned());
     }
@@ -198,7 +201,15 @@ fn ports(group: &Group, service: &Service) -> Vec<Value> {
         ports[0]["targetPort"] = group.port.into();
     }
     if service.is_headless {
+        // A service mesh admits only the ports that a Service lists.
         ports.push(port("agent", AGENT_PORT, "agent"));
+        ports.push(if group.is_sharded() {
+            port("bus", group.port.saturating_add(BUS_PORT_OFFSET), "bus")
+        } else {
+            port("sentinel", SENTINEL_PORT, "sentinel")
+        });
+        let endpoint = group.endpoint_port().filter(|number| *number != group.port);
+        ports.extend(endpoint.map(|number| port("endpoint", number, "redis")));
     }
     ports.extend(exporter(group, service));
     ports

@@ -327,7 +327,8 @@ fn network_policy_allows_all_service_ports() {
         for service in of_kind(&group, "Service") {
             for port in service.data["spec"]["ports"].as_array().unwrap() {
                 let is_open = ports.iter().any(|open| open["port"] == port["port"]);
-                assert_eq!(is_open, port["name"] != "agent", "{spec}: {port}");
+                let is_internal = port["name"] == "agent" || port["name"] == "bus";
+                assert_eq!(is_open, !is_internal, "{spec}: {port}");
             }
         }
     }

@@ -53,6 +53,11 @@ pub enum ClusterOperation {
         /// The first and last slot of each range.
         slots: Vec<(u16, u16)>,
     },
+    /// Promote a replica without an election, because its primary no longer exists.
+    TakeOver {
+        /// The pod.
+        at: String,
+    },
     /// Forget a node that is permanently gone.
     Forget {
         /// The pods that still list the node.
@@ -105,6 +110,7 @@ pub(super) fn arrange(cx: &PlanContext<'_>) -> Option<Step> {
     let cluster = Cluster { cx, shards, nodes, hub };
     let rules = [
         Cluster::begin,
+        Cluster::take_over,
         Cluster::meet,
         Cluster::agree,
         Cluster::remember,
@@ -166,6 +172,42 @@ impl<'a> Cluster<'a> {
         let responds = |name: &str| self.nodes.iter().any(|node| node.name == name);
         let mut members = self.cx.members();
         members.find(|member| !responds(&member.name)).map(|member| member.name.as_str())
+    }
+
+    /// Promotes the best replica of a primary that no longer exists, if too few primaries remain for an election. No node
+    /// can contest that, because every pod either responds with another ID or has no server.
+    fn take_over(&self) -> Option<Step> {
+        let cx = self.cx;
+        let responds = |name: &str| self.nodes.iter().any(|node| node.name == name);
+        // A volume may have the newest data, so its pod gets the time to start.
+        let is_vacant = |pod: &Pod| {
+            let is_unplaced = pod.unschedulable.is_some() && pod.since >= cx.timeouts.stuck;
+            !pod.has_started && pod.report.is_none() && (pod.claim.is_none() || is_unplaced)
+        };
+        let is_settled = cx.members().all(|member| cx.pod(&member.name).is_some())
+            && cx.observed.pods.iter().all(|(name, pod)| responds(name) || is_vacant(pod));
+        let is_lossless = cx.observed.pods.keys().any(|name| cx.lossless(name).is_some());
+        if !is_settled || is_lossless {
+            return None;
+        }
+        let exists = |known: &Known| self.nodes.iter().any(|node| node.view.me.id == known.id);
+        let is_orphan = |node: &&Node<'_>| {
+            let primary = node.view.me.primary.as_ref().and_then(|id| node.view.of(id));
+            let is_gone = primary.is_some_and(|known| {
+                let is_failing = ["fail", "fail?", "noaddr"].iter().any(|one| known.has_flag(one));
+                is_failing && !known.slots.is_empty() && !exists(known)
+            });
+            let owners = || node.view.all().filter(|known| !known.slots.is_empty());
+            is_gone && 2 * owners().filter(|known| exists(known)).count() <= owners().count()
+        };
+        let offset = |node: &Node<'_>| {
+            let pod = cx.pod(node.name).filter(|pod| pod.may_have_data())?;
+            Some(pod.report.as_ref()?.offset)
+        };
+        // The replica with the highest offset of all also has the highest one of its shard.
+        let orphans = self.nodes.iter().filter(is_orphan);
+        let (_, at) = orphans.filter_map(|node| Some((offset(node)?, node.name))).max()?;
+        Some(Step::Cluster(ClusterOperation::TakeOver { at: at.to_owned() }))
     }
 
     /// Introduces nodes that never met, that changed address while no other node was running, or that were forgotten
@@ -375,7 +417,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Migrates slots off nodes that are being removed, and rebalances when the number of primaries has changed. A
-    /// manual slot distribution is otherwise preserved.
+    /// manual slot distribution is otherwise preserved, but not that of a change that was reverted halfway.
     fn rebalance(&self) -> Option<Step> {
         let memory = &self.cx.observed.memory;
         let primaries = self.primaries();
@@ -396,20 +438,18 @@ impl<'a> Cluster<'a> {
             return leaving.map(|node| Step::Wait(wait(node)));
         }
         let has_empty_shard = primaries.iter().any(|node| node.slots() == 0) && self.is_complete();
-        if has_empty_shard && usize::from(memory.shards) == self.shards {
-            // A scale-down was reverted after the shard had lost its slots.
-            return Some(Step::SaveState(PlannerState {
-                shards: memory.shards - 1,
-                ..memory.clone()
-            }));
-        }
-        let is_shared_out = usize::from(memory.shards) == self.shards;
+        let is_shared_out =
+            usize::from(memory.shards) == self.shards && !memory.is_rebalancing && !has_empty_shard;
         let largest = primaries.iter().max_by_key(|node| (node.slots(), Reverse(node.name)));
         let from = leaving.or(largest.filter(|_| !is_shared_out))?;
         let to = primaries.iter().min_by_key(|node| (node.slots(), node.name))?;
         if leaving.is_none() && from.slots() <= to.slots() + 1 {
             let shards = u16::try_from(self.shards).unwrap_or(SLOTS);
-            return Some(Step::SaveState(PlannerState { shards, ..memory.clone() }));
+            let memory = PlannerState { shards, is_rebalancing: false, ..memory.clone() };
+            return Some(Step::SaveState(memory));
+        }
+        if !memory.is_rebalancing {
+            return Some(Step::SaveState(PlannerState { is_rebalancing: true, ..memory.clone() }));
         }
         if let Some(name) =
             [from.name, to.name].into_iter().find(|name| !lossless::has_desired_mode(self.cx, name))

@@ -1,6 +1,8 @@
 //! The planner's inputs, and the queries that several rules share.
 
 use super::{DesiredState, ObservedState, Pod, Stage, Step, Templates, Timeouts};
+use crate::annotations::ALLOW;
+use crate::consent::DATA_LOSS;
 use crate::facts::{Report, Role};
 use crate::group::Member;
 use client::lossless::{State, Status, Voter};
@@ -123,20 +125,16 @@ impl<'a> PlanContext<'a> {
         !self.keeps_data() && servers.all(|member| is_empty(&member.name))
     }
 
-    /// Returns whether the pod is ready and has all the data that it should have.
-    pub(super) fn is_healthy(pod: &Pod) -> bool {
-        // The report of a node that has just become a replica may still describe an empty primary.
-        let is_replica = pod.view.as_ref().is_some_and(|view| view.me.is_replica());
-        let is_in_sync = pod.report.as_ref().is_some_and(|report| {
-            report.is_in_sync && !(is_replica && report.role == Role::Primary)
-        });
-        pod.stage == Stage::Ready
-            && (pod.is_witness || is_in_sync)
-            && !PlanContext::has_stale_name(pod)
-    }
-
-    fn has_stale_name(pod: &Pod) -> bool {
-        pod.report.as_ref().is_some_and(|report| report.has_stale_name)
+    /// Returns whether removing the pod would erase data that no volume and no other pod has, without the user's consent.
+    pub(super) fn is_last_copy(&self, name: &str) -> bool {
+        let Some(pod) = self.pod(name) else { return false };
+        let is_saved = pod.claim.is_some()
+            && !self.desired.policies.is_volatile
+            && !pod.report.as_ref().is_some_and(|report| report.is_unsaved);
+        pod.may_have_data()
+            && !is_saved
+            && !self.is_replaced(name)
+            && !self.observed.allows_data_loss
     }
 
     /// Returns whether the pod has been stuck or starting for too long to become ready by itself.
@@ -153,28 +151,7 @@ impl<'a> PlanContext<'a> {
         let mut members = self.serving().filter(|member| Some(member.name.as_str()) != except);
         let unhealthy_reason = members.find_map(|Member { name, .. }| match self.pod(name) {
             None => Some(format!("{name} does not exist")),
-            Some(pod) if PlanContext::is_healthy(pod) => None,
-            Some(Pod { node: Some(node), node_silent: Some(_), report: None, .. }) => {
-                Some(format!("{name} is on the unreachable node {node}"))
-            }
-            Some(Pod { unschedulable: Some(reason), .. }) => {
-                Some(format!("{name} cannot be scheduled: {reason}"))
-            }
-            Some(pod) => Some(match &pod.stage {
-                Stage::Starting => {
-                    match pod.report.as_ref().and_then(|report| report.problem.as_ref()) {
-                        Some(problem) => format!("{name} is not ready: {problem}"),
-                        None => format!("{name} is starting"),
-                    }
-                }
-                Stage::Stuck(reason) => format!("{name} cannot start: {reason}"),
-                Stage::Terminating | Stage::Terminated => format!("{name} is terminating"),
-                Stage::Ready if pod.report.is_none() => format!("{name} does not respond"),
-                Stage::Ready if PlanContext::has_stale_name(pod) => {
-                    format!("the DNS name of {name} does not resolve to its address yet")
-                }
-                Stage::Ready => format!("{name} is not in sync yet"),
-            }),
+            Some(pod) => pod.unhealthy_reason(name),
         });
         // A pod that is being removed may keep its role until it has terminated.
         let mut others =
@@ -187,7 +164,7 @@ impl<'a> PlanContext<'a> {
 
     /// Describes a voter other than `except` that is not in sync according to its primary. An empty shard that is being
     /// removed is ignored.
-    fn voter_problem(&self, except: Option<&str>) -> Option<String> {
+    pub(super) fn voter_problem(&self, except: Option<&str>) -> Option<String> {
         let needed =
             self.observed.pods.keys().filter(|name| self.is_desired(name) || self.is_primary(name));
         let mut primaries = needed
@@ -212,7 +189,7 @@ impl<'a> PlanContext<'a> {
             (Some(view), Some(id)) => view.me.primary.as_ref() == Some(id),
             _ => pod.report.as_ref().is_some_and(|report| report.role == Role::Replica),
         };
-        let can = |pod: &Pod| !pod.is_witness && PlanContext::is_healthy(pod) && follows(pod);
+        let can = |pod: &Pod| pod.can_take_over() && follows(pod);
         let candidates = self
             .member_pods()
             .filter(|(member, pod)| member.name != of && self.is_desired(&member.name) && can(pod));
@@ -231,9 +208,13 @@ impl<'a> PlanContext<'a> {
     pub(super) fn remove_safely(&self, name: &str, why: &str) -> Option<Step> {
         let pod = self.pod(name)?;
         if let Some(unhealthy_reason) = self.unhealthy_reason(Some(name)) {
-            return Some(Step::Wait(format!(
-                "{name} must be removed ({why}), but {unhealthy_reason}"
-            )));
+            let mut text = format!("{name} must be removed ({why}), but {unhealthy_reason}");
+            if self.is_stuck(pod) && self.is_last_copy(name) {
+                text = format!(
+                    "{text}; to discard its data, add `{DATA_LOSS}` to the annotation {ALLOW}"
+                );
+            }
+            return Some(Step::Wait(text));
         }
         // An agent of an earlier release stops forwarding as soon as its pod is evicted.
         if !pod.is_of_this_release

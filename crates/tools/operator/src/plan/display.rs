@@ -47,9 +47,12 @@ impl fmt::Display for Step {
             Step::Switchover { from, to, why } => {
                 write!(out, "switch over from {from} to {to}: {why}")
             }
-            Step::Cluster(order) => order.fmt(out),Step::Lossless(change) => change.fmt(out),
+            Step::Cluster(order) => order.fmt(out),
+            Step::Lossless(change) => change.fmt(out),
             Step::Restore => out.write_str("restore the backup"),
-            Step::Wait(what) | Step::ReportPromotion(what) => out.write_str(what),
+            Step::Wait(what) | Step::ReportPromotion(what) | Step::ReportDeadNodes(what) => {
+                out.write_str(what)
+            }
             Step::Idle => out.write_str("the group is up to date"),
         }
     }
@@ -97,6 +100,9 @@ impl fmt::Display for ClusterOperation {
             }
             ClusterOperation::MigrateSlots { from, to, slots } => {
                 write!(out, "migrate {} from {from} to {to}", count(slots))
+            }
+            ClusterOperation::TakeOver { at } => {
+                write!(out, "promote {at} without an election: its primary no longer exists")
             }
             ClusterOperation::Forget { id, .. } => {
                 write!(out, "forget node {id}, which no longer exists")

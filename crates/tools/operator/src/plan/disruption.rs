@@ -11,6 +11,18 @@ pub(super) fn fence(cx: &PlanContext<'_>) -> Option<Step> {
     Some(cx.switch_over(name, "the pod is fenced"))
 }
 
+/// Switches over from a primary that the Service does not route to, for example because a sidecar fails or its kubelet hangs.
+/// Its server is healthy, so no election would replace it.
+pub(super) fn reroute(cx: &PlanContext<'_>) -> Option<Step> {
+    let mut unready = cx.member_pods().filter(|(member, pod)| {
+        pod.stage != Stage::Ready
+            && pod.since >= cx.timeouts.unreachable
+            && cx.is_primary(&member.name)
+    });
+    let (member, _) = unready.find(|(member, _)| cx.failover_target(&member.name).is_some())?;
+    Some(cx.switch_over(&member.name, "clients cannot reach it, because its pod is not ready"))
+}
+
 /// Scales down, starting with the highest ordinal and removing a primary last. A cluster node remains while it owns
 /// slots; [`super::cluster`] migrates them.
 ///
@@ -68,8 +80,10 @@ pub(super) fn promote(cx: &PlanContext<'_>) -> Option<Step> {
     if cx.is_primary(name) {
         return Some(Step::ReportPromotion(format!("{name} is the primary")));
     }
-    if pod.is_witness || !cx.is_desired(name) || cx.is_fenced(name) || !PlanContext::is_healthy(pod)
-    {
+    if let Some(cause) = pod.obstacle(|all| &all.storage) {
+        return refuse(cause);
+    }
+    if !cx.is_desired(name) || cx.is_fenced(name) || !pod.can_take_over() {
         return refuse("it is not an eligible replica that is in sync");
     }
     let follows = pod.view.as_ref().and_then(|view| view.me.primary.as_ref());

@@ -3,8 +3,8 @@
 mod volumes;
 
 use crate::facts::Report;
-use crate::group::Member;
 use crate::group::operations::Autoscaling;
+use crate::group::{Member, UnreachableNodes};
 use client::member;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +56,10 @@ pub struct Policies {
     pub is_held: bool,
     /// A server needs a replica to change its template, because it would lose its data or the change must be online.
     pub needs_replica: bool,
+    /// The servers have neither an AOF nor snapshots, so a volume does not preserve their data.
+    pub is_volatile: bool,
+    /// The policy for unreachable nodes.
+    pub unreachable_nodes: UnreachableNodes,
     /// The autoscaling of shards.
     pub autoscaling: Option<Autoscaling>,
     /// The settings from `settingsFrom` that are in effect.
@@ -100,6 +104,10 @@ pub struct ObservedState {
     pub fenced: BTreeSet<String>,
     /// The pod that the user has requested to promote.
     pub promoted: Option<String>,
+    /// The nodes that the user has declared dead.
+    pub dead_nodes: BTreeSet<String>,
+    /// The user allows the removal of the last copy of the data.
+    pub allows_data_loss: bool,
     /// The servers of a previous operator, while the group has no pods of its own.
     pub former: Option<PreviousServers>,
     /// The pod that restores a backup.
@@ -178,6 +186,8 @@ pub struct PlannerState {
     pub refused: Option<String>,
     /// The number of primaries over which the slots were last balanced.
     pub shards: u16,
+    /// Slots have been migrated since they were last balanced.
+    pub is_rebalancing: bool,
     /// The progress of a new cluster's restore.
     pub restoring: RestorePhase,
     /// The members whose data matters, desired or not: all that have had a pod and have not been removed. They are
@@ -269,12 +279,18 @@ pub struct Pod {
     pub is_witness: bool,
     /// The pod is not labelled as a primary, so the Service for writes does not route to it.
     pub is_missing_primary_label: bool,
+    /// The pod is labelled as lost, so only headless Services route to it.
+    pub is_out_of_service: bool,
+    /// The server's container has run, so the pod may have data.
+    pub has_started: bool,
     /// The lifecycle stage.
     pub stage: Stage,
     /// How long the pod has been in this stage, on the operator's clock.
     pub since: Duration,
     /// How long the pod's node has been unresponsive.
     pub node_silent: Option<Duration>,
+    /// The pod's node has the out-of-service taint.
+    pub is_node_dead: bool,
     /// The pod's node is being drained.
     pub is_leaving_node: bool,
     /// The name of the pod's node.
@@ -331,6 +347,8 @@ impl View {
 pub struct Timeouts {
     /// The timeout for an unresponsive node.
     pub node: Duration,
+    /// The timeout for a primary that clients cannot reach. It exceeds the period of the readiness probe.
+    pub unreachable: Duration,
     /// The timeout for a pod that cannot start.
     pub stuck: Duration,
     /// The timeout for a pod that starts but does not become ready.
@@ -341,6 +359,7 @@ impl Default for Timeouts {
     fn default() -> Timeouts {
         Timeouts {
             node: Duration::from_mins(5),
+            unreachable: Duration::from_secs(3),
             stuck: Duration::from_mins(1),
             start: Duration::from_mins(10),
         }

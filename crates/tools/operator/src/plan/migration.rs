@@ -56,6 +56,7 @@ fn protect(cx: &PlanContext<'_>, name: &str) -> Option<Step> {
     let member = permanent(cx).find(|member| cx.desired.replicas == 0 && member.name == name)?;
     (changes_storage(cx, member)
         || rollout::needs_replica(cx, member)
+        || cx.is_last_copy(name)
         || changes_class(cx, member) && maintenance::deferred_until(cx).is_none())
     .then(|| save(cx.observed.memory.clone(), |state| state.has_temporary_replicas = true))
 }
@@ -149,7 +150,7 @@ pub(super) fn advance(cx: &PlanContext<'_>) -> Option<Step> {
 /// Releases the temporary replicas once all other servers are in sync on their volumes. A scale-down removes them.
 pub(super) fn finish(cx: &PlanContext<'_>) -> Option<Step> {
     let memory = &cx.observed.memory;
-    let is_healthy = |member: &Member| cx.pod(&member.name).is_some_and(PlanContext::is_healthy);
+    let is_healthy = |member: &Member| cx.pod(&member.name).is_some_and(Pod::is_healthy);
     (memory.volumes.has_temporary_replicas
         && pending(cx).is_empty()
         && !permanent(cx).any(|member| rollout::needs_replica(cx, member))

@@ -45,9 +45,8 @@ pub(super) fn shards<'a>(cx: &PlanContext<'a>) -> Vec<Shard<'a>> {
         _ => cx.desired.shards.is_none(),
     };
     let shard = |primary: Server<'a>| {
-        let replicas = others
-            .iter()
-            .filter(|(_, pod)| PlanContext::is_healthy(pod) && replicates(pod, primary.1));
+        let replicas =
+            others.iter().filter(|(_, pod)| pod.is_healthy() && replicates(pod, primary.1));
         Shard { primary, replicas: replicas.copied().collect() }
     };
     primaries.into_iter().map(shard).collect()
@@ -137,8 +136,9 @@ fn relieve(
         for Shard { primary: (from, primary), replicas } in
             shards.iter().filter(|shard| domain(shard.primary.1) == Some(source))
         {
-            let eligible =
-                replicas.iter().filter(|(_, pod)| !pod.is_leaving_node && is_allowed(primary, pod));
+            let eligible = replicas.iter().filter(|(_, pod)| {
+                pod.can_take_over() && !pod.is_leaving_node && is_allowed(primary, pod)
+            });
             for (to, target) in eligible.filter_map(|(member, pod)| Some((member, domain(pod)?))) {
                 if counts.get(target).copied().unwrap_or(0) + 2 <= most {
                     let why =
@@ -183,26 +183,39 @@ fn weakness(cx: &PlanContext<'_>) -> Option<String> {
     if shards.len() < usize::from(cx.desired.shards.unwrap_or(1)) {
         return Some("a shard has no primary".to_owned());
     }
-    let is_confined = |shard: &&Shard<'_>| {
-        let (_, primary) = shard.primary;
-        shard.replicas.iter().all(|(_, pod)| pod.node == primary.node || is_stalled(pod, primary))
-    };
-    if let Some(shard) = shards.iter().find(is_confined) {
-        return Some(format!(
-            "{} has no replica on another node that receives its writes",
-            shard.primary.0.name
-        ));
+    if let Some(weakness) = shards.iter().find_map(missing_successor) {
+        return Some(weakness);
     }
     if cx.desired.shards.is_some() {
         let (node, count) = critical(&shards, NODE)?;
         return Some(format!("node {node} has {count} of the {} primaries", shards.len()));
     }
-    let healthy = || {
-        cx.member_pods()
-            .filter(|(_, pod)| PlanContext::is_healthy(pod))
-            .filter_map(|(_, pod)| NODE(pod))
-    };
-    let node = healthy()
-        .find(|node| 2 * healthy().filter(|other| other != node).count() <= cx.members().count())?;
-    Some(format!("the sentinels have no majority without node {node}"))
+    // A sentinel votes whether or not its pod is ready.
+    let running = cx.member_pods().filter(|(_, pod)| pod.report.is_some() && pod.can_serve());
+    let (isolated, voting): (Vec<Server<'_>>, Vec<Server<'_>>) =
+        running.partition(|(_, pod)| pod.obstacle(|all| &all.election).is_some());
+    let nodes = || voting.iter().filter_map(|(_, pod)| NODE(pod));
+    let is_critical =
+        |node: &&str| 2 * nodes().filter(|other| other != node).count() <= cx.members().count();
+    let critical = nodes().find(is_critical);
+    let cause = isolated.iter().find_map(|(member, pod)| {
+        Some(format!("{}: {}", member.name, pod.obstacle(|all| &all.election)?))
+    });
+    cause
+        .filter(|_| critical.is_some() || voting.is_empty())
+        .or_else(|| Some(format!("the sentinels have no majority without node {}", critical?)))
+}
+
+/// Describes why no replica of `shard` would replace its primary after the loss of its node.
+fn missing_successor(shard: &Shard<'_>) -> Option<String> {
+    let (member, primary) = shard.primary;
+    let replicas = shard.replicas.iter().map(|(_, pod)| *pod);
+    let current = replicas.filter(|pod| pod.node != primary.node && !is_stalled(pod, primary));
+    let obstacles: Option<Vec<&String>> = current
+        .map(|pod| pod.obstacle(|all| &all.storage).or(pod.obstacle(|all| &all.promotion)))
+        .collect();
+    Some(match obstacles?.first() {
+        Some(obstacle) => format!("no replica can replace {}: {obstacle}", member.name),
+        None => format!("{} has no replica on another node that receives its writes", member.name),
+    })
 }

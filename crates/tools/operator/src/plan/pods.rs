@@ -42,17 +42,6 @@ pub(super) fn remove_ended(cx: &PlanContext<'_>) -> Option<Step> {
     Some(remove(name, pod, "the pod has terminated", false))
 }
 
-/// Force-deletes the pod of an unresponsive node once another pod has taken over its role, since it may still be
-/// running in a partition. If its agent responds, the API server's node status is wrong and the pod is kept.
-pub(super) fn remove_lost(cx: &PlanContext<'_>) -> Option<Step> {
-    let is_lost = |pod: &Pod| {
-        pod.report.is_none() && pod.node_silent.is_some_and(|time| time >= cx.timeouts.node)
-    };
-    let mut lost = cx.observed.pods.iter().filter(|(_, pod)| is_lost(pod));
-    let (name, pod) = lost.find(|(name, pod)| pod.is_witness || cx.is_replaced(name))?;
-    Some(remove(name, pod, "its node is lost", true))
-}
-
 /// Records the desired pods as members. A new group also includes the last primary of an earlier group with the same
 /// name.
 pub(super) fn record_members(cx: &PlanContext<'_>) -> Option<Step> {
@@ -99,7 +88,7 @@ pub(super) fn make_pods(cx: &PlanContext<'_>) -> Option<Step> {
         let mut pods = cx.member_pods();
         pods.any(|(member, pod)| {
             let is_changed = former.is_some_and(|of| of.get(&member.name) != new.get(&member.name));
-            is_changed && is_new(&member.name, pod) && !PlanContext::is_healthy(pod)
+            is_changed && is_new(&member.name, pod) && !pod.is_healthy()
         })
     };
     let is_former = former.is_some()

@@ -27,10 +27,17 @@ pub(super) fn refuse(cx: &PlanContext<'_>) -> Option<Step> {
 }
 
 /// Deletes a stuck pod with an outdated template without waiting for other pods, however many are stuck.
+///
+/// A pod can be stuck because of a sidecar while its server is healthy. [`roll`] replaces those one at a time, unless the group
+/// has no primary and their volumes have the data.
 pub(super) fn replace_stuck(cx: &PlanContext<'_>) -> Option<Step> {
-    let mut pods = cx.member_pods();
-    let (member, pod) =
-        pods.find(|(member, pod)| cx.is_stuck(pod) && is_outdated(cx, member, pod))?;
+    let is_needed = |name: &str, pod: &Pod| {
+        let is_in_use = pod.has_data_in_memory() && (cx.is_primary(name) || cx.is_replaced(name));
+        is_in_use || cx.is_last_copy(name)
+    };
+    let mut stuck = cx.member_pods().filter(|(_, pod)| cx.is_stuck(pod));
+    let (member, pod) = stuck
+        .find(|(member, pod)| is_outdated(cx, member, pod) && !is_needed(&member.name, pod))?;
     let step = remove(&member.name, pod, "it does not start, and its template has changed", false);
     Some(maintenance::record_update(cx, &member.name).unwrap_or(step))
 }
@@ -40,20 +47,20 @@ pub(super) fn replace_stuck(cx: &PlanContext<'_>) -> Option<Step> {
 pub(super) fn roll(cx: &PlanContext<'_>) -> Option<Step> {
     let outdated = cx.member_pods().filter_map(|(member, pod)| {
         let why = due(cx, member, pod)?;
-        let serves = PlanContext::is_healthy(pod);
+        let serves = pod.is_healthy();
         let number = Reverse((member.place, member.shard));
         Some(((cx.is_primary(&member.name), serves, !member.is_witness, number), member, why))
     });
     let (_, member, why) = outdated.min_by_key(|(order, ..)| *order)?;
     let (name, pod) = (&member.name, cx.pod(&member.name)?);
+    let is_voting = lossless::listed(cx, name).is_some_and(|voter| voter.is_in_sync());
     // Unhealthy old pods would wait for each other forever. They are still replaced one at a time.
     let is_spare = pod.stage != Stage::Ready
         && !cx.is_primary(name)
         && cx.is_replaced(name)
-        && !lossless::listed(cx, name).is_some_and(|voter| voter.is_in_sync());
+        && !(is_voting && cx.voter_problem(Some(name)).is_some());
     let is_under_way = |other: &Member| {
-        cx.pod(&other.name)
-            .is_none_or(|pod| !PlanContext::is_healthy(pod) && due(cx, other, pod).is_none())
+        cx.pod(&other.name).is_none_or(|pod| !pod.is_healthy() && due(cx, other, pod).is_none())
     };
     let step =
         if is_spare && cx.unhealthy_reason(Some(name)).is_some() && !cx.serving().any(is_under_way)

@@ -2,8 +2,9 @@
 
 use super::condition::{Condition, condition_if};
 use super::{
-    Claim, DesiredState, ObservedState, PlanContext, RestorePhase, Step, Timeouts, autoscale,
-    awaits_backup, lossless, maintenance, migration, placement, restore, rollout, zones,
+    Claim, DesiredState, ObservedState, PlanContext, RestorePhase, Stage, Step, Timeouts,
+    autoscale, awaits_backup, lossless, maintenance, migration, nodes, placement, restore, rollout,
+    zones,
 };
 use crate::group::SERVER_CONTAINER;
 use client::slots::SLOTS;
@@ -33,6 +34,7 @@ pub fn conditions(desired: &DesiredState, observed: &ObservedState, step: &Step)
         progress(step),
         degraded(&cx, missing),
         condition_if("OutOfMemory", "OOMKilled", oom_kill(observed)),
+        condition_if("VolumeFull", "CannotSave", storage_problem(observed)),
         primary_available(&cx),
         condition_if("RolloutStalled", "PodDoesNotStart", cx.is_refused().then(|| stalled(&cx))),
         condition_if("VolumeShrinkRefused", "VolumesOnlyGrow", shrinks(&cx)),
@@ -55,6 +57,7 @@ pub fn conditions(desired: &DesiredState, observed: &ObservedState, step: &Step)
     all.extend(regions_connected(observed));
     all.extend(migration::conditions(&cx));
     all.extend(placement::condition(&cx));
+    all.extend(nodes::condition(&cx));
     all.extend(lossless::condition(&cx));
     all.push(maintenance::condition(&cx));
     all.extend(zones::condition(&cx).into_iter().chain(autoscale::condition(&cx)));
@@ -65,8 +68,23 @@ pub fn conditions(desired: &DesiredState, observed: &ObservedState, step: &Step)
 pub(super) fn unavailability(cx: &PlanContext<'_>) -> Option<String> {
     primary_problem(cx)
         .into_iter()
-        .chain(cx.unhealthy_reason(None))
+        .chain(cx.unhealthy_reason(None).or_else(|| election_problem(cx)))
         .reduce(|all, one| format!("{all}; {one}"))
+}
+
+/// Describes a sentinel that does not reach a quorum, although all pods are healthy.
+fn election_problem(cx: &PlanContext<'_>) -> Option<String> {
+    // Fenced pods have no sentinel, and the voters of a lossless group need none.
+    let needs_quorum =
+        cx.observed.fenced.is_empty() && cx.desired.follows.is_none() && !cx.desired.is_lossless;
+    cx.member_pods().filter(|_| needs_quorum).find_map(|(member, pod)| {
+        Some(format!("{}: {}", member.name, pod.obstacle(|all| &all.election)?))
+    })
+}
+
+/// Describes a server that cannot write its data files.
+fn storage_problem(observed: &ObservedState) -> Option<String> {
+    observed.pods.values().find_map(|pod| pod.obstacle(|all| &all.storage)).cloned()
 }
 
 /// Returns the `Degraded` condition. `missing` is the result of [`unavailability`].
@@ -149,7 +167,12 @@ fn progress(step: &Step) -> Condition {
 }
 
 fn primary_problem(cx: &PlanContext<'_>) -> Option<String> {
-    routing_problem(cx).or_else(|| lossless::outage(cx))
+    let mut primaries = cx.observed.pods.iter().filter(|(name, _)| match cx.desired.shards {
+        Some(_) => cx.is_primary(name),
+        None => cx.primary() == Some(name.as_str()),
+    });
+    let rejection = || primaries.find_map(|(_, pod)| pod.obstacle(|all| &all.writes)).cloned();
+    lossless::outage(cx).or_else(|| routing_problem(cx)).or_else(rejection)
 }
 
 fn routing_problem(cx: &PlanContext<'_>) -> Option<String> {
@@ -182,9 +205,13 @@ fn routing_problem(cx: &PlanContext<'_>) -> Option<String> {
 
 /// Returns the reason why the Service does not route to a primary.
 fn unrouted(cx: &PlanContext<'_>, name: &str) -> Option<String> {
-    let pod = cx.pod(name).filter(|pod| pod.is_missing_primary_label)?;
+    let pod = cx.pod(name).filter(|pod| pod.is_missing_primary_label || !pod.is_reachable())?;
     let problem = pod.report.as_ref().and_then(|report| report.problem.as_deref());
-    let cause = problem.unwrap_or("the pod has not been labelled as the primary yet");
+    let cause = match problem {
+        _ if pod.stage != Stage::Ready => "its pod is not ready",
+        Some(problem) => problem,
+        None => "the pod has not been labelled as the primary yet",
+    };
     Some(format!("the Service has no endpoint for the primary {name}: {cause}"))
 }
 

@@ -3,9 +3,12 @@
 mod backups;
 mod chaos;
 mod edits;
+mod faults;
+mod health;
 mod lossless;
 mod placement;
 mod policies;
+mod properties;
 mod regressions;
 mod slots;
 mod takeover;

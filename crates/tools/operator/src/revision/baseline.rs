@@ -1,8 +1,8 @@
 //! What a group's volumes record about its last good revision, so that deleting the resource and applying it again does not
 //! bypass the checks of an edit.
 
-use super::risks::{DATA_LOSS, NO_AUTHENTICATION, authenticates, capacity, memory_token, shards};
-use crate::consent::{Consent, Refusal};
+use super::risks::{NO_AUTHENTICATION, authenticates, capacity, memory_token, shards};
+use crate::consent::{Consent, DATA_LOSS, Refusal};
 use crate::group::Group;
 use serde::{Deserialize, Serialize};
 

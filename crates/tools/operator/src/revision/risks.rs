@@ -1,7 +1,7 @@
 //! The changes of a manifest that need the user's consent.
 
 use super::RunningPod;
-use crate::consent::{Consent, Refusal};
+use crate::consent::{Consent, DATA_LOSS, Refusal};
 use crate::group::{Group, Member, Shape, sizes};
 use crate::objects;
 
@@ -9,8 +9,6 @@ use crate::objects;
 pub const NO_AUTHENTICATION: &str = "no-authentication";
 /// The token that moves the data from volumes into the pods.
 const NO_STORAGE: &str = "no-storage";
-/// The token that lets the operator stop or start a group whose data would not be loaded again.
-pub(super) const DATA_LOSS: &str = "data-loss";
 
 /// The size of a server's data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

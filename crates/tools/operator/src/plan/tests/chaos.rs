@@ -15,6 +15,17 @@ enum Event {
     Kill(usize),
     /// The node of the pod at this index dies.
     LoseNode(usize),
+    /// The kubelet of the pod at this index hangs.
+    HangKubelet(usize),
+    /// A sidecar fails in the pod at this index.
+    FailSidecar(usize),
+    /// A sidecar fails in all pods of the current template.
+    FailSidecars,
+    FillVolume(usize),
+    /// All pods of an unsharded group but its primary are cut off together.
+    Partition,
+    /// The kubelets, sidecars, volumes and the network recover.
+    Heal,
     Empty(usize),
     Resize(u16, u16),
     NewTemplate {
@@ -41,6 +52,12 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         (0..9usize).prop_map(Event::Kill),
         (0..9usize).prop_map(Event::LoseNode),
+        (0..9usize).prop_map(Event::HangKubelet),
+        (0..9usize).prop_map(Event::FailSidecar),
+        Just(Event::FailSidecars),
+        (0..9usize).prop_map(Event::FillVolume),
+        Just(Event::Partition),
+        Just(Event::Heal),
         (0..9usize).prop_map(Event::Empty),
         (1..6u16, 0..3u16).prop_map(|(servers, others)| Event::Resize(servers, others)),
         any::<bool>().prop_map(|is_bad| Event::NewTemplate { is_bad }),
@@ -56,6 +73,13 @@ fn event() -> impl Strategy<Value = Event> {
         Just(Event::Twice),
         (1..12u8).prop_map(Event::Absence),
     ]
+}
+
+/// The events that destroy no data by themselves, even without volumes.
+fn event_of_pods() -> impl Strategy<Value = Event> {
+    event().prop_filter("destroys data", |event| {
+        !matches!(event, Event::Kill(_) | Event::Stop | Event::Fence(_) | Event::StorageClass(_))
+    })
 }
 
 fn happen(world: &mut World, event: &Event) {
@@ -75,6 +99,12 @@ fn happen(world: &mut World, event: &Event) {
                 world.pods.get_mut(&pod).unwrap().silent = Some(turn);
             }
         }
+        Event::HangKubelet(place) => world.hang_kubelet(*place),
+        Event::FailSidecar(place) => world.fail_sidecar(*place),
+        Event::FailSidecars => drop(world.broken_sidecars.insert(world.version)),
+        Event::FillVolume(place) => world.fill_volume(*place),
+        Event::Partition => world.partition(),
+        Event::Heal => world.heal(),
         Event::Empty(place) => {
             if let Some(pod) = at(world, *place) {
                 world.pods.get_mut(&pod).unwrap().is_leaving_node = true;
@@ -124,13 +154,18 @@ fn happen(world: &mut World, event: &Event) {
 /// Applies the events while the simulation checks its invariants. At the end, lost nodes return and the manifest is
 /// valid.
 fn run_events(mut world: World, events: &[(Event, u8)]) {
+    world.separate_pods();
     for (event, turns) in events {
         happen(&mut world, event);
         for _ in 0..*turns {
-            world.act();
+            let step = world.act();
+            if matches!(step, Step::Wait(_) | Step::Idle) && !world.is_stopped {
+                world.check_reachability();
+            }
             world.pass();
         }
     }
+    world.heal();
     world.pods.values_mut().for_each(|pod| pod.silent = None);
     (world.is_stopped, world.fenced, world.broken) = (false, BTreeSet::new(), BTreeSet::new());
     world.storage.class.take_if(|class| class == MISSING);
@@ -169,6 +204,17 @@ proptest! {
     #[test]
     fn group_survives_random_failures(events in prop::collection::vec((event(), 0..20u8), 0..12)) {
         run_events(World::healthy(Shape::Replicated { servers: 3, witnesses: 0 }), &events);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(100))]
+
+    #[test]
+    fn group_without_storage_survives_random_failures(
+        events in prop::collection::vec((event_of_pods(), 0..20u8), 0..12),
+    ) {
+        run_events(World::without_storage(Shape::Replicated { servers: 3, witnesses: 0 }), &events);
     }
 }
 

@@ -134,6 +134,7 @@ impl World {
                     self.follow(&id, to);
                 }
             }
+            ClusterOperation::TakeOver { at } => self.take_over(at),
             ClusterOperation::Forget { at, id } => {
                 assert!(!at.iter().any(|pod| self.id(pod) == *id), "{id} lives");
                 for pod in at {
@@ -152,6 +153,14 @@ impl World {
         }
     }
 
+    fn take_over(&mut self, at: &str) {
+        let id = self.id(at);
+        let Some(primary) = self.nodes[&id].primary.clone() else { return };
+        let mut pods = self.pods.keys().filter_map(|pod| self.disk(pod).id.as_ref());
+        assert!(pods.all(|other| *other != primary), "the primary of {at} exists");
+        self.promote(&primary, &id);
+    }
+
     pub(super) fn elect(&mut self, running: &[String]) {
         for pod in running {
             let disk = self.pods[pod].disk.clone();
@@ -167,6 +176,11 @@ impl World {
             self.nodes.entry(id).or_insert(Node { primary, ..Node::default() });
         }
         let live: BTreeSet<String> = running.iter().map(|pod| self.id(pod)).collect();
+        let owners = || self.nodes.iter().filter(|(_, node)| !node.slots.is_empty());
+        let voters = owners().filter(|(id, _)| live.contains(*id)).count();
+        if self.needs_majority && 2 * voters <= owners().count() {
+            return;
+        }
         let dead =
             self.nodes.iter().filter(|(id, node)| !node.slots.is_empty() && !live.contains(*id));
         for primary in dead.map(|(id, _)| id.clone()).collect::<Vec<_>>() {

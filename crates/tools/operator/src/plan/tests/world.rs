@@ -8,8 +8,10 @@ use crate::facts::{Report, Role};
 use crate::group::Shape;
 use crate::plan::{
     Claim, DesiredState, ObservedState, PlannerState, Pod, Policies, PreviousServers, Stage, Step,
-    Templates, Timeouts, awaits_backup, first_primary, next, stopped, with_assigned_claims,
+    Templates, Timeouts, awaits_backup, conditions, first_primary, next, stopped,
+    with_assigned_claims,
 };
+use admin::doctor::Obstacles;
 use client::member::Member as Known;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,24 +26,30 @@ pub struct Disk {
     pub writes: u64,
     /// The Redis Cluster node ID.
     pub id: Option<String>,
+    pub is_full: bool,
 }
 
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct Server {
     pub uid: u64,
     template: String,
     settings: String,
-    is_witness: bool,
+    pub is_witness: bool,
     pub disk: String,
     pub shard: u16,
     turns: u64,
-    ends: bool,
+    pub ends: bool,
     /// The tick since which the pod's node has been unresponsive.
     pub silent: Option<u64>,
+    /// The tick since which the kubelet has been unresponsive, while the pod keeps running.
+    pub hung: Option<u64>,
+    pub has_failing_sidecar: bool,
     pub is_leaving_node: bool,
 }
 
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct World {
     pub shape: Shape,
     pub version: u64,
@@ -49,6 +57,13 @@ pub struct World {
     pub manifest: Option<DesiredState>,
     /// Versions whose pods do not start.
     pub broken: BTreeSet<u64>,
+    /// Versions whose servers start, but whose sidecars do not.
+    pub broken_sidecars: BTreeSet<u64>,
+    /// The silent pods still run, behind a partition.
+    pub is_partitioned: bool,
+    /// An election in a cluster needs a majority of the primaries.
+    pub needs_majority: bool,
+    pub dead_nodes: BTreeSet<String>,
     pub settings: u64,
     pub bytes: u64,
     pub is_stopped: bool,
@@ -91,6 +106,10 @@ impl World {
             version: 1,
             manifest: None,
             broken: BTreeSet::new(),
+            broken_sidecars: BTreeSet::new(),
+            is_partitioned: false,
+            needs_majority: false,
+            dead_nodes: BTreeSet::new(),
             settings: 1,
             bytes: 100,
             is_stopped: false,
@@ -124,6 +143,18 @@ impl World {
         let mut world = World::new(shape);
         world.converge();
         world
+    }
+
+    /// Returns a simulation with a healthy group whose data is only in its pods.
+    pub fn without_storage(shape: Shape) -> World {
+        let mut world = World { has_claims: false, ..World::new(shape) };
+        world.converge();
+        world
+    }
+
+    /// Gives each pod a node of its own.
+    pub fn separate_pods(&mut self) {
+        self.hosts = self.pods.keys().map(|name| (name.clone(), format!("node-{name}"))).collect();
     }
 
     pub fn desired(&self) -> DesiredState {
@@ -161,10 +192,23 @@ impl World {
         }
     }
 
-    fn starts(&self, pod: &Server) -> bool {
+    fn version_of(&self, pod: &Server) -> u64 {
         let radix = if self.manifest.is_some() { 16 } else { 10 };
-        self.storage.is_provisioned(&pod.disk)
-            && !self.broken.contains(&u64::from_str_radix(&pod.template, radix).unwrap())
+        u64::from_str_radix(&pod.template, radix).unwrap()
+    }
+
+    fn starts(&self, pod: &Server) -> bool {
+        self.storage.is_provisioned(&pod.disk) && !self.broken.contains(&self.version_of(pod))
+    }
+
+    fn has_failing_sidecar(&self, pod: &Server) -> bool {
+        pod.has_failing_sidecar || self.broken_sidecars.contains(&self.version_of(pod))
+    }
+
+    /// Returns whether the Services route to a pod.
+    pub fn is_ready(&self, name: &str) -> bool {
+        let pod = &self.pods[name];
+        self.runs(name) && pod.hung.is_none() && !self.has_failing_sidecar(pod)
     }
 
     /// Returns whether the server is running, regardless of its status in Kubernetes.
@@ -183,7 +227,7 @@ impl World {
         &self.disks[&self.pods[name].disk]
     }
 
-    fn is_in_sync(&self, name: &str) -> bool {
+    pub fn is_in_sync(&self, name: &str) -> bool {
         let newest = self.primary.as_ref().map_or(0, |primary| self.disk(primary).writes);
         self.nodes.contains_key(self.disk(name).id.as_deref().unwrap_or_default())
             || self.primary.is_some() && self.disk(name).writes == newest
@@ -203,6 +247,8 @@ impl World {
             is_paused: false,
             fenced: self.fenced.clone(),
             promoted: self.promoted.clone(),
+            dead_nodes: self.dead_nodes.clone(),
+            allows_data_loss: false,
             former: self.former.clone(),
             restorer: self.backup.as_ref().and_then(Backup::observed),
             pressure_since: self.usage.1,
@@ -214,15 +260,29 @@ impl World {
         let stage = match pod.turns {
             _ if pod.ends => Stage::Terminating,
             _ if !self.starts(pod) => Stage::Stuck("ImagePullBackOff".to_owned()),
-            _ if runs => Stage::Ready,
+            _ if runs && self.has_failing_sidecar(pod) => {
+                Stage::Stuck("CrashLoopBackOff".to_owned())
+            }
+            _ if self.is_ready(name) => Stage::Ready,
             _ => Stage::Starting,
         };
         let role = match &self.primary {
             Some(primary) if primary == name => Role::Primary,
             _ => Role::Replica,
         };
+        let storage = self.disk(name).is_full.then(|| format!("the volume of {name} is full"));
+        let isolation = self.is_partitioned.then(|| format!("{name} is isolated"));
+        let obstacles = Obstacles {
+            writes: storage.clone().or(isolation.clone()),
+            storage,
+            promotion: None,
+            election: isolation,
+        };
         let report = Report {
             role,
+            obstacles,
+            can_wait_for_nodes: true,
+            has_data: self.disk(name).writes > 0 || self.disk(name).id.is_some(),
             is_waiting: self.primary.is_none(),
             is_empty: self.disk(name).writes == 0,
             offset: self.disk(name).writes,
@@ -240,10 +300,16 @@ impl World {
             is_of_this_release: self.manifest.is_some(),
             is_old: pod.uid <= self.restarted,
             is_missing_primary_label: false,
+            is_out_of_service: false,
+            has_started: self.starts(pod) && pod.turns >= TURNS,
+            is_node_dead: false,
             is_witness: pod.is_witness,
             stage,
             since: Duration::from_secs(60 * pod.turns),
-            node_silent: pod.silent.map(|since| Duration::from_secs(60 * (self.turn - since))),
+            node_silent: pod
+                .silent
+                .or(pod.hung)
+                .map(|since| Duration::from_secs(60 * (self.turn - since))),
             is_leaving_node: pod.is_leaving_node,
             zone: self.zones.get(name).cloned(),
             unschedulable: None,
@@ -260,6 +326,8 @@ impl World {
     /// Observes the state, plans a step and executes it.
     pub fn act(&mut self) -> Step {
         let (desired, observed) = (self.desired(), self.observed());
+        let step = next(&desired, &observed, &Timeouts::default());
+        self.check_conditions(&conditions(&desired, &observed, &step));
         if let Some(first) = first_primary(&desired, &observed).filter(|first| self.runs(first)) {
             let newest = self.disks.values().map(|disk| disk.writes).max();
             assert!(
@@ -278,7 +346,6 @@ impl World {
             self.pods.entry(name.clone()).and_modify(|pod| pod.turns = 0);
         }
         self.stopped = stopped;
-        let step = next(&desired, &observed, &Timeouts::default());
         self.take(&step);
         if !matches!(step, Step::Wait(_) | Step::Idle) {
             self.steps.push(step.clone());
@@ -328,23 +395,19 @@ impl World {
                     turns: 0,
                     ends: false,
                     silent: None,
+                    hung: None,
+                    has_failing_sidecar: false,
                     is_leaving_node: false,
                 };
                 self.pods.insert(member.name.clone(), pod);
             }
             Step::Evict { pod, uid, .. } => {
                 self.check_eviction(pod, uid);
+                self.check_copies(pod, uid);
                 self.end(pod, uid);
             }
             Step::Remove { pod, uid, is_forced, .. } => {
-                assert!(self.is_stopped || !self.runs(pod), "the ready pod {pod} was deleted");
-                if *is_forced {
-                    let is_it =
-                        self.pods.get(pod).is_some_and(|found| found.uid.to_string() == *uid);
-                    assert!(self.primary.as_ref() != Some(pod), "{pod} may still accept writes");
-                    self.pods.retain(|name, _| name != pod || !is_it);
-                }
-                self.end(pod, uid);
+                self.remove(pod, uid, *is_forced);
             }
             Step::Switchover { from, to, .. } => self.switch_over(from, to),
             Step::Cluster(order) => self.execute(order),
@@ -354,8 +417,27 @@ impl World {
                 self.backup.as_mut().unwrap().make(self.uids);
             }
             Step::ReportPromotion(_) => self.promoted = None,
+            Step::ReportDeadNodes(_) => self.dead_nodes.clear(),
             Step::Wait(_) | Step::Idle => {}
         }
+    }
+
+    fn remove(&mut self, pod: &str, uid: &str, is_forced: bool) {
+        let is_ready = self.pods.contains_key(pod) && self.is_ready(pod);
+        assert!(self.is_stopped || !is_ready, "the ready pod {pod} was deleted");
+        let is_dead = self.hosts.get(pod).is_some_and(|node| self.dead_nodes.contains(node));
+        if !is_dead {
+            self.check_copies(pod, uid);
+        }
+        if is_forced {
+            assert!(is_dead || !self.is_partitioned, "{pod} may have elected a primary");
+            let is_it = self.pods.get(pod).is_some_and(|found| found.uid.to_string() == uid);
+            let is_primary = self.primary.as_deref() == Some(pod);
+            assert!(is_dead || !is_primary, "{pod} may still accept writes");
+            self.primary.take_if(|_| is_primary && is_it);
+            self.pods.retain(|name, _| name != pod || !is_it);
+        }
+        self.end(pod, uid);
     }
 
     fn check_eviction(&self, pod: &str, uid: &str) {
@@ -387,6 +469,7 @@ impl World {
 
     pub fn switch_over(&mut self, from: &str, to: &str) {
         assert!(self.runs(to) && self.is_in_sync(to), "{to} is not in sync");
+        assert!(self.is_ready(to) && !self.disk(to).is_full, "{to} cannot serve writes");
         if self.primary.as_deref() == Some(from) {
             self.primary = Some(to.to_owned());
         }
@@ -400,7 +483,8 @@ impl World {
     pub fn pass(&mut self) {
         self.turn += 1;
         self.pods.values_mut().for_each(|pod| pod.turns += 1);
-        self.pods.retain(|_, pod| !pod.ends || pod.silent.is_some() || pod.turns < TURNS);
+        self.pods
+            .retain(|_, pod| !pod.ends || pod.silent.or(pod.hung).is_some() || pod.turns < TURNS);
         let disks: Vec<&String> = self.pods.values().map(|pod| &pod.disk).collect();
         self.disks.retain(|name, _| self.claims.contains_key(name) || disks.contains(&name));
         let running: Vec<String> = self.pods.keys().filter(|pod| self.runs(pod)).cloned().collect();
