@@ -477,7 +477,7 @@ impl Cluster {
         }
     }
 
-    /// Drops the recorded grants, whose epochs may be those of another region.
+    /// Drops the grants to the former primary. They do not apply to a node that leaves its shard, or in another region.
     pub(crate) fn forget_grants(&mut self) {
         self.transfers.grants.clear();
     }

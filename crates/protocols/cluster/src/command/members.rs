@@ -89,6 +89,7 @@ impl Cluster {
         let was_replica = !self.myself.is_primary();
         if was_replica {
             self.moves.clear();
+            self.forget_grants();
             self.myself.shard = Some(SavedConfig::new(&mut self.random).myself.id);
             self.myself.takes_replicas = false;
             self.lead(request.now);
@@ -150,6 +151,7 @@ impl Cluster {
         (self.unclaimed, self.left) = (crate::SlotSet::default(), crate::SlotSet::default());
         self.moves.clear();
         self.transfers.recorded.clear();
+        self.forget_grants();
         self.disputes.once_lossless = crate::SlotSet::default();
         self.myself.slots = crate::SlotSet::default();
         self.lead(request.now);

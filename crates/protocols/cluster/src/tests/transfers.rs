@@ -174,6 +174,22 @@ fn successor_claims_slots_granted_to_its_primary() {
     }
 }
 
+/// The node still has its copy of the keys when it becomes a primary, and deletes them afterward.
+#[test]
+fn replica_that_leaves_its_shard_claims_no_granted_slots() {
+    for command in ["replicate no one", "reset"] {
+        let mut net = Net::cluster(3, 3);
+        let task = net.begin();
+        net.grant(&task);
+        let above = net.machine(0).current_epoch;
+        net.machine(4).note_grant(task.slots.clone(), above);
+        net.ok(4, command);
+        let now = net.now;
+        net.machine(4).handle_promoted(now, &task.slots, &SlotSet::default());
+        assert!(net.machine(4).myself.slots.is_empty(), "{command}");
+    }
+}
+
 /// A primary deletes the keys of exported slots on its replicas too, but it may crash first.
 #[test]
 fn successor_deletes_keys_that_its_primary_exported() {
