@@ -199,7 +199,7 @@ impl Cluster {
             random,
             caused: Vec::new(),
             actions: VecDeque::new(),
-            unsaved: UnsavedChanges::Critical,
+            unsaved: if is_new { UnsavedChanges::Critical } else { UnsavedChanges::Recoverable },
             being_saved: UnsavedChanges::Nothing,
             next_lazy_save: now,
             save_again: None,

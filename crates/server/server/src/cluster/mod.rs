@@ -149,10 +149,11 @@ pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, StartErro
 /// Starts the bus thread of `node`, whose data is loaded.
 ///
 /// # Errors
-/// Returns an error if a database is out of range, the state cannot be saved, or a system call fails.
+/// Returns an error if a database is out of range, the state of a new node cannot be saved, or a system call fails.
 pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<Arc<Handle>> {
     let StartupResources { listeners, config_file, machine } = prepared;
-    check_databases(&node, config_file.is_new())?;
+    let is_new = config_file.is_new();
+    check_databases(&node, is_new)?;
     let history = node.role().replication().state().history().replid;
     let shared = Arc::new(Shared {
         node,
@@ -179,7 +180,12 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
     }
     subscribers::delay_after_restart(&shared);
     shared.report_keys();
-    shared.save().map_err(io::Error::other)?;
+    // A node that has a configuration file starts on a full disk too, and serves reads.
+    if let Err(error) = shared.save()
+        && is_new
+    {
+        return Err(io::Error::other(error));
+    }
     shared.apply_role(&shared.node.data().keyspace().global_lock.exclusive());
     let (of_thread, sockets) = (Arc::clone(&shared), net::watch_set::WatchSet::new()?);
     let thread = base::thread::spawn("cluster", OnPanic::ExitProcess, move || {
