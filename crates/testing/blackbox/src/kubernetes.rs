@@ -74,6 +74,8 @@ const CONCURRENT: &[Scenario] = &[
     ("crashing-sidecar", health::crashing_sidecar),
     ("corrected-sidecar", health::corrected_sidecar),
     ("orphaned", health::orphaned),
+    ("shards-lost", health::shards_lost),
+    ("cluster-deleted", health::cluster_deleted),
     ("new-image", drills::rolled),
     ("bad-image", drills::rolled_badly),
     ("setting", drills::set),

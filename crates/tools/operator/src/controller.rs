@@ -52,7 +52,7 @@ use futures_util::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::controller::{Action, Config};
-use kube::runtime::events::{Recorder, Reporter};
+use kube::runtime::events::Reporter;
 use kube::runtime::{Controller, watcher};
 use kube::{Api, Client, ResourceExt};
 use leader::Leader;
@@ -85,7 +85,7 @@ const GROUPS_AT_ONCE: u16 = 8;
 struct Operator {
     writer: KubeWriter,
     leader: Arc<Leader>,
-    recorder: Recorder,
+    recorders: events::Recorders,
     timeouts: Timeouts,
     timers: StateTimers,
     conflicts: ConflictingOperators,
@@ -107,7 +107,7 @@ impl Operator {
         Operator {
             writer: KubeWriter::new(client.clone(), Arc::clone(&leader)),
             leader,
-            recorder: Recorder::new(client, reporter),
+            recorders: events::Recorders::new(client, reporter),
             timeouts: Timeouts::default(),
             timers: StateTimers::default(),
             conflicts: ConflictingOperators::default(),

@@ -27,6 +27,7 @@ mod cluster;
 mod config_file;
 mod connector;
 mod control;
+mod copied_volume;
 mod dns;
 mod files;
 mod forwarding;

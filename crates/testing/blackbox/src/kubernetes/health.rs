@@ -215,6 +215,25 @@ pub fn primaries_lost(namespace: &Namespace) -> Outcome {
     workload.finish_within(READY_MS)
 }
 
+/// A cluster without storage or replicas loses two shards, and serves their slots again without their keys.
+pub fn shards_lost(namespace: &Namespace) -> Outcome {
+    namespace.group("shop", &format!("shards: 3, servers: 1, {OPEN}"))?;
+    await_ready(namespace, SHOP)?;
+    namespace.kubectl(&["delete", "pods", "shop-1-0", "shop-2-0", "--wait=false"])?;
+    namespace.condition(SHOP, "Ready", "False")?;
+    namespace.condition(SHOP, "Ready", "True")?;
+    Workload::start(namespace, "shop", Login::default())?.finish()
+}
+
+/// All pods of a cluster get new addresses at once.
+pub fn cluster_deleted(namespace: &Namespace) -> Outcome {
+    let workload = create(namespace, &format!("shards: 3, servers: 1, {STORAGE}"))?;
+    namespace.kubectl(&["delete", "pods", "--all", "--wait=false"])?;
+    namespace.condition(SHOP, "Ready", "False")?;
+    namespace.condition(SHOP, "Ready", "True")?;
+    workload.finish_within(6 * FAILOVER_MS)
+}
+
 /// The resource is deleted without its objects, and applied again.
 pub fn orphaned(namespace: &Namespace) -> Outcome {
     let workload = create(namespace, STORAGE)?;

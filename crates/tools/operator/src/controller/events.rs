@@ -6,12 +6,16 @@ use crate::kinds::{self, KINDS, Kind};
 use crate::plan::Step;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::DynamicObject;
-use kube::runtime::events::{Event, EventType};
-use kube::{Api, Resource, ResourceExt};
+use kube::runtime::events::{Event, EventType, Recorder, Reporter};
+use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::{Value, json};
+use std::collections::HashMap;
+use tokio::sync::Mutex;
 
 /// The maximum size of an event message. The API server rejects longer ones.
 const NOTE_BYTES_MAX: usize = 1000;
+/// The number of messages above which repeated events are no longer recognized.
+const RECORDERS_MAX: usize = 1000;
 /// Conditions whose messages are also published as events: the condition type, its reason, the event's reason, and
 /// whether the event is a warning.
 const EVENT_CONDITIONS: [(&str, &str, &str, bool); 12] = [
@@ -28,6 +32,28 @@ const EVENT_CONDITIONS: [(&str, &str, &str, bool); 12] = [
     ("Restored", "Failed", "RestoreFailed", true),
     ("Restored", "Restored", "Restored", false),
 ];
+
+/// One recorder for each message. A recorder would count an event with another message as a repetition, and drop its text.
+pub(super) struct Recorders {
+    client: Client,
+    reporter: Reporter,
+    by_note: Mutex<HashMap<String, Recorder>>,
+}
+
+impl Recorders {
+    pub(super) fn new(client: Client, reporter: Reporter) -> Recorders {
+        Recorders { client, reporter, by_note: Mutex::default() }
+    }
+
+    async fn of(&self, note: &str) -> Recorder {
+        let mut by_note = self.by_note.lock().await;
+        if by_note.len() >= RECORDERS_MAX {
+            by_note.clear();
+        }
+        let new = || Recorder::new(self.client.clone(), self.reporter.clone());
+        by_note.entry(note.to_owned()).or_insert_with(new).clone()
+    }
+}
 
 impl Operator {
     /// Writes the status, if it has changed.
@@ -155,8 +181,9 @@ impl Operator {
             return;
         }
         let about = step.about().map(|(kind, name)| (kind, name.to_owned()));
-        let is_warning = reason == "RolloutStalled";
-        let notice = Notice { about, is_warning, ..Notice::new(reason, step.to_string()) };
+        let note = step.to_string();
+        let is_warning = reason == "RolloutStalled" || note.starts_with("cannot ");
+        let notice = Notice { about, is_warning, ..Notice::new(reason, note) };
         self.publish(kind, object, notice).await;
     }
 
@@ -186,7 +213,7 @@ impl Operator {
     async fn publish(&self, kind: &Kind, object: &DynamicObject, notice: Notice) {
         let Notice { reason, mut note, about, is_warning } = notice;
         note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX));
-        // A related object prevents events about different objects from being aggregated.
+        let recorder = self.recorders.of(&note).await;
         let secondary = about.map(|(kind, name)| ObjectReference {
             kind: Some(kind.to_owned()),
             namespace: object.namespace(),
@@ -200,9 +227,7 @@ impl Operator {
             action: reason.to_owned(),
             secondary,
         };
-        if let Err(error) =
-            self.recorder.publish(&event, &object.object_ref(&kind.resource())).await
-        {
+        if let Err(error) = recorder.publish(&event, &object.object_ref(&kind.resource())).await {
             tracing::warn!("cannot publish an event: {error}");
         }
     }

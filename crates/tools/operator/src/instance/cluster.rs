@@ -51,20 +51,22 @@ pub(super) fn run(agent: &Agent) {
 
 /// A node that is unreachable at its last known address.
 #[derive(Debug, PartialEq, Eq)]
-struct UnreachableNode<'a> {
-    name: &'a str,
+pub(super) struct UnreachableNode<'a> {
+    pub(super) name: &'a str,
     ip: Option<IpAddr>,
 }
 
-/// Returns the disconnected nodes that have announced a host name. `text` is the reply to `CLUSTER NODES`:
+/// Returns the disconnected or failing nodes that have announced a host name. `text` is the reply to `CLUSTER NODES`:
 /// `ID HOST:PORT@BUS,NAME FLAGS PRIMARY PING PONG EPOCH LINK SLOTS...`
-fn lost(text: &str) -> Vec<UnreachableNode<'_>> {
+pub(super) fn lost(text: &str) -> Vec<UnreachableNode<'_>> {
     let lines = text.lines().filter_map(|line| {
         let mut words = line.split(' ').skip(1);
         let (address, name) = words.next()?.split_once(',')?;
         // Auxiliary fields may follow the host name.
         let name = name.split(',').next().filter(|name| !name.is_empty())?;
-        let is_linked = words.nth(5)? == "connected";
+        // A link counts as connected while its connection is still being attempted.
+        let is_failing = words.next()?.split(',').any(|flag| flag == "fail" || flag == "fail?");
+        let is_linked = words.nth(4)? == "connected" && !is_failing;
         let ip = address.rsplit_once(':').and_then(|(ip, _)| ip.parse().ok());
         (!is_linked).then_some(UnreachableNode { name, ip })
     });
@@ -84,11 +86,14 @@ mod tests {
             824f 10.0.0.3:6379@16379 master - 1426238316232 0 3 disconnected\n\
             967a 10.0.0.4:6379@16379, slave e7d1 0 0 3 disconnected\n\
             5f3a 2001:db8::5:6379@16379,db-4.db slave e7d1 0 0 3 disconnected\n\
+            11aa 10.0.0.6:6379@16379,db-5.db master,fail? - 0 0 4 connected\n\
+            22bb 10.0.0.7:6379@16379,db-6.db slave,nofailover e7d1 0 0 3 connected\n\
             junk\n";
         let ip = |ip: &str| Some(ip.parse().unwrap());
         let expected = [
             UnreachableNode { name: "db-1.db", ip: ip("10.0.0.2") },
             UnreachableNode { name: "db-4.db", ip: ip("2001:db8::5") },
+            UnreachableNode { name: "db-5.db", ip: ip("10.0.0.6") },
         ];
         assert_eq!(lost(text), expected);
     }

@@ -14,7 +14,7 @@ use super::retired::RetiredPasswords;
 use super::settings::ValidSettings;
 use super::shared::ServerStart;
 use super::shutdown::Shutdown;
-use super::{log, peers, upstream, users};
+use super::{copied_volume, log, peers, upstream, users};
 use crate::facts::Peer;
 use base::{HostPort, Millis};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
@@ -216,6 +216,8 @@ impl Supervisor<'_> {
         })?;
         let host = peer.host.clone();
         let is_empty = previous_run::is_empty(&data);
+        copied_volume::check_namespace(&host, options.namespace.as_deref())?;
+        copied_volume::detach(paths, &host)?;
         previous_run::update_host_names(paths, &mounted.facts)?;
         let left = PreviousRun::read(paths, &mounted.facts.name);
         let passwords = initial_passwords(self.agent, &mounted, left.as_ref());

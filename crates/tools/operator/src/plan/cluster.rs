@@ -112,6 +112,7 @@ pub(super) fn arrange(cx: &PlanContext<'_>) -> Option<Step> {
         Cluster::begin,
         Cluster::take_over,
         Cluster::meet,
+        Cluster::forget_erased,
         Cluster::agree,
         Cluster::remember,
         Cluster::forget,
@@ -260,6 +261,12 @@ impl<'a> Cluster<'a> {
         Some(Step::SaveState(memory))
     }
 
+    /// Forgets the nodes whose data was lost with their pods. Their successors never learn their slots, so the nodes cannot
+    /// agree before that.
+    fn forget_erased(&self) -> Option<Step> {
+        self.forget().filter(|_| !self.cx.keeps_data())
+    }
+
     /// Forgets nodes that no longer exist. A node whose volume was lost returns with a new ID, and a removed pod never
     /// returns. The old IDs remain in every node's table until all nodes receive `CLUSTER FORGET`.
     fn forget(&self) -> Option<Step> {
@@ -268,7 +275,10 @@ impl<'a> Cluster<'a> {
             return None;
         }
         let is_gone = |known: &Known| {
-            let has_failed = known.has_flag("fail") || known.has_flag("noaddr");
+            // No majority may be left to confirm the failure of an erased primary.
+            let is_erased =
+                known.has_flag("fail?") && !known.slots.is_empty() && !self.cx.keeps_data();
+            let has_failed = known.has_flag("fail") || known.has_flag("noaddr") || is_erased;
             has_failed && !self.nodes.iter().any(|node| node.view.me.id == known.id)
         };
         let follows =

@@ -8,6 +8,7 @@ use super::pods::remove;
 use super::{DesiredState, ObservedState, PlanContext, Pod, Step};
 use crate::annotations::{DEAD_NODES, UNREACHABLE_NODES};
 use crate::group::UnreachableNodes;
+use std::collections::BTreeSet;
 
 fn responds(pod: &Pod) -> bool {
     pod.report.is_some() || pod.view.is_some()
@@ -32,9 +33,12 @@ pub(super) fn remove_dead(cx: &PlanContext<'_>) -> Option<Step> {
     if let Some((name, pod)) = pods.iter().find(|(_, pod)| is_dead(pod)) {
         return Some(remove(name, pod, "its node is dead", true));
     }
-    let names = declared.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    (!declared.is_empty())
-        .then(|| Step::ReportDeadNodes(format!("the group has no pod on {names}")))
+    // The list of the remaining nodes reveals a mistyped name.
+    let used: BTreeSet<String> = pods.values().filter_map(|pod| pod.node.clone()).collect();
+    let list = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.clone()).join(", ");
+    let text =
+        format!("the group has no pod on {}; its nodes are: {}", list(declared), list(&used));
+    (!declared.is_empty()).then_some(Step::ReportDeadNodes(text))
 }
 
 /// Returns whether most sentinels of the group are on unreachable nodes, so that they may have elected a primary.
