@@ -35,7 +35,7 @@ impl Namespace {
         kubectl(&["label", "namespace", name, "pod-security.kubernetes.io/enforce=restricted"])?;
         let namespace = Namespace { name: name.to_owned(), gap_factor };
         // A node may still be recovering from the previous scenario, and would get no pods.
-        let taints = "{.items[*].spec.taints[*].key}";
+        let taints = "{.items[?(@.metadata.name!='client')].spec.taints[*].key}";
         namespace.until("healthy nodes", READY_MS, "nodes", taints, str::is_empty)?;
         namespace.until(
             "the default service account",
