@@ -13,6 +13,7 @@ use super::{drills, operator};
 use base::clock;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::wait;
+use harness::wire::ValueExt;
 use rustix::process::Signal;
 use std::thread;
 use std::time::Duration;
@@ -164,7 +165,8 @@ pub fn saturated(namespace: &Namespace) -> Outcome {
     let script = "sleep 9999; for n in 1 2 3 4 5 6 7 8; do yes >/dev/null & done; wait";
     let workload = create(namespace, &format!("{STORAGE}, {}", sidecar(script, "")))?;
     let id = || {
-        let info = Login::default().query(&namespace.host("shop"), &["INFO", "replication"])?;
+        let mut client = Login::default().enter(&namespace.host("shop"), 6379)?;
+        let info = client.call(&["INFO", "replication"])?.text();
         let line = info.lines().find(|line| line.starts_with("master_replid:"));
         line.map(str::to_owned).ok_or_else(|| Failure::new("INFO has no replication ID"))
     };
