@@ -91,7 +91,8 @@ pub fn read(
             1 => visit(Step::Delete)?,
             2 => visit(Step::SetRecord(&Name::take(input)?, take_optional(input)?))?,
             3 => {
-                let (index, count) = (number(input)?, number(input)?);
+                let index = number(input)?;
+                let count = number(input)?;
                 let positions: Result<Vec<_>, _> =
                     (0..number(input)?).map(|_| Vec::take(input)).collect();
                 visit(Step::Splice(index, count, &positions?))?;

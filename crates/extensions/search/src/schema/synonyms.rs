@@ -17,7 +17,8 @@ pub(crate) struct Synonyms {
 
 impl Synonyms {
     pub(crate) fn add(&mut self, word: &[u8], group: &[u8]) {
-        let (word, group) = (intern(&self.by_word, word), intern(&self.by_group, group));
+        let word = intern(&self.by_word, word);
+        let group = intern(&self.by_group, group);
         self.by_word.entry(Arc::clone(&word)).or_default().insert(Arc::clone(&group));
         self.by_group.entry(group).or_default().insert(word);
     }

@@ -16,12 +16,13 @@ use harness::wait;
 use harness::wire::ValueExt;
 use rustix::process::Signal;
 use std::thread;
-use std::time::Duration;
 
 const PRIMARY: &str = "redoubt.io/role=primary";
 const READY: &str = "{.status.conditions[?(@.type=='Ready')].status}";
 /// Longer than the operator waits for a pod that cannot start.
-const STUCK: Duration = Duration::from_secs(70);
+const STUCK_MS: u64 = 70_000;
+/// How long the CPUs are saturated.
+const SATURATION_MS: u64 = 60_000;
 /// The security context that the namespace requires.
 const CONFINED: &str =
     "securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
@@ -68,6 +69,23 @@ pub fn node_of(namespace: &Namespace, pod: &str) -> String {
 fn await_successor(namespace: &Namespace, old: &str) -> Outcome {
     let successor = || namespace.pod(PRIMARY).ok().filter(|pod| pod != old);
     wait::until("another primary", READY_MS, successor).map(drop)
+}
+
+fn replication_id(namespace: &Namespace, pod: &str) -> Outcome<String> {
+    let address = namespace.field(&format!("pod/{pod}"), "{.status.podIP}");
+    let info = Login::default().enter(&address, 6379)?.call(&["INFO", "replication"])?.text();
+    let id = client::info::field(&info, "master_replid").map(str::to_owned);
+    id.ok_or_else(|| Failure::new("INFO has no replication ID"))
+}
+
+/// Checks for `duration_ms` that `pod` retains the replication ID `id`, which a failover or a restart would change.
+fn expect_no_failover(namespace: &Namespace, pod: &str, id: &str, duration_ms: u64) -> Outcome {
+    let start = clock::monotonic();
+    while clock::monotonic().since(start).0 < duration_ms {
+        // Each query of Kubernetes pauses first.
+        ensure(replication_id(namespace, pod)? == id, || "the group has failed over".to_owned())?;
+    }
+    Ok(())
 }
 
 /// Returns the field that adds a sidecar with a shell script and further variables.
@@ -139,7 +157,8 @@ pub fn corrected_sidecar(namespace: &Namespace) -> Outcome {
                 namespace.field(&format!("pod/{pod}"), path).contains("ConfigError").then_some(())
             })?;
         }
-        wait::pause(STUCK);
+        let primary = namespace.pod(PRIMARY)?;
+        expect_no_failover(namespace, &primary, &replication_id(namespace, &primary)?, STUCK_MS)?;
         namespace.group("shop", &format!("{}, {OPEN}", fields("new")))?;
         await_ready(namespace, SHOP)
     })?;
@@ -164,18 +183,12 @@ pub fn node_lost(namespace: &Namespace) -> Outcome {
 pub fn saturated(namespace: &Namespace) -> Outcome {
     let script = "sleep 9999; for n in 1 2 3 4 5 6 7 8; do yes >/dev/null & done; wait";
     let workload = create(namespace, &format!("{STORAGE}, {}", sidecar(script, "")))?;
-    let id = || {
-        let mut client = Login::default().enter(&namespace.host("shop"), 6379)?;
-        let info = client.call(&["INFO", "replication"])?.text();
-        let line = info.lines().find(|line| line.starts_with("master_replid:"));
-        line.map(str::to_owned).ok_or_else(|| Failure::new("INFO has no replication ID"))
-    };
-    let before = id()?;
+    let primary = namespace.pod(PRIMARY)?;
+    let before = replication_id(namespace, &primary)?;
     for pod in ["shop-0", "shop-1", "shop-2"] {
         signal_pod(&namespace.name, pod, "sleep", Signal::KILL)?;
     }
-    wait::pause(Duration::from_mins(1));
-    ensure(id()? == before, || "the group has failed over".to_owned())?;
+    expect_no_failover(namespace, &primary, &before, SATURATION_MS)?;
     workload.finish()
 }
 

@@ -36,7 +36,8 @@ impl Obstacles {
     ) -> Result<Obstacles, ClientError> {
         let server = server.map(|client| visit::server_status(client, at)).transpose()?;
         let sentinel = sentinel.map(|client| visit::sentinel_status(client, at)).transpose()?;
-        let (servers, sentinels) = (Vec::from_iter(server), Vec::from_iter(sentinel));
+        let servers = Vec::from_iter(server);
+        let sentinels = Vec::from_iter(sentinel);
         Ok(Obstacles::of(&Topology { servers, sentinels, ..Topology::default() }))
     }
 

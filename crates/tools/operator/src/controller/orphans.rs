@@ -38,7 +38,8 @@ impl Operator {
             return Ok(());
         }
         // The cache may not show yet that the resource is being deleted. Kubernetes would delete what it adopts.
-        let (owner, client) = (&group.owner, self.writer.client.clone());
+        let owner = &group.owner;
+        let client = self.writer.client.clone();
         let api: Api<DynamicObject> =
             Api::namespaced_with(client, &owner.namespace, &kind.resource());
         let exists = api.get_opt(&owner.name).await?.is_some_and(|object| {

@@ -163,7 +163,8 @@ mod tests {
             ([(DOMAIN.into(), "cluster.local".into())].into(), (UnreachableNodes::Inherited, None)),
         ] {
             let map = ConfigMap { data: Some(data), ..ConfigMap::default() };
-            let (memory, history) = (PlannerState::default(), History::default());
+            let memory = PlannerState::default();
+            let history = History::default();
             let found = StoredState { memory, history, map }.environment(&current);
             assert_eq!((found.unreachable_nodes, found.down_after_ms), expected);
         }
@@ -179,7 +180,8 @@ mod tests {
             [(&other, None, 77), (&earlier, None, 15_000), (&current, Some("5000"), 5_000)]
         {
             let map = ConfigMap { data: Some(defaults(creator)), ..ConfigMap::default() };
-            let (memory, history) = (PlannerState::default(), History::default());
+            let memory = PlannerState::default();
+            let history = History::default();
             let group = Group {
                 environment: StoredState { memory, history, map }.environment(&current),
                 shape: Shape::Sharded { shards: 3, replicas: 1, forwards: false },

@@ -151,7 +151,8 @@ impl KubeWriter {
         let metadata = json!({
             "resourceVersion": object.resource_version, "ownerReferences": [owner.reference()],
         });
-        let (name, how) = (object.name.clone().unwrap_or_default(), PatchParams::default());
+        let name = object.name.clone().unwrap_or_default();
+        let how = PatchParams::default();
         let change = Patch::Merge(json!({ "metadata": metadata }));
         self.change(api.patch_metadata(&name, &how, &change)).await.map(drop)
     }

@@ -126,7 +126,8 @@ fn publish_role(
     held: &mut Option<LeaseState>,
     is_new: bool,
 ) -> Result<(), String> {
-    let (facts, pod) = (agent.shared.facts(), agent.options.pod.as_str());
+    let facts = agent.shared.facts();
+    let pod = agent.options.pod.as_str();
     if !role_update.leads {
         *held = None;
         return kubernetes.label(pod, [(pod, &in_service(&facts.replica_labels, true))]);
@@ -201,7 +202,8 @@ fn is_isolated(agent: &Agent, observed: &Observation) -> bool {
 
 /// Lets the server accept writes for as long as a failover is ruled out. If that fails, it pauses them until the next renewal.
 fn extend_server_lease(agent: &Agent, kubernetes: &Kubernetes, started: &ServerStart) {
-    let (facts, pod) = (&*agent.shared.facts(), agent.options.pod.as_str());
+    let facts = &*agent.shared.facts();
+    let pod = agent.options.pod.as_str();
     let observed = agent.shared.observed();
     let extend = |end: Millis| send_to_server(agent, started, &["EXTENDLEASE", &end.0.to_string()]);
     let end = isolation::lease_end(kubernetes, facts, pod, &observed, lease_duration(agent));

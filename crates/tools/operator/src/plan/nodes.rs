@@ -21,7 +21,8 @@ fn is_lost(pod: &Pod) -> bool {
 /// Force-deletes the pods of nodes that are declared dead or have the out-of-service taint. A declaration always gets a
 /// result, so it cannot apply to a later partition.
 pub(super) fn remove_dead(cx: &PlanContext<'_>) -> Option<Step> {
-    let (pods, declared) = (&cx.observed.pods, &cx.observed.dead_nodes);
+    let pods = &cx.observed.pods;
+    let declared = &cx.observed.dead_nodes;
     let declared_node = |pod: &Pod| declared.get(pod.node.as_ref()?);
     let mut running = pods.iter().filter(|(_, pod)| responds(pod));
     if let Some((name, node)) = running.find_map(|(name, pod)| Some((name, declared_node(pod)?))) {

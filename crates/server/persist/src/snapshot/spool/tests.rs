@@ -88,7 +88,8 @@ fn excess_chunks_are_spilled_and_read_back() {
 
 #[test]
 fn writers_wait_for_the_spill_file_near_the_limit_of_the_process() {
-    let (spool, disk) = (spool(), MemoryDisk::default());
+    let spool = spool();
+    let disk = MemoryDisk::default();
     spool.queues.set_room_bytes(Some(PIECE_BYTES));
     // No chunk is full.
     for db in 0..6 {

@@ -53,7 +53,8 @@ fn a_stuck_server_with_the_last_copy_is_deleted_only_with_consent() {
     let mut world = World::without_storage(GROUP);
     world.version += 1;
     // No server runs, but their pods have data files.
-    let (desired, mut observed) = (world.desired(), world.observed());
+    let desired = world.desired();
+    let mut observed = world.observed();
     for pod in observed.pods.values_mut() {
         (pod.stage, pod.report) = (Stage::Stuck("CrashLoopBackOff".into()), None);
     }
