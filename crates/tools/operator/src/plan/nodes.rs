@@ -5,7 +5,7 @@
 
 use super::condition::{Condition, condition_if};
 use super::pods::remove;
-use super::{DesiredState, ObservedState, PlanContext, Pod, Step};
+use super::{DesiredState, ObservedState, PlanContext, Pod, Stage, Step};
 use crate::annotations::{DEAD_NODES, UNREACHABLE_NODES};
 use crate::group::UnreachableNodes;
 use std::collections::BTreeSet;
@@ -49,11 +49,15 @@ pub(super) fn remove_dead(cx: &PlanContext<'_>) -> Option<Step> {
 pub fn may_be_split(desired: &DesiredState, observed: &ObservedState) -> bool {
     let roster = &observed.memory.roster;
     let pods = roster.iter().filter_map(|member| observed.pods.get(&member.name));
+    // Kubernetes takes most of a minute to report a node. Until then, its pods are ready but do not respond.
+    let reaches_any = pods.clone().any(responds);
+    let is_cut_off =
+        |pod: &&Pod| is_lost(pod) || reaches_any && pod.stage == Stage::Ready && !responds(pod);
     desired.shards.is_none()
         && !desired.is_lossless
         && desired.policies.unreachable_nodes == UnreachableNodes::Wait
         && roster.len() >= 3
-        && 2 * pods.filter(|pod| is_lost(pod)).count() > roster.len()
+        && 2 * pods.filter(is_cut_off).count() > roster.len()
 }
 
 /// Changes nothing while the group [may be split](may_be_split).

@@ -129,6 +129,20 @@ fn a_partitioned_group_is_not_scaled() {
 }
 
 #[test]
+fn a_partitioned_group_is_not_scaled_before_kubernetes_reports_its_nodes() {
+    let mut world = World::healthy(GROUP);
+    world.partition();
+    world.shape = Shape::Replicated { servers: 5, witnesses: 0 };
+    let mut observed = world.observed();
+    for pod in observed.pods.values_mut() {
+        pod.stage = Stage::Ready;
+        pod.node_silent = None;
+    }
+    let step = next(&world.desired(), &observed, &Timeouts::default());
+    assert!(matches!(&step, Step::Wait(text) if text.contains("may have elected")), "{step}");
+}
+
+#[test]
 fn the_out_of_service_taint_frees_a_pod_at_once() {
     let mut world = World::healthy(GROUP);
     world.pods.get_mut("db-1").unwrap().silent = Some(world.turn);
