@@ -65,6 +65,7 @@ pub static EXTENSION: Extension = Extension {
     name: "search",
     version: 80_800,
     commands: commands::ALL,
+    has_uppercase_names: true,
     types: &[suggestions::TYPE],
     settings: settings::ROWS,
     aux_types: &[snapshot::INDEXES_TYPE, snapshot::DICTIONARIES_TYPE],

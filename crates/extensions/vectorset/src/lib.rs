@@ -23,6 +23,7 @@ pub static EXTENSION: Extension = Extension {
     name: "vectorset",
     version: 1,
     commands: commands::ALL,
+    has_uppercase_names: true,
     types: &[encoding::TYPE],
     settings: &[Row::flag(SINGLE_THREADED, false)
         .describe("Makes VSIM and VADD with CAS hold their shard lock while they search.")],

@@ -77,7 +77,7 @@ impl Selector {
                 [b'~', pattern @ ..] => self.add_keys(pattern, Access::ALL),
                 [b'%', rest @ ..] => {
                     let tilde = rest.iter().position(|byte| *byte == b'~');
-                    let (flags, pattern) = rest.split_at(tilde.ok_or(RuleError::Syntax)?);
+                    let (flags, pattern) = rest.split_at(tilde.unwrap_or(rest.len()));
                     self.add_keys(pattern.get(1..).unwrap_or_default(), access(flags)?)
                 }
                 [b'&', pattern @ ..] => self.add_channels(pattern),

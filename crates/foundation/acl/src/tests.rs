@@ -225,7 +225,7 @@ fn invalid_rules_are_reported_and_have_no_effect() {
         (&["+debug|"], "Error in ACL SETUSER modifier '+debug|': Syntax error"),
         (&["%~"], "Error in ACL SETUSER modifier '%~': Syntax error"),
         (&["%RR~x"], "Error in ACL SETUSER modifier '%RR~x': Syntax error"),
-        (&["%R"], "Error in ACL SETUSER modifier '%R': Syntax error"),
+        (&["%"], "Error in ACL SETUSER modifier '%': Syntax error"),
         (&["~a b"], "Error in ACL SETUSER modifier '~a b': Syntax error"),
         (&["foo"], "Error in ACL SETUSER modifier 'foo': Syntax error"),
         (&["(foo", ")"], "Error in ACL SETUSER modifier '(foo )': Syntax error"),

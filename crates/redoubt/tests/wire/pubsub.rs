@@ -112,3 +112,30 @@ fn a_message_follows_the_earlier_notifications_of_its_transaction_or_script() {
         assert_eq!(message.as_array().unwrap()[2].as_text().as_deref(), Some(expected));
     }
 }
+
+/// The expected messages are those of Redis 8.8.
+#[test]
+fn notifications_name_the_fields_of_hashes_and_the_changes_of_types() {
+    let server = Server::start(&["--notify-keyspace-events", "hSTIV"]);
+    let mut subscriber = server.connect();
+    let mut client = server.connect();
+    subscriber.call(&["psubscribe", "*"]);
+    client.call(&["hset", "key", "a", "1", "bc", "2"]);
+    client.set("notify-keyspace-events", "Enoc");
+    client.call(&["set", "key", "v"]);
+    client.call(&["rename", "key", "other"]);
+    for expected in [
+        ["__subkeyspace@0__:key", "hset|1:a,2:bc"],
+        ["__subkeyevent@0__:hset", "3:key|1:a,2:bc"],
+        ["__subkeyspaceitem@0__:key\na", "hset"],
+        ["__subkeyspaceitem@0__:key\nbc", "hset"],
+        ["__subkeyspaceevent@0__:hset|key", "1:a,2:bc"],
+        ["__keyevent@0__:overwritten", "key"],
+        ["__keyevent@0__:type_changed", "key"],
+        ["__keyevent@0__:new", "other"],
+    ] {
+        let message = subscriber.reply();
+        let parts: Vec<_> = message.as_array().unwrap()[2..].iter().map(text).collect();
+        assert_eq!(parts, expected);
+    }
+}

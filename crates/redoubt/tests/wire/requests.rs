@@ -46,7 +46,7 @@ fn state_changes_in_the_middle_of_a_pipeline() {
     let mut client = server.connect();
     client.send(b"GET\r\nNONE\r\n");
     client.expect(b"-ERR wrong number of arguments for 'get' command\r\n");
-    client.expect(b"-ERR unknown command 'NONE', with args beginning with: \r\n");
+    client.expect(b"-ERR unknown command 'NONE'\r\n");
     client.send(
         b"GET a\r\nAUTH wrong\r\nGET a\r\nAUTH secret\r\nSET a 1\r\nSELECT 1\r\nGET a\r\nSELECT 0\r\n\
           HELLO 3\r\nGET none\r\nGET a\r\nRESET\r\nGET a\r\n",

@@ -178,3 +178,27 @@ fn a_script_that_polls_time_finishes() {
     client.expect(b"+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
     assert_eq!(client.call(&["get", "n"]), Value::Bulk(b"3".to_vec()));
 }
+
+#[test]
+fn all_calls_of_a_function_see_one_copy_of_the_variables_of_its_library() {
+    let library = "#!lua name=state
+        local count, seen = 0, {}
+        redis.register_function('count', function(_, args)
+            count = count + 1
+            for _ = 1, tonumber(args[1]) do end
+            return count
+        end)
+        redis.register_function('remember', function() table.insert(seen, count) return #seen end)
+        redis.register_function('peek', function() return count + #seen end)";
+    let server = Server::start(&["--io-threads-always-active", "yes"]);
+    let mut clients = [server.connect(), server.connect()];
+    clients[0].call(&["function", "load", library]);
+    assert_eq!(clients[1].call(&["fcall", "peek", "0"]), Value::Integer(0));
+    // A million iterations take longer than a script may stay on an event loop.
+    for (call, iterations) in (1..).zip(["0", "1000000", "0", "0", "1000000", "0"]) {
+        clients.swap(0, 1);
+        assert_eq!(clients[0].call(&["fcall", "count", "0", iterations]), Value::Integer(call));
+        assert_eq!(clients[1].call(&["fcall", "remember", "0"]), Value::Integer(call));
+        assert_eq!(clients[0].call(&["fcall", "peek", "0"]), Value::Integer(2 * call));
+    }
+}

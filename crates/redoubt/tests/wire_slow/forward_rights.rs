@@ -65,9 +65,9 @@ fn the_rules_of_both_nodes_apply() {
             &[
                 ("rpush app:list x", "Integer"),
                 ("eval return(redis.call('del',KEYS[1])) 1 app:list", "Integer(1)"),
-                (READ_SECRET, "can't access"),
-                ("fcall f 0", "can't access"),
-                ("eval return(redis.call('flushall')) 0", "can't run"),
+                (READ_SECRET, "No permissions to access"),
+                ("fcall f 0", "No permissions to access"),
+                ("eval return(redis.call('flushall')) 0", "no permissions to run"),
                 ("sort app:list by nosort get secret:*", "insufficient ACL permissions"),
             ],
         );
@@ -82,7 +82,7 @@ fn the_rules_of_both_nodes_apply() {
     check(&mut replica.connect(), &[("acl setuser app ~secret:*", "OK")]);
     check(&mut app, &[(READ_SECRET, "98000")]);
     check(&mut replica.connect(), &[("acl setuser app resetkeys ~app:*", "OK")]);
-    check(&mut app, &[(READ_SECRET, "can't access")]);
+    check(&mut app, &[(READ_SECRET, "No permissions to access")]);
 }
 
 #[test]
@@ -91,7 +91,10 @@ fn rules_pass_through_a_chain_of_replicas() {
     let middle = forwarding_replica_of(&primary);
     let last = forwarding_replica_of(&middle);
     check(&mut last.connect(), &[(APP, "OK")]);
-    check(&mut login(&last, "app"), &[("incr app:n", "Integer(1)"), (READ_SECRET, "can't access")]);
+    check(
+        &mut login(&last, "app"),
+        &[("incr app:n", "Integer(1)"), (READ_SECRET, "No permissions to access")],
+    );
     check(&mut primary.connect(), &[("get app:n", "1")]);
 }
 
@@ -108,7 +111,7 @@ fn a_primary_without_restrictions_receives_only_fully_checked_requests() {
         &mut login(&replica, "app"),
         &[
             ("eval return(redis.call('get',KEYS[1])) 1 app:n", "1"),
-            (READ_SECRET, "can't access"),
+            (READ_SECRET, "No permissions to access"),
             (write, READONLY),
             ("sort app:list by nosort get secret:*", READONLY),
             ("sort app:list store app:sorted", "Integer(0)"),
@@ -222,7 +225,7 @@ fn masteruser_needs_only_the_documented_permissions() {
     set_masteruser(&nodes, &["Forwarding for other users"]);
     check(
         &mut login(&nodes[1].server, "app"),
-        &[steps[0], steps[1], (READ_SECRET, "can't access")],
+        &[steps[0], steps[1], (READ_SECRET, "No permissions to access")],
     );
 
     // The target has a replica, so the source also sends INFO and WAIT.

@@ -129,7 +129,7 @@ fn a_forwarded_script_has_the_permissions_of_the_roles_on_the_first_node() {
         &mut login(&replica, "app"),
         &[
             ("eval return(redis.call('incr','app:n')) 0", "Integer(1)"),
-            ("eval return(redis.call('incr','secret')) 0", "can't access"),
+            ("eval return(redis.call('incr','secret')) 0", "No permissions to access"),
         ],
     );
 }

@@ -189,7 +189,7 @@ impl Case {
 fn classify(reply: Value) -> Outcome {
     let text = reply.as_error().unwrap_or_default().into_owned();
     let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
-    if has(&["NOPERM", "The user executing the script", "insufficient ACL permissions"]) {
+    if has(&["NOPERM", "ACL failure in script", "insufficient ACL permissions"]) {
         Outcome::Denied
     } else if has(&["not allowed from script", "inside a transaction", "MOVED ", "READONLY "]) {
         Outcome::Unavailable

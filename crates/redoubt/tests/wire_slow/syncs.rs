@@ -1,6 +1,6 @@
 //! Snapshots requested by clients, as `redis-cli --rdb` and `--functions-rdb` do.
 
-use crate::support::server::{Server, request};
+use crate::support::server::{Server, ask, request};
 use std::io::Read;
 
 /// Returns the `SYNC` payload, up to its EOF mark, for these values of `rdb-filter-only`.
@@ -43,4 +43,26 @@ fn a_filtered_snapshot_contains_no_keys() {
         let found = snapshot.windows(8).any(|bytes| bytes == b"customer");
         assert_eq!(found, has_keys, "{filters:?}");
     }
+}
+
+#[test]
+fn a_conflict_with_a_local_key_of_a_writable_replica_causes_no_full_sync() {
+    let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let port = primary.port.to_string();
+    let replica = Server::start(&["--replicaof", "127.0.0.1", &port, "--replica-read-only", "no"]);
+    let mut writer = primary.connect();
+    let mut local = replica.connect();
+    ask(&mut writer, "set marker first");
+    base::poll::until(|| ask(&mut local, "get marker") == "first");
+    assert_eq!(ask(&mut local, "mset counter text own value queue text"), "OK");
+    // The last command fails on a key that no client of the replica has written.
+    for line in ["incr counter", "rpush queue a b", "lmove queue list left left", "lset list 0 c"] {
+        ask(&mut writer, line);
+    }
+    ask(&mut writer, "set marker second");
+    base::poll::until(|| ask(&mut local, "get marker") == "second");
+    assert_eq!(ask(&mut local, "get counter"), "text");
+    assert_eq!(ask(&mut local, "get own"), "value");
+    assert_eq!(primary.info("sync_full"), 1);
+    replica.wait_for_log("Skipped incr from the primary");
 }

@@ -50,6 +50,13 @@ const ROW: CommandSpec = CommandSpec {
     ..CommandSpec::EMPTY
 };
 
+/// Consumes the next argument as a slot.
+pub(crate) fn slot(args: &mut Args<'_>) -> Result<u16, CommandError> {
+    let slot = args.integer().ok().and_then(|slot| u16::try_from(slot).ok());
+    slot.filter(|&slot| slot < keyspace::SLOT_COUNT)
+        .ok_or_else(|| CommandError::text("ERR Invalid or out of range slot"))
+}
+
 /// Returns an error if cluster mode is disabled.
 fn require_cluster_mode(cx: &Context<'_>) -> CommandResult {
     if cx.node.data().slots().is_on() {
@@ -214,6 +221,7 @@ pub const CLUSTER: Command = Command {
         &delegated(CommandSpec {
             since: "7.2.0",
             reply: ID,
+            tips: VARIES,
             ..row("myshardid", "Returns the ID of this node's shard.", QUERY_FLAGS, &[])
         }),
         &delegated_with_reply(

@@ -17,6 +17,14 @@ impl Server {
     pub(crate) fn new() -> Server {
         Server(TestNode::new(&crate::all(), &[]))
     }
+
+    /// Sets `key` to a string whose time has passed, but that has yet to be deleted.
+    pub(crate) fn set_expired(&mut self, key: &str, value: &str) {
+        // Import mode stores what a SET with a time in the past would otherwise delete.
+        self.check("config set import-mode yes", "+OK\r\n");
+        self.check(&format!("set {key} {value} pxat 1"), "+OK\r\n");
+        self.check("config set import-mode no", "+OK\r\n");
+    }
 }
 
 impl Deref for Server {

@@ -1,7 +1,7 @@
-//! Tests of all command rows: each must be self-consistent, and COMMAND INFO and COMMAND DOCS must match Redis 7.0.15.
+//! Tests of all command rows: each must be self-consistent, and COMMAND INFO and COMMAND DOCS must match Redis.
 //!
-//! `rows/redis.txt` records the replies of Redis to COMMAND INFO and COMMAND DOCS for a subset of the commands: arity,
-//! flags, categories, tips, keys, history versions and arguments.
+//! `rows/redis.txt` records the replies of Redis to COMMAND INFO and COMMAND DOCS for a subset of the commands: the flags,
+//! tips and keys of 8.8, apart from documented differences, and the arity, categories, history and arguments of 7.0.15.
 
 use engine::Command;
 use engine::command::{CommandEntry, CommandTable};

@@ -83,12 +83,9 @@ const ROWS: &[Row] = &[
     ("keys *", 0, 0, &[]),
     ("scan 0", 0, 0, &[]),
     ("dbsize", 0, 0, &[]),
-    ("set k v pxat 1", 0, 0, &["0 set k", "0 expire k"]),
-    ("get k", 0, 1, &["0 expired k"]),
-    ("set k v pxat 1", 0, 0, &["0 set k", "0 expire k"]),
-    ("incr k", 0, 0, &["0 expired k", "0 incrby k"]),
-    ("set k v pxat 1", 0, 0, &["0 set k", "0 expire k"]),
-    ("exists k", 0, 1, &["0 expired k"]),
+    ("set k v", 0, 0, &["0 set k"]),
+    ("set k v pxat 1", 0, 0, &["0 del k"]),
+    ("set k v pxat 1", 0, 0, &[]),
     ("flushdb", 0, 0, &[]),
 ];
 
@@ -145,6 +142,23 @@ fn events_hits_and_misses() {
         server.line(line);
         let after = counts(&server);
         assert_eq!((after.0 - before.0, after.1 - before.1), (hits, misses), "{line}");
+        assert_eq!(events(mailbox), expected, "{line}");
+    }
+}
+
+#[test]
+fn an_access_to_an_expired_key_publishes_its_expiry_first() {
+    let mut server = Server::new();
+    let (_listener, mailbox) = listener(&server);
+    for (line, misses, expected) in [
+        ("get k", 1, &["0 expired k"][..]),
+        ("exists k", 2, &["0 expired k"]),
+        ("incr k", 2, &["0 expired k", "0 incrby k"]),
+    ] {
+        server.set_expired("k", "v");
+        events(mailbox);
+        server.line(line);
+        assert_eq!(server.stats().misses.get(), misses, "{line}");
         assert_eq!(events(mailbox), expected, "{line}");
     }
 }

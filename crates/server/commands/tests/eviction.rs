@@ -19,13 +19,15 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const HEADROOM_BYTES: u64 = 4 << 20;
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 /// The policies that evict.
-const POLICIES: [MaxmemoryPolicy; 9] = [
+const POLICIES: [MaxmemoryPolicy; 11] = [
     MaxmemoryPolicy::AllkeysTinylfu,
     MaxmemoryPolicy::VolatileTinylfu,
     MaxmemoryPolicy::AllkeysLru,
     MaxmemoryPolicy::AllkeysLfu,
+    MaxmemoryPolicy::AllkeysLrm,
     MaxmemoryPolicy::AllkeysRandom,
     MaxmemoryPolicy::VolatileLru,
+    MaxmemoryPolicy::VolatileLrm,
     MaxmemoryPolicy::VolatileLfu,
     MaxmemoryPolicy::VolatileRandom,
     MaxmemoryPolicy::VolatileTtl,
@@ -92,6 +94,7 @@ fn memory_stays_under_its_limit() {
     few_volatile_keys_are_found(&mut server);
     soonest_expiring_keys_are_evicted_first(&mut server);
     least_used_keys_are_evicted_first(&mut server);
+    lrm_counts_only_writes(&mut server);
     every_key_has_the_same_chance(&mut server);
     tinylfu_resists_scans_and_follows_the_working_set(&mut server);
     what_is_evicted_is_logged(&mut server);
@@ -219,6 +222,28 @@ fn least_used_keys_are_evicted_first(server: &mut Server<'_>) {
     let unused = (1_000..2_500).filter(|at| server.exists(&format!("k{at}"))).count();
     assert!(used > 900 && unused < 1_000, "{used} {unused}");
     server.unlimited();
+}
+
+fn lrm_counts_only_writes(server: &mut Server<'_>) {
+    for (policy, is_read_counted) in
+        [(MaxmemoryPolicy::AllkeysLru, true), (MaxmemoryPolicy::AllkeysLrm, false)]
+    {
+        server.limit(policy, HEADROOM_BYTES);
+        for (line, is_counted) in [("get k", is_read_counted), ("append k v", true)] {
+            server.run("set k v");
+            let node = server.0.node;
+            let idle = rdb::Attributes { lru_idle_s: Some(1_000), ..Default::default() };
+            let access = node.access_clock().restored(&idle).expect("the idle time is set");
+            node.data().keyspace().each_shard(|_, shard| {
+                shard.dbs().flat_map(|(_, db)| db.iter()).for_each(|key| key.set_access(access));
+            });
+            server.run(line);
+            let idle_s: u64 =
+                server.run("object idletime k")[1..].trim().parse().expect("a number");
+            assert_eq!(idle_s < 500, is_counted, "{line} with {policy:?}");
+        }
+        server.unlimited();
+    }
 }
 
 /// Two groups of equal size differ in their hash tags or databases. A ranking policy must evict the group that is worse by

@@ -14,6 +14,7 @@ pub(crate) mod own_keys;
 pub mod recovery;
 pub mod reservations;
 pub mod slots;
+pub mod survey;
 
 use crate::extension_state::{Extensions, Modules};
 use base::lock::{Mutex, Rank};
@@ -40,6 +41,7 @@ pub struct Data {
     /// Auxiliary data of unavailable modules, as loaded with the dataset.
     unknown_modules: Mutex<Arc<Vec<ModuleData>>>,
     changes: AtomicU64,
+    survey: survey::Survey,
 }
 
 impl Data {
@@ -56,6 +58,7 @@ impl Data {
             own_keys: OwnKeys::default(),
             unknown_modules: Mutex::new(Rank::Leaf, Arc::default()),
             changes: AtomicU64::new(0),
+            survey: survey::Survey::default(),
         }
     }
 

@@ -7,9 +7,11 @@
 //! deterministic command instead.
 
 mod message;
+pub(crate) mod notification;
 mod propagation;
 
 pub use self::message::Message;
+use self::notification::Notification;
 use self::propagation::Propagation;
 use crate::args::Request;
 use crate::changes::Removal;
@@ -17,6 +19,7 @@ use crate::connections::blocking::DbKey;
 use crate::connections::mailbox::Urgency;
 use crate::connections::tracking::Invalidation;
 pub use crate::event::Event;
+use crate::event::SubkeyEvent;
 use crate::journal::transaction::Transaction;
 use crate::node::{Node, PanicGuard};
 use crate::role::last_writes::Written;
@@ -94,7 +97,7 @@ pub struct Effects {
     logging: Logging,
     replaced: Replacement,
     listening: bool,
-    events: Vec<(DbId, Event, Box<[u8]>)>,
+    events: Vec<Notification>,
     /// The index of the running command's first event.
     events_begin: usize,
     /// The messages that wait for the log entry, each with the number of events that precede it.
@@ -169,7 +172,25 @@ impl Effects {
     pub fn notify(&mut self, db: DbId, key: &[u8], event: Event) {
         self.waited_for(db, key);
         if self.listening {
-            self.events.push((db, event, key.into()));
+            self.events.push(Notification::new(db, event, key));
+        }
+    }
+
+    /// Declares several events without counting a change.
+    pub fn notify_all(&mut self, db: DbId, key: &[u8], events: &[Event]) {
+        for &event in events {
+            self.notify(db, key, event);
+        }
+    }
+
+    /// Names the `fields` that the command's latest event on a hash concerns.
+    #[inline]
+    pub fn name_fields<'a>(&mut self, node: &Node, fields: impl IntoIterator<Item = &'a [u8]>) {
+        if self.listening && node.notifies_subkeys() {
+            let mut own = self.events.iter_mut().skip(self.events_begin);
+            if let Some(latest) = own.rfind(|one| one.event.is_of_hash()) {
+                latest.subkeys.extend(fields.into_iter().map(Box::from));
+            }
         }
     }
 
@@ -268,38 +289,12 @@ impl Effects {
         self.send_invalidations(node);
     }
 
-    /// Inserts key-miss and new-key events, each before the command's other events for the same key.
+    /// Merges the events of the command's lookups, such as key misses and new keys, with those that it has declared.
     #[cold]
-    pub(crate) fn noted(&mut self, noted: Vec<(DbId, Event, Box<[u8]>)>) {
+    pub(crate) fn noted(&mut self, noted: Vec<Notification>) {
         let begin = self.events_begin.min(self.events.len());
-        let declared = self.events.split_off(begin);
-        // Index the first event of each key, because there may be very many.
-        let mut firsts = ahash::HashMap::default();
-        for (at, (db, _, key)) in declared.iter().enumerate() {
-            firsts.entry((*db, &**key)).or_insert(at);
-        }
-        let mut next = declared.len();
-        let position_of = |one: (DbId, Event, Box<[u8]>)| {
-            // A key without other events goes before the next recorded event.
-            let mut at = firsts.get(&(one.0, &*one.2)).copied().unwrap_or(next);
-            // RENAME creates the new key before it reports the old one.
-            if at > 0 && declared[at - 1].1 == Event::RenameFrom {
-                at -= 1;
-            }
-            next = at;
-            (at, one)
-        };
-        let mut positions: Vec<_> = noted.into_iter().rev().map(position_of).collect();
-        positions.reverse();
-        positions.sort_by_key(|(at, _)| *at);
-        let mut positions = positions.into_iter().peekable();
-        for (at, event) in declared.into_iter().enumerate() {
-            while let Some((_, noted)) = positions.next_if(|(before, _)| *before <= at) {
-                self.events.push(noted);
-            }
-            self.events.push(event);
-        }
-        self.events.extend(positions.map(|(_, noted)| noted));
+        self.events.extend(noted);
+        self.events[begin..].sort_by_key(|one| one.sequence);
     }
 
     /// Records the removal of an expired key, ordered before the effects of the command that found it.
@@ -340,9 +335,13 @@ impl Effects {
         }
         if node.notifies() {
             let at = self.events_begin.min(self.events.len());
-            self.events.insert(at, (db, event, key.into()));
+            let mut expired = Notification::new(db, event, key);
+            if event.is_of_hash() && node.notifies_subkeys() {
+                expired.subkeys.extend(fields.iter().map(|field| field[..].into()));
+            }
+            self.events.insert(at, expired);
             if emptied {
-                self.events.insert(at + 1, (db, Event::Delete, key.into()));
+                self.events.insert(at + 1, Notification::new(db, Event::Delete, key));
             }
             self.events_begin = at + 1 + usize::from(emptied);
         }
@@ -373,15 +372,21 @@ impl Effects {
         }
         if node.notifies() && is_gone {
             let at = self.events_begin.min(self.events.len());
-            self.events.insert(at, (db, event, words[1].into()));
+            self.events.insert(at, Notification::new(db, event, words[1]));
             self.events_begin = at + 1;
         }
     }
 
     /// Notifies subscribers, blocked clients and caching clients of `events`.
-    pub(crate) fn announce(&mut self, node: &Node, (db, key): (DbId, &[u8]), events: &[Event]) {
-        for event in events {
+    pub(crate) fn announce(
+        &mut self,
+        node: &Node,
+        (db, key): (DbId, &[u8]),
+        events: &[SubkeyEvent],
+    ) {
+        for SubkeyEvent { event, subkeys } in events {
             self.notify(db, key, *event);
+            self.name_fields(node, subkeys.iter().map(|subkey| &**subkey));
         }
         if !events.is_empty()
             && node.telemetry().access_flags().enabled() & access_flags::CHANGES != 0
@@ -578,11 +583,11 @@ impl Effects {
 
     fn publish(&mut self, node: &Node) {
         let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
-        for (at, (db, event, key)) in self.events.drain(..).enumerate() {
+        for (at, notification) in self.events.drain(..).enumerate() {
             while let Some((_, message)) = messages.next_if(|(events, _)| *events <= at) {
                 message.send(node);
             }
-            node.notify_keyspace(db, event, &key);
+            node.notify_keyspace(&notification);
         }
         for (_, message) in messages {
             message.send(node);

@@ -51,7 +51,10 @@ pub enum CommandError {
     #[error("ERR invalid expire time in '{0}' command")]
     InvalidExpire(String),
     /// No such command.
-    #[error("ERR unknown command '{name}', with args beginning with: {args}")]
+    #[error(
+        "ERR unknown command '{name}'{}{args}",
+        if args.is_empty() { "" } else { ", with args beginning with: " }
+    )]
     UnknownCommand {
         /// The command name, truncated to 128 bytes.
         name: String,

@@ -1,5 +1,7 @@
 //! Keyspace notification events.
 
+use values::Kind;
+
 /// Defines [`Event`] from a table of variants, names and classes.
 macro_rules! events {
     ($($variant:ident: $name:literal, $class:literal;)*) => {
@@ -65,6 +67,7 @@ events! {
     MoveFrom: "move_from", b'g';
     MoveTo: "move_to", b'g';
     New: "new", b'n';
+    Overwritten: "overwritten", b'o';
     Persist: "persist", b'g';
     RenameFrom: "rename_from", b'g';
     RenameTo: "rename_to", b'g';
@@ -100,4 +103,24 @@ events! {
     StreamGroupSetId: "xgroup-setid", b't';
     StreamSetId: "xsetid", b't';
     StreamTrim: "xtrim", b't';
+    TypeChanged: "type_changed", b'c';
+}
+
+impl Event {
+    /// Returns whether the event concerns fields of a hash.
+    pub(crate) fn is_of_hash(self) -> bool {
+        self.name().1 == b'h'
+    }
+
+    /// Returns the events of replacing a value of the type `old` with one of the type `new`.
+    pub(crate) fn of_replacement(old: Kind, new: Kind) -> &'static [Event] {
+        if old == new { &[Event::Overwritten] } else { &[Event::Overwritten, Event::TypeChanged] }
+    }
+}
+
+/// An event with the hash fields that it concerns. They are listed only if a class of notifications needs them.
+#[derive(Debug)]
+pub struct SubkeyEvent {
+    pub(crate) event: Event,
+    pub(crate) subkeys: Vec<Box<[u8]>>,
 }

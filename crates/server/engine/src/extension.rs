@@ -19,6 +19,8 @@ pub struct Extension {
     pub version: u32,
     /// The commands.
     pub commands: &'static [&'static Command],
+    /// Whether COMMAND and ACL CAT list the commands in uppercase, as they do for the module of Redis.
+    pub has_uppercase_names: bool,
     /// The types of values.
     pub types: &'static [DataType],
     /// The settings, which are read with [`conf::Settings::extension_value`].
@@ -38,6 +40,7 @@ impl Extension {
         name: "",
         version: 0,
         commands: &[],
+        has_uppercase_names: false,
         types: &[],
         settings: &[],
         aux_types: &[],
@@ -86,6 +89,7 @@ impl Registry {
                     name: one.name,
                     version: one.version,
                     command_names: leak(one.commands.iter().map(|command| command.spec.name)),
+                    has_uppercase_names: one.has_uppercase_names,
                     aux_types: one.aux_types,
                     start: one.start,
                 })),

@@ -69,6 +69,8 @@ pub struct Module {
     pub version: u32,
     /// The names of the commands.
     pub command_names: &'static [&'static str],
+    /// See [`Extension::has_uppercase_names`](crate::Extension).
+    pub has_uppercase_names: bool,
     pub(crate) aux_types: &'static [DataType],
     pub(crate) start: fn(&Keyspace) -> Box<dyn ExtensionState>,
 }
@@ -112,8 +114,18 @@ impl Extensions {
 
     /// Returns the name of the extension that defines a command or subcommand, given its full name. O(commands).
     pub fn owner_of(&self, command: &str) -> Option<&'static str> {
+        self.module_of(command).map(|module| module.name)
+    }
+
+    /// Returns the spelling of a command's full name in COMMAND and ACL CAT. O(commands).
+    pub fn listed_name(&self, command: &str) -> String {
+        let is_uppercase = self.module_of(command).is_some_and(|module| module.has_uppercase_names);
+        if is_uppercase { command.to_ascii_uppercase() } else { command.to_owned() }
+    }
+
+    fn module_of(&self, command: &str) -> Option<&'static Module> {
         let name = command.split('|').next()?;
-        self.modules.all.iter().find(|one| one.command_names.contains(&name)).map(|one| one.name)
+        self.modules.all.iter().find(|one| one.command_names.contains(&name))
     }
 
     /// Returns the state of type `T`. O(extensions).

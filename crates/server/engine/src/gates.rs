@@ -333,7 +333,7 @@ fn check_permissions(case: &Admission<'_>, context: Context) -> Result<(), Comma
         command.acl_request(*request, node, session.next_db()),
         context,
     );
-    permitted.map_err(|denial| accounts::refusal(denial, &command.full_name))
+    permitted.map_err(|denial| accounts::refusal(denial, &command.full_name, &session.info))
 }
 
 #[cold]
@@ -441,7 +441,7 @@ pub fn check_permissions_of(case: &Admission<'_>) -> Result<(), CommandError> {
         .info
         .login
         .query(|user| user.check(command.acl_request(*request, node, session.db)));
-    permitted.map_err(|denial| accounts::refusal(denial, &command.full_name))
+    permitted.map_err(|denial| accounts::refusal(denial, &command.full_name, &session.info))
 }
 
 /// Every command that accesses keys has one of these flags.

@@ -29,6 +29,7 @@ pub use string::{INLINE_BYTES_MAX, StringChange, Text};
 use crate::changes::{Recording, WriteAccess};
 use crate::data::access::{AccessClock, Ticks};
 pub use crate::data::key_location::KeyLocation;
+use crate::effects::notification::Notification;
 use crate::error::CommandError;
 use crate::event::Event;
 use crate::node::Node;
@@ -125,6 +126,8 @@ pub struct Keys<'a> {
     /// Expired keys are removed instead of only skipped.
     expires: bool,
     touches: bool,
+    /// Cleared during [`Keys::edit_unwatched`].
+    aborts_watchers: bool,
     /// Commands come from the replication stream, a file or an import source, which deletes expired keys explicitly, so
     /// lookups still return them.
     shows_expired: bool,
@@ -168,7 +171,7 @@ impl LookupEffects {
             self.noted().lapsed.push((db, key.into()));
         }
         if notifies {
-            self.noted().events.push((db, Event::KeyMiss, key.into()));
+            self.noted().events.push(Notification::new(db, Event::KeyMiss, key));
         }
     }
 
@@ -186,8 +189,8 @@ pub(crate) struct KeyRecords {
     pub(crate) expired: Vec<(DbId, Box<[u8]>)>,
     /// Expired members that were removed from sets and sorted sets.
     pub(crate) ended: Vec<ExpiredMembers>,
-    /// Key-miss and new-key events, in order.
-    pub(crate) events: Vec<(DbId, Event, Box<[u8]>)>,
+    /// The events of missing, new and overwritten keys.
+    pub(crate) events: Vec<Notification>,
     /// Keys that were changed.
     pub(crate) changed: Vec<Box<[u8]>>,
     /// The recording of the command, if a listener records changes.
@@ -214,15 +217,15 @@ impl<'a> Keys<'a> {
         let expires = node.expires();
         let (access_flags, left) =
             (node.telemetry().access_flags().enabled(), LookupEffects::default());
-        let (touches, shows_expired) = (true, false);
         Keys {
             node,
             locks,
             db,
             now,
             expires,
-            touches,
-            shows_expired,
+            touches: true,
+            aborts_watchers: true,
+            shows_expired: false,
             is_replaying: false,
             access_flags,
             first,
@@ -234,6 +237,16 @@ impl<'a> Keys<'a> {
     /// Prevents reads from updating access clocks.
     pub(crate) fn without_touching(&mut self) {
         self.touches = false;
+    }
+
+    /// Lets reads update access clocks in spite of `CLIENT NO-TOUCH`.
+    pub fn with_touching(&mut self) {
+        self.touches = true;
+    }
+
+    /// Prevents key-miss events, for a command that inspects a key instead of reading it.
+    pub fn without_miss_events(&mut self) {
+        self.access_flags &= !access_flags::MISSES;
     }
 
     /// Removes expired keys even though writes are paused. A write command that finds them must log their deletion, or
@@ -275,14 +288,6 @@ impl<'a> Keys<'a> {
             }
         }
         std::mem::take(&mut self.left)
-    }
-
-    /// Records a key-miss or new-key event, if its flag is enabled.
-    #[inline]
-    fn note(&mut self, wanted: u16, db: DbId, event: Event, key: &[u8]) {
-        if self.access_flags & wanted != 0 {
-            self.left.noted().events.push((db, event, key.into()));
-        }
     }
 
     #[inline]
@@ -373,7 +378,7 @@ impl<'a> Keys<'a> {
             return None;
         };
         self.left.hits += 1;
-        if touches {
+        if touches && self.access_flags & access_flags::WRITES_ONLY == 0 {
             entry.set_access(clock.touched(entry.access()));
             if self.access_flags & access_flags::READS != 0 && !self.is_replaying {
                 self.node.report_read(db, location, entry);
@@ -419,11 +424,29 @@ impl<'a> Keys<'a> {
 
     /// Stores an entry in database `db`. Returns whether it replaced an existing value.
     pub fn put_entry(&mut self, db: DbId, entry: Entry) -> bool {
+        if self.access_flags & (access_flags::PUTS | access_flags::CHANGES) != 0 {
+            self.note_put(db, entry.key(), StoredEntry::new(&entry).kind());
+        }
+        self.insert(db, entry)
+    }
+
+    /// Like [`Keys::put_entry`], for a key that is renamed, copied or restored. As in Redis, that deletes the old key and
+    /// creates a new one. Returns the events of the deletion, which the handler declares after its own.
+    #[must_use]
+    pub fn put_new_key(&mut self, db: DbId, entry: Entry) -> &'static [Event] {
+        let old = self.peek_metadata_in(db, entry.key()).map(StoredEntry::kind);
+        let new = StoredEntry::new(&entry).kind();
+        self.note_events(db, entry.key(), &[Event::New]);
+        self.note_access(db, entry.key(), WriteAccess::Replace);
+        self.insert(db, entry);
+        old.map_or(&[], |old| Event::of_replacement(old, new))
+    }
+
+    /// Stores an entry whose change has been noted. Returns whether it replaced an existing value.
+    #[inline]
+    fn insert(&mut self, db: DbId, entry: Entry) -> bool {
         let clock = self.node.access_clock();
         let location = KeyLocation::of(entry.key());
-        if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
-            self.note_put(db, entry.key(), WriteAccess::Replace);
-        }
         let Some(shard) = self.locks.shard(location.shard()) else { return false };
         entry.set_access(access_of_new(shard, clock, db, location, entry.key()));
         let old = shard.insert(db, location.hash, entry);
@@ -465,7 +488,20 @@ impl<'a> Keys<'a> {
     pub fn set_expire_at(&mut self, key: &[u8], at: Option<Millis>) -> bool {
         let db = self.db;
         self.note_change(key, WriteAccess::Expiry);
-        self.shard(db, key).is_some_and(|(shard, hash)| shard.set_expire_at(db, hash, key, at))
+        let clock = self.node.access_clock();
+        let Some((shard, hash)) = self.shard(db, key) else { return false };
+        if let Some(entry) = shard.find(db, hash, key) {
+            entry.set_access(clock.touched(entry.access()));
+        }
+        shard.set_expire_at(db, hash, key, at)
+    }
+
+    /// Aborts the transactions that watch `key`, for a write that Redis counts as a change although it has no effect.
+    pub fn abort_watchers(&mut self, key: &[u8]) {
+        let db = self.db;
+        if let Some((shard, _)) = self.shard(db, key) {
+            shard.abort_watchers(db, key);
+        }
     }
 
     /// Returns the string at `key`, if any.
@@ -490,8 +526,8 @@ impl<'a> Keys<'a> {
     pub fn put_string(&mut self, key: &[u8], text: &[u8], at: Option<Millis>) -> bool {
         let location = self.location(key);
         let (db, clock) = (self.db, self.node.access_clock());
-        if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
-            self.note_put(db, key, WriteAccess::Replace);
+        if self.access_flags & (access_flags::PUTS | access_flags::CHANGES) != 0 {
+            self.note_put(db, key, Kind::String);
         }
         let Some(shard) = self.locks.shard(location.shard()) else { return false };
         let entry = Entry::new(key, string::new_value(text), at);
@@ -516,12 +552,15 @@ impl<'a> Keys<'a> {
         let (db, clock) = (self.db, self.node.access_clock());
         let len_max = self.string_bytes_max();
         let location = self.location(key);
-        if self.access_flags & (access_flags::NEW | access_flags::CHANGES) != 0 {
-            self.note_put(db, key, WriteAccess::Edit);
+        let kind = self.peek_metadata(key).map(StoredEntry::kind);
+        if kind.is_some_and(|kind| kind != Kind::String) {
+            return Err(CommandError::WrongType);
         }
+        self.note_access(db, key, WriteAccess::Edit);
         self.load(db, key);
         // An expired key that is still stored (on a replica, or during a pause) is also recreated.
-        if self.shard(db, key).is_none_or(|(shard, hash)| shard.find(db, hash, key).is_none()) {
+        if kind.is_none() {
+            self.note_events(db, key, &[Event::New]);
             let entry = Entry::new(key, NewValue::Bytes(b""), None);
             if let Some(shard) = self.locks.shard(location.shard()) {
                 entry.set_access(access_of_new(shard, clock, db, location, key));

@@ -13,7 +13,7 @@ use crate::data::Data;
 use crate::data::access::{self, AccessClock, Counting, Lfu};
 use crate::debug_switches::DebugSwitches;
 use crate::definitions::SharedDefinitions;
-use crate::event::Event;
+use crate::effects::notification::{Notification, SUBKEY_CHANNELS};
 use crate::extension_state::Modules;
 use crate::gates::{self, when};
 use crate::memory::Memory;
@@ -30,7 +30,7 @@ use base::RunId;
 use base::disk::{Disk, SystemDisk};
 use base::random::Random;
 use conf::{MaxmemoryPolicy, Settings, Text};
-use keyspace::{DbId, DbKind};
+use keyspace::DbKind;
 use oplog::Mode;
 use region::Journal;
 use std::cell::Cell;
@@ -281,6 +281,12 @@ impl Node {
         self.notifies.load(Ordering::Relaxed)
     }
 
+    /// Returns whether keyspace notifications name the fields of hashes.
+    #[inline]
+    pub fn notifies_subkeys(&self) -> bool {
+        self.telemetry.access_flags().enabled() & access_flags::SUBKEYS != 0
+    }
+
     /// Returns the active admission checks. Costs one load.
     #[inline]
     pub fn active_gates(&self) -> u32 {
@@ -308,7 +314,10 @@ impl Node {
     /// Returns the access clock if the eviction policy uses it. Snapshots then include idle times or frequencies.
     pub fn snapshot_clock(&self) -> Option<AccessClock> {
         let policy = self.settings.maxmemory_policy.get().as_str();
-        (policy.ends_with("lru") || policy.ends_with("lfu")).then(|| self.access_clock())
+        ["lru", "lrm", "lfu"]
+            .iter()
+            .any(|suffix| policy.ends_with(suffix))
+            .then(|| self.access_clock())
     }
 
     /// Applies the settings and the time to admission checks, clocks and limits. This is cheap, and is called after
@@ -324,10 +333,15 @@ impl Node {
         }
         let events = settings.notify_keyspace_events.get();
         let has = |class: u8| events.contains(&class);
-        let notifies = has(b'K') || has(b'E');
+        let has_subkeys = SUBKEY_CHANNELS.iter().copied().any(has);
+        let notifies = has(b'K') || has(b'E') || has_subkeys;
         self.notifies.store(notifies, Ordering::Relaxed);
         self.telemetry.access_flags().set(access_flags::MISSES, notifies && has(b'm'));
-        self.telemetry.access_flags().set(access_flags::NEW, notifies && has(b'n'));
+        let reports_puts = notifies && b"noc".iter().copied().any(has);
+        self.telemetry.access_flags().set(access_flags::PUTS, reports_puts);
+        self.telemetry.access_flags().set(access_flags::SUBKEYS, has_subkeys);
+        let is_lrm = settings.maxmemory_policy.get().as_str().ends_with("lrm");
+        self.telemetry.access_flags().set(access_flags::WRITES_ONLY, is_lrm);
         self.telemetry
             .access_flags()
             .set(access_flags::HOT_KEYS, self.telemetry.hotkeys().is_active());
@@ -463,15 +477,15 @@ impl Node {
     }
 
     /// Publishes a keyspace event according to `notify-keyspace-events`.
-    pub(crate) fn notify_keyspace(&self, db: DbId, event: Event, key: &[u8]) {
-        if db.kind() != DbKind::Client {
+    pub(crate) fn notify_keyspace(&self, notification: &Notification) {
+        if notification.db.kind() != DbKind::Client {
             return;
         }
         let classes = self.settings.notify_keyspace_events.get();
         self.connections.pubsub().notify_keyspace(
             self.connections.loops(),
             &classes,
-            (db, event, key),
+            notification,
             !self.role().is_local_replica(),
         );
     }

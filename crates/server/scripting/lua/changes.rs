@@ -17,19 +17,25 @@ const fn change(file: &'static str, old: &'static str, new: &'static str) -> Cha
 
 /// All patches, in the order in which they are applied.
 pub const CHANGES: &[Change] = &[
-    // Read-only tables: a flag that is checked by everything that writes to a table or sets its metatable.
+    // Read-only tables: a flag that is checked by everything that writes to a table or sets its metatable. The value 2
+    // marks a table that a library has created as it was loaded. A write to it is allowed, and recorded.
     change(
         "lobject.h",
         "  lu_byte lsizenode;",
         "  lu_byte readonly;  /* writing to it is an error */\n  lu_byte lsizenode;",
     ),
-    change("ltable.c", "  t->metatable = NULL;\n", "  t->metatable = NULL;\n  t->readonly = 0;\n"),
+    change(
+        "ltable.c",
+        "  t->metatable = NULL;\n",
+        "  t->metatable = NULL;\n  t->readonly = G(L)->isloading ? 2 : 0;\n",
+    ),
     change(
         "ldebug.h",
         "LUAI_FUNC void luaG_errormsg (lua_State *L);",
         "LUAI_FUNC void luaG_errormsg (lua_State *L);\n\
          #define checkwritable(L,t) \\\n  \
-           if ((t)->readonly) luaG_runerror(L, \"Attempt to modify a readonly table\")",
+           if ((t)->readonly == 1) luaG_runerror(L, \"Attempt to modify a readonly table\"); \\\n  \
+           else if ((t)->readonly) G(L)->haschangedlibrary = 1",
     ),
     change(
         "lvm.c",
@@ -116,6 +122,29 @@ pub const CHANGES: &[Change] = &[
              size_t instructions = (nsize - osize) / 256;\n    \
              L->hookcount = (instructions < (size_t)L->hookcount) ? L->hookcount - (int)instructions : 1;\n  \
            }",
+    ),
+    // Likewise, record an assignment to a local variable of a library.
+    change(
+        "lstate.h",
+        "  lu_mem totalbytes;",
+        "  lu_byte isloading;  /* whether the code of a library runs */\n  \
+           lu_byte haschangedlibrary;\n  lu_mem totalbytes;",
+    ),
+    change("lstate.c", "  g->limit = 0;", "  g->limit = 0;\n  g->isloading = 0;"),
+    change(
+        "lobject.h",
+        "  TValue *v;  /* points to stack or to its own value */",
+        "  lu_byte isoflibrary;\n  TValue *v;  /* points to stack or to its own value */",
+    ),
+    change(
+        "lfunc.c",
+        "uv = luaM_new(L, UpVal);",
+        "uv = luaM_new(L, UpVal);\n  uv->isoflibrary = G(L)->isloading;",
+    ),
+    change(
+        "lvm.c",
+        "        setobj(L, uv->v, ra);\n",
+        "        G(L)->haschangedlibrary |= uv->isoflibrary;\n        setobj(L, uv->v, ra);\n",
     ),
     // The collector does not run while Rust holds pointers to objects (`src/heap.rs`).
     change("lstate.h", "  lu_mem totalbytes;", "  unsigned int pins;\n  lu_mem totalbytes;"),

@@ -52,6 +52,8 @@ static void fromrust (const RustValue *from, TValue *to) {
 
 size_t redoubt_heap_used (lua_State *L) { return G(L)->totalbytes; }
 
+_Bool redoubt_heap_haschangedlibrary (lua_State *L) { return G(L)->haschangedlibrary; }
+
 size_t redoubt_heap_limit (lua_State *L) { return G(L)->limit; }
 
 _Bool redoubt_heap_grant (lua_State *L, size_t more) {
@@ -72,6 +74,17 @@ void redoubt_heap_set (lua_State *L, Table *t, const RustValue *key, const RustV
   fromrust(key, &converted);
   fromrust(value, luaH_set(L, t, &converted));
 }
+
+/* Both tables are new. The metatable becomes read-only. */
+void redoubt_heap_setmetatable (Table *t, Table *metatable) {
+  metatable->readonly = 1;
+  metatable->flags = 0;
+  t->metatable = metatable;
+}
+
+Table *redoubt_heap_metatable (Table *t) { return t->metatable; }
+
+int redoubt_heap_length (Table *t) { return luaH_getn(t); }
 
 void redoubt_heap_element (Table *t, int at, RustValue *value) {
   torust(luaH_getnum(t, at), value);
@@ -226,7 +239,10 @@ _Bool redoubt_heap_run (lua_State *L, size_t limit, _Bool (*reserve) (size_t, si
   G(L)->base = G(L)->totalbytes;
   G(L)->granted = G(L)->base + UNASKED_BYTES < limit ? G(L)->base + UNASKED_BYTES : limit;
   G(L)->islimited = 1;
+  G(L)->isloading = passing == PASS_NILS;
+  G(L)->haschangedlibrary = 0;
   status = lua_pcall(L, lua_gettop(L) - handler - 1, 1, handler);
+  G(L)->isloading = 0;
   G(L)->islimited = 0;
   G(L)->pins++;
   torust(L->top - 1, result);

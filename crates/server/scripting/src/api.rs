@@ -66,7 +66,7 @@ impl RequestHandler for Session<'_> {
             Request::SetRepl => {
                 let targets = match sole_number(lua, args) {
                     None => {
-                        return Err(refusal(lua, "redis.set_repl() requires two arguments."));
+                        return Err(refusal(lua, "redis.set_repl() requires one argument."));
                     }
                     Some(flags @ 0..=3) => {
                         Targets { file: flags & 1 != 0, replicas: flags & 2 != 0 }
@@ -168,7 +168,7 @@ pub fn log(host: &mut dyn Host, lua: &Lua, args: &Args) -> Outcome<Value> {
         1 => Level::Verbose,
         2 => Level::Notice,
         3 => Level::Warning,
-        _ => return Err(refusal(lua, "Invalid debug level.")),
+        _ => return Err(refusal(lua, "Invalid log level.")),
     };
     let mut line = Vec::new();
     for at in 2..=args.len() {

@@ -3,7 +3,7 @@
 //! A table whose keys are positive integers is an array, and any other table is an object; an empty table is `{}`. JSON
 //! null is the value `cjson.null`. Settings last until the script ends.
 //!
-//! Source: the manual of Lua CJSON 2.1.0; behavior observed with Redis 7.0.15.
+//! Source: the manual of Lua CJSON 2.1.0; behavior observed with Redis 8.8.
 
 mod decode;
 mod encode;
@@ -19,6 +19,9 @@ use std::rc::Rc;
 
 /// The maximum nesting depth, regardless of the settings.
 const DEPTH_MAX: i64 = 1_000;
+/// A table whose metatable has this field is encoded as an array, even if it is empty.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
 /// The largest value of an integer setting.
 const INTEGER_MAX: i64 = 0x7fff_ffff;
 
@@ -32,6 +35,7 @@ enum NonFinitePolicy {
 
 /// The settings that scripts can change.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent options of the library")]
 struct Settings {
     /// Whether an excessively sparse array is encoded as an object instead of raising an error.
     converts_sparse: bool,
@@ -46,6 +50,8 @@ struct Settings {
     encodes_invalid: NonFinitePolicy,
     decodes_invalid: bool,
     keeps_buffer: bool,
+    /// Whether decoded arrays get a metatable with [`ARRAY_MARK`].
+    marks_arrays: bool,
 }
 
 const DEFAULTS: Settings = Settings {
@@ -58,6 +64,7 @@ const DEFAULTS: Settings = Settings {
     encodes_invalid: NonFinitePolicy::Refused,
     decodes_invalid: true,
     keeps_buffer: true,
+    marks_arrays: false,
 };
 
 /// The settings of a `cjson` table, shared by its functions.
@@ -90,7 +97,7 @@ pub fn table(lua: &Lua, natives: &Natives, shared: &SharedSettings) -> mlua::Res
     let settings = shared.clone();
     direct::add(lua, &table, "encode", move |frame| {
         let value = frame.get(1).filter(|_| frame.args().len() == 1).ok_or_else(not_one)?;
-        let text = encode::text(&settings.0.get(), value, frame.heap.bytes_max())?;
+        let text = encode::text(frame.heap, &settings.0.get(), value)?;
         Ok(Exit::Return(frame.heap.string(&text)))
     })?;
     let settings = shared.clone();
@@ -165,6 +172,14 @@ fn add_settings(
             settings.change(|settings| settings.keeps_buffer = choice == 1);
         }
         Ok(settings.0.get().keeps_buffer)
+    })?;
+    let settings = shared.clone();
+    natives.add(lua, table, "decode_array_with_array_mt", move |lua, args| {
+        at_most(&args, 1)?;
+        if let Some(choice) = choice(lua, &args, &["off", "on"])? {
+            settings.change(|settings| settings.marks_arrays = choice == 1);
+        }
+        Ok(settings.0.get().marks_arrays)
     })?;
     add_non_finite_settings(lua, natives, table, shared)
 }

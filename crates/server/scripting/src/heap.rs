@@ -35,11 +35,15 @@ type Brand<'h> = PhantomData<fn(&'h ()) -> &'h ()>;
 
 unsafe extern "C" {
     fn redoubt_heap_used(state: State) -> usize;
+    fn redoubt_heap_haschangedlibrary(state: State) -> bool;
     fn redoubt_heap_limit(state: State) -> usize;
     fn redoubt_heap_grant(state: State, more: usize) -> bool;
     fn redoubt_heap_string(state: State, start: *const u8, len: usize) -> *const StringHeader;
     fn redoubt_heap_table(state: State, elements: c_int, fields: c_int) -> *mut c_void;
     fn redoubt_heap_set(state: State, table: Table<'_>, key: &Value<'_>, value: &Value<'_>);
+    fn redoubt_heap_setmetatable(table: Table<'_>, metatable: Table<'_>);
+    fn redoubt_heap_metatable(table: Table<'_>) -> *mut c_void;
+    fn redoubt_heap_length(table: Table<'_>) -> c_int;
     fn redoubt_heap_element(table: Table<'_>, at: c_int, value: &mut Value<'_>);
     fn redoubt_heap_field(
         state: State,
@@ -125,6 +129,19 @@ impl<'h> Table<'h> {
             unsafe { redoubt_heap_element(self, at, &mut value) };
         }
         value
+    }
+
+    /// Returns the metatable, if there is one.
+    pub fn metatable(self) -> Option<Table<'h>> {
+        // SAFETY: Rule 1.
+        let metatable = unsafe { redoubt_heap_metatable(self) };
+        (!metatable.is_null()).then_some(Table(metatable, PhantomData))
+    }
+
+    /// Returns the result of Lua's `#` operator.
+    pub fn length(self) -> i64 {
+        // SAFETY: Rule 1.
+        unsafe { redoubt_heap_length(self) }.into()
     }
 
     /// Iterates over the keys and values in the order of `pairs`.
@@ -222,6 +239,13 @@ impl<'h> TableBuilder<'h> {
             len if len.is_power_of_two() => self.heap.reserve(2 * len * entry_bytes),
             _ => self.heap.reserve(0),
         }
+    }
+
+    /// Sets the metatable, which scripts cannot modify afterwards.
+    #[allow(clippy::needless_pass_by_value, reason = "a read-only table must not be built further")]
+    pub fn set_metatable(&mut self, metatable: TableBuilder<'h>) {
+        // SAFETY: Rules 1 and 4.
+        unsafe { redoubt_heap_setmetatable(self.table, metatable.table) };
     }
 
     /// Appends `value` to an array.
@@ -348,7 +372,7 @@ pub enum Passing {
     Globals,
     /// As two parameters.
     Parameters,
-    /// Not at all: both parameters are nil.
+    /// Not at all: both parameters are nil. This is how a library is loaded.
     Nils,
 }
 
@@ -392,6 +416,12 @@ impl Runner {
     pub fn used_bytes(&self) -> usize {
         // SAFETY: `self.lua` keeps the state alive.
         unsafe { redoubt_heap_used(self.state) }
+    }
+
+    /// Returns whether the last call has written to a variable or table that a library created as it was loaded.
+    pub fn has_changed_library(&self) -> bool {
+        // SAFETY: `self.lua` keeps the state alive.
+        unsafe { redoubt_heap_haschangedlibrary(self.state) }
     }
 
     /// Calls a function, and returns its result or the value that it has raised.

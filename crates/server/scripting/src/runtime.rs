@@ -40,6 +40,8 @@ pub struct Completion {
     /// Whether the reply contains an error that did not come from a command, so the error statistics have not counted
     /// it yet.
     pub has_new_error: bool,
+    /// Whether the function has changed the variables of its library, which outlive the call.
+    pub has_changed_library: bool,
 }
 
 /// The error that ended a script.
@@ -222,9 +224,10 @@ impl Runtime {
                 results.write(value, 0).map(|()| results.has_new_error)
             })
         });
+        let has_changed_library = self.runner.has_changed_library();
         self.release_memory(start_bytes);
         let failure = match ended {
-            Ok(Ok(has_new_error)) => return Completion { has_new_error },
+            Ok(Ok(has_new_error)) => return Completion { has_new_error, has_changed_library },
             Ok(Err(error)) => {
                 Failure { location: None, ..self.failure(&Value::Error(error.into()), killed) }
             }
@@ -238,7 +241,7 @@ impl Runtime {
             );
         }
         out.error(error_text::without_end(&line));
-        Completion { has_new_error: !failure.is_counted }
+        Completion { has_new_error: !failure.is_counted, has_changed_library }
     }
 }
 

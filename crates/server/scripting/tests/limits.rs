@@ -260,6 +260,8 @@ fn line_breaks_are_removed_from_reply_lines() {
         ("return {err = 'A b\\r\\n-c'}", "-A b  -c\r\n"),
         ("return {big_number = '1\\r\\n2'}", "$4\r\n1  2\r\n"),
         ("error({err = 'A b\\nc'})", "-A b c script: "),
+        ("error('two\\r\\nlines', 0)", "-ERR two  lines script: "),
+        ("error({err = 'MY ends\\r\\n'})", "-MY ends   script: "),
         ("error({})", "-ERR unknown error script: "),
     ];
     check(None, &written);
@@ -306,7 +308,11 @@ fn errors_are_counted_once() {
         ("return redis.call()", true),
     ] {
         let (_, ending) = reply_of(&mut scripts, script, &mut Mock::default());
-        assert_eq!(ending, Completion { has_new_error: is_new }, "{script}");
+        assert_eq!(
+            ending,
+            Completion { has_new_error: is_new, has_changed_library: false },
+            "{script}"
+        );
     }
 }
 

@@ -12,7 +12,7 @@ use resp::{Protocol, Writer};
 use scripting::{Libraries, Options, Scripts};
 use table::{Case, Table};
 
-const OPTIONS: Options = Options { memory_bytes: 64 << 20, seed: 1, version: "7.0.15" };
+const OPTIONS: Options = Options { memory_bytes: 64 << 20, seed: 1, version: "8.8.0" };
 
 /// Returns the escaped reply that `write` produces in `protocol`.
 fn written(protocol: Protocol, write: impl FnOnce(&mut Writer<'_>)) -> String {

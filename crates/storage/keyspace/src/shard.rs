@@ -74,6 +74,14 @@ impl Change<'_> {
     }
 }
 
+/// The parties that are notified of a modification.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    All,
+    Watchers,
+    Observers,
+}
+
 /// One shard of the keyspace.
 #[derive(Debug, Default)]
 pub struct Shard {
@@ -149,12 +157,22 @@ impl Shard {
 
     /// Returns the entry of `key` for modification.
     pub fn change(&mut self, db: DbId, hash: u64, key: &[u8]) -> Option<Change<'_>> {
-        self.begin_change(db, hash, key, true)
+        self.begin_change(db, hash, key, Audience::All)
     }
 
     /// Like [`Shard::change`], for a modification that affects no index. Observers are not notified.
     pub fn change_unobserved(&mut self, db: DbId, hash: u64, key: &[u8]) -> Option<Change<'_>> {
-        self.begin_change(db, hash, key, false)
+        self.begin_change(db, hash, key, Audience::Watchers)
+    }
+
+    /// Like [`Shard::change`], for a modification that aborts no transaction.
+    pub fn change_unwatched(&mut self, db: DbId, hash: u64, key: &[u8]) -> Option<Change<'_>> {
+        self.begin_change(db, hash, key, Audience::Observers)
+    }
+
+    /// Aborts the transactions that watch `key`.
+    pub fn abort_watchers(&self, db: DbId, key: &[u8]) {
+        self.watchers.changed(db, key);
     }
 
     #[inline]
@@ -163,7 +181,7 @@ impl Shard {
         db: DbId,
         hash: u64,
         key: &[u8],
-        is_observed: bool,
+        audience: Audience,
     ) -> Option<Change<'_>> {
         let Db { table, expiries, .. } = self.dbs.get_mut(db)?;
         let entry = table.find_mut(hash, key)?;
@@ -172,8 +190,10 @@ impl Shard {
         if let Some(undo_log) = &mut undo_log {
             undo_log.log_edit(db, hash, entry);
         }
-        self.watchers.changed(db, key);
-        let observers = is_observed.then_some(&self.observers);
+        if audience != Audience::Observers {
+            self.watchers.changed(db, key);
+        }
+        let observers = (audience != Audience::Watchers).then_some(&self.observers);
         if let Some(observers) = observers {
             observers.changed(db, Some(entry), None);
         }

@@ -1,35 +1,41 @@
-//! `cargo xtask differential`: sends the same random commands to Redoubt and Redis 7.0.15, and compares replies, expiry
-//! times, digests and DUMP payloads.
+//! `cargo xtask differential`: sends the same random commands to Redoubt and Redis 8.8, and compares replies, keyspace
+//! events, `WATCH`, the resulting data and its encodings.
 //!
 //! Commands run in rounds. Each round starts with empty servers and has its own seed, so it can be reproduced. A round
 //! that differs is shrunk to the few commands that cause the difference.
 
 mod endpoint;
 mod generator;
+mod grammar;
+mod pair;
 mod regions;
+mod replies;
 mod shapes;
 mod shrink;
 mod state;
 
 use crate::interop::CaseContext;
-use generator::{CommandGenerator, CompareMode, Step};
+use generator::{CommandGenerator, Step};
+use grammar::Grammar;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
 use harness::setup::peers::Peer;
 use harness::subject::Subject;
 use harness::wait;
-use harness::wire::{Wire, shown};
+use harness::wire::Wire;
 use harness::workspace;
+use pair::{Difference, Pair};
 pub(crate) use regions::regions;
-use resp::Value;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 /// The number of commands in a round.
 const ROUND: usize = 1000;
 /// The pipeline depth.
 const BATCH: usize = 100;
 /// The number of differences after which the task stops.
-const DIFFERENCES_MAX: usize = 12;
+const DIFFERENCES_MAX: usize = 50;
 /// The timeout for replicas to catch up after a round.
 const REPLICA_MS: u64 = 20_000;
 /// The number of commands in `cargo xtask test`.
@@ -79,7 +85,8 @@ pub struct Arguments {
 pub fn task(arguments: Arguments) -> Outcome {
     let Arguments { subject, commands, seed, types, replicated, endpoint, tiered } = arguments;
     let redoubt = subject.resolve()?.offloading_all(tiered);
-    let peer = if endpoint { Peer::Redis8 } else { Peer::Redis7 };
+    // The effects of most commands must also suit the oldest replicas.
+    let peer = if replicated { Peer::Redis7 } else { Peer::Redis8 };
     let context = CaseContext::new(&redoubt, peer, workspace::scratch("differential")?);
     if endpoint {
         return endpoint::compare(&context, (commands, 10), seed);
@@ -131,114 +138,67 @@ fn start(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node> 
     Node::server(program, &context.directory.join(name), ports::free(1)?, &settings)
 }
 
-/// Sends at least `commands` commands to both servers in rounds, and reports each round that differs.
+/// Sends at least `commands` commands to both servers in rounds, and reports one example for each cause of a difference.
 fn compare(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Outcome {
-    let nodes =
-        [start(context, &context.redoubt, "redoubt")?, start(context, &context.redis, "redis")?];
-    let mut pair = Pair { redoubt: nodes[0].wire()?, redis: nodes[1].wire()?, resp3: false };
-    let (mut sent, mut round, mut differences) = (0, 0, Vec::new());
-    while sent < commands && differences.len() < DIFFERENCES_MAX {
-        let groups = groups(seed, round, chosen(types)?);
-        let steps = groups.concat();
-        pair.resp3 = round % 2 == 1;
-        sent += steps.len();
-        if pair.execute(&steps)?.is_some() {
-            let few =
-                shrink::shrink(groups, |groups| Ok(pair.execute(&groups.concat())?.is_some()))?;
-            let few = few.concat();
-            let found = pair.execute(&few)?.unwrap_or_default();
-            let lines: Vec<String> = few.iter().map(Step::shown).collect();
-            let resp = if pair.resp3 { 3 } else { 2 };
-            differences.push(format!(
-                "round {round} of seed {seed}, RESP{resp}: {found}\n    {}",
-                lines.join("\n    ")
-            ));
+    let redoubt = start(context, &context.redoubt, "redoubt")?;
+    let redis = start(context, &context.redis, "redis")?;
+    // Redis checks the timeouts of blocking commands at this frequency.
+    redis.query(&["CONFIG", "SET", "hz", "500"])?;
+    // Small nodes let approximate trims remove something.
+    for node in [&redoubt, &redis] {
+        node.query(&["CONFIG", "SET", "stream-node-max-entries", "3"])?;
+    }
+    let grammar = Grammar::read(&mut redis.wire()?)?;
+    let mut pair = Pair::open(&redoubt, &redis)?;
+    let mut reports = BTreeMap::new();
+    let mut sent = 0;
+    let mut round = 0;
+    while sent < commands && reports.len() < DIFFERENCES_MAX {
+        let mut generator = generator(seed, round, [&chosen(types)?, shapes::QUEUES].concat());
+        let grammar = types.is_empty().then_some(&grammar);
+        let groups: Vec<_> = (0..ROUND).map(|_| generator.next(grammar)).collect();
+        let protocol = if round % 2 == 0 { "2" } else { "3" };
+        sent += groups.iter().map(Vec::len).sum::<usize>();
+        for difference in pair.execute(&groups, protocol)? {
+            if let Entry::Vacant(entry) = reports.entry(difference.cause.clone()) {
+                let example = example(&mut pair, groups.clone(), protocol, difference)?;
+                entry.insert(format!("round {round} of seed {seed}, RESP{protocol}: {example}"));
+            }
         }
         round += 1;
     }
-    if differences.is_empty() {
-        println!("{sent} commands of seed {seed}: no difference");
-        return Ok(());
-    }
-    let count = differences.len();
-    Err(Failure::new(format!("{count} rounds differ\n  {}", differences.join("\n  "))))
+    ensure(reports.is_empty(), || {
+        let count = reports.len();
+        format!("{count} differences\n  {}", reports.into_values().collect::<Vec<_>>().join("\n  "))
+    })?;
+    println!("{sent} commands of seed {seed}: no difference");
+    Ok(())
 }
 
-/// Generates the commands of a round, grouped by transaction.
+/// Describes `difference`, with the few of `groups` that cause it.
+fn example(
+    pair: &mut Pair,
+    groups: Vec<Vec<Step>>,
+    protocol: &str,
+    mut difference: Difference,
+) -> Outcome<String> {
+    let few = shrink::shrink(groups, |groups| {
+        let mut found = pair.execute(groups, protocol)?.into_iter();
+        let same = found.find(|found| found.cause == difference.cause);
+        Ok(same.map(|same| difference = same).is_some())
+    })?;
+    let lines: Vec<String> = few.iter().flatten().map(Step::shown).collect();
+    Ok(format!("{}\n    {}", difference.description, lines.join("\n    ")))
+}
+
+fn generator(seed: u64, round: u64, shapes: Vec<&'static str>) -> CommandGenerator {
+    CommandGenerator::new(seed.wrapping_mul(1_000_003).wrapping_add(round), shapes)
+}
+
+/// Generates the commands of a round from `shapes`, grouped by transaction.
 fn groups(seed: u64, round: u64, shapes: Vec<&'static str>) -> Vec<Vec<Step>> {
-    let mut draw = CommandGenerator::new(seed.wrapping_mul(1_000_003).wrapping_add(round), shapes);
-    (0..ROUND).map(|_| draw.next()).collect()
-}
-
-/// Connections to Redoubt and to Redis.
-struct Pair {
-    redoubt: Wire,
-    redis: Wire,
-    resp3: bool,
-}
-
-impl Pair {
-    /// Runs `steps` on empty servers and returns the first difference.
-    fn execute(&mut self, steps: &[Step]) -> Outcome<Option<String>> {
-        let hello = if self.resp3 { "3" } else { "2" };
-        for arguments in [&["RESET"][..], &["HELLO", hello], &["FLUSHALL"]] {
-            self.redoubt.ok(arguments)?;
-            self.redis.ok(arguments)?;
-        }
-        for batch in steps.chunks(BATCH) {
-            let lines = || batch.iter().map(Step::shown).collect::<Vec<_>>().join("\n    ");
-            let arguments = || batch.iter().map(|step| &step.arguments);
-            let redis =
-                self.redis.replies(arguments()).during(|| format!("Redis:\n    {}", lines()))?;
-            let redoubt = self
-                .redoubt
-                .replies(arguments())
-                .during(|| format!("Redoubt:\n    {}", lines()))?;
-            for ((step, redoubt), redis) in batch.iter().zip(&redoubt).zip(&redis) {
-                let [left, right] = [redoubt, redis].map(|reply| comparable(reply, step.mark));
-                if !crate::doubles::are_alike(&step.arguments[0], &left, &right) {
-                    let (redoubt, redis) = (shown(redoubt), shown(redis));
-                    let line = step.shown();
-                    return Ok(Some(format!(
-                        "{line}\n    Redoubt  {redoubt}\n    Redis    {redis}"
-                    )));
-                }
-            }
-        }
-        // Shrinking can remove an EXEC, and an open transaction would queue the commands that inspect the keys.
-        self.redoubt.ok(&["RESET"])?;
-        self.redis.ok(&["RESET"])?;
-        state::difference(&mut self.redoubt, &mut self.redis)
-    }
-}
-
-/// Normalizes `value` for the comparison mode `mark`.
-fn comparable(value: &Value, mark: CompareMode) -> Value {
-    let by_text = |items: &[Value]| {
-        let mut items = items.to_vec();
-        items.sort_by_key(|item| format!("{item:?}"));
-        items
-    };
-    match (value, mark) {
-        (Value::Set(items), _) => Value::Set(by_text(items)),
-        (Value::Array(items), CompareMode::Unordered) => Value::Array(by_text(items)),
-        (Value::Array(items), CompareMode::Pairs) => {
-            let pairs: Vec<Value> =
-                items.chunks(2).map(|pair| Value::Array(pair.to_vec())).collect();
-            Value::Array(by_text(&pairs))
-        }
-        (Value::Map(pairs), CompareMode::Pairs) => {
-            let mut pairs = pairs.clone();
-            pairs.sort_by_key(|pair| format!("{pair:?}"));
-            Value::Map(pairs)
-        }
-        (Value::Integer(_), CompareMode::Numbers) => Value::Integer(0),
-        (Value::Array(items), CompareMode::Numbers) => {
-            Value::Array(items.iter().map(|item| comparable(item, mark)).collect())
-        }
-        (other, CompareMode::Failed) => Value::Boolean(other.is_error()),
-        (other, _) => other.clone(),
-    }
+    let mut generator = generator(seed, round, shapes);
+    (0..ROUND).map(|_| generator.next(None)).collect()
 }
 
 /// Sends random commands, including nondeterministic ones, to a primary, and compares it with a Redis replica and a
@@ -303,20 +263,6 @@ fn send_and_compare(nodes: &[Node], steps: &[Step], round: u64) -> Outcome<usize
 mod tests {
     use super::*;
 
-    #[test]
-    fn unordered_replies_are_compared_without_order() {
-        let bulk = |text: &str| Value::Bulk(text.as_bytes().to_vec());
-        let (ab, ba) = ([bulk("a"), bulk("b")], [bulk("b"), bulk("a")]);
-        let array = |items: &[Value]| Value::Array(items.to_vec());
-        let alike =
-            |left: &Value, right: &Value, mark| comparable(left, mark) == comparable(right, mark);
-        assert!(alike(&array(&ab), &array(&ba), CompareMode::Unordered));
-        assert!(!alike(&array(&ab), &array(&ba), CompareMode::Exact));
-        assert!(!alike(&array(&ab), &array(&ba), CompareMode::Pairs));
-        assert!(alike(&Value::Set(ab.to_vec()), &Value::Set(ba.to_vec()), CompareMode::Exact));
-        assert!(alike(&Value::Integer(1), &Value::Integer(2), CompareMode::Numbers));
-    }
-
     /// Returns whether an argument still contains shape syntax. Range bounds, which have a bracket before a lowercase
     /// letter, and the ID `$` do not count.
     fn is_template(word: &[u8]) -> bool {
@@ -342,6 +288,7 @@ mod tests {
         let mut shapes = chosen("").ok().unwrap();
         shapes.extend_from_slice(shapes::EFFECTS);
         shapes.extend_from_slice(shapes::NEWER_EFFECTS);
+        shapes.extend_from_slice(shapes::QUEUES);
         for shape in shapes {
             let steps = groups(1, 1, vec![shape]).concat();
             for step in &steps {

@@ -112,7 +112,14 @@ const WITH_REDIS8: &[(&str, CaseFn)] = &[
     ("migrate-with-blocked-workers", types::migrations::harm::blocked_workers),
     ("migrate-a-full-cache", types::migrations::sources::full_cache),
     ("migrate-managed-cluster", types::migrations::managed_cluster),
+    ("replies-drawn", differential::short),
     ("replies-of-the-endpoint", differential::short_endpoint),
+    ("replies-listed", replies::listed),
+    ("info-fields", tables::info),
+    ("settings-names", tables::settings),
+    ("client-list-fields", tables::client_list),
+    ("command-rows", tables::commands),
+    ("sentinel-replies", replies::sentinel),
     ("syncslots-with-redis8", types::syncslots::there_and_back),
 ];
 
@@ -124,20 +131,13 @@ const WITH_VALKEY9: &[(&str, CaseFn)] = &[
 
 /// Cases that need no peer, or compare replies with those of Redis 7.0.
 const FOR_ALL: &[(&str, CaseFn)] = &[
-    ("replies-listed", replies::listed),
-    ("replies-drawn", differential::short),
     ("replication-of-drawn-effects", differential::short_replicated),
     ("replies-have-an-order", linearizability::short),
     ("kills-lose-nothing", crash::short),
-    ("sentinel-replies", replies::sentinel),
     ("malformed-requests", protocol::requests),
     ("requests-in-pieces", protocol::pieces),
     ("publish-between-connections", protocol::publish),
     ("sockets-and-limits", protocol::sockets),
-    ("info-fields", tables::info),
-    ("settings-names", tables::settings),
-    ("client-list-fields", tables::client_list),
-    ("command-rows", tables::commands),
     ("redoubt-follows-redoubt", replication::redoubt_only),
     ("full-sync-over-a-slow-link", replication::slow_link),
     ("partial-resync-after-a-cut", replication::partial_resync),

@@ -1,5 +1,5 @@
 //! `cargo xtask programs`: checks the expected replies in the Lua test tables of `scripting` and `redoubt` against
-//! Redis.
+//! Redis 8.8.
 //!
 //! The tests of those crates compare with the tables, so they do not need Redis. This task verifies or regenerates the
 //! tables.
@@ -10,9 +10,9 @@ mod asked;
 mod table;
 
 use client::{Address, Client};
-use harness::failure::{Outcome, ensure};
+use harness::failure::{During, Outcome, ensure};
 use harness::node::Node;
-use harness::program::Program;
+use harness::setup::peers::Peer;
 use harness::verdicts::Verdicts;
 use harness::workspace;
 use std::fs;
@@ -42,7 +42,7 @@ pub fn task(write: bool) -> Outcome {
 /// Compares every table with the replies of Redis, or rewrites it.
 fn compare(write: bool) -> Outcome {
     let directory = workspace::scratch("programs")?;
-    let redis = Node::server(&Program::redis()?, &directory, ports::free(1)?, &[])?;
+    let redis = Node::server(&Peer::Redis8.program()?, &directory, ports::free(1)?, &[])?;
     let address = Address::tcp("127.0.0.1", redis.port);
     for directory in DIRECTORIES {
         for entry in fs::read_dir(workspace::root().join(directory))?.flatten() {
@@ -68,7 +68,9 @@ fn compare_table(address: &Address, path: &Path, write: bool) -> Outcome {
                 Ok(client.read_until_closed(BYTES_MAX)?)
             })
         };
-        let (resp2, resp3) = (query("2")?, query("3")?);
+        let during = || format!("{}: {}", workspace::name_of(path), case.program);
+        let resp2 = query("2").during(during)?;
+        let resp3 = query("3").during(during)?;
         case.replies = resp2.into_iter().zip(resp3).map(|(resp2, resp3)| [resp2, resp3]).collect();
     }
     let asked = table.write();

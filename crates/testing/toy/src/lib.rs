@@ -18,6 +18,7 @@ pub static EXTENSION: Extension = Extension {
     name: "toy",
     version: 1,
     commands: commands::ALL,
+    has_uppercase_names: false,
     types: &[label::TYPE],
     settings: &[Row::bytes(LABEL_BYTES_MAX, 1 << 20, 1, 1 << 30)],
     aux_types: &[index::DEFINITION_TYPE],

@@ -112,7 +112,7 @@ const INVALID_VALUES: &[(&str, &str, &str)] = &[
         "normal 1gb a 0",
         "Error in hard, soft or soft_seconds setting in buffer limit configuration.",
     ),
-    ("notify-keyspace-events", "q", "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
+    ("notify-keyspace-events", "q", "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'."),
     ("oom-score-adj-values", "1 2", "wrong number of arguments"),
     (
         "oom-score-adj-values",

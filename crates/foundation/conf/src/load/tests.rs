@@ -76,7 +76,8 @@ fn errors_have_the_messages_of_redis() {
         (
             "maxmemory-policy foo",
             "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, \
-             volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction, volatile-tinylfu, allkeys-tinylfu",
+             volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction, \
+             volatile-tinylfu, allkeys-tinylfu",
         ),
         ("sentinel monitor a b 1 2", "sentinel directive while not in sentinel mode"),
     ] {
@@ -321,10 +322,6 @@ fn newer_directives_and_values_are_accepted() {
 #[test]
 fn newer_values_that_cannot_be_honored_are_refused_with_a_reason() {
     for (line, expected) in [
-        ("maxmemory-policy allkeys-lrm", "the closest policies are allkeys-lru"),
-        ("maxmemory-policy VOLATILE-LRM", "the closest policies are allkeys-lru"),
-        ("notify-keyspace-events KEo", "of Redis 8 are not supported"),
-        ("notify-keyspace-events hS", "of Redis 8 are not supported"),
         ("socket-mark-id 7", "protects data or access"),
         ("ldap.servers ldap://localhost", "the module 'ldap'"),
         ("cluster-slot-stats-enabled disk", "argument must be 'yes' or 'no'"),

@@ -5,17 +5,6 @@
 
 use super::ValueError;
 
-/// Refuses the eviction policies of Redis 8.6, which would otherwise evict different keys than configured.
-pub(crate) fn eviction_policy(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
-    if has(words, "allkeys-lrm") || has(words, "volatile-lrm") {
-        return Err(ValueError::Rule(
-            "eviction of the least recently modified keys is not supported; the closest policies are \
-             allkeys-lru and volatile-lru",
-        ));
-    }
-    Ok(words.to_vec())
-}
-
 /// Translates the per-slot statistics that Redis 8 selects individually (`cpu net mem`) to `yes`.
 #[allow(clippy::unnecessary_wraps, reason = "the signature is that of `Row::translation`")]
 pub(crate) fn slot_statistics(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
@@ -54,15 +43,9 @@ pub(crate) fn repl_compression(value: &[u8]) -> Result<Vec<u8>, ValueError> {
     }
 }
 
-/// Rejects the event classes of Redis 8 whose events subscribers would never receive. Removes the class `p` of Valkey 9.2,
-/// because there are no path hashes that could have events.
-pub(crate) fn event_classes(classes: &[u8]) -> Result<Vec<u8>, ValueError> {
-    if classes.iter().any(|class| b"ocSTIV".contains(class)) {
-        return Err(ValueError::Rule(
-            "the event classes o, c, S, T, I and V of Redis 8 are not supported. Use 'Ag$lshzxeKEtmdn'.",
-        ));
-    }
-    Ok(classes.iter().copied().filter(|class| *class != b'p').collect())
+/// Removes the event class `p` of Valkey 9.2, because there are no path hashes that could have events.
+pub(crate) fn event_classes(classes: &[u8]) -> Vec<u8> {
+    classes.iter().copied().filter(|class| *class != b'p').collect()
 }
 
 /// Removes the empty argument that denotes an empty list of names or networks.

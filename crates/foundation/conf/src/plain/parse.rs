@@ -370,14 +370,16 @@ fn ip<T: FromStr>(word: &[u8], rule: &'static str) -> Result<Vec<u8>, ValueError
 /// The `notify-keyspace-events` classes that `A` includes, in display order.
 const EVENTS_OF_ALL: &[u8] = b"g$lshzxetda";
 /// The other classes, in display order.
-const OTHER_EVENTS: &[u8] = b"nKEm";
+const OTHER_EVENTS: &[u8] = b"nocKEmSTIV";
 
 pub(crate) fn keyspace_events(word: &[u8]) -> Result<Vec<u8>, ValueError> {
-    let word = &*super::newer::event_classes(word)?;
+    let word = &*super::newer::event_classes(word);
     let known =
         |byte: &u8| *byte == b'A' || EVENTS_OF_ALL.contains(byte) || OTHER_EVENTS.contains(byte);
     if !word.iter().all(known) {
-        return Err(ValueError::Rule("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."));
+        return Err(ValueError::Rule(
+            "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.",
+        ));
     }
     let given = |class: &u8| word.contains(class);
     let mut shown = Vec::new();

@@ -11,10 +11,10 @@ macro_rules! latency_settings {
         slowlog_max_len: Number = Row::number("slowlog-max-len", 128, 0, LONG)
             .foreign(&["commandlog-slow-execution-max-len"]);
         /// Maximum number of arguments stored in an entry of the slow log or a command log.
-        slowlog_entry_max_argc: Number = Row::number("slowlog-entry-max-argc", 32, 2, INT).hidden();
+        slowlog_entry_max_argc: Number = Row::number("slowlog-entry-max-argc", 32, 2, INT);
         /// Maximum bytes stored of each argument in an entry of the slow log or a command log.
         slowlog_entry_max_string_len: Number =
-            Row::number("slowlog-entry-max-string-len", 128, 1, LONG).hidden();
+            Row::number("slowlog-entry-max-string-len", 128, 1, LONG);
         /// Adds requests of at least this many bytes to the large request log. 0 logs every command, and -1 disables
         /// the log.
         commandlog_request_larger_than: Number =

@@ -12,7 +12,7 @@ macro_rules! memory_settings {
         /// instead.
         maxmemory_policy: Choice<MaxmemoryPolicy> = Row::choice(
             "maxmemory-policy", MaxmemoryPolicy::KEYWORDS, MaxmemoryPolicy::Noeviction.at(),
-        ).translated(newer::eviction_policy);
+        );
         /// Number of keys sampled for each eviction.
         maxmemory_samples: Number = Row::number("maxmemory-samples", 5, 1, INT);
         /// How long eviction may run before a write proceeds. Each step up to 10 allows 50 microseconds, each further

@@ -8,13 +8,13 @@ macro_rules! redis8_settings {
         /// Maximum bytes of the replication stream that a replica buffers during a dual-channel full sync. 0 means the
         /// hard limit of `client-output-buffer-limit replica`.
         replica_full_sync_buffer_limit: Number =
-            Row::bytes("replica-full-sync-buffer-limit", 0, 0, LONG).hidden();
+            Row::bytes("replica-full-sync-buffer-limit", 0, 0, LONG);
         /// Accepted for compatibility; has no effect. The number of requests parsed ahead of execution is chosen
         /// automatically.
-        lookahead: Number = Row::number("lookahead", 16, 1, INT).hidden();
+        lookahead: Number = Row::number("lookahead", 16, 1, INT);
         /// Maximum bytes of corrupt data at the end of an append-only file that are truncated on load.
         aof_load_corrupt_tail_max_size: Number =
-            Row::bytes("aof-load-corrupt-tail-max-size", 0, 0, LONG).hidden().not_built(Part::Repair);
+            Row::bytes("aof-load-corrupt-tail-max-size", 0, 0, LONG).not_built(Part::Repair);
         /// Seconds for which a stream retains the idempotency IDs of its producers.
         stream_idmp_duration: Number = Row::number("stream-idmp-duration", 100, 1, 86400)
             .unit(Unit::Seconds);
@@ -24,15 +24,15 @@ macro_rules! redis8_settings {
         /// the incompatible ones in `cluster_incompatible_ops`. 0 disables the check.
         cluster_compatibility_sample_ratio: Number =
             Row::number("cluster-compatibility-sample-ratio", 0, 0, 100)
-            .unit(Unit::Percent).hidden();
+            .unit(Unit::Percent);
         /// Accepted for compatibility; has no effect. The lag at which writes to a migrating slot are paused is chosen
         /// automatically.
         cluster_slot_migration_handoff_max_lag_bytes: Number =
-            Row::bytes("cluster-slot-migration-handoff-max-lag-bytes", MB, 0, LONG).hidden();
+            Row::bytes("cluster-slot-migration-handoff-max-lag-bytes", MB, 0, LONG);
         /// Maximum milliseconds for which clients of migrating slots may be paused before the migration is aborted.
         cluster_slot_migration_write_pause_timeout: Number =
             Row::number("cluster-slot-migration-write-pause-timeout", 10_000, 0, LONG)
-            .unit(Unit::Millis).hidden();
+            .unit(Unit::Millis);
         /// Accepted for compatibility; has no effect. Writes made during a slot migration are applied as they arrive,
         /// so there is no buffer to drain.
         cluster_slot_migration_sync_buffer_drain_timeout: Number =
@@ -43,20 +43,19 @@ macro_rules! redis8_settings {
         cluster_slot_migration_max_archived_tasks: Number =
             Row::number("cluster-slot-migration-max-archived-tasks", 32, 1, INT).hidden();
         /// Accepted for compatibility; has no effect. Redoubt reports no memory histograms by key type.
-        key_memory_histograms: Flag = Row::flag("key-memory-histograms", false).hidden();
+        key_memory_histograms: Flag = Row::flag("key-memory-histograms", false);
         /// Accepted for compatibility; has no effect. SCAN and RANDOMKEY never return expired keys, even in a
         /// transaction or script.
         lazyexpire_nested_arbitrary_keys: Flag =
             Row::flag("lazyexpire-nested-arbitrary-keys", true).hidden();
         /// Number of consecutive indexes per slice of a new array. Must be a power of two.
         array_slice_size: Number = Row::number("array-slice-size", 4096, 256, 65536)
-            .translated(crate::plain::newer::array_slice_size)
-            .hidden();
+            .translated(crate::plain::newer::array_slice_size);
         /// A dense array slice becomes sparse when it shrinks to this many elements, and to fewer than
         /// `array-sparse-kmax`.
-        array_sparse_kmin: Number = Row::number("array-sparse-kmin", 5, 0, 256).hidden();
+        array_sparse_kmin: Number = Row::number("array-sparse-kmin", 5, 0, 256);
         /// A sparse array slice becomes dense when it exceeds this many elements. 0 makes all slices dense.
-        array_sparse_kmax: Number = Row::number("array-sparse-kmax", 10, 0, 256).hidden();
+        array_sparse_kmax: Number = Row::number("array-sparse-kmax", 10, 0, 256);
         /// Accepted for compatibility; has no effect. Each hash stores its own field names.
         hash_min_template_entries: Number =
             Row::number("hash-min-template-entries", 0, 0, LONG).hidden();

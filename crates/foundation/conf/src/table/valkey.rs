@@ -80,7 +80,7 @@ macro_rules! valkey_settings {
         /// certificate.
         tls_auth_clients_user: Choice<TlsClientUser> = Row::choice(
             "tls-auth-clients-user", TlsClientUser::KEYWORDS, TlsClientUser::Off.at(),
-        ).hidden();
+        );
         /// Seconds between checks for changed certificate and key files. 0 disables automatic reloading.
         tls_auto_reload_interval: Number = Row::number("tls-auto-reload-interval", 2, 0, INT)
             .unit(Unit::Seconds).hidden();

@@ -226,7 +226,13 @@ fn bitfield(cx: &mut Context<'_>, args: &mut Args<'_>, may_write: bool) -> Comma
             }
         }
         drop(string);
-        cx.effects.changed(cx.keys.db, key, Event::SetBit);
+        let mut outcomes = operations.iter().zip(&results);
+        if outcomes.any(|(operation, result)| operation.first_written().and(*result).is_some()) {
+            cx.effects.changed(cx.keys.db, key, Event::SetBit);
+        } else {
+            // Every write has overflowed, and the string has only grown.
+            cx.effects.changed_silently();
+        }
     } else {
         results.extend(operations.iter().map(|operation| operation.on(bytes).0));
     }

@@ -7,7 +7,7 @@
 //!
 //! Source: behavior observed with Valkey 9.1.
 
-use super::{require_cluster_mode, trim};
+use super::{require_cluster_mode, slot};
 use crate::generic::scan::Options;
 use cluster::Redirect;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -103,7 +103,7 @@ fn clusterscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (word, mut only) = (args.bytes()?, None);
     let options = Options::parse_with(args, |args| {
         let taken = args.left() >= 2 && args.take_token("SLOT");
-        if taken && only.replace(trim::slot(args)?).is_some() {
+        if taken && only.replace(slot(args)?).is_some() {
             return Err(CommandError::text("ERR SLOT option can only be specified once"));
         }
         Ok(taken)

@@ -3,6 +3,7 @@
 //!
 //! Source: Valkey 8 and its documentation.
 
+use super::slot;
 use super::{VARIES, require_cluster_mode, row};
 use crate::help;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -102,12 +103,6 @@ fn counted(cx: &Context<'_>, slots: impl Iterator<Item = u16>) -> Vec<Stat> {
         (slot, [keys, usage.micros, usage.bytes_in, usage.bytes_out])
     };
     slots.filter(|&slot| routes.is_in_own_shard(slot)).map(stat).collect()
-}
-
-fn slot(args: &mut Args<'_>) -> Result<u16, CommandError> {
-    let slot = args.integer().ok().and_then(|slot| u16::try_from(slot).ok());
-    slot.filter(|&slot| slot < SLOT_COUNT)
-        .ok_or_else(|| CommandError::text("ERR Invalid or out of range slot"))
 }
 
 /// Parses the maximum number of slots to return and whether the order is descending.

@@ -5,10 +5,11 @@
 //!
 //! Source: behavior observed with Redis 8.8 and Valkey 9.1.
 
+use super::slot;
 use super::{RANGES, require_cluster_mode, row};
 use cluster::Owner;
 use engine::{Args, Command, CommandError, CommandResult, Context};
-use keyspace::{DbId, SLOT_COUNT, Slot};
+use keyspace::{DbId, Slot};
 use spec::{Arg, Category, CommandSpec, EndpointRoute, Flag, Group};
 use std::collections::BTreeSet;
 
@@ -54,13 +55,6 @@ const FLUSHSLOT_ARGS: &[Arg] = &[
     Arg::integer("slot"),
     Arg::one_of("flush-type", &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")]).optional(),
 ];
-
-/// Parses a slot number.
-pub(super) fn slot(args: &mut Args<'_>) -> Result<u16, CommandError> {
-    let slot = args.integer().ok().and_then(|slot| u16::try_from(slot).ok());
-    slot.filter(|&slot| slot < SLOT_COUNT)
-        .ok_or_else(|| CommandError::text("ERR Invalid or out of range slot"))
-}
 
 fn trim_slots(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !cx.session.is_replaying {

@@ -80,8 +80,8 @@ fn hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !cx.session.info.login.is_authenticated() {
         return Err(CommandError::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
-             AUTH <user> <pass> option can be used to authenticate the client and select the RESP \
-             protocol version at the same time",
+             <proto> AUTH <user> <pass> option can be used to authenticate the client and select the \
+             RESP protocol version at the same time",
         ));
     }
     if let Some(name) = name {

@@ -98,8 +98,10 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             {
                 log_as_restore(cx, db, to, &entry);
             }
-            cx.keys.put_entry(db, relink(relink(entry, Relink::Detached), Relink::Renamed(to)));
+            let entry = relink(relink(entry, Relink::Detached), Relink::Renamed(to));
+            let overwritten = cx.keys.put_new_key(db, entry);
             cx.effects.changed(db, to, Event::CopyTo);
+            cx.effects.notify_all(db, to, overwritten);
             true
         }
         None => false,

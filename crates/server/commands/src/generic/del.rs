@@ -118,7 +118,7 @@ mod tests {
         server.check_log("del nope", &[]);
         server.check_log("del a nope", &["del a nope"]);
         server.check_log("unlink b", &["unlink b"]);
-        server.line("set gone v pxat 1");
+        server.set_expired("gone", "v");
         server.logged();
         server.check("del gone", ":0\r\n");
         assert_eq!(server.logged(), ["DEL gone"]);

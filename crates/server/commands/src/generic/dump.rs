@@ -230,6 +230,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let entry = deserialize_entry(cx, key, bytes, expire_at)?;
     let db = cx.keys.db;
     if expire_at.is_some_and(|at| cx.keys.is_due(at)) {
+        cx.node.telemetry().stats().expired_keys.add(1);
         if cx.delete(key) {
             let unlinks = cx.node.settings().lazyfree_lazy_server_del.get();
             let verb: &[u8] = if unlinks { b"UNLINK" } else { b"DEL" };
@@ -238,12 +239,13 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.ok();
         return Ok(());
     }
-    cx.keys.put_entry(db, entry);
+    let overwritten = cx.keys.put_new_key(db, entry);
     let access = cx.node.access_clock().restored(&options.used);
     if let (Some(access), Some(entry)) = (access, cx.keys.peek_metadata(key)) {
         entry.set_access(access);
     }
     cx.effects.changed(db, key, Event::Restore);
+    cx.effects.notify_all(db, key, overwritten);
     if let Some(at) = expire_at.filter(|_| !options.absolute) {
         let mut digits = itoa::Buffer::new();
         let mut words: SmallVec<[&[u8]; 8]> = args.request().arguments();

@@ -50,6 +50,7 @@ fn exists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn touch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    cx.keys.with_touching();
     let mut found = 0;
     while let Some(key) = args.next() {
         found += i64::from(cx.keys.find_metadata(key, true).is_some());
@@ -68,7 +69,7 @@ mod tests {
         server.check("set k v", "+OK\r\n");
         server.check("exists k k nope", ":2\r\n");
         server.check("touch k k nope", ":2\r\n");
-        server.line("set k v pxat 1");
+        server.set_expired("k", "v");
         server.check_log("exists k k", &["DEL k"]);
         server.check("touch k", ":0\r\n");
     }

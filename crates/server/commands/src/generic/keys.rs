@@ -195,7 +195,7 @@ mod tests {
             server.line(&format!("set k{at} v"));
         }
         server.line("mset moving:0 v other v");
-        server.line("set kgone v pxat 1");
+        server.set_expired("kgone", "v");
         assert!(server.line("keys k*").starts_with(&format!("*{KEYS}\r\n")));
         let (keyspace, is_done) = (server.node().data().keyspace(), AtomicBool::new(false));
         let name = |at: usize| format!("moving:{}", at % 64).into_bytes();
@@ -228,7 +228,7 @@ mod tests {
         let mut server = Server::new();
         server.check("keys *", "*0\r\n");
         server.check("mset one 1 two 2 '' 3", "+OK\r\n");
-        server.check("set gone v pxat 1", "+OK\r\n");
+        server.set_expired("gone", "v");
         server.check("keys o*", "*1\r\n$3\r\none\r\n");
         server.check("keys t[wx]?", "*1\r\n$3\r\ntwo\r\n");
         server.check("keys g*", "*0\r\n");

@@ -39,7 +39,7 @@ mod tests {
         server.check("type k", "+none\r\n");
         server.check("set k 1", "+OK\r\n");
         server.check("type k", "+string\r\n");
-        server.check("set k v pxat 1", "+OK\r\n");
+        server.set_expired("k", "v");
         server.check("type k", "+none\r\n");
     }
 }

@@ -1,11 +1,9 @@
 //! OBJECT ENCODING, FREQ, IDLETIME and REFCOUNT: how a value is stored and when it was accessed.
 
-use conf::{MaxmemoryPolicy, Settings};
 use engine::data::image;
 use engine::{Args, Command, CommandError, CommandResult, Context};
-use keyspace::{Entry, StoredEntry};
+use keyspace::StoredEntry;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape, ValueUse};
-use structures::ValueRef;
 
 /// OBJECT.
 pub const OBJECT: Command = Command {
@@ -112,18 +110,14 @@ const HELP_LINES: &[&str] = &[
     "    Returns approximately how many seconds ago <key> was last read or",
     "    written. Not available with an LFU maxmemory-policy.",
     "REFCOUNT <key>",
-    "    Returns the reference count that Redis would report for the value of",
-    "    <key>.",
+    "    Returns the number of references to the value of <key>, which is always",
+    "    1.",
     "HELP",
     "    Prints this help.",
 ];
 
-/// Redis shares a single object for each integer below this value.
-const SHARED_INTEGERS: i64 = 10_000;
-/// The reference count that Redis reports for shared objects.
-const SHARED_REFERENCES: i64 = i32::MAX as i64;
-
 fn encoding(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    cx.keys.without_miss_events();
     let name = cx.keys.find_untouched(args.key()?).map(|entry| image::encoding(entry));
     match name {
         Some(name) => cx.reply.bulk(name),
@@ -142,6 +136,7 @@ fn write_reply(
     args: &mut Args<'_>,
     number: impl Fn(&Context<'_>, u32) -> Result<i64, CommandError>,
 ) -> CommandResult {
+    cx.keys.without_miss_events();
     let Some(access) = cx.keys.find_metadata(args.key()?, false).map(StoredEntry::access) else {
         cx.reply.null();
         return Ok(());
@@ -177,27 +172,9 @@ fn idletime(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     })
 }
 
-/// Returns the reference count that Redis would report. Small integers are shared, unless the eviction policy needs an
-/// access clock per key.
-pub(crate) fn references(entry: &Entry, settings: &Settings) -> i64 {
-    use MaxmemoryPolicy::{AllkeysLfu, AllkeysLru, VolatileLfu, VolatileLru};
-    let policy = settings.maxmemory_policy.get();
-    let by_clock = matches!(policy, AllkeysLfu | AllkeysLru | VolatileLfu | VolatileLru);
-    match entry.value() {
-        ValueRef::Int(0..SHARED_INTEGERS) if !by_clock || settings.maxmemory.get() == 0 => {
-            SHARED_REFERENCES
-        }
-        _ => 1,
-    }
-}
-
+/// No value is shared between keys.
 fn refcount(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let settings = cx.node.settings();
-    match cx.keys.find_untouched(args.key()?).map(|entry| references(entry, settings)) {
-        Some(number) => cx.reply.integer(number),
-        None => cx.reply.null(),
-    }
-    Ok(())
+    write_reply(cx, args, |_, _| Ok(1))
 }
 
 fn help(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
@@ -255,33 +232,12 @@ mod tests {
             ("object help a", &arity("object|help")),
             ("object", &arity("object")),
             ("set i 9999", "+OK\r\n"),
-            ("object refcount i", ":2147483647\r\n"),
-            ("set i 10000", "+OK\r\n"),
             ("object refcount i", ":1\r\n"),
         ] {
             server.check(line, expected);
         }
         let help = server.line("object help");
         assert!(help.starts_with("*15\r\n+OBJECT <subcommand> "), "{help}");
-    }
-
-    /// Follows the description of shared integers in the Redis documentation of OBJECT.
-    #[test]
-    fn small_integers_are_shared_unless_eviction_needs_access_clocks() {
-        use conf::MaxmemoryPolicy::{AllkeysLfu, AllkeysLru, AllkeysRandom, VolatileLru};
-        let mut server = Server::new();
-        server.check("set i 1", "+OK\r\n");
-        for (limit, policy, references) in [
-            (0, AllkeysLru, ":2147483647\r\n"),
-            (1 << 40, AllkeysRandom, ":2147483647\r\n"),
-            (1 << 40, AllkeysLru, ":1\r\n"),
-            (1 << 40, VolatileLru, ":1\r\n"),
-            (1 << 40, AllkeysLfu, ":1\r\n"),
-        ] {
-            server.node().settings().maxmemory.set(limit);
-            server.node().settings().maxmemory_policy.set(policy);
-            server.check("object refcount i", references);
-        }
     }
 
     #[test]

@@ -25,8 +25,8 @@ pub const RANDOMKEY: Command = Command {
         summary: "Returns a randomly chosen key of the selected database.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::EntersShards],
+        tips: &["request_policy:all_shards", "response_policy:special", "nondeterministic_output"],
         reply: &[ReplyShape::Bulk("The key."), ReplyShape::Null("The database is empty.")],
-        tips: &["request_policy:all_shards", "nondeterministic_output"],
         endpoint: EndpointRoute::AllSlots(ReplyJoin::Random),
         ..CommandSpec::EMPTY
     },

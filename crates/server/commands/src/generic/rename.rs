@@ -47,10 +47,11 @@ pub const RENAMENX: Command = Command {
 fn move_value(cx: &mut Context<'_>, from: &[u8], to: &[u8]) -> CommandResult {
     let entry = cx.keys.remove(from).ok_or(CommandError::NoSuchKey)?;
     let db = cx.keys.db;
-    cx.keys.put_entry(db, entry.renamed(to));
+    let overwritten = cx.keys.put_new_key(db, entry.renamed(to));
     cx.keys.rename_links(from, to);
     cx.effects.changed(db, from, Event::RenameFrom);
     cx.effects.notify(db, to, Event::RenameTo);
+    cx.effects.notify_all(db, to, overwritten);
     Ok(())
 }
 
@@ -100,7 +101,11 @@ mod tests {
             ("ttl b", ":100\r\n"),
             ("get a", "$-1\r\n"),
             ("renamenx b c", ":1\r\n"),
-            ("set d v pxat 1", "+OK\r\n"),
+        ] {
+            server.check(line, expected);
+        }
+        server.set_expired("d", "v");
+        for (line, expected) in [
             ("renamenx c d", ":1\r\n"),
             ("ttl d", ":100\r\n"),
             ("set e 5", "+OK\r\n"),

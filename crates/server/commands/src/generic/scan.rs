@@ -37,10 +37,10 @@ pub const SCAN: Command = Command {
             Arg::integer("count").token("COUNT").optional(),
             Arg::bytes("type").token("TYPE").optional(),
         ],
+        tips: &["nondeterministic_output", "request_policy:special", "response_policy:special"],
         reply: &[ReplyShape::Array(
             "The next cursor (0 when the iteration is complete) and an array of keys.",
         )],
-        tips: &["nondeterministic_output", "request_policy:special"],
         history: &[("6.0.0", "Accepts `TYPE`.")],
         endpoint: EndpointRoute::Cursor,
         ..CommandSpec::EMPTY
@@ -78,7 +78,7 @@ impl<'a> Options<'a> {
             }
             Ok(taken || other(args)?)
         })?;
-        Ok(Options { scan, kind: kind.map(parse_type_filter).transpose()? })
+        Ok(Options { scan, kind: kind.map(parse_type_filter) })
     }
 
     pub(crate) fn wants(&self, node: &Node, entry: StoredEntry<'_>) -> bool {
@@ -86,15 +86,15 @@ impl<'a> Options<'a> {
             None => true,
             Some(ScanTypeFilter::Kind(kind)) => *kind == entry.kind(),
             Some(ScanTypeFilter::Module(name)) => {
-                type_name(entry, node.data_types()) == name.as_str()
+                type_name(entry, node.data_types()).eq_ignore_ascii_case(name)
             }
         };
         is_of_kind && self.scan.wants(entry.key())
     }
 }
 
-/// Parses a type name. Built-in names are case-insensitive; module type names are used as given.
-fn parse_type_filter(name: &[u8]) -> Result<ScanTypeFilter, CommandError> {
+/// Parses a type name. Any unknown one may be that of a module, so it only matches no key.
+fn parse_type_filter(name: &[u8]) -> ScanTypeFilter {
     let kind = [
         Kind::String,
         Kind::List,
@@ -106,19 +106,17 @@ fn parse_type_filter(name: &[u8]) -> Result<ScanTypeFilter, CommandError> {
     ]
     .into_iter()
     .find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name));
-    let text = String::from_utf8_lossy(name);
-    match kind {
-        Some(kind) => Ok(ScanTypeFilter::Kind(kind)),
-        None if values::OpaqueType::is_name(name) => Ok(ScanTypeFilter::Module(text.into_owned())),
-        None => Err(CommandError::Text(format!("ERR unknown type name '{text}'"))),
-    }
+    let module = || ScanTypeFilter::Module(String::from_utf8_lossy(name).into_owned());
+    kind.map_or_else(module, ScanTypeFilter::Kind)
 }
 
-/// Parses a cursor. As in Redis, it may have a sign, and an empty cursor means 0.
+/// Parses a cursor. Redis refuses a negative one only in its canonical form, and otherwise follows `strtoull`.
 pub(crate) fn cursor_of(word: &[u8]) -> Result<u64, CommandError> {
     let invalid = || CommandError::text("ERR invalid cursor");
-    let (negative, digits) = match word {
-        [] => return Ok(0),
+    if let Some(number) = values::string::parse_i64(word) {
+        return u64::try_from(number).map_err(|_| invalid());
+    }
+    let (negative, digits) = match word.trim_ascii_start() {
         [sign @ (b'+' | b'-'), digits @ ..] => (*sign == b'-', digits),
         digits => (false, digits),
     };

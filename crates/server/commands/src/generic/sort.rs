@@ -279,14 +279,13 @@ fn lookup(
     value
 }
 
-/// Parses `text` as a number, ignoring leading whitespace.
-fn number(text: &[u8]) -> Result<f64, CommandError> {
-    let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
-    let start = text.iter().position(|byte| !is_blank(byte)).unwrap_or(text.len());
-    let digits = text.get(start..).unwrap_or_default();
-    if text.is_empty() {
+/// Parses `text` as a number. Redis 7 and earlier releases have accepted and logged blank text, so a replay does too.
+fn number(text: &[u8], is_replaying: bool) -> Result<f64, CommandError> {
+    if is_replaying && text.is_empty() {
         return Ok(0.0);
     }
+    let is_blank = |byte: &&u8| is_replaying && matches!(byte, b' ' | b'\t'..=b'\r');
+    let digits = &text[text.iter().take_while(is_blank).count()..];
     parse_double(digits)
         .ok_or_else(|| CommandError::text("ERR One or more scores can't be converted into double"))
 }
@@ -301,16 +300,19 @@ fn select<'a>(
     if options.unsorted {
         return Ok(options.range(elements.len()).map(|index| elements.get(index)).collect());
     }
+    let is_replaying = cx.session.is_replaying;
     let mut lookup =
         |by, item: Item<'_>| lookup_pattern(cx, by, item.bytes(&mut itoa::Buffer::new()));
     match options.by {
         None if options.alpha => sorted(options, elements, |_| Ok(())),
         None => sorted(options, elements, |item| match item {
             Item::Int(integer) => Ok(integer as f64),
-            Item::Bytes(text) => number(text),
+            Item::Bytes(text) => number(text, is_replaying),
         }),
         Some(by) if options.alpha => sorted(options, elements, |item| Ok(lookup(by, item))),
-        Some(by) => sorted(options, elements, |item| number(&lookup(by, item).unwrap_or_default())),
+        Some(by) => sorted(options, elements, |item| {
+            lookup(by, item).map_or(Ok(0.0), |text| number(&text, is_replaying))
+        }),
     }
 }
 

@@ -100,7 +100,7 @@ mod tests {
             server.check(&format!("{command} nope"), ":-2\r\n");
             server.check("set k v", "+OK\r\n");
             server.check(&format!("{command} k"), ":-1\r\n");
-            server.check("set k v pxat 1", "+OK\r\n");
+            server.set_expired("k", "v");
             server.check(&format!("{command} k"), ":-2\r\n");
         }
         server.check("set k v pxat 99999999999600", "+OK\r\n");

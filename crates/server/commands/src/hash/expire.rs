@@ -3,9 +3,7 @@
 //! As with keys, they are replicated with the absolute time in milliseconds, and a time in the past removes the field
 //! immediately.
 
-use super::field_expiry::{
-    FEW, fields_among, log_fields, log_removal, named_fields, remove_expired,
-};
+use super::field_expiry::{Syntax, log_fields, log_removal, named_fields, remove_expired};
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT, millis};
 use crate::generic::expire::{CONDITION, Condition};
 use engine::changes::{Change, Element};
@@ -20,7 +18,7 @@ pub(super) const FIELDS: Arg =
         .token("FIELDS");
 
 /// The field does not exist.
-const NO_FIELD: i64 = -2;
+pub(super) const NO_FIELD: i64 = -2;
 /// The field has no expiry.
 const NO_EXPIRY: i64 = -1;
 /// The condition is not met.
@@ -129,11 +127,14 @@ pub(super) fn instant(cx: &Context<'_>, number: i64, form: Form) -> Result<i64, 
 }
 
 fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
-    let (key, number) = (args.key()?, args.integer()?);
-    let instant = instant(cx, number, form)?;
+    let key = args.key()?;
+    cx.keys.peek_at::<Hash>(key)?;
+    let instant = instant(cx, args.integer()?, form)?;
     let mut condition = Condition::default();
+    let incomplete = "ERR FIELDS requires at least numfields and one field argument";
     let few = "ERR Parameter `numFields` should be greater than 0";
-    let fields = fields_among(cx, args, (1, few), |args| Ok(condition.take(args)))?;
+    let syntax = Syntax { width: 1, few, incomplete };
+    let fields = syntax.fields_among(args, |args| Ok(condition.take(args)))?;
     if condition.is_several() {
         return Err(CommandError::text("ERR Multiple condition flags specified"));
     }
@@ -207,10 +208,13 @@ pub(super) fn expire_fields(
     if passed {
         let removed = of_code(fields, &edited.value, REMOVED);
         cx.changed(key, Event::HashDelete, removed.len(), edited.removed);
+        cx.effects.name_fields(cx.node, removed.iter().copied());
+        cx.node.telemetry().stats().expired_subkeys.add(removed.len() as u64);
         log_removal(cx, key, &removed);
     } else {
         let done = of_code(fields, &edited.value, DONE);
         cx.changed(key, Event::HashExpire, done.len(), false);
+        cx.effects.name_fields(cx.node, done.iter().copied());
         let mut digits = itoa::Buffer::new();
         log_fields(cx, key, (b"HPEXPIREAT", &[digits.format(at.0).as_bytes()]), &done);
     }
@@ -225,7 +229,8 @@ fn of_code<'a>(fields: &[&'a [u8]], codes: &[i64], expected: i64) -> Vec<&'a [u8
 
 fn hpersist(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let fields = named_fields(args, FEW)?;
+    cx.keys.peek_at::<Hash>(key)?;
+    let fields = named_fields(args)?;
     let codes = persist_fields(cx, key, &fields)?;
     write_reply(cx, &codes);
     Ok(())
@@ -268,6 +273,7 @@ pub(super) fn persist_fields(
     let Some(edited) = edited else { return Ok(codes) };
     let done = of_code(fields, &edited.value, DONE);
     cx.effects.changed_by(cx.keys.db, key, Event::HashPersist, done.len());
+    cx.effects.name_fields(cx.node, done.iter().copied());
     log_fields(cx, key, (b"HPERSIST", &[]), &done);
     Ok(edited.value)
 }

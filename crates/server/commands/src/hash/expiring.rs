@@ -4,8 +4,8 @@
 //! HSETEX is replicated as HSET, which every replica supports, if its fields have no expiry, and as HDEL if they have
 //! already expired. HGETEX and HGETDEL are replicated as their effects.
 
-use super::expire::{FIELDS, expire_fields, instant, persist_fields};
-use super::field_expiry::{FEW, fields_among, log_removal, named_fields, remove_expired};
+use super::expire::{FIELDS, NO_FIELD, expire_fields, instant, persist_fields};
+use super::field_expiry::{Syntax, log_removal, named_fields, remove_expired};
 use super::limits;
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT, millis};
 use crate::generic::expire::Condition;
@@ -129,21 +129,33 @@ impl Expiry {
     ) -> Result<bool, CommandError> {
         let forms: [(&str, Form); 4] = [("EX", EX), ("PX", PX), ("EXAT", EXAT), ("PXAT", PXAT)];
         let form = forms.into_iter().find(|(token, _)| args.take_token(token));
-        let parsed = match form {
-            None if args.take_token(word) => Expiry::Keyword,
-            None => return Ok(false),
-            Some((_, form)) => {
-                let number = args.integer()?;
-                Expiry::At(instant(cx, number, form)?)
-            }
-        };
+        if form.is_none() && !args.take_token(word) {
+            return Ok(false);
+        }
         if *self != Expiry::Unspecified {
             return Err(CommandError::Text(format!(
                 "ERR Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified"
             )));
         }
-        *self = parsed;
+        *self = match form {
+            None => Expiry::Keyword,
+            Some((_, form)) => {
+                if args.left() == 0 {
+                    return Err(CommandError::text("ERR missing expire time"));
+                }
+                Expiry::At(instant(cx, args.integer()?, form)?)
+            }
+        };
         Ok(true)
+    }
+}
+
+/// Returns the syntax of HGETEX and HSETEX, which have `width` arguments per field.
+fn syntax(width: usize) -> Syntax {
+    Syntax {
+        width,
+        few: "ERR invalid number of fields",
+        incomplete: "ERR wrong number of arguments",
     }
 }
 
@@ -158,7 +170,7 @@ fn values(
 ) -> Result<Vec<Option<Vec<u8>>>, CommandError> {
     remove_expired(cx, key, fields.iter().copied())?;
     let now = cx.keys.fields_now();
-    let hash = cx.keys.read::<Hash>(key)?;
+    let hash = cx.keys.peek_at::<Hash>(key)?;
     let (mut reply_bytes, mut values) = (0, Vec::with_capacity(fields.len()));
     for field in fields {
         let value = hash.and_then(|hash| hash.get(field, now));
@@ -182,27 +194,30 @@ fn write_reply(cx: &mut Context<'_>, values: &[Option<Vec<u8>>]) {
 
 fn hgetdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let fields = named_fields(args, FEW)?;
+    cx.keys.peek_at::<Hash>(key)?;
+    let fields = named_fields(args)?;
     let mut values = values(cx, key, &fields)?;
     if values.iter().any(Option::is_some) {
-        remove(cx, key, &fields, |index, existed| {
+        let removed = remove(cx, key, &fields, |index, existed| {
             // A field that is given twice is returned only once.
             if !existed && let Some(value) = values.get_mut(index) {
                 *value = None;
             }
         })?;
+        cx.effects.name_fields(cx.node, removed);
     }
     write_reply(cx, &values);
     Ok(())
 }
 
-/// Removes fields from a hash, calling `report` with each field's index and whether it existed.
-fn remove(
+/// Removes fields from a hash, calling `report` with each field's index and whether it existed. Returns
+/// those that did.
+fn remove<'a>(
     cx: &mut Context<'_>,
     key: &[u8],
-    fields: &[&[u8]],
+    fields: &[&'a [u8]],
     mut report: impl FnMut(usize, bool),
-) -> CommandResult {
+) -> Result<Vec<&'a [u8]>, CommandError> {
     cx.keys.declare(key, || {
         fields.iter().map(|field| Change::Update(Element::Member(Kind::Hash, field)))
     });
@@ -218,19 +233,25 @@ fn remove(
     if let Some(edited) = edited {
         cx.changed(key, Event::HashDelete, edited.value.len(), edited.removed);
         log_removal(cx, key, &edited.value);
+        return Ok(edited.value);
     }
-    Ok(())
+    Ok(Vec::new())
 }
 
 fn hgetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, mut expiry) = (args.key()?, Expiry::Unspecified);
-    let fields = fields_among(cx, args, (1, FEW), |args| expiry.take(cx, args, "PERSIST"))?;
-    let values = values(cx, key, &fields)?;
+    cx.keys.peek_at::<Hash>(key)?;
+    let fields = syntax(1).fields_among(args, |args| expiry.take(cx, args, "PERSIST"))?;
+    let mut values = values(cx, key, &fields)?;
     match expiry {
         Expiry::Unspecified => {}
         Expiry::Keyword => drop(persist_fields(cx, key, &fields)?),
         Expiry::At(instant) => {
-            expire_fields(cx, key, &fields, Condition::default(), instant)?;
+            let codes = expire_fields(cx, key, &fields, Condition::default(), instant)?;
+            // A time in the past has removed a field before it is named again.
+            for (value, _) in values.iter_mut().zip(codes).filter(|(_, code)| *code == NO_FIELD) {
+                *value = None;
+            }
         }
     }
     write_reply(cx, &values);
@@ -252,9 +273,8 @@ impl<'a> HsetexArgs<'a> {
     fn parse(cx: &Context<'_>, args: &mut Args<'a>) -> Result<HsetexArgs<'a>, CommandError> {
         let (present, expiry, data) = (None, Expiry::Unspecified, Vec::new());
         let mut parsed_args = HsetexArgs { exists: None, present, expiry, data };
-        let few = "ERR invalid number of fields";
         parsed_args.data =
-            fields_among(cx, args, (2, few), |args| parsed_args.take_option(cx, args))?;
+            syntax(2).fields_among(args, |args| parsed_args.take_option(cx, args))?;
         Ok(parsed_args)
     }
 
@@ -299,18 +319,9 @@ fn hsetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         && parsed_args
             .present
             .is_none_or(|required| parsed_args.fields().all(|at| has(at) == required));
-    let (key_exists, any) = (hash.is_some(), parsed_args.fields().any(has));
     if holds {
         match parsed_args.expiry {
-            Expiry::At(at) if cx.keys.is_due(millis(at)) => {
-                cx.effects.notify(cx.keys.db, key, Event::HashSet);
-                if any {
-                    let fields: Vec<&[u8]> = parsed_args.fields().collect();
-                    remove(cx, key, &fields, |_, _| ())?;
-                } else {
-                    notify_removal(cx, key, key_exists);
-                }
-            }
+            Expiry::At(at) if cx.keys.is_due(millis(at)) => put_expired(cx, key, &parsed_args)?,
             _ => put(cx, key, &parsed_args)?,
         }
     }
@@ -318,13 +329,29 @@ fn hsetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Emits the deletion events for fields that expired as they were set, and for the hash if it would have held only
-/// those fields.
-fn notify_removal(cx: &mut Context<'_>, key: &[u8], key_exists: bool) {
-    cx.effects.notify(cx.keys.db, key, Event::HashDelete);
-    if !key_exists {
-        cx.effects.notify(cx.keys.db, key, Event::Delete);
+/// Removes the fields, with the events of setting them first. A missing hash is not created only to be deleted.
+fn put_expired(cx: &mut Context<'_>, key: &[u8], parsed_args: &HsetexArgs<'_>) -> CommandResult {
+    let db = cx.keys.db;
+    let now = cx.keys.fields_now();
+    let fields: Vec<&[u8]> = parsed_args.fields().collect();
+    let hash = cx.keys.peek_at::<Hash>(key)?;
+    let is_new = hash.is_none();
+    let has_any =
+        hash.is_some_and(|hash| fields.iter().any(|field| hash.get(field, now).is_some()));
+    if is_new {
+        cx.effects.notify(db, key, Event::New);
     }
+    cx.effects.notify(db, key, Event::HashSet);
+    cx.effects.name_fields(cx.node, fields.iter().copied());
+    if has_any {
+        remove(cx, key, &fields, |_, _| ())?;
+    } else {
+        cx.keys.abort_watchers(key);
+        cx.changed(key, Event::HashDelete, 0, is_new);
+    }
+    cx.node.telemetry().stats().expired_subkeys.add(fields.len() as u64);
+    cx.effects.name_fields(cx.node, fields);
+    Ok(())
 }
 
 /// Sets the fields.
@@ -345,6 +372,7 @@ fn put(cx: &mut Context<'_>, key: &[u8], parsed_args: &HsetexArgs<'_>) -> Comman
         Ok(())
     })?;
     cx.effects.changed_by(db, key, Event::HashSet, parsed_args.data.len() / 2);
+    cx.effects.name_fields(cx.node, parsed_args.fields());
     let mut digits = itoa::Buffer::new();
     let middle: &[&[u8]] = match expiry {
         Expiry::Unspecified => {
@@ -356,6 +384,7 @@ fn put(cx: &mut Context<'_>, key: &[u8], parsed_args: &HsetexArgs<'_>) -> Comman
         Expiry::Keyword => &[b"KEEPTTL"],
         Expiry::At(at) => {
             cx.effects.notify(db, key, Event::HashExpire);
+            cx.effects.name_fields(cx.node, parsed_args.fields());
             &[b"PXAT", digits.format(millis(at).0).as_bytes()]
         }
     };

@@ -4,8 +4,10 @@
 //! Only a primary removes expired fields, and it replicates the HDEL before the command's own effects. Replicas hide
 //! expired fields from clients until that HDEL arrives; commands in the replication stream still see them.
 
+use crate::numkeys::positive;
 use engine::changes::Change;
 use engine::{Args, CommandError, Context};
+use std::collections::BTreeSet;
 use values::{Hash, Kind};
 
 /// Removes the given fields that have expired.
@@ -22,10 +24,9 @@ pub(crate) fn remove_expired<'a>(
     if !hash.may_have_expired(now) || !expires {
         return Ok(());
     }
-    let mut expired: Vec<Vec<u8>> =
-        fields.filter(|field| hash.has_expired(field, now)).map(<[u8]>::to_vec).collect();
-    expired.sort_unstable();
-    expired.dedup();
+    let mut seen = BTreeSet::new();
+    let expired = fields.filter(|&field| hash.has_expired(field, now) && seen.insert(field));
+    let expired: Vec<Vec<u8>> = expired.map(<[u8]>::to_vec).collect();
     if expired.is_empty() {
         return Ok(());
     }
@@ -42,18 +43,17 @@ pub(crate) fn remove_expired<'a>(
     Ok(())
 }
 
-/// Parses a trailing `FIELDS numfields field ...`. `few` is the error message for a count below 1.
+/// Parses a trailing `FIELDS numfields field ...`.
 ///
 /// # Errors
 /// Returns the same errors as Redis for a missing keyword or an invalid count.
-pub(super) fn named_fields<'a>(
-    args: &mut Args<'a>,
-    few: &str,
-) -> Result<Vec<&'a [u8]>, CommandError> {
+pub(super) fn named_fields<'a>(args: &mut Args<'a>) -> Result<Vec<&'a [u8]>, CommandError> {
     if !args.take_token("FIELDS") {
-        return Err(missing());
+        return Err(CommandError::text(
+            "ERR Mandatory argument FIELDS is missing or not at the right position",
+        ));
     }
-    if number(args, few)? != args.left() {
+    if positive(args, "ERR Number of fields must be a positive integer")? != args.left() {
         return Err(CommandError::text(
             "ERR The `numfields` parameter must match the number of arguments",
         ));
@@ -61,47 +61,57 @@ pub(super) fn named_fields<'a>(
     Ok(args.arguments().collect())
 }
 
-fn missing() -> CommandError {
-    CommandError::text("ERR Mandatory argument FIELDS is missing or not at the right position")
+/// The syntax of a command whose `FIELDS` block may be anywhere among its options, with the errors of that command.
+pub(super) struct Syntax {
+    /// The number of arguments per field.
+    pub(super) width: usize,
+    /// The error for an invalid count.
+    pub(super) few: &'static str,
+    /// The error for a block that lacks the count or the first field.
+    pub(super) incomplete: &'static str,
 }
 
-fn number(args: &mut Args<'_>, few: &str) -> Result<usize, CommandError> {
-    let count = args.integer().ok().and_then(|count| usize::try_from(count).ok());
-    count.filter(|&count| count > 0).ok_or_else(|| CommandError::text(few))
-}
-
-/// Parses the remaining arguments: options, which `option` consumes, and exactly one `FIELDS numfields` block with
-/// `width` arguments per field. Returns the arguments of that block. `few` is the error message for a count below 1.
-///
-/// # Errors
-/// Returns the same errors as Redis 8.4 for an invalid argument or count, or the error from `option`.
-pub(super) fn fields_among<'a>(
-    cx: &Context<'_>,
-    args: &mut Args<'a>,
-    (width, few): (usize, &str),
-    mut option: impl FnMut(&mut Args<'a>) -> Result<bool, CommandError>,
-) -> Result<Vec<&'a [u8]>, CommandError> {
-    let mut fields = Vec::new();
-    while let Some(word) = args.peek() {
-        if !args.take_token("FIELDS") {
-            if option(args)? {
-                continue;
+impl Syntax {
+    /// Parses the remaining arguments: options, which `option` consumes, and exactly one `FIELDS numfields` block.
+    /// Returns the arguments of that block.
+    ///
+    /// # Errors
+    /// Returns the same errors as Redis for an invalid argument or count, or the error from `option`.
+    pub(super) fn fields_among<'a>(
+        &self,
+        args: &mut Args<'a>,
+        mut option: impl FnMut(&mut Args<'a>) -> Result<bool, CommandError>,
+    ) -> Result<Vec<&'a [u8]>, CommandError> {
+        let mut fields = Vec::new();
+        while let Some(word) = args.peek() {
+            if !args.take_token("FIELDS") {
+                if option(args)? {
+                    continue;
+                }
+                let word = String::from_utf8_lossy(word);
+                return Err(CommandError::Text(format!("ERR unknown argument: {word}")));
             }
-            let word = String::from_utf8_lossy(word);
-            return Err(CommandError::Text(format!("ERR unknown argument: {word}")));
+            if !fields.is_empty() {
+                return Err(CommandError::text("ERR FIELDS keyword specified multiple times"));
+            }
+            if args.left() < 2 {
+                return Err(CommandError::text(self.incomplete));
+            }
+            let count = positive(args, self.few)?;
+            if i32::try_from(count).is_err() {
+                return Err(CommandError::text(self.few));
+            }
+            if count * self.width > args.left() {
+                return Err(CommandError::text("ERR wrong number of arguments"));
+            }
+            fields.extend((0..count * self.width).filter_map(|_| args.next()));
         }
-        if !fields.is_empty() {
-            return Err(CommandError::text("ERR FIELDS keyword specified multiple times"));
+        if fields.is_empty() {
+            return Err(CommandError::text("ERR missing FIELDS argument"));
         }
-        let len = number(args, few)?.checked_mul(width).filter(|&len| len <= args.left());
-        let len = len.ok_or_else(|| CommandError::Arity(cx.command.full_name.clone()))?;
-        fields.extend((0..len).filter_map(|_| args.next()));
+        Ok(fields)
     }
-    if fields.is_empty() { Err(missing()) } else { Ok(fields) }
 }
-
-/// The error message for a field count below 1.
-pub(super) const FEW: &str = "ERR Number of fields must be a positive integer";
 
 /// Replicates the command `verb key middle... FIELDS numfields field ...`.
 pub(super) fn log_fields(

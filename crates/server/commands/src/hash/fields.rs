@@ -7,6 +7,7 @@ use crate::count::count;
 use engine::changes::{Change, Element};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use smallvec::SmallVec;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::string::{increment_float, parse_double};
 use values::{Collection, Hash, HashRef, Kind, StringError};
@@ -290,6 +291,7 @@ fn put_pairs(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<i64, CommandEr
         return Err(CommandError::Arity(cx.command.full_name.clone()));
     }
     let now = cx.keys.fields_now();
+    let fields = args.arguments().step_by(2);
     cx.keys.declare(key, || {
         args.arguments().step_by(2).map(|field| Change::Assign(Element::Member(Kind::Hash, field)))
     });
@@ -302,6 +304,7 @@ fn put_pairs(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<i64, CommandEr
         Ok(added)
     })?;
     cx.effects.changed(cx.keys.db, key, Event::HashSet);
+    cx.effects.name_fields(cx.node, fields);
     Ok(edited.value)
 }
 
@@ -326,6 +329,7 @@ fn hsetnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.keys.declare(key, || [Change::Assign(Element::Member(Kind::Hash, field))]);
         cx.keys.edit_or_create::<Hash, _>(key, |hash| Ok(hash.set(field, value, None, limits)))?;
         cx.effects.changed(cx.keys.db, key, Event::HashSet);
+        cx.effects.name_fields(cx.node, [field]);
     }
     cx.reply.integer(i64::from(!found));
     Ok(())
@@ -436,11 +440,12 @@ fn hdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         args.arguments().map(|field| Change::Update(Element::Member(Kind::Hash, field)))
     });
     let edited = cx.keys.edit::<Hash, _>(key, |hash| {
-        Ok(args.arguments().filter(|field| hash.remove(field)).count())
+        Ok(args.arguments().filter(|field| hash.remove(field)).collect::<SmallVec<[_; 8]>>())
     })?;
-    let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
-    cx.changed(key, Event::HashDelete, removed, is_deleted);
-    cx.reply.integer(count(removed));
+    let edited = edited.ok_or(CommandError::NoSuchKey)?;
+    cx.changed(key, Event::HashDelete, edited.value.len(), edited.removed);
+    cx.reply.integer(count(edited.value.len()));
+    cx.effects.name_fields(cx.node, edited.value);
     Ok(())
 }
 
@@ -466,6 +471,7 @@ fn hincrby(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.keys.declare(key, || [Change::Increment(Element::Member(Kind::Hash, field), None)]);
     cx.keys.edit_or_create::<Hash, _>(key, |hash| Ok(hash.set(field, text, expiry, limits)))?;
     cx.effects.changed(cx.keys.db, key, Event::HashIncrementBy);
+    cx.effects.name_fields(cx.node, [field]);
     cx.reply.integer(sum);
     Ok(())
 }
@@ -494,6 +500,7 @@ fn hincrbyfloat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         .declare(key, || [Change::Increment(Element::Member(Kind::Hash, field), parse_double(by))]);
     cx.keys.edit_or_create::<Hash, _>(key, |hash| Ok(hash.set(field, &sum, expiry, limits)))?;
     cx.effects.changed(db, key, Event::HashIncrementByFloat);
+    cx.effects.name_fields(cx.node, [field]);
     cx.effects.log_instead(db, &[b"HSET", key, field, &sum]);
     if let Some(at) = expiry {
         let mut digits = itoa::Buffer::new();

@@ -1,7 +1,7 @@
 //! HTTL, HPTTL, HEXPIRETIME and HPEXPIRETIME, from Redis 7.4: return the time to live or expiration time of fields.
 
 use super::expire::FIELDS;
-use super::field_expiry::{FEW, named_fields, remove_expired};
+use super::field_expiry::{named_fields, remove_expired};
 use base::Millis;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -70,10 +70,11 @@ fn seconds(millis: u64) -> u64 {
 
 fn times(cx: &mut Context<'_>, args: &mut Args<'_>, time: fn(u64, u64) -> u64) -> CommandResult {
     let (key, now) = (args.key()?, cx.now);
-    let fields = named_fields(args, FEW)?;
+    cx.keys.read::<Hash>(key)?;
+    let fields = named_fields(args)?;
     remove_expired(cx, key, fields.iter().copied())?;
     let fields_now = cx.keys.fields_now();
-    let hash = cx.keys.read::<Hash>(key)?;
+    let hash = cx.keys.peek_at::<Hash>(key)?;
     cx.reply.array(fields.len());
     for field in fields {
         cx.reply.integer(match hash.and_then(|hash| hash.expire_at(field, fields_now)) {

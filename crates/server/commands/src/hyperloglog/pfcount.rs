@@ -48,7 +48,7 @@ fn pfcount(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn count_one(cx: &mut Context<'_>, key: &[u8]) -> Result<u64, engine::CommandError> {
-    let Some(text) = cx.keys.peek_string(key)? else { return Ok(0) };
+    let Some(text) = cx.keys.string(key)? else { return Ok(0) };
     let bytes = checked(&text)?;
     if let Some(cardinality) = cached_cardinality(bytes) {
         return Ok(cardinality);

@@ -21,7 +21,7 @@ pub const BLPOP: Command = Command {
         group: Group::List,
         summary: "Pops the first element of the first non-empty list, or blocks until one is available.",
         complexity: "O(N) in the keys.",
-        flags: &[Flag::Write, Flag::NoScript, Flag::Blocking],
+        flags: &[Flag::Write, Flag::Blocking],
         keys: &[KeySpec::range(1, -2, 1, KEY_FLAGS)],
         args: &[Arg::key("key").multiple(), Arg::double("timeout")],
         reply: &[
@@ -76,7 +76,7 @@ pub const BLMOVE: Command = Command {
     spec: CommandSpec {
         name: "blmove",
         summary: "Moves an element from one end of a list to one end of another, or blocks until one is available.",
-        flags: &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking],
+        flags: &[Flag::Write, Flag::DenyOom, Flag::Blocking],
         args: &[
             Arg::key("source"),
             Arg::key("destination"),

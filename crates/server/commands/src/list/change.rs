@@ -59,6 +59,14 @@ fn lset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn lrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, requested, element) = (args.key()?, args.integer()?, args.bytes()?);
+    // Earlier releases have accepted and logged this count.
+    if requested == i64::MIN && !cx.session.is_replaying {
+        return Err(CommandError::Text(format!(
+            "ERR value is out of range, value must between {} and {}",
+            -i64::MAX,
+            i64::MAX
+        )));
+    }
     let backwards = requested < 0;
     let count_max = match requested.unsigned_abs() {
         0 => usize::MAX,
@@ -159,7 +167,7 @@ mod tests {
             ("lrange l 0 -1", "*4\r\n$1\r\n1\r\n$1\r\na\r\n$1\r\na\r\n$1\r\nb\r\n"),
             ("lrem l 0 a", ":2\r\n"),
             ("lrem l 0 01", ":0\r\n"),
-            ("lrem l -9223372036854775808 1", ":1\r\n"),
+            ("lrem l -9223372036854775807 1", ":1\r\n"),
             ("lrem l 5 b", ":1\r\n"),
             ("exists l", ":0\r\n"),
             ("lrem l 0 b", ":0\r\n"),

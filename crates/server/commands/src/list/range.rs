@@ -64,6 +64,7 @@ fn ltrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     let kept = span(start, stop, len);
     if kept.len() == len {
+        cx.keys.abort_watchers(key);
         cx.effects.notify(cx.keys.db, key, Event::ListTrim);
     } else {
         let limits = limits(cx);

@@ -19,7 +19,7 @@ pub const WAIT: Command = Command {
         group: Group::Generic,
         summary: "Waits until replicas have acknowledged the connection's writes.",
         complexity: "O(1)",
-        flags: &[Flag::NoScript, Flag::WaitsOutsideScripts],
+        flags: &[Flag::WaitsOutsideScripts],
         categories: &[Category::Connection],
         ungrouped: true,
         args: &[Arg::integer("numreplicas"), Arg::integer("timeout")],

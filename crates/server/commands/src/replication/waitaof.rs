@@ -21,7 +21,7 @@ pub const WAITAOF: Command = Command {
         group: Group::Generic,
         summary: "Waits until the connection's writes are durable in append-only files.",
         complexity: "O(1)",
-        flags: &[Flag::NoScript, Flag::WaitsOutsideScripts],
+        flags: &[Flag::WaitsOutsideScripts],
         categories: &[Category::Connection],
         ungrouped: true,
         args: &[Arg::integer("numlocal"), Arg::integer("numreplicas"), Arg::integer("timeout")],

@@ -3,25 +3,25 @@
 //! Source: Redis documentation, "HOTKEYS START", "HOTKEYS GET"; for error messages and the structure of the reply, the
 //! Redis tests (`tests/unit/hotkeys.tcl`).
 
-use crate::help;
+use crate::{cluster, help};
 use base::Millis;
-use engine::telemetry::hotkeys::Options;
+use engine::telemetry::hotkeys::{Options, Totals};
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use keyspace::SLOT_COUNT;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
+use std::collections::BTreeSet;
 
 /// The default number of keys to report.
 const COUNT_DEFAULT: usize = 10;
 /// The maximum number of keys to report.
 const COUNT_MAX: i64 = 64;
 
-/// The last slot of a cluster.
-const SLOT_LAST: i64 = 16_383;
-
 /// The base row of the subcommands.
 const ROW: CommandSpec = CommandSpec {
     since: "8.6.0",
     group: Group::Server,
     flags: &[Flag::Admin, Flag::NoScript],
+    tips: &["request_policy:special"],
     ..CommandSpec::EMPTY
 };
 
@@ -44,6 +44,7 @@ const GET: Command = Command {
         name: "get",
         summary: "Returns the keys that used the most resources during tracking.",
         complexity: "O(K) in the keys shown.",
+        tips: &["nondeterministic_output", "request_policy:special", "response_policy:special"],
         reply: &[
             ReplyShape::Array("One map with the statistics of the tracking period and the keys."),
             ReplyShape::Null("Nothing was tracked."),
@@ -100,7 +101,7 @@ const STOP: Command = Command {
     spec: CommandSpec {
         name: "stop",
         summary: "Stops tracking and retains the results.",
-        reply: &[ReplyShape::Status("OK")],
+        reply: &[ReplyShape::Status("OK"), ReplyShape::Null("Tracking is not active.")],
         ..ROW
     },
     run: stop,
@@ -118,8 +119,14 @@ fn bounded(args: &mut Args<'_>, name: &str, least: i64, most: i64) -> Result<u64
 
 /// Parses the arguments of METRICS. Unknown metrics are ignored if at least one is known.
 fn metrics(args: &mut Args<'_>) -> Result<Options, CommandError> {
-    let mut options =
-        Options { cpu: false, net: false, count: COUNT_DEFAULT, duration: None, sample_ratio: 1 };
+    let mut options = Options {
+        cpu: false,
+        net: false,
+        count: COUNT_DEFAULT,
+        duration: None,
+        sample_ratio: 1,
+        slots: None,
+    };
     for _ in 0..bounded(args, "METRICS count", 1, 2)? {
         let (name, enabled) = match args.next() {
             Some(word) if word.eq_ignore_ascii_case(b"CPU") => ("CPU", &mut options.cpu),
@@ -132,7 +139,7 @@ fn metrics(args: &mut Args<'_>) -> Result<Options, CommandError> {
             }
         };
         if *enabled {
-            return Err(CommandError::Text(format!("ERR METRICS {name} defined more than once")));
+            return Err(CommandError::Text(format!("ERR METRICS {name} defined more than once!")));
         }
         *enabled = true;
     }
@@ -140,6 +147,46 @@ fn metrics(args: &mut Args<'_>) -> Result<Options, CommandError> {
         return Ok(options);
     }
     Err(CommandError::text("ERR METRICS no valid metrics passed. Supported: CPU|NET"))
+}
+
+/// Parses the arguments of SLOTS.
+fn slots(cx: &Context<'_>, args: &mut Args<'_>) -> Result<BTreeSet<u16>, CommandError> {
+    if !cx.node.data().slots().is_on() {
+        return Err(CommandError::text("ERR SLOTS parameter cannot be used in non-cluster mode"));
+    }
+    let count = bounded(args, "SLOTS count", 1, SLOT_COUNT.into())?;
+    if count > args.left() as u64 {
+        return Err(CommandError::text("ERR not enough slot numbers provided"));
+    }
+    let routes = cx.node.data().slots().routes();
+    let mut slots = BTreeSet::new();
+    for _ in 0..count {
+        let slot = cluster::slot(args)?;
+        if !routes.is_in_own_shard(slot) {
+            return Err(CommandError::Text(format!("ERR slot {slot} not handled by this node")));
+        }
+        if !slots.insert(slot) {
+            return Err(CommandError::text("ERR duplicate slot number"));
+        }
+    }
+    Ok(slots)
+}
+
+/// Writes the tracked slots as ranges. By default, they are all that the node serves.
+fn write_slots(cx: &mut Context<'_>, selected: Option<&BTreeSet<u16>>) {
+    let routes = cx.node.data().slots().is_on().then(|| cx.node.data().slots().routes());
+    let is_tracked = |slot: &u16| match selected {
+        Some(slots) => slots.contains(slot),
+        None => routes.as_ref().is_none_or(|routes| routes.is_in_own_shard(*slot)),
+    };
+    let slots: Vec<u16> = (0..SLOT_COUNT).filter(is_tracked).collect();
+    let ranges = || slots.chunk_by(|slot, next| slot + 1 == *next);
+    cx.reply.array(ranges().count());
+    for range in ranges() {
+        let ends = range.first().into_iter().chain(range.get(1..).and_then(<[u16]>::last));
+        cx.reply.array(range.len().min(2));
+        ends.for_each(|&slot| cx.reply.integer(slot.into()));
+    }
 }
 
 fn start(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -159,9 +206,9 @@ fn start(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             let positive = || CommandError::text("ERR SAMPLE ratio must be positive");
             options.sample_ratio = ratio.ok_or_else(positive)?;
         } else if args.take_token("SLOTS") {
-            return Err(CommandError::text(
-                "ERR SLOTS parameter cannot be used in non-cluster mode",
-            ));
+            if options.slots.replace(slots(cx, args)?).is_some() {
+                return Err(CommandError::text("ERR SLOTS parameter already specified"));
+            }
         } else {
             return Err(CommandError::Syntax);
         }
@@ -174,10 +221,11 @@ fn start(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn stop(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    if !cx.node.telemetry().stop_hotkeys() {
-        return Err(CommandError::text("ERR hotkeys tracking is not active"));
+    if cx.node.telemetry().stop_hotkeys() {
+        cx.reply.ok();
+    } else {
+        cx.reply.null();
     }
-    cx.reply.ok();
     Ok(())
 }
 
@@ -197,19 +245,27 @@ fn get(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     };
     let options = report.options;
-    let mut fields = vec![
-        ("all-commands-all-slots-us", report.micros),
-        ("net-bytes-all-commands-all-slots", report.bytes),
-        ("collection-start-time-unix-ms", report.began.0),
-        ("collection-duration-ms", report.lasted.0),
+    let Totals { all, selected, sampled } = report.totals;
+    let has_slots = options.slots.is_some();
+    let has_samples = has_slots && options.sample_ratio > 1;
+    let fields = [
+        has_samples.then_some(("sampled-commands-selected-slots-us", sampled.micros)),
+        has_slots.then_some(("all-commands-selected-slots-us", selected.micros)),
+        Some(("all-commands-all-slots-us", all.micros)),
+        has_samples.then_some(("net-bytes-sampled-commands-selected-slots", sampled.bytes)),
+        has_slots.then_some(("net-bytes-all-commands-selected-slots", selected.bytes)),
+        Some(("net-bytes-all-commands-all-slots", all.bytes)),
+        Some(("collection-start-time-unix-ms", report.began.0)),
+        Some(("collection-duration-ms", report.lasted.0)),
     ];
+    let mut fields: Vec<_> = fields.into_iter().flatten().collect();
     if options.cpu {
         let [user, system] = report.process_ms;
         fields.push(("total-cpu-time-user-ms", user));
         fields.push(("total-cpu-time-sys-ms", system));
     }
     if options.net {
-        fields.push(("total-net-bytes", report.bytes));
+        fields.push(("total-net-bytes", all.bytes));
     }
     let mut lists = Vec::new();
     if options.cpu {
@@ -226,11 +282,7 @@ fn get(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.reply.bulk("sample-ratio");
     cx.reply.integer(number(options.sample_ratio));
     cx.reply.bulk("selected-slots");
-    // Always all slots, since selecting slots is not supported.
-    cx.reply.array(1);
-    cx.reply.array(2);
-    cx.reply.integer(0);
-    cx.reply.integer(SLOT_LAST);
+    write_slots(cx, options.slots.as_ref());
     for (name, value) in fields {
         cx.reply.bulk(name);
         cx.reply.integer(number(value));
@@ -277,9 +329,21 @@ mod tests {
         assert!(reply.starts_with("*1\r\n%12\r\n$15\r\ntracking-active\r\n:0\r\n"), "{reply}");
         assert!(reply.contains(slots), "{reply}");
         server.line("hello 2");
-        server.check("hotkeys stop", "-ERR hotkeys tracking is not active\r\n");
+        server.check("hotkeys stop", "$-1\r\n");
         server.check("hotkeys reset", "+OK\r\n");
         server.check("hotkeys get", "$-1\r\n");
+    }
+
+    /// The request has 21 bytes and the reply 7, as Redis 8.8 reports.
+    #[test]
+    fn a_key_is_charged_the_bytes_of_the_request_and_the_reply() {
+        let mut server = Server::new();
+        server.line("set hk 1");
+        server.check("hotkeys start METRICS 1 NET", "+OK\r\n");
+        server.line("get hk");
+        let reply = server.line("hotkeys get");
+        assert!(reply.contains("total-net-bytes\r\n:28\r\n"), "{reply}");
+        assert!(reply.ends_with("hk\r\n:28\r\n"), "{reply}");
     }
 
     #[test]
@@ -296,8 +360,8 @@ mod tests {
             ("hotkeys start METRICS 1 CPU NET", "-ERR syntax error\r\n"),
             ("hotkeys start METRICS 1 GPU", unknown),
             ("hotkeys start METRICS 2 GPU NYET", unknown),
-            ("hotkeys start METRICS 2 CPU CPU", "-ERR METRICS CPU defined more than once\r\n"),
-            ("hotkeys start METRICS 2 NET NET", "-ERR METRICS NET defined more than once\r\n"),
+            ("hotkeys start METRICS 2 CPU CPU", "-ERR METRICS CPU defined more than once!\r\n"),
+            ("hotkeys start METRICS 2 NET NET", "-ERR METRICS NET defined more than once!\r\n"),
             ("hotkeys start METRICS 1 CPU SAMPLE 0", "-ERR SAMPLE ratio must be positive\r\n"),
             ("hotkeys start METRICS 1 CPU SAMPLE -1", "-ERR SAMPLE ratio must be positive\r\n"),
             ("hotkeys start METRICS 1 CPU COUNT 0", "-ERR COUNT must be between 1 and 64\r\n"),

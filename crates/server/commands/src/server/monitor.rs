@@ -57,21 +57,21 @@ mod tests {
         for line in ["select 1", "SET k \"a\\nb\"", "auth x y", "config get port", "nonsense"] {
             server.line(line);
         }
-        for line in ["multi", "get k", "exec", "multi", "nonsense", "exec"] {
+        for line in ["multi", "get k", "exec", "multi", "nonsense", "EXEC"] {
             server.line(line);
         }
         for line in ["hello 2 auth default x setname n", "migrate h 1 no 0 1 auth2 u p copy"] {
             server.line(line);
         }
         let expected = [
-            "[0 ] \"select\" \"1\"\r\n",
+            "[1 ] \"select\" \"1\"\r\n",
             "[1 ] \"SET\" \"k\" \"a\\nb\"\r\n",
             "[1 ] \"auth\" \"(redacted)\" \"(redacted)\"\r\n",
             "[1 ] \"multi\"\r\n",
             "[1 ] \"get\" \"k\"\r\n",
             "[1 ] \"exec\"\r\n",
             "[1 ] \"multi\"\r\n",
-            "[1 ] \"exec\"\r\n",
+            "[1 ] \"EXEC\"\r\n",
             "[1 ] \"hello\" \"2\" \"auth\" \"(redacted)\" \"(redacted)\" \"setname\" \"n\"\r\n",
             "[1 ] \"migrate\" \"h\" \"1\" \"no\" \"0\" \"1\" \"auth2\" \"(redacted)\" \"(redacted)\" \"copy\"\r\n",
         ];

@@ -40,7 +40,7 @@ pub const SINTERSTORE: Command = Command {
         complexity: "O(N*M) for M sets, of which the smallest has N members.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[
-            KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update]),
+            KeySpec::one(1, &[KeyFlag::Overwrite, KeyFlag::Update]),
             KeySpec::range(2, -1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access]),
         ],
         args: &[Arg::key("destination"), Arg::key("key").multiple()],
@@ -208,7 +208,7 @@ fn inter(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
         return Ok(Members::of(None));
     }
     cx.reserve_copies([smallest], COPY_PERCENT)?;
-    let mut common = Members::of(cx.keys.read::<Set>(smallest)?);
+    let mut common = Members::of(cx.keys.peek_at::<Set>(smallest)?);
     for &(_, key) in others {
         let Some(set) = cx.keys.peek_at::<Set>(key)? else { return Ok(Members::of(None)) };
         common.retain(set, true);
@@ -225,9 +225,12 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
     let mut all = Set::default();
     let mut digits = itoa::Buffer::new();
     let (limits, mut seen) = (limits(cx), HashSet::new());
-    for &key in keys.iter().filter(|&&key| seen.insert(key)) {
+    for &key in keys {
+        if cx.keys.read::<Set>(key)?.is_none() || !seen.insert(key) {
+            continue;
+        }
         cx.reserve_copies([key], 100)?;
-        let set = cx.keys.read::<Set>(key)?;
+        let set = cx.keys.peek_at::<Set>(key)?;
         for member in set.into_iter().flat_map(SetRef::iter) {
             all.add(member.bytes(&mut digits), limits);
         }
@@ -239,8 +242,8 @@ fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     let Some((&first, others)) = keys.split_first() else { return Ok(Members::of(None)) };
     cx.reserve_copies([first], COPY_PERCENT)?;
     let (mut left, mut seen) = (Members::of(cx.keys.read::<Set>(first)?), HashSet::new());
-    for &key in others.iter().filter(|&&key| seen.insert(key)) {
-        if let Some(set) = cx.keys.read::<Set>(key)? {
+    for &key in others {
+        if let Some(set) = cx.keys.read::<Set>(key)?.filter(|_| seen.insert(key)) {
             left.retain(set, false);
         }
     }

@@ -220,7 +220,7 @@ fn smembers(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn smove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (source, destination, member) = (args.key()?, args.key()?, args.bytes()?);
     let limits = limits(cx);
-    let Some(found) = cx.keys.read::<Set>(source)?.map(|set| set.contains(member)) else {
+    let Some(found) = cx.keys.peek_at::<Set>(source)?.map(|set| set.contains(member)) else {
         cx.reply.integer(0);
         return Ok(());
     };

@@ -3,7 +3,7 @@
 use crate::count::count;
 use engine::changes::{Change, Element};
 use engine::effects::Event;
-use engine::{Args, Command, CommandResult, Context};
+use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::{Kind, SortedSet};
 
@@ -153,6 +153,9 @@ fn zmscore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn rank(cx: &mut Context<'_>, args: &mut Args<'_>, from_highest: bool) -> CommandResult {
     let (key, member) = (args.key()?, args.bytes()?);
+    if args.left() > 1 {
+        return Err(CommandError::Arity(cx.command.full_name.clone()));
+    }
     let with_score = args.take_token("WITHSCORE");
     args.end()?;
     let found = cx.keys.read::<SortedSet>(key)?.and_then(|set| {

@@ -79,7 +79,7 @@ pub const BZPOPMIN: Command = Command {
         group: Group::SortedSet,
         summary: "Pops the member with the lowest score, or blocks until one is available.",
         complexity: "O(log(N)) in the members.",
-        flags: &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast],
+        flags: &[Flag::Write, Flag::Blocking, Flag::Fast],
         keys: &[KeySpec::range(1, -2, 1, KEY_FLAGS)],
         args: &[Arg::key("key").multiple(), Arg::double("timeout")],
         reply: &[

@@ -275,7 +275,7 @@ fn store(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let percent = (200 * query.ranks(set).len()).div_ceil(set.len().max(1));
         cx.reserve_copies([source], percent)?;
     }
-    let found: Vec<_> = cx.keys.read::<SortedSet>(source)?.map_or_else(Vec::new, |set| {
+    let found: Vec<_> = cx.keys.peek_at::<SortedSet>(source)?.map_or_else(Vec::new, |set| {
         let found = set.iter(query.ranks(set));
         found.map(|(member, score)| (member.to_vec(), score)).collect()
     });

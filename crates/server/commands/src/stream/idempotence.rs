@@ -159,7 +159,7 @@ fn xcfgset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     if before != Some(window) {
         cx.keys.declare(key, || [Change::Metadata]);
-        cx.keys.edit::<Stream, _>(key, |stream| {
+        cx.keys.edit_unwatched(key, |stream| {
             stream.producers_mut(window).set_window(window);
             Ok(())
         })?;
@@ -191,7 +191,7 @@ fn xidmprecord(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     if known != Some(id) {
         cx.keys.declare(key, || [Change::Metadata]);
-        cx.keys.edit::<Stream, _>(key, |stream| {
+        cx.keys.edit_unwatched(key, |stream| {
             stream.producers_mut(window).record(producer, message, id, now_ms);
             Ok(())
         })?;

@@ -138,14 +138,18 @@ impl<'a> Options<'a> {
                 options.no_create = true;
             } else if adds && let Some(sender) = Sender::take(args, options.sender.is_some())? {
                 options.sender = Some(sender);
-            } else if let Some(condition) = Condition::take(args) {
-                if options.condition_at.is_some() {
-                    return Err(CommandError::Syntax);
-                }
+            } else if options.condition_at.is_none()
+                && let Some(condition) = Condition::take(args)
+            {
                 options.condition = condition;
                 options.condition_at = Some(args.request().len() - args.left() - 1);
             } else if adds {
                 let (ms, seq) = StreamId::parse_open(word, 0).ok_or_else(ids::invalid)?;
+                if options.sender.is_some() && !cx.session.is_replaying {
+                    return Err(CommandError::text(
+                        "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+                    ));
+                }
                 let id = seq.map(|seq| RequestedId::Explicit(StreamId::new(ms, seq)));
                 options.take_id(args, id.unwrap_or(RequestedId::AutoSequence(ms)));
                 break;
@@ -214,12 +218,19 @@ pub(super) struct TrimResult {
 }
 
 impl Options<'_> {
+    /// Returns the trim to perform. Handling references visits every entry anyway, so `~` then only sets a limit, as in Redis.
+    pub(super) fn effective(&self, trimming: Trimming) -> Trim {
+        let approximate = trimming.trim.approximate && self.condition == Condition::KeepReferences;
+        Trim { approximate, ..trimming.trim }
+    }
+
     /// Trims `stream` if requested, and rewrites `words` to the equivalent exact trim.
     pub(super) fn trim(&self, stream: &mut Stream, words: &mut [Cow<'_, [u8]>]) -> TrimResult {
         let mut trimmed = TrimResult::default();
         let Some(trimming) = self.trimming else { return trimmed };
+        let trim = self.effective(trimming);
         if self.condition == Condition::Acknowledged {
-            trimmed.deleted = stream.acknowledged_to_trim(trimming.trim);
+            trimmed.deleted = stream.acknowledged_to_trim(trim);
             trimmed.removed_count = trimmed.deleted.len() as u64;
             for &id in &trimmed.deleted {
                 stream.delete(id);
@@ -228,12 +239,12 @@ impl Options<'_> {
             return trimmed;
         }
         if self.lists_trimmed {
-            stream.each_trimmed(trimming.trim, |id| trimmed.listed.push(id));
+            stream.each_trimmed(trim, |id| trimmed.listed.push(id));
         }
         if self.condition == Condition::DeleteReferences {
-            trimmed.release(stream, trimming.trim);
+            trimmed.release(stream, trim);
         }
-        trimmed.removed_count = stream.trim(trimming.trim);
+        trimmed.removed_count = stream.trim(trim);
         trimming.rewrite(words, stream);
         trimmed
     }

@@ -158,7 +158,7 @@ fn streams_are_read_after_ids() {
             (
                 "xread count 1 streams s",
                 "-ERR Unbalanced 'xread' list of streams: for each stream \
-              key an ID or '$' must be specified.\r\n",
+              key an ID, '+', or '$' must be specified.\r\n",
             ),
             (
                 "xread group g c streams s 0",

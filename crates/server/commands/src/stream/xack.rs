@@ -26,7 +26,7 @@ pub const XACK: Command = Command {
 
 fn xack(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, name) = (args.key()?, args.bytes()?);
-    let group = cx.keys.peek_at::<Stream>(key)?.and_then(|stream| stream.group(name));
+    let group = cx.keys.read::<Stream>(key)?.and_then(|stream| stream.group(name));
     let Some(group) = group else {
         cx.reply.integer(0);
         return Ok(());
@@ -37,7 +37,7 @@ fn xack(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     }
     cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-    let edited = cx.keys.edit::<Stream, _>(key, |stream| {
+    let edited = cx.keys.edit_unwatched(key, |stream| {
         let Some(group) = stream.group_mut(name) else { return Ok(0) };
         Ok(ids.iter().filter(|&&id| group.acknowledge(id)).count())
     })?;

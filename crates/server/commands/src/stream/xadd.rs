@@ -89,12 +89,6 @@ fn refused(error: AddError) -> CommandError {
 fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let options = Options::parse(cx, args, true)?;
-    let has_own_id = options.id.is_some_and(|id| id != RequestedId::Any);
-    if options.sender.is_some() && has_own_id && !cx.session.is_replaying {
-        return Err(CommandError::text(
-            "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
-        ));
-    }
     let words = args.request().arguments();
     let fields = words.get(words.len() - args.left()..).unwrap_or_default();
     let Some(requested) = options.id.filter(|_| fields.len() >= 2 && fields.len() % 2 == 0) else {

@@ -105,6 +105,7 @@ impl Options {
 
 fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    cx.keys.find_metadata(key, true);
     let options = Options::parse(args)?;
     let now_ms = cx.now.0;
     let stream = cx.keys.peek_at::<Stream>(key)?;
@@ -125,7 +126,7 @@ fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut created = false;
     if known.is_none() || !claimed.is_empty() {
         cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-        cx.keys.edit::<Stream, _>(key, |stream| {
+        cx.keys.edit_unwatched(key, |stream| {
             let Some(group) = stream.group_mut(name) else { return Ok(()) };
             created = group.create_consumer(consumer, now_ms);
             for one in &mut claimed {

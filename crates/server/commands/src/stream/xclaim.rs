@@ -211,7 +211,7 @@ impl ClaimResult<'_> {
 fn xclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
     let now_ms = cx.now.0;
-    let group = cx.keys.peek_at::<Stream>(key)?.and_then(|stream| stream.group(name));
+    let group = cx.keys.read::<Stream>(key)?.and_then(|stream| stream.group(name));
     group.ok_or_else(|| super::no_group(key, name))?;
     let options = Options::parse(args, now_ms)?;
     cx.effects.log_nothing();
@@ -229,7 +229,7 @@ fn xclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let moves = options.last_id > last_id;
     if known.is_none() || options.changes(stream, group) {
         cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-        let edited = cx.keys.edit::<Stream, _>(key, |stream| {
+        let edited = cx.keys.edit_unwatched(key, |stream| {
             let Some(group) = stream.group_mut(name) else { return Ok((false, Vec::new())) };
             group.last_id = group.last_id.max(options.last_id);
             let created = group.create_consumer(consumer, now_ms);

@@ -63,32 +63,34 @@ const ABSENT: i64 = -1;
 const DELETED: i64 = 1;
 const REFERRED: i64 = 2;
 
-/// Parses the condition and the IDS block, each at most once and in any order.
-fn parse(args: &mut Args<'_>) -> Result<(Condition, Vec<StreamId>), CommandError> {
-    let (mut condition, mut ids) = (None, None);
+/// Parses the condition and the IDS block, in any order. Of several IDS blocks, the last applies.
+fn parse<'a>(args: &mut Args<'a>) -> Result<(Condition, Vec<&'a [u8]>), CommandError> {
+    let mut condition = None;
+    let mut ids = None;
     while args.left() > 0 {
-        let is_repeated = if args.take_token("IDS") {
-            ids.replace(listed(args)?).is_some()
+        if args.left() > 1 && args.take_token("IDS") {
+            ids = Some(listed(args)?);
         } else {
-            let found = Condition::take(args).ok_or(CommandError::Syntax)?;
-            condition.replace(found).is_some()
-        };
-        if is_repeated {
-            return Err(CommandError::Syntax);
+            let found = Condition::take(args).filter(|_| condition.is_none());
+            condition = Some(found.ok_or(CommandError::Syntax)?);
         }
     }
     Ok((condition.unwrap_or_default(), ids.ok_or(CommandError::Syntax)?))
 }
 
-/// Parses `numids id [id ...]`.
-fn listed(args: &mut Args<'_>) -> Result<Vec<StreamId>, CommandError> {
+/// Consumes `numids id [id ...]`.
+fn listed<'a>(args: &mut Args<'a>) -> Result<Vec<&'a [u8]>, CommandError> {
     let positive = || CommandError::text("ERR Number of IDs must be a positive integer");
     let count = args.integer().ok().filter(|&count| count > 0).ok_or_else(positive)?;
     let count = usize::try_from(count).ok().filter(|&count| count <= args.left());
     let count = count.ok_or_else(|| {
         CommandError::text("ERR The `numids` parameter must match the number of arguments")
     })?;
-    (0..count).map(|_| ids::strict(args.bytes()?, 0)).collect()
+    (0..count).map(|_| args.bytes()).collect()
+}
+
+fn parse_ids(words: &[&[u8]]) -> Result<Vec<StreamId>, CommandError> {
+    words.iter().map(|word| ids::strict(word, 0)).collect()
 }
 
 /// The results of a deletion, in order.
@@ -101,6 +103,10 @@ struct Deletion {
 }
 
 impl Deletion {
+    fn of_absent(count: usize) -> Deletion {
+        Deletion { codes: vec![ABSENT; count], ..Deletion::default() }
+    }
+
     fn delete(&mut self, stream: &mut Stream, id: StreamId, condition: Condition) {
         if condition == Condition::Acknowledged && stream.is_referenced(id) {
             self.codes.push(REFERRED);
@@ -129,6 +135,7 @@ impl Deletion {
             GroupLog { db, key, group }.acknowledge(cx.effects, &[*id]);
         }
         if !self.deleted.is_empty() {
+            cx.keys.abort_watchers(key);
             cx.effects.changed(db, key, Event::StreamDelete);
             let ids: Vec<Vec<u8>> = self.deleted.iter().map(|id| id.to_bytes()).collect();
             let mut words: Vec<&[u8]> = vec![b"XDEL", key];
@@ -144,7 +151,13 @@ impl Deletion {
 
 fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
+    let exists = cx.keys.peek_at::<Stream>(key)?.is_some();
     let (condition, ids) = parse(args)?;
+    if !exists {
+        Deletion::of_absent(ids.len()).finish(cx, key);
+        return Ok(());
+    }
+    let ids = parse_ids(&ids)?;
     let releases = condition == Condition::DeleteReferences;
     // As in Redis, ACKED reports a reference to an ID even if the entry does not exist.
     let is_found = |stream: &Stream, id: StreamId| {
@@ -159,7 +172,7 @@ fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut deletion = Deletion::default();
     if stream.is_some_and(|stream| ids.iter().any(|&id| concerns(stream, id))) {
         cx.keys.declare(key, || ids.iter().map(|&id| Change::Update(Element::Entry(id))));
-        cx.keys.edit::<Stream, _>(key, |stream| {
+        cx.keys.edit_unwatched(key, |stream| {
             for &id in &ids {
                 if is_found(stream, id) {
                     deletion.delete(stream, id, condition);
@@ -180,13 +193,18 @@ fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn xackdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, name) = (args.key()?, args.bytes()?);
+    let group = cx.keys.read::<Stream>(key)?.and_then(|stream| stream.group(name));
     let (condition, ids) = parse(args)?;
-    let group = cx.keys.peek_at::<Stream>(key)?.and_then(|stream| stream.group(name));
+    if group.is_none() {
+        Deletion::of_absent(ids.len()).finish(cx, key);
+        return Ok(());
+    }
+    let ids = parse_ids(&ids)?;
     let mut deletion = Deletion::default();
     if group.is_some_and(|group| ids.iter().any(|id| group.is_unacknowledged(*id))) {
         cx.keys.declare(key, || ids.iter().map(|&id| Change::Update(Element::Entry(id))));
         cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-        cx.keys.edit::<Stream, _>(key, |stream| {
+        cx.keys.edit_unwatched(key, |stream| {
             for &id in &ids {
                 if stream.group_mut(name).is_some_and(|group| group.acknowledge(id)) {
                     deletion.acknowledged.push((name.into(), id));

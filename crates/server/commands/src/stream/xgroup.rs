@@ -178,10 +178,13 @@ fn create(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("BUSYGROUP Consumer Group name already exists"));
     }
     cx.keys.declare(key, || [Element::LastId, Element::Group(name)].map(Change::Update));
-    cx.keys.edit_or_create::<Stream, _>(key, |stream| {
+    let add_group = |stream: &mut Stream| {
         let read = options.entries_read.map(|read| read.min(stream.entries_added));
         Ok(stream.add_group(name, Consumers::new(id, read)))
-    })?;
+    };
+    if cx.keys.edit_unwatched(key, add_group)?.is_none() {
+        cx.keys.edit_or_create(key, add_group)?;
+    }
     cx.effects.changed(cx.keys.db, key, Event::StreamGroupCreate);
     cx.reply.ok();
     Ok(())
@@ -196,7 +199,7 @@ fn setid(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         _ => ids::loose(word, 0)?,
     };
     cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-    cx.keys.edit::<Stream, _>(key, |stream| {
+    cx.keys.edit_unwatched(key, |stream| {
         let read = options.entries_read.map(|read| read.min(stream.entries_added));
         if let Some(group) = stream.group_mut(name) {
             (group.last_id, group.entries_read) = (id, read);
@@ -218,7 +221,7 @@ fn destroy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     }
     cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-    cx.keys.edit::<Stream, _>(key, |stream| Ok(stream.remove_group(name)))?;
+    cx.keys.edit_unwatched(key, |stream| Ok(stream.remove_group(name)))?;
     cx.effects.changed(cx.keys.db, key, Event::StreamGroupDestroy);
     cx.reply.integer(1);
     Ok(())
@@ -232,7 +235,7 @@ fn create_consumer(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let now_ms = cx.now.0;
     cx.keys.declare(key, || [Change::Metadata]);
-    cx.keys.edit::<Stream, _>(key, |stream| {
+    cx.keys.edit_unwatched(key, |stream| {
         Ok(stream.group_mut(name).is_some_and(|group| group.create_consumer(consumer, now_ms)))
     })?;
     cx.effects.changed(cx.keys.db, key, Event::StreamGroupCreateConsumer);
@@ -247,7 +250,7 @@ fn delete_consumer(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     }
     cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-    let edited = cx.keys.edit::<Stream, _>(key, |stream| {
+    let edited = cx.keys.edit_unwatched(key, |stream| {
         Ok(stream.group_mut(name).and_then(|group| group.remove_consumer(consumer)))
     })?;
     cx.effects.changed(cx.keys.db, key, Event::StreamGroupDeleteConsumer);

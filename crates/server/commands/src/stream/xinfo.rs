@@ -90,6 +90,7 @@ const COUNT: usize = 10;
 
 fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
+    cx.keys.read::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let full = args.take_token("FULL");
     let mut count = COUNT;
     if full && args.left() == 2 && args.take_token("COUNT") {
@@ -103,7 +104,7 @@ fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let (window, now_ms) = (super::idempotence::default_window(cx), cx.now.0);
     let is_region = cx.node.settings().is_active_active();
-    let stream = cx.keys.read::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
+    let stream = cx.keys.peek_at::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let reply = &mut cx.reply;
     reply.map(if full { 15 } else { 16 });
     reply.bulk("length");

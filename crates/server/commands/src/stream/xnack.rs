@@ -108,7 +108,7 @@ fn xnack(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     ids.retain(|&id| group.pending().contains_key(&id) || (force && stream.get(id).is_some()));
     if !ids.is_empty() {
         cx.keys.declare(key, || [Change::Update(Element::Group(name))]);
-        cx.keys.edit::<Stream, _>(key, |stream| {
+        cx.keys.edit_unwatched(key, |stream| {
             let Some(group) = stream.group_mut(name) else { return Ok(()) };
             for &id in &ids {
                 let before = group.pending().get(&id).map_or(0, |pending| pending.deliveries);

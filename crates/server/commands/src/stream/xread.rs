@@ -150,7 +150,10 @@ impl<'a> ReadRequest<'a> {
                     return Err(only_of_group("NOACK"));
                 }
                 read_request.no_ack = true;
-            } else if more && of_group && args.take_token("CLAIM") {
+            } else if more && args.take_token("CLAIM") {
+                if !of_group {
+                    return Err(only_of_group("CLAIM"));
+                }
                 let text = "ERR min-idle-time is not an integer or out of range";
                 let idle = ids::number(args, text)?;
                 let negative =
@@ -171,9 +174,10 @@ impl<'a> ReadRequest<'a> {
 
     fn streams(&mut self, args: &mut Args<'a>, of_group: bool) -> CommandResult {
         if args.left() % 2 == 1 {
-            let (name, mark) = if of_group { ("xreadgroup", '>') } else { ("xread", '$') };
+            let (name, marks) =
+                if of_group { ("xreadgroup", " or '>'") } else { ("xread", ", '+', or '$'") };
             return Err(CommandError::Text(format!(
-                "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{mark}' \
+                "ERR Unbalanced '{name}' list of streams: for each stream key an ID{marks} \
                  must be specified."
             )));
         }

@@ -284,7 +284,7 @@ impl StreamRead<'_> {
     fn create(&self, cx: &mut Context<'_>, logged: bool) -> CommandResult {
         let now_ms = cx.now.0;
         cx.keys.declare(self.log.key, || [Change::Metadata]);
-        cx.keys.edit::<Stream, _>(self.log.key, |stream| {
+        cx.keys.edit_unwatched(self.log.key, |stream| {
             let group = stream.group_mut(self.log.group);
             Ok(group.is_some_and(|group| group.create_consumer(self.consumer, now_ms)))
         })?;
@@ -299,7 +299,7 @@ impl StreamRead<'_> {
         let Delivery { claimed, late, fresh } = delivery;
         let now_ms = cx.now.0;
         cx.keys.declare(self.log.key, || [Change::Update(Element::Group(self.log.group))]);
-        cx.keys.edit::<Stream, _>(self.log.key, |stream| {
+        cx.keys.edit_unwatched(self.log.key, |stream| {
             for &id in fresh {
                 stream.advance(self.log.group, id);
             }
@@ -407,7 +407,7 @@ impl StreamRead<'_> {
         let held: Vec<(StreamId, bool)> = held.map(|(id, entry)| (id, entry.is_some())).collect();
         if held.iter().any(|&(_, exists)| exists) {
             cx.keys.declare(self.log.key, || [Change::Metadata]);
-            cx.keys.edit::<Stream, _>(self.log.key, |stream| {
+            cx.keys.edit_unwatched(self.log.key, |stream| {
                 let Some(group) = stream.group_mut(self.log.group) else { return Ok(()) };
                 for &(id, _) in held.iter().filter(|(_, exists)| *exists) {
                     let before = group.pending().get(&id).map_or(0, |pending| pending.deliveries);

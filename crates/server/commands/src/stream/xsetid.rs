@@ -61,7 +61,7 @@ fn xsetid(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         ));
     }
     cx.keys.declare(key, || [Change::Update(Element::LastId)]);
-    cx.keys.edit::<Stream, _>(key, |stream| {
+    cx.keys.edit_unwatched(key, |stream| {
         stream.set_last_id(id);
         stream.entries_added = added.unwrap_or(stream.entries_added);
         if max_deleted != StreamId::MIN {

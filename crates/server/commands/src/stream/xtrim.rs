@@ -41,9 +41,9 @@ fn xtrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let stream = cx.keys.peek_at::<Stream>(key)?;
     let trims = stream.is_some_and(|stream| {
         if spares {
-            !stream.acknowledged_to_trim(trimming.trim).is_empty()
+            !stream.acknowledged_to_trim(options.effective(trimming)).is_empty()
         } else {
-            stream.would_trim(trimming.trim)
+            stream.would_trim(options.effective(trimming))
         }
     });
     if !trims {

@@ -49,7 +49,8 @@ fn delex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !matches!(args.left(), 0 | 2) {
         return Err(CommandError::Arity(cx.command.full_name.clone()));
     }
-    let Some(kind) = cx.keys.peek(key).map(kind_of) else {
+    let entry = if args.left() > 0 { cx.keys.find(key) } else { cx.keys.peek(key) };
+    let Some(kind) = entry.map(kind_of) else {
         cx.reply.integer(0);
         return Ok(());
     };

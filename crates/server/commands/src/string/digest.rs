@@ -13,7 +13,7 @@ pub const DIGEST: Command = Command {
         summary: "Computes the XXH3 digest of the string at a key, in hexadecimal.",
         complexity: "O(N) in the bytes of the string.",
         flags: &[Flag::ReadOnly, Flag::Fast],
-        keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
+        keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
         reply: &[
             ReplyShape::Bulk("The digest, 16 digits."),

@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn an_expired_key_is_absent_and_its_deletion_is_logged_once() {
         let mut server = Server::new();
-        server.line("set k v pxat 1");
+        server.set_expired("k", "v");
         server.check_log("get k", &["DEL k"]);
         server.check_log("get k", &[]);
     }

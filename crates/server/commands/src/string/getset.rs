@@ -86,7 +86,7 @@ mod tests {
         server.line("set k v");
         server.check_log("getdel k", &["DEL k"]);
         server.check_log("getdel k", &[]);
-        server.line("set k v pxat 1");
+        server.set_expired("k", "v");
         server.check_log("getdel k", &["DEL k"]);
     }
 }

@@ -181,9 +181,9 @@ mod tests {
         server.check_log("incrby n x", &[]);
         server.check_log("incrbyfloat n 5", &["SET n 1 KEEPTTL"]);
         server.check_log("incrbyfloat n x", &[]);
-        server.line("set n 5 pxat 1");
+        server.set_expired("n", "5");
         server.check_log("incrbyfloat n 0.5", &["MULTI", "DEL n", "SET n 0.5 KEEPTTL", "EXEC"]);
-        server.line("set n 5 pxat 1");
+        server.set_expired("n", "5");
         server.check_log("incr n", &["MULTI", "DEL n", "incr n", "EXEC"]);
     }
 

@@ -58,7 +58,6 @@ pub const MSETNX: Command = Command {
         keys: &[KeySpec::range(1, -1, 2, &[KeyFlag::Overwrite, KeyFlag::Insert])],
         args: PAIRS,
         reply: &[ReplyShape::Integer("1 if all were set, 0 if none was.")],
-        tips: &["request_policy:multi_shard", "response_policy:agg_min"],
         values: ValueUse::Never,
         ..CommandSpec::EMPTY
     },
@@ -150,7 +149,7 @@ mod tests {
         server.check_log("msetnx a 1 b 2", &["msetnx a 1 b 2"]);
         server.check_log("msetnx b 1 c 2", &[]);
         server.check_log("mset a 1 b", &[]);
-        server.line("set gone v pxat 1");
+        server.set_expired("gone", "v");
         server.check_log("msetnx gone 1 c 2", &["MULTI", "DEL gone", "msetnx gone 1 c 2", "EXEC"]);
         server.check_log("mset a 1 b 2", &["mset a 1 b 2"]);
         server.check_log("mget a b", &[]);

@@ -32,8 +32,8 @@ pub const MSETEX: Command = Command {
             Arg::one_of("condition", &[Arg::word("nx", "NX"), Arg::word("xx", "XX")]).optional(),
             super::set::EXPIRATION,
         ],
+        tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Integer("1 if all were set, 0 if none was.")],
-        tips: &["request_policy:multi_shard", "response_policy:agg_min"],
         values: ValueUse::Never,
         ..CommandSpec::EMPTY
     },
@@ -63,9 +63,9 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<Request<'a>, CommandError> {
     }
     let (mut must_exist, mut expiries) = (None, Expiries::default());
     while args.left() > 0 {
-        if args.take_token("NX") && must_exist != Some(true) {
+        if must_exist != Some(true) && args.take_token("NX") {
             must_exist = Some(false);
-        } else if args.take_token("XX") && must_exist != Some(false) {
+        } else if must_exist != Some(false) && args.take_token("XX") {
             must_exist = Some(true);
         } else if !expiries.take(args)? {
             return Err(CommandError::Syntax);
@@ -86,10 +86,10 @@ fn msetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let kept = cx.keys.peek_metadata(key).and_then(StoredEntry::expire_at);
         let kept = kept.filter(|_| expiry == Expiry::Unchanged);
         cx.put_argument(key, value, explicit.or(kept));
-        cx.effects.changed(cx.keys.db, key, Event::Set);
         if explicit.is_some() {
             cx.effects.notify(cx.keys.db, key, Event::Expire);
         }
+        cx.effects.changed(cx.keys.db, key, Event::Set);
     }
     log(cx, &pairs, explicit, expiry == Expiry::Unchanged);
     cx.reply.integer(1);

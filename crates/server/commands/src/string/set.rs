@@ -6,6 +6,7 @@
 use super::compare::{Comparison, IFDEQ, IFDNE, IFEQ, IFNE};
 use super::get::reply_with_string;
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT};
+use crate::generic::expire::expire_key;
 use base::Millis;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -236,6 +237,16 @@ fn set_with_options(
         }
         return Ok(());
     }
+    if let Some(at) = explicit.filter(|&at| cx.keys.is_due(at)) {
+        cx.node.telemetry().stats().expired_keys.add(1);
+        if before.is_some() {
+            expire_key(cx, key, at);
+        }
+        if !options.get {
+            cx.reply.ok();
+        }
+        return Ok(());
+    }
     let kept = before.flatten().filter(|_| options.expiry == Expiry::Unchanged);
     cx.put_argument(key, value, explicit.or(kept));
     cx.effects.changed(cx.keys.db, key, Event::Set);
@@ -376,16 +387,16 @@ mod tests {
             ("expiretime k", ":99999999999\r\n"),
             ("set k v px 100000", "+OK\r\n"),
             ("ttl k", ":100\r\n"),
-            ("set k v pxat 1", "+OK\r\n"),
-            ("get k", "$-1\r\n"),
-            ("set k v pxat 1", "+OK\r\n"),
-            ("set k v xx", "$-1\r\n"),
-            ("set k v pxat 1", "+OK\r\n"),
-            ("set k w keepttl get", "$-1\r\n"),
-            ("ttl k", ":-1\r\n"),
+            ("set k w pxat 1 get", "$1\r\nv\r\n"),
+            ("dbsize", ":0\r\n"),
         ] {
             server.check(line, expected);
         }
+        for line in ["get k", "set k v xx", "set k w keepttl get"] {
+            server.set_expired("k", "v");
+            server.check(line, "$-1\r\n");
+        }
+        server.check("ttl k", ":-1\r\n");
     }
 
     #[test]
@@ -397,7 +408,9 @@ mod tests {
         server.check_log("set k v nx", &[]);
         server.check_log("set k v nx xx", &[]);
         server.check_log("set k v exat 99999999999 xx", &["SET k v PXAT 99999999999000"]);
-        server.check_log("set k v pxat 1", &["SET k v PXAT 1"]);
+        server.check_log("set k v pxat 1", &["DEL k"]);
+        server.check_log("set k v pxat 1", &[]);
+        server.set_expired("k", "v");
         server.check_log("set k v xx", &["DEL k"]);
         let before = base::clock::unix().0;
         server.line("set k v ex 100");

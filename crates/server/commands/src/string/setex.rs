@@ -113,7 +113,7 @@ mod tests {
         server.check("get k", "$1\r\n1\r\n");
         server.check_log("setnx k 3", &[]);
         server.check_log("setnx other 3", &["setnx other 3"]);
-        server.line("set k v pxat 1");
+        server.set_expired("k", "v");
         server.check_log("setnx k 4", &["MULTI", "DEL k", "setnx k 4", "EXEC"]);
         // An expired key is deleted first, even if the command overwrites it.
         for (line, logged) in [
@@ -123,7 +123,7 @@ mod tests {
             ("mset k 5", "mset k 5"),
         ] {
             server.line("set other 3");
-            server.line("set k v pxat 1");
+            server.set_expired("k", "v");
             server.check_log(line, &["MULTI", "DEL k", logged, "EXEC"]);
         }
     }

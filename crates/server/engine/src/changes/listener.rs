@@ -3,7 +3,7 @@
 use super::{Change, Removal, WriteAccess, WriteResult};
 use crate::args::Request;
 use crate::data::key_location::KeyLocation;
-use crate::event::Event;
+use crate::event::SubkeyEvent;
 use crate::journal::transaction::Transaction;
 use base::Millis;
 use keyspace::{DbId, Shard};
@@ -15,7 +15,7 @@ pub trait LockedData {
     fn shard(&mut self, index: u16) -> Option<(&mut Shard, &mut Transaction)>;
 
     /// Logs `command`, which has been applied to a key and has caused `events`.
-    fn log(&mut self, key: (DbId, &[u8]), command: &[&[u8]], events: &[Event]);
+    fn log(&mut self, key: (DbId, &[u8]), command: &[&[u8]], events: &[SubkeyEvent]);
 }
 
 /// A write command that has just run.

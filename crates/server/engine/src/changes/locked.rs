@@ -3,8 +3,9 @@
 use super::{ClientAccess, LockedData, Operation, Recording, WriteCommand, WriteResult};
 use crate::args::Request;
 use crate::context::Context;
-use crate::effects::{Effects, Event};
+use crate::effects::Effects;
 use crate::error::{CommandError, CommandResult};
+use crate::event::SubkeyEvent;
 use crate::gates;
 use crate::journal::transaction::Transaction;
 use crate::keys::LockedShards;
@@ -31,7 +32,7 @@ impl LockedData for LockedEffects<'_> {
         Some((shard, &mut self.effects.operations))
     }
 
-    fn log(&mut self, (db, key): (DbId, &[u8]), command: &[&[u8]], events: &[Event]) {
+    fn log(&mut self, (db, key): (DbId, &[u8]), command: &[&[u8]], events: &[SubkeyEvent]) {
         self.effects.push(db, command);
         if !events.is_empty() {
             self.node.data().add_changes(1);

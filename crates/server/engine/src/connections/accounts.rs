@@ -212,15 +212,25 @@ pub fn names_in_certificate(
     }
 }
 
-/// Returns the `NOPERM` error for a denial of the named command.
-pub(crate) fn refusal(denial: Denial<'_>, command: &str) -> CommandError {
-    let what = match denial {
-        Denial::Command => format!("run the '{command}' command"),
-        Denial::Key(_) => "access one of the keys used as arguments".to_owned(),
-        Denial::Channel(_) => "access one of the channels used as arguments".to_owned(),
-        Denial::Database(_) => {
-            return CommandError::text("NOPERM No permissions to access database");
+/// Returns the `NOPERM` error for a denial of the named command to `client`.
+pub(crate) fn refusal(denial: Denial<'_>, command: &str, client: &ClientInfo) -> CommandError {
+    CommandError::Text(format!("NOPERM {}", reason(denial, command, client)))
+}
+
+/// Describes a denial without naming the key or channel, which the client may not know if a script has chosen it.
+pub(crate) fn reason(denial: Denial<'_>, command: &str, client: &ClientInfo) -> String {
+    match denial {
+        // The connection of a forwarded script has the name of the node's user, not that of the client's.
+        Denial::Command if client.login.is_restricted() => {
+            format!("The client's user has no permissions to run the '{command}' command")
         }
-    };
-    CommandError::Text(format!("NOPERM this user has no permissions to {what}"))
+        Denial::Command => {
+            let user = client.login.name();
+            let user = String::from_utf8_lossy(&user);
+            format!("User {user} has no permissions to run the '{command}' command")
+        }
+        Denial::Key(_) => "No permissions to access a key".to_owned(),
+        Denial::Channel(_) => "No permissions to access a channel".to_owned(),
+        Denial::Database(_) => "No permissions to access database".to_owned(),
+    }
 }

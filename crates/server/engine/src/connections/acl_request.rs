@@ -86,7 +86,10 @@ impl Accounts {
         if context == Context::TopLevel {
             client.set_last_command(acl_request.command.index);
         }
-        self.note(client, acl_request.refused(denial, context, client));
+        // Clients probe for this feature as they connect, and do without it. Redis does not have it, and logs nothing.
+        if acl_request.command.full_name != "client|maint_notifications" {
+            self.note(client, acl_request.refused(denial, context, client));
+        }
     }
 }
 

@@ -103,6 +103,8 @@ pub struct ClientInfo {
     /// Capacity of the output buffer.
     output_room: AtomicUsize,
     total_in: AtomicU64,
+    /// The number of reads that have returned data.
+    reads: LocalCounter,
     total_out: AtomicU64,
     /// The number of commands executed.
     commands: LocalCounter,
@@ -165,6 +167,7 @@ impl ClientInfo {
             output_bytes: AtomicUsize::new(0),
             output_room: AtomicUsize::new(0),
             total_in: AtomicU64::new(0),
+            reads: LocalCounter::default(),
             total_out: AtomicU64::new(0),
             commands: LocalCounter::default(),
             memory: AtomicUsize::new(0),
@@ -499,6 +502,7 @@ impl ClientInfo {
     #[inline]
     pub fn record_received(&self, bytes: usize, now: Millis) {
         self.total_in.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.reads.add(1);
         self.touch(now);
     }
 

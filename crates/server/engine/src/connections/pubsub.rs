@@ -9,11 +9,10 @@ use crate::connections::loops::Loops;
 use crate::connections::mailbox::{Message, Push, Via};
 use crate::connections::resubscription::{Resubscriptions, Summary};
 use crate::connections::session::{Session, Subscriptions, name_bytes};
-use crate::event::Event;
+use crate::effects::notification::Notification;
 use ahash::AHashMap;
 use base::lock::{Mutex, Rank};
 use base::{HELLO_CHANNEL, glob};
-use keyspace::DbId;
 use resp::reply::{Protocol, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -270,22 +269,12 @@ impl PubSub {
         &self,
         loops: &Loops,
         classes: &[u8],
-        (db, event, key): (DbId, Event, &[u8]),
+        notification: &Notification,
         is_primary: bool,
     ) {
-        let (name, class) = event.name();
-        let has = |letter: u8| classes.contains(&letter);
-        if !(has(class) || (has(b'A') && !matches!(class, b'm' | b'n'))) {
-            return;
-        }
-        if has(b'K') {
-            let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
-            self.publish_to(loops, &channel, name.as_bytes(), of_shard(is_primary));
-        }
-        if has(b'E') {
-            let channel = format!("__keyevent@{db}__:{name}");
-            self.publish_to(loops, channel.as_bytes(), key, of_shard(is_primary));
-        }
+        notification.publish(classes, |channel, message| {
+            self.publish_to(loops, channel, message, of_shard(is_primary));
+        });
     }
 
     /// Returns the names of `kind` that have subscribers and match `pattern`, if one is given.

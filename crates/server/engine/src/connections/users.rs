@@ -165,7 +165,7 @@ fn end_waits(node: &Node, clients: &BTreeSet<u64>) {
             denial,
             Context::TopLevel,
         );
-        let text = refusal(denial, &command.full_name).wire();
+        let text = refusal(denial, &command.full_name, &waiting.client).wire();
         node.connections().waiters().remove(&waiting);
         node.connections().loops().answer(Arc::clone(&waiting), Answer::Refused(text), Offset(0));
     }

@@ -1,6 +1,6 @@
 //! The access clock: 24 bits in every entry that record when, or how often, the entry was accessed.
 //!
-//! Under an LRU policy, or without a policy, the bits hold seconds. Under an LFU policy, the upper 16 bits hold the
+//! Under an LRU or LRM policy, or without a policy, the bits hold seconds. Under an LFU policy, the upper 16 bits hold the
 //! last update time in minutes and the lower 8 bits hold a counter. The counter grows logarithmically with accesses and
 //! decays by 1 every `lfu-decay-time` minutes.
 //!

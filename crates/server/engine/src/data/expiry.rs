@@ -180,10 +180,12 @@ impl Expirer {
         let mut cold_hash = None;
         shard.drain_expired(db, now, |item| match item {
             ExpiredItem::Key(entry) => {
+                node.telemetry().stats().expired_keys_active.add(1);
                 worker.effects.expired(node, db, entry.key());
                 node.memory().lazyfree().entry(entry, node.settings().lazyfree_lazy_expire.get());
             }
             ExpiredItem::Fields { key, kind, fields, emptied } => {
+                node.telemetry().stats().expired_subkeys_active.add(fields.len() as u64);
                 worker.effects.fields_expired(node, (db, key, kind), fields, emptied);
             }
             ExpiredItem::ColdHash(key) => cold_hash = Some(key.to_vec()),

@@ -37,6 +37,8 @@ struct Check {
 struct Schedule {
     checks: BTreeMap<Name, Check>,
     queue: BTreeSet<(Millis, Name)>,
+    /// The low bits of the hashes of all keys that were ever written, which bounds the size of this set.
+    written: BTreeSet<u16>,
 }
 
 impl Schedule {
@@ -69,18 +71,31 @@ impl Default for OwnKeys {
     }
 }
 
+fn short_hash(key: &[u8]) -> u16 {
+    let [low, high, ..] = Keyspace::hash(key).to_le_bytes();
+    u16::from_le_bytes([low, high])
+}
+
 impl OwnKeys {
     /// Records that a client writes `keys` on a replica.
     #[cold]
     pub(crate) fn note<'a>(&self, db: DbId, keys: impl Iterator<Item = &'a [u8]>) {
         let now = base::clock::unix();
         let mut schedule = self.schedule.lock();
-        for name in keys.map(|key| (db, key.into())) {
+        for key in keys {
+            schedule.written.insert(short_hash(key));
+            let name = (db, key.into());
             if schedule.checks.len() < KEYS_MAX || schedule.checks.contains_key(&name) {
                 schedule.insert(name, Check { due_at: now, written_at: now });
             }
         }
         self.any.store(!schedule.checks.is_empty(), Ordering::Relaxed);
+    }
+
+    /// Returns whether a client may have written one of `keys`. Errs toward true once there are many such keys.
+    pub(crate) fn may_include<'a>(&self, mut keys: impl Iterator<Item = &'a [u8]>) -> bool {
+        let schedule = self.schedule.lock();
+        keys.any(|key| schedule.written.contains(&short_hash(key)))
     }
 
     /// Removes some keys that have expired by `now`, and passes them to `free`. Returns true if more checks may be due.

@@ -78,7 +78,7 @@ impl Deferred {
 }
 
 impl Effects {
-    /// Sends a command that is about to run to the `MONITOR` connections. On a voter, they see it once it is committed.
+    /// Sends a command to the `MONITOR` connections. On a voter, they see it once it is committed.
     #[cold]
     pub(crate) fn feed_monitors(
         &mut self,

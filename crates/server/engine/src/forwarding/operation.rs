@@ -159,7 +159,7 @@ impl Forward {
         let denial = waiting.client.login.query(|user| user.check(acl_request)).err()?;
         let accounts = node.connections().accounts();
         accounts.note_denial(&waiting.client, acl_request, denial, Context::TopLevel);
-        Some(Reply::error(&refusal(denial, &command.full_name).wire()))
+        Some(Reply::error(&refusal(denial, &command.full_name, &waiting.client).wire()))
     }
 }
 

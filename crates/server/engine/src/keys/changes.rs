@@ -2,9 +2,11 @@
 
 use super::{KeyLocation, Keys, LockedShards};
 use crate::changes::{Change, ChangeListener, Recording, Target, WriteAccess};
+use crate::effects::notification::Notification;
 use crate::event::Event;
 use crate::telemetry::access_flags;
-use keyspace::DbId;
+use keyspace::{DbId, StoredEntry};
+use values::Kind;
 
 impl Keys<'_> {
     /// Returns whether a listener records the changes of this command.
@@ -52,12 +54,28 @@ impl Keys<'_> {
         }
     }
 
-    /// Reports that a value is about to be stored at `key`.
+    /// Reports that a value of the type `kind` is about to be stored at `key`.
     #[cold]
-    pub(super) fn note_put(&mut self, db: DbId, key: &[u8], access: WriteAccess) {
-        if self.peek_metadata_in(db, key).is_none() {
-            self.note(access_flags::NEW, db, Event::New, key);
+    pub(super) fn note_put(&mut self, db: DbId, key: &[u8], kind: Kind) {
+        match self.peek_metadata_in(db, key).map(StoredEntry::kind) {
+            Some(old) => self.note_events(db, key, Event::of_replacement(old, kind)),
+            None => self.note_events(db, key, &[Event::New]),
         }
+        self.note_access(db, key, WriteAccess::Replace);
+    }
+
+    /// Records the events of a new or overwritten key, if they are published.
+    #[inline]
+    pub(super) fn note_events(&mut self, db: DbId, key: &[u8], events: &[Event]) {
+        if self.access_flags & access_flags::PUTS != 0 {
+            let notifications = events.iter().map(|&event| Notification::new(db, event, key));
+            self.left.noted().events.extend(notifications);
+        }
+    }
+
+    /// Reports a change of `key`, which need not exist, if changes are tracked.
+    #[inline]
+    pub(super) fn note_access(&mut self, db: DbId, key: &[u8], access: WriteAccess) {
         if self.access_flags & access_flags::CHANGES != 0 {
             self.report_access(db, key, access);
         }

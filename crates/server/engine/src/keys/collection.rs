@@ -6,7 +6,7 @@ use crate::error::CommandError;
 use base::Millis;
 use keyspace::{Change, Entry, StoredEntry};
 use structures::{NewValue, ValueMut, ValueRef};
-use values::{Boxed, Kind};
+use values::{Boxed, Kind, Stream};
 
 /// The result of editing a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +140,7 @@ impl Keys<'_> {
         self.end_members(key, C::KIND);
         self.note_change(key, WriteAccess::Edit);
         self.load(db, key);
+        let aborts_watchers = self.aborts_watchers;
         let Some((shard, hash)) = self.shard(db, key) else { return Ok(None) };
         let Some(entry) = shard.find(db, hash, key).and_then(StoredEntry::resident) else {
             return Ok(None);
@@ -155,13 +156,33 @@ impl Keys<'_> {
             }
             (value, is_empty)
         } else {
-            let change = shard.change(db, hash, key).ok_or(CommandError::NoSuchKey)?;
-            edit_boxed(change, edit)?
+            let change = if aborts_watchers {
+                shard.change(db, hash, key)
+            } else {
+                shard.change_unwatched(db, hash, key)
+            };
+            edit_boxed(change.ok_or(CommandError::NoSuchKey)?, edit)?
         };
         if is_empty {
             shard.discard(db, hash, key);
         }
         Ok(Some(EditResult { value, created: false, removed: is_empty }))
+    }
+
+    /// Like [`Keys::edit`], for the consumer groups and other metadata of a stream. As in Redis, their changes abort no
+    /// transaction, so that a producer can watch a stream while consumers read it.
+    ///
+    /// # Errors
+    /// See [`Keys::edit`].
+    pub fn edit_unwatched<T>(
+        &mut self,
+        key: &[u8],
+        edit: impl FnOnce(&mut Stream) -> Result<T, CommandError>,
+    ) -> Result<Option<EditResult<T>>, CommandError> {
+        self.aborts_watchers = false;
+        let result = self.edit(key, edit);
+        self.aborts_watchers = true;
+        result
     }
 
     /// Edits the collection at `key`, and creates it if needed. A new collection that stays empty is not stored.

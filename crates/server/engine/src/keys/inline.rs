@@ -3,6 +3,8 @@
 //! Such an entry has the module tag and a value of bytes. It belongs to the one type that has an [`rdb::InlineForm`].
 
 use super::Keys;
+use crate::changes::WriteAccess;
+use crate::event::Event;
 use keyspace::Entry;
 use rdb::{DataType, DataTypes};
 use structures::{NewValue, ValueRef};
@@ -46,7 +48,11 @@ impl Keys<'_> {
             // A boxed value is replaced together with its entry, so that it can be freed in the background.
             let mut entry = Entry::new(key, value, old.and_then(|(_, expire_at)| expire_at));
             entry.set_tag(Kind::Module.tag(0));
-            self.put_entry(self.db, entry);
+            if old.is_none() {
+                self.note_events(self.db, key, &[Event::New]);
+            }
+            self.note_access(self.db, key, WriteAccess::Replace);
+            self.insert(self.db, entry);
         }
     }
 }

@@ -84,7 +84,10 @@ fn score(node: &Node, policy: MaxmemoryPolicy, clock: AccessClock, entry: Stored
         return node.memory().tinylfu().score(ticks.usage(entry.access()));
     }
     match policy {
-        MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => clock.idle_s(entry.access()),
+        MaxmemoryPolicy::AllkeysLru
+        | MaxmemoryPolicy::VolatileLru
+        | MaxmemoryPolicy::AllkeysLrm
+        | MaxmemoryPolicy::VolatileLrm => clock.idle_s(entry.access()),
         MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu => {
             u64::from(255 - clock.frequency(entry.access()).min(255))
         }

@@ -7,7 +7,7 @@ use conf::Schedule;
 use keyspace::SnapshotScan;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The saver's state.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub enum SaveOutcome {
 #[derive(Debug)]
 pub struct Saves {
     state: Mutex<SaveState>,
-    failed: AtomicBool,
+    consecutive_failures: AtomicU64,
 }
 
 impl Saves {
@@ -88,7 +88,7 @@ impl Saves {
             loaded: (0, 0),
             dropped_keys: 0,
         };
-        Saves { state: Mutex::new(Rank::Leaf, state), failed: AtomicBool::new(false) }
+        Saves { state: Mutex::new(Rank::Leaf, state), consecutive_failures: AtomicU64::new(0) }
     }
 
     /// Locks the state for reading.
@@ -143,8 +143,8 @@ impl Saves {
     /// Records whether the save in progress has failed. An abandoned save retains the previous status.
     pub(crate) fn set_status(&self, outcome: SaveOutcome) {
         match outcome {
-            SaveOutcome::Saved(_) => self.failed.store(false, Ordering::Release),
-            SaveOutcome::Failed => self.failed.store(true, Ordering::Release),
+            SaveOutcome::Saved(_) => self.consecutive_failures.store(0, Ordering::Release),
+            SaveOutcome::Failed => _ = self.consecutive_failures.fetch_add(1, Ordering::Release),
             SaveOutcome::Abandoned => {}
         }
     }
@@ -170,7 +170,12 @@ impl Saves {
 
     /// Returns whether the last attempt failed. Costs one load.
     pub fn last_failed(&self) -> bool {
-        self.failed.load(Ordering::Acquire)
+        self.consecutive_failures() > 0
+    }
+
+    /// Returns the number of attempts that have failed since the last successful one.
+    pub fn consecutive_failures(&self) -> u64 {
+        self.consecutive_failures.load(Ordering::Acquire)
     }
 
     /// Schedules a save if the cron expression `text` is due at Unix time `now`. Missed runs are not repeated.
@@ -242,7 +247,7 @@ mod tests {
                 let mut state = saves.state.lock();
                 state.last_save_s = now_s - age_s;
                 state.last_try_s = now_s - since_try_s;
-                saves.failed.store(!last_ok, Ordering::Release);
+                saves.consecutive_failures.store((!last_ok).into(), Ordering::Release);
                 state.saved_changes = 7;
             }
             let found = saves.is_due(&rules, changes + 7, now_s);

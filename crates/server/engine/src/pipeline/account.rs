@@ -10,6 +10,7 @@ use crate::data::slots::{Usage, named};
 use crate::node::Node;
 use crate::telemetry::access_flags;
 use crate::telemetry::commandlog::{self, LoggedCommand, Reason};
+use crate::telemetry::hotkeys::Cost;
 use crate::telemetry::slow_lines::SlowLine;
 use base::Millis;
 use keyspace::Slot;
@@ -155,10 +156,10 @@ impl Worker<'_> {
         request: Request<'_>,
         (spent, reply_bytes): (u64, usize),
     ) {
-        if self.node.telemetry().hotkeys().is_active() {
-            let bytes = (request.span_bytes() + reply_bytes) as u64;
+        if self.node.telemetry().hotkeys().is_active() && command.full_name != "hotkeys|start" {
+            let bytes = request.encoded_bytes() + reply_bytes as u64;
             let keys = command.keys(request).map(|(_, key)| key);
-            self.node.telemetry().hotkeys().note(keys, spent, bytes);
+            self.node.telemetry().hotkeys().note(keys, Cost { micros: spent, bytes });
         }
         if self.node.examines_for_cluster() {
             self.node.examine(session, named(command, request));
@@ -231,6 +232,9 @@ impl Node {
             arguments: settings.slowlog_entry_max_argc.size(),
             argument_bytes: settings.slowlog_entry_max_string_len.size(),
         };
+        if reason == Reason::Slow {
+            self.telemetry().stats().count_slow(command.index, amount);
+        }
         let redacted = commandlog::redacted(command.command.spec.secrets, request);
         let entry = LoggedCommand {
             id: 0,

@@ -13,6 +13,7 @@ use super::script_thread::POLL_INTERVAL;
 use super::worker::Worker;
 use super::{PreparedRequest, RequestBatch, prepare};
 use crate::args::{OwnedRequest, Request};
+use crate::command::CommandEntry;
 use crate::command::Scope;
 use crate::connections::session::Session;
 use crate::connections::transaction;
@@ -402,11 +403,34 @@ impl Call<'_, '_> {
         match self.reply.first() {
             // The script failed in the same way on the primary, and its earlier writes persist.
             Some(b'-') if runs_script => Ok(()),
+            Some(b'-') if self.skips_local_conflict(command, request) => Ok(()),
             Some(b'-') => Err(ApplyError::ErrorReply(
                 String::from_utf8_lossy(self.reply).trim_end().to_owned(),
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether the command may have failed because clients write to this replica. Its data then differs from the
+    /// primary's by design, and a full sync would erase the local keys. One skipped command can make others fail on any key.
+    #[cold]
+    fn skips_local_conflict(&self, command: &CommandEntry, request: Request<'_>) -> bool {
+        /// The errors that do not depend on the data.
+        const UNRELATED: [&str; 5] =
+            ["-OOM", "-IOERR", "-ERR syntax error", "-ERR unknown", "-ERR wrong number"];
+        let node = self.worker.node;
+        let keys = command.keys(request).map(|(_, key)| key);
+        let has_local_data =
+            !node.settings().replica_read_only.get() || node.data().own_keys().may_include(keys);
+        let is_conflict = has_local_data
+            && !UNRELATED.iter().any(|start| self.reply.starts_with(start.as_bytes()));
+        if is_conflict {
+            tracing::warn!(
+                "Skipped {} from the primary, because it fails on the data of this writable replica",
+                command.full_name
+            );
+        }
+        is_conflict
     }
 }
 

@@ -65,9 +65,7 @@ impl Call<'_, '_> {
         let start = self.reply.len();
         let (node, now) = (self.worker.node, self.worker.now);
         let session = &mut *self.session;
-        if node.connections().monitors().any() && !session.served {
-            self.worker.effects.feed_monitors(node, session, &command.command.spec, request);
-        }
+        let is_monitored = node.connections().monitors().any() && !session.served;
         self.worker.effects.begin(node);
         // Earlier changes of the transaction are not in the log yet either.
         let changes = command.may_change || self.worker.effects.has_unlogged_changes();
@@ -94,6 +92,10 @@ impl Call<'_, '_> {
         let mut result = (command.command.run)(&mut cx, &mut args);
         let left = cx.keys.finish();
         self.collect_effects(left, (db, request), &result);
+        // As in Redis, the line shows the database after the command.
+        if is_monitored && !matches!(outcome, Outcome::Parked) {
+            self.worker.effects.feed_monitors(node, self.session, &command.command.spec, request);
+        }
         if let Err(limit) = budget.status()
             && matches!(outcome, Outcome::Done)
         {

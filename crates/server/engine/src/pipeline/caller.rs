@@ -9,6 +9,7 @@ use super::script_thread::POLL_INTERVAL;
 use crate::args::Request;
 use crate::budget::{Exceeded, Uncounted};
 use crate::command::{CommandEntry, Scope};
+use crate::connections::accounts;
 use crate::data::slots::{SlotScope, error_for_script};
 use crate::debug_switches::DebugSwitch;
 use crate::error::CommandError;
@@ -20,7 +21,7 @@ use crate::node::Node;
 use crate::process::placement::Yielder;
 use crate::scripts::interpreter::{self, ScriptHandle};
 use crate::scripts::long_scripts::{RunningGuard, RunningScript};
-use acl::{Context, Denial, Entry};
+use acl::{Context, Entry};
 use base::Millis;
 use cluster::Redirect;
 use resp::reply::Writer;
@@ -185,11 +186,8 @@ impl Caller<'_, '_> {
     ) -> Result<(), CommandError> {
         let writes = command.flags.has(Flag::Write);
         let node = self.call.worker.node;
-        // Commands that block elsewhere do not block in a script.
-        let may_be_called = !command.flags.has(Flag::NoScript)
-            || command.flags.has(Flag::Blocking)
-            || command.flags.has(Flag::WaitsOutsideScripts);
-        if !may_be_called && !node.debug().is_on(DebugSwitch::AllowAllInScripts) {
+        if command.flags.has(Flag::NoScript) && !node.debug().is_on(DebugSwitch::AllowAllInScripts)
+        {
             return Err(CommandError::text("ERR This Redis command is not allowed from script"));
         }
         self.permit(command, request)?;
@@ -283,19 +281,19 @@ impl Caller<'_, '_> {
         let acl_request = command.acl_request(request, self.call.worker.node, session.db);
         let Err(denial) = session.ask_user(|user| user.check(acl_request)) else { return Ok(()) };
         self.refused.push(acl_request.refused(denial, Context::Lua, &session.info));
+        let reason = accounts::reason(denial, &command.full_name, &session.info);
         if self.call.program.is_some() {
             self.note_refused();
         }
-        let what = match denial {
-            Denial::Command => "run this command or subcommand",
-            Denial::Key(_) => "access at least one of the keys mentioned in the command arguments",
-            Denial::Channel(_) => "publish to the channel mentioned in the command",
-            Denial::Database(_) => {
-                let text = "ERR ACL failure in script: No permissions to access database";
-                return Err(CommandError::text(text));
-            }
-        };
-        Err(CommandError::Text(format!("ERR The user executing the script can't {what}")))
+        Err(CommandError::Text(format!("ERR ACL failure in script: {reason}")))
+    }
+
+    /// Stops the `BUSY` replies that this script, which has finished, has caused.
+    pub(super) fn end_busy_replies(&mut self) {
+        let node = self.call.worker.node;
+        if node.scripts().long_scripts().is_late() && self.shown.take().is_some() {
+            node.derive_gates();
+        }
     }
 
     /// Adds the pending denials to the ACL log.

@@ -114,13 +114,13 @@ impl Call<'_, '_> {
         request: Request<'_>,
     ) -> Outcome {
         match self.prepare_keys(path, command, request) {
-            Ok(()) => self.exec(command),
+            Ok(()) => self.exec(command, request),
             Err(obstacle) => self.handle_obstacle(obstacle, command, request),
         }
     }
 
     /// Runs the transaction, whose keys have been prepared.
-    pub(super) fn exec(&mut self, command: &'static CommandEntry) -> Outcome {
+    pub(super) fn exec(&mut self, command: &'static CommandEntry, request: Request<'_>) -> Outcome {
         let nothing = Request::new(&[], &[]);
         let (start, began_us) = (self.reply.len(), self.worker.clock_us);
         let asks_until = self.session.asks_until;
@@ -145,7 +145,7 @@ impl Call<'_, '_> {
         };
         self.session.rerun_bytes = 0;
         if self.worker.node.connections().monitors().any() {
-            self.worker.feed_exec(self.session);
+            self.worker.feed_exec(self.session, request.argument(0));
         }
         self.session.asks_until = 0;
         let node = self.worker.node;

@@ -65,7 +65,7 @@ impl Worker<'_> {
             }
         }
         if is_exec && self.node.connections().monitors().any() {
-            self.feed_exec(session);
+            self.feed_exec(session, b"EXEC");
         }
         // Clients recognize a redirection only if it is not wrapped.
         let is_redirect = matches!(error, CommandError::Redirect(_) | CommandError::ToPrimary(_));
@@ -79,10 +79,10 @@ impl Worker<'_> {
         Outcome::Done
     }
 
-    /// Sends `EXEC` to monitors, after the commands that it ran.
+    /// Sends `EXEC` to monitors, after the commands that it ran. `name` is its spelling.
     #[cold]
-    pub(super) fn feed_exec(&self, session: &Session) {
-        let owned = OwnedRequest::from_arguments([&b"exec"[..]]);
+    pub(super) fn feed_exec(&self, session: &Session, name: &[u8]) {
+        let owned = OwnedRequest::from_arguments([name]);
         if let Some(command) = self.node.table().find(b"exec")
             && let Some(line) = crate::connections::monitor::line_of(
                 session,

@@ -4,7 +4,7 @@
 //! Only execution reveals whether it needs more: a shard that another thread holds, the entire keyspace, a change that
 //! is expensive or impossible to undo, or more time. It is then rolled back and restarted on the [script
 //! thread](super::script_thread). If the cause is permanent, later runs start there directly. A script inside `MULTI` always
-//! runs there.
+//! runs there. So do all functions of a library whose variables have changed, because each thread has its own Lua state.
 //!
 //! A script's writes are logged when it finishes. As in Redis, an error stops the script but its earlier writes
 //! persist.
@@ -33,6 +33,7 @@ use keyspace::{LockSet, Slot};
 use resp::reply::Writer;
 use scripting::Flags;
 use spec::Flag;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// The largest reply buffer that is retained for the next script.
@@ -257,14 +258,11 @@ impl Call<'_, '_> {
     ) -> Result<Option<Slot>, Halt> {
         self.worker.effects.begin_transaction();
         self.worker.unmet_bytes = 0;
-        let (node, start) = (self.worker.node, self.reply.len());
+        let start = self.reply.len();
         let mut own = self.session.for_script();
         let mut reply = std::mem::take(&mut self.worker.script_reply);
-        // An event loop has just read the clock.
         let on_script_thread = self.program.is_some();
-        let began_us =
-            if on_script_thread { base::clock::monotonic_us() } else { self.worker.clock_us };
-        let timeout_us = if on_script_thread { busy_after_us(node) } else { SPECULATION_US_MAX };
+        let Range { start: began_us, end: late_us } = self.time_allowed_us();
         let mut host = Caller {
             call: Call {
                 worker: self.worker,
@@ -283,7 +281,7 @@ impl Call<'_, '_> {
             reach,
             refused: Vec::new(),
             began_us,
-            late_us: began_us.saturating_add(timeout_us),
+            late_us,
             yielder: Yielder::default(),
             shown: None,
             end: None,
@@ -293,17 +291,21 @@ impl Call<'_, '_> {
         let ending = interpreter.run(program, words, &mut host, &mut out);
         let slot = host.reach.slot();
         host.call.worker.effects.reset_targets();
-        if node.scripts().long_scripts().is_late() && host.shown.take().is_some() {
-            node.derive_gates();
+        host.end_busy_replies();
+        let has_changed_library = ending.is_some_and(|ending| ending.has_changed_library);
+        if has_changed_library {
+            program.record_state();
+        }
+        // Checking after the run also covers a change that the script thread has made since this one started.
+        if !on_script_thread && program.has_state() {
+            return Err(Halt::Restart(true));
         }
         if let Some(end @ (AbortReason::Blocked | AbortReason::Irreversible)) = host.end {
             return Err(Halt::Restart(end == AbortReason::Irreversible));
         }
         host.note_refused();
-        if host.call.reply.capacity() <= REPLY_BYTES_RETAINED {
-            host.call.worker.script_reply = std::mem::take(host.call.reply);
-        }
-        let is_repeatable = !host.has_effects && host.end.is_none();
+        host.call.retain_script_reply();
+        let is_repeatable = !host.has_effects && !has_changed_library && host.end.is_none();
         if host.end == Some(AbortReason::Killed) {
             self.report_kill(start);
         }
@@ -315,6 +317,24 @@ impl Call<'_, '_> {
         }
         let unmet_bytes = self.take_unmet_bytes(start, budget).filter(|_| is_repeatable);
         unmet_bytes.map_or(Ok(slot), |bytes| Err(Halt::Shortage(bytes)))
+    }
+
+    /// Returns the start of a run, and the time at which it is late.
+    fn time_allowed_us(&self) -> Range<u64> {
+        if self.program.is_some() {
+            let now_us = base::clock::monotonic_us();
+            now_us..now_us.saturating_add(busy_after_us(self.worker.node))
+        } else {
+            // An event loop has just read the clock.
+            self.worker.clock_us..self.worker.clock_us + SPECULATION_US_MAX
+        }
+    }
+
+    /// Keeps the buffer for the replies to a script's commands, unless it has grown large.
+    fn retain_script_reply(&mut self) {
+        if self.reply.capacity() <= REPLY_BYTES_RETAINED {
+            self.worker.script_reply = std::mem::take(self.reply);
+        }
     }
 
     /// Makes the reply that begins at `start` an error, even if the killed script has caught it.

@@ -290,7 +290,7 @@ impl<'n> Worker<'n> {
                             return call.handle_obstacle(obstacle, command, request);
                         }
                         if command.flags.has(Flag::RunsQueued) {
-                            return call.exec(command);
+                            return call.exec(command, request);
                         }
                         let outcome = call.run_any(command, request, None);
                         call.finish();

@@ -96,14 +96,14 @@ impl StoredKey<'_> {
         let (limits, at) = (self.limits(), self.member_expiry(member));
         match (tag, value) {
             (Tag::Field, Some(value)) => {
-                self.edit(Event::HashSet, |hash: &mut Hash| {
+                self.edit_field(Event::HashSet, member, |hash| {
                     _ = hash.set(member, value, at, limits.hash);
                 });
             }
             (Tag::Field, None) => {
                 let has_expired = at.is_some_and(|at| at <= base::clock::unix());
                 let event = if has_expired { Event::HashExpired } else { Event::HashDelete };
-                self.edit(event, |hash: &mut Hash| _ = hash.remove(member));
+                self.edit_field(event, member, |hash| _ = hash.remove(member));
             }
             (Tag::Member, Some(_)) => {
                 self.edit(Event::SetAdd, |set: &mut Set| _ = set.add(member, limits.set));
@@ -131,7 +131,7 @@ impl StoredKey<'_> {
     pub(super) fn set_member_expiry(&mut self, member: &[u8], at: Option<Millis>) {
         if self.member(Tag::Field, member).is_some() {
             let event = if at.is_some() { Event::HashExpire } else { Event::HashPersist };
-            self.edit(event, |hash: &mut Hash| _ = hash.set_expire_at(member, at));
+            self.edit_field(event, member, |hash| _ = hash.set_expire_at(member, at));
         } else if self.member(Tag::Member, member).is_some() {
             self.edit(Event::SetAdd, |set: &mut Set| _ = set.set_expire_at(member, at));
         } else if self.member(Tag::Score, member).is_some() {

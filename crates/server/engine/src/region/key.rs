@@ -5,10 +5,12 @@ use crate::data::access::AccessClock;
 use crate::data::image::{self, Limits};
 use crate::data::links::relink;
 use crate::event::Event;
+use crate::event::SubkeyEvent;
 use crate::keys::{
     INLINE_BYTES_MAX, KeyLocation, Text, access_of_new, edit, kind_of, new_entry, new_text, view,
 };
 use crate::node::Node;
+use crate::telemetry::access_flags;
 use base::Millis;
 use keyspace::{DbId, DbKind, Entry, ReadError, Shard, StoredEntry};
 use rdb::{Encoder, payload};
@@ -18,6 +20,7 @@ use region::patch::Step;
 use region::{Assignment, Key, KeyId, Kind, Name, Stamp, Tag, Write};
 use smallvec::SmallVec;
 use structures::NewValue;
+use values::Hash;
 use values::list::End;
 use values::{Boxed, List, ListRef, Object, Relink};
 
@@ -27,7 +30,7 @@ const PATCH_BYTES_MIN: usize = 128;
 pub(super) const ALWAYS: Millis = Millis(0);
 
 /// The keyspace events of the changes of one key.
-pub(crate) type Events = SmallVec<[Event; 2]>;
+pub(crate) type Events = SmallVec<[SubkeyEvent; 2]>;
 
 /// A locked key, and the changes that were made to it.
 #[derive(Debug)]
@@ -221,8 +224,23 @@ impl<'a> StoredKey<'a> {
     }
 
     pub(super) fn announce(&mut self, event: Event) {
-        if !self.events.contains(&event) {
-            self.events.push(event);
+        if !self.events.iter().any(|known| known.event == event) {
+            self.events.push(SubkeyEvent { event, subkeys: Vec::new() });
+        }
+    }
+
+    /// Like [`StoredKey::edit`], for one `field` of a hash.
+    pub(super) fn edit_field(
+        &mut self,
+        event: Event,
+        field: &[u8],
+        action: impl FnOnce(&mut Hash),
+    ) {
+        self.edit(event, action);
+        if self.node.notifies_subkeys()
+            && let Some(known) = self.events.iter_mut().find(|known| known.event == event)
+        {
+            known.subkeys.push(field.into());
         }
     }
 
@@ -279,6 +297,14 @@ impl<'a> StoredKey<'a> {
         if db == self.db {
             let (clock, location) = (self.access_clock(), self.location);
             entry.set_access(access_of_new(self.shard, clock, db, location, self.key));
+            if self.node.telemetry().access_flags().enabled() & access_flags::PUTS != 0 {
+                let old = self.shard.find(db, location.hash, self.key).map(StoredEntry::kind);
+                let new = StoredEntry::new(&entry).kind();
+                let events = old.map_or(&[Event::New][..], |old| Event::of_replacement(old, new));
+                for &event in events {
+                    self.announce(event);
+                }
+            }
         }
         if let Some(old) = self.shard.insert(db, self.location.hash, entry) {
             self.node.memory().lazyfree().entry(old, true);

@@ -105,8 +105,9 @@ impl Catalog {
     pub(super) fn add(&mut self, library: Description) -> Result<(), LibraryError> {
         self.check_unique(&library, |_| false)?;
         let library = Arc::new(library);
+        let has_state = Arc::default();
         for Function { name, flags, .. } in &library.functions {
-            let handle = ScriptHandle::function(name);
+            let handle = ScriptHandle::function(name, Arc::clone(&has_state));
             let entry = CatalogEntry { library: Arc::clone(&library), flags: *flags, handle };
             self.functions.insert(name.to_ascii_lowercase(), entry);
         }

@@ -2,7 +2,7 @@
 
 use scripting::{Level, Options, Sha};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 /// The memory limit of a Lua state while a script runs, in bytes.
 const BYTES_MAX: usize = 512 << 20;
@@ -33,6 +33,9 @@ pub(crate) struct ScriptHandle {
     /// Where execution starts: on an event loop (0) or the script thread ([`SCRIPT_THREAD_NEXT`], [`SCRIPT_THREAD_ALWAYS`]). Shared by all
     /// threads.
     start_mode: Arc<AtomicU8>,
+    /// Set once a function has changed the variables of its library, and shared by all its functions. From then on, only the
+    /// script thread's copy of the variables is valid.
+    has_state: Arc<AtomicBool>,
 }
 
 /// The last speculative run was too slow or met contention.
@@ -49,11 +52,15 @@ pub(crate) enum Name {
 
 impl ScriptHandle {
     pub(crate) fn script(sha: Sha) -> ScriptHandle {
-        ScriptHandle { name: Name::Script(sha), start_mode: Arc::default() }
+        ScriptHandle {
+            name: Name::Script(sha),
+            start_mode: Arc::default(),
+            has_state: Arc::default(),
+        }
     }
 
-    pub(crate) fn function(name: &[u8]) -> ScriptHandle {
-        ScriptHandle { name: Name::Function(name.into()), start_mode: Arc::default() }
+    pub(crate) fn function(name: &[u8], has_state: Arc<AtomicBool>) -> ScriptHandle {
+        ScriptHandle { name: Name::Function(name.into()), start_mode: Arc::default(), has_state }
     }
 
     /// Returns the SHA-1 of a script, or the name of a function.
@@ -70,7 +77,17 @@ impl ScriptHandle {
 
     /// Returns whether execution should start on the script thread.
     pub(crate) fn starts_on_script_thread(&self) -> bool {
-        self.start_mode.load(Ordering::Relaxed) > 0
+        self.start_mode.load(Ordering::Relaxed) > 0 || self.has_state()
+    }
+
+    /// Returns whether a function of the same library has changed its variables.
+    pub(crate) fn has_state(&self) -> bool {
+        self.has_state.load(Ordering::Acquire)
+    }
+
+    /// Records that the function has changed the variables of its library.
+    pub(crate) fn record_state(&self) {
+        self.has_state.store(true, Ordering::Release);
     }
 
     /// Records a restart on the script thread, so that the next run starts there, or every run if `always` is set.

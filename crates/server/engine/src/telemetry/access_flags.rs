@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Record key misses, for keyspace events.
 pub(crate) const MISSES: u16 = 1;
-/// Record new keys, for keyspace events.
-pub(crate) const NEW: u16 = 2;
+/// Record new and overwritten keys, for keyspace events.
+pub(crate) const PUTS: u16 = 2;
 /// Record changed keys, for client-side caching.
 pub(crate) const CHANGES: u16 = 4;
 /// Panic when a specific key changes (`DEBUG PANIC-ON-CHANGE`).
@@ -20,6 +20,10 @@ pub(crate) const COMPATIBILITY: u16 = 64;
 pub(crate) const COLD_VALUES: u16 = 128;
 /// Report reads to the change listener, for the eviction policy of other primaries.
 pub(crate) const READS: u16 = 256;
+/// Record the fields of hashes, for keyspace events.
+pub(crate) const SUBKEYS: u16 = 512;
+/// Update access clocks only on writes (the `lrm` policies).
+pub(crate) const WRITES_ONLY: u16 = 1024;
 /// The flags that require inspecting every executed command.
 pub(crate) const OF_COMMANDS: u16 = HOT_KEYS | SLOTS | COMPATIBILITY;
 

@@ -7,7 +7,8 @@
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use base::random::Random;
-use std::collections::HashMap;
+use keyspace::Slot;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The minimum number of keys retained when a full table is trimmed.
@@ -18,7 +19,7 @@ const RETAINED_PER_KEY: usize = 16;
 const KEY_BYTES_MAX: usize = 4096;
 
 /// Tracking options.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// Track CPU time.
     pub cpu: bool,
@@ -30,6 +31,35 @@ pub struct Options {
     pub duration: Option<Millis>,
     /// Sample 1 in this many commands.
     pub sample_ratio: u64,
+    /// Track only the keys of these slots.
+    pub slots: Option<BTreeSet<u16>>,
+}
+
+/// The resources that commands have used.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Cost {
+    /// The execution time in microseconds.
+    pub micros: u64,
+    /// The bytes of requests and replies.
+    pub bytes: u64,
+}
+
+impl Cost {
+    fn add(&mut self, other: Cost) {
+        self.micros += other.micros;
+        self.bytes += other.bytes;
+    }
+}
+
+/// The cost of all commands, and of nested subsets of them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Totals {
+    /// All commands.
+    pub all: Cost,
+    /// The commands in the selected slots.
+    pub selected: Cost,
+    /// The sampled commands in the selected slots.
+    pub sampled: Cost,
 }
 
 /// Returns the user and system CPU time of the process in milliseconds. They are the 12th and 13th fields after the
@@ -91,8 +121,7 @@ struct Tracking {
     process_ms: ([u64; 2], Option<[u64; 2]>),
     cpu: Option<Table>,
     net: Option<Table>,
-    micros: u64,
-    bytes: u64,
+    totals: Totals,
     random: Random,
 }
 
@@ -128,10 +157,8 @@ pub struct Report {
     pub began: Millis,
     /// The duration of tracking.
     pub lasted: Millis,
-    /// Total execution time of all commands, in microseconds.
-    pub micros: u64,
-    /// Total bytes of all requests and replies.
-    pub bytes: u64,
+    /// The cost of the commands.
+    pub totals: Totals,
     /// User and system CPU time of the process, in milliseconds.
     pub process_ms: [u64; 2],
     /// The keys with the most CPU time, in microseconds.
@@ -168,15 +195,14 @@ impl HotKeys {
             return false;
         }
         *tracking = Some(Tracking {
-            options,
             began_unix: base::clock::unix(),
             began: now,
             ended: None,
             process_ms: (process_ms(), None),
             cpu: options.cpu.then(|| Table::new(options.count)),
             net: options.net.then(|| Table::new(options.count)),
-            micros: 0,
-            bytes: 0,
+            options,
+            totals: Totals::default(),
             random: Random::from_system(),
         });
         self.active.store(true, Ordering::Relaxed);
@@ -207,6 +233,11 @@ impl HotKeys {
         true
     }
 
+    /// Returns whether tracking is running, if it was started.
+    pub fn status(&self) -> Option<bool> {
+        self.tracking.lock().as_ref().map(|tracking| !tracking.is_over(base::clock::monotonic()))
+    }
+
     /// Returns the results so far, if tracking was started.
     pub fn report(&self) -> Option<Report> {
         let mut tracking = self.tracking.lock();
@@ -221,11 +252,10 @@ impl HotKeys {
         };
         Some(Report {
             active,
-            options: tracking.options,
+            options: tracking.options.clone(),
             began: tracking.began_unix,
             lasted: until.since(tracking.began),
-            micros: tracking.micros,
-            bytes: tracking.bytes,
+            totals: tracking.totals,
             process_ms: [last[0].saturating_sub(first[0]), last[1].saturating_sub(first[1])],
             by_cpu: largest(&tracking.cpu),
             by_net: largest(&tracking.net),
@@ -234,20 +264,27 @@ impl HotKeys {
 
     /// Records an executed command that accessed `keys`.
     #[cold]
-    pub(crate) fn note<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, micros: u64, bytes: u64) {
+    pub(crate) fn note<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, cost: Cost) {
         let mut guard = self.tracking.lock();
         let Some(tracking) = guard.as_mut() else { return };
         if tracking.close(base::clock::monotonic()) {
             self.active.store(false, Ordering::Relaxed);
             return;
         }
-        tracking.micros += micros;
-        tracking.bytes += bytes;
+        let keys: Vec<&[u8]> = keys.collect();
+        tracking.totals.all.add(cost);
+        if let Some(slots) = &tracking.options.slots
+            && keys.first().is_some_and(|key| !slots.contains(&Slot::of(key).0))
+        {
+            return;
+        }
+        tracking.totals.selected.add(cost);
         if tracking.random.below(tracking.options.sample_ratio) != 0 {
             return;
         }
+        tracking.totals.sampled.add(cost);
         // Split the cost evenly among the command's keys.
-        let keys: Vec<&[u8]> = keys.collect();
+        let Cost { micros, bytes } = cost;
         let shares = (keys.len() as u64).max(1);
         for key in keys {
             for (table, amount) in [(&mut tracking.cpu, micros), (&mut tracking.net, bytes)] {
@@ -282,16 +319,23 @@ mod tests {
     #[test]
     fn tracking_starts_once_and_results_remain_until_reset() {
         let hot = HotKeys::default();
-        let options = Options { cpu: true, net: false, count: 3, duration: None, sample_ratio: 1 };
+        let options = Options {
+            cpu: true,
+            net: false,
+            count: 3,
+            duration: None,
+            sample_ratio: 1,
+            slots: None,
+        };
         assert!(!hot.stop() && hot.report().is_none() && hot.reset());
-        assert!(hot.start(options) && hot.is_active());
-        assert!(!hot.start(options) && !hot.reset());
+        assert!(hot.start(options.clone()) && hot.is_active());
+        assert!(!hot.start(options.clone()) && !hot.reset());
         assert!(hot.report().is_some_and(|report| report.active));
         assert!(hot.stop() && !hot.stop() && !hot.is_active());
         assert!(hot.report().is_some_and(|report| !report.active));
         assert!(hot.reset() && hot.report().is_none());
         // A zero duration stops tracking immediately.
-        assert!(hot.start(Options { duration: Some(Millis(0)), ..options }));
+        assert!(hot.start(Options { duration: Some(Millis(0)), ..options.clone() }));
         assert!(!hot.stop());
         assert!(hot.start(options));
     }

@@ -5,8 +5,9 @@ use crate::telemetry::histogram::{Distribution, Histogram};
 use crate::telemetry::rate::Rate;
 use base::Millis;
 use base::lock::{Mutex, Rank};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The statistics of one command in one event loop.
 #[derive(Debug, Default)]
@@ -29,10 +30,14 @@ pub const LONG_TURN_US: u64 = 2_000;
 /// The statistics of one event loop.
 #[derive(Debug, Default)]
 pub struct LoopStats {
+    /// The index of the event loop, which its spare threads share. Other threads have none.
+    pub loop_index: OnceLock<usize>,
     /// Per-command statistics, by command table index.
     pub commands: Box<[CommandStat]>,
     /// Commands that ran.
     pub processed: LocalCounter,
+    /// Requests that were read from clients.
+    pub requests: LocalCounter,
     /// Keys looked up and found.
     pub hits: LocalCounter,
     /// Keys looked up and not found.
@@ -49,6 +54,8 @@ pub struct LoopStats {
     pub writes: LocalCounter,
     /// Event loop iterations.
     pub cycles: LocalCounter,
+    /// Iterations that ran a command.
+    pub cycles_with_commands: LocalCounter,
     /// Total duration of the iterations in microseconds, excluding sleep.
     pub cycle_us: LocalCounter,
     /// Duration of the longest iteration, in microseconds.
@@ -74,6 +81,7 @@ impl LoopStats {
     #[inline]
     pub fn record_iteration(&self, spent_us: u64, cpu_us: u64, commands: u64) {
         self.cycles.add(1);
+        self.cycles_with_commands.add(commands.min(1));
         self.cycle_us.add(spent_us);
         if cpu_us > LONG_TURN_US {
             self.cycles_cpu_long.add(1);
@@ -99,6 +107,7 @@ impl LoopStats {
         }
         for counter in [
             &self.processed,
+            &self.requests,
             &self.hits,
             &self.misses,
             &self.bytes_in,
@@ -107,6 +116,7 @@ impl LoopStats {
             &self.reads,
             &self.writes,
             &self.cycles,
+            &self.cycles_with_commands,
             &self.cycle_us,
             &self.cycle_us_max,
             &self.cycle_cpu_us_max,
@@ -120,14 +130,27 @@ impl LoopStats {
     }
 }
 
+/// The commands that have entered the slow log.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(missing_docs, reason = "the names are those of INFO")]
+pub struct SlowTotals {
+    pub count: u64,
+    pub sum_us: u64,
+    pub max_us: u64,
+}
+
 /// The statistics of a node.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are those of INFO")]
 pub struct Stats {
     loops: Mutex<Vec<Arc<LoopStats>>>,
     rates: Mutex<Rates>,
-    error_codes: Mutex<std::collections::BTreeMap<String, u64>>,
+    error_codes: Mutex<BTreeMap<String, u64>>,
+    /// By the index of the command, and under `None` for all commands.
+    slow_totals: Mutex<BTreeMap<Option<usize>, SlowTotals>>,
     pub expired_keys: Counter,
+    pub expired_keys_active: Counter,
+    pub expired_subkeys_active: Counter,
     pub expired_subkeys: Counter,
     pub evicted_keys: Counter,
     pub expire_cycle_us: Counter,
@@ -147,6 +170,7 @@ pub struct Stats {
     /// The number of cached connections to `MIGRATE` targets.
     pub migrate_sockets: Counter,
     peak_memory: AtomicU64,
+    peak_memory_time_s: AtomicU64,
     startup_memory: u64,
 }
 
@@ -171,8 +195,11 @@ impl Default for Stats {
         Stats {
             loops: Mutex::new(Rank::Leaf, Vec::new()),
             rates: Mutex::new(Rank::Leaf, Rates::default()),
-            error_codes: Mutex::new(Rank::Leaf, std::collections::BTreeMap::new()),
+            error_codes: Mutex::new(Rank::Leaf, BTreeMap::new()),
+            slow_totals: Mutex::new(Rank::Leaf, BTreeMap::new()),
             expired_keys: Counter::default(),
+            expired_keys_active: Counter::default(),
+            expired_subkeys_active: Counter::default(),
             expired_subkeys: Counter::default(),
             evicted_keys: Counter::default(),
             expire_cycle_us: Counter::default(),
@@ -188,6 +215,7 @@ impl Default for Stats {
             output_buffer_limit_disconnections: Counter::default(),
             migrate_sockets: Counter::default(),
             peak_memory: AtomicU64::new(0),
+            peak_memory_time_s: AtomicU64::new(0),
             startup_memory: crate::memory::usage::used_memory(),
         }
     }
@@ -204,6 +232,29 @@ impl Stats {
     /// Returns the sum of one counter over all event loops.
     pub fn sum(&self, counter: impl Fn(&LoopStats) -> &LocalCounter) -> u64 {
         self.loops.lock().iter().map(|stats| counter(stats).get()).sum()
+    }
+
+    /// Like [`Stats::sum`], for the threads of one event loop.
+    pub fn sum_of_loop(&self, index: usize, counter: impl Fn(&LoopStats) -> &LocalCounter) -> u64 {
+        let loops = self.loops.lock();
+        let own = loops.iter().filter(|stats| stats.loop_index.get() == Some(&index));
+        own.map(|stats| counter(stats).get()).sum()
+    }
+
+    /// Counts a slow run of the command with the table index `command`.
+    pub(crate) fn count_slow(&self, command: usize, spent_us: u64) {
+        let mut all = self.slow_totals.lock();
+        for key in [Some(command), None] {
+            let totals = all.entry(key).or_default();
+            totals.count += 1;
+            totals.sum_us += spent_us;
+            totals.max_us = totals.max_us.max(spent_us);
+        }
+    }
+
+    /// Returns the slow runs of the command with the table index `command`, or of all commands.
+    pub fn slow_totals(&self, command: Option<usize>) -> SlowTotals {
+        self.slow_totals.lock().get(&command).copied().unwrap_or_default()
     }
 
     /// Returns a command's totals over all event loops: calls, microseconds, rejected and failed.
@@ -296,8 +347,11 @@ impl Stats {
     pub(crate) fn reset(&self) {
         self.loops.lock().iter().for_each(|stats| stats.clear());
         self.error_codes.lock().clear();
+        self.slow_totals.lock().clear();
         for counter in [
             &self.expired_keys,
+            &self.expired_keys_active,
+            &self.expired_subkeys_active,
             &self.expired_subkeys,
             &self.evicted_keys,
             &self.expire_cycle_us,
@@ -318,7 +372,16 @@ impl Stats {
 
     /// Records a measurement of the memory in use, and returns the highest so far.
     pub fn record_memory(&self, used_bytes: u64) -> u64 {
-        self.peak_memory.fetch_max(used_bytes, Ordering::Relaxed).max(used_bytes)
+        let before_bytes = self.peak_memory.fetch_max(used_bytes, Ordering::Relaxed);
+        if used_bytes > before_bytes {
+            self.peak_memory_time_s.store(base::clock::unix().0 / 1000, Ordering::Relaxed);
+        }
+        before_bytes.max(used_bytes)
+    }
+
+    /// Returns the Unix time of the highest memory use.
+    pub fn peak_memory_time_s(&self) -> u64 {
+        self.peak_memory_time_s.load(Ordering::Relaxed)
     }
 
     /// Returns the bytes that were in use at startup.

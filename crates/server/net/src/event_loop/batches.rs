@@ -176,6 +176,7 @@ impl LoopState<'_> {
         if self.is_replaced {
             return;
         }
+        self.worker.stats().requests.add(executed as u64);
         for at in executed..window.pending.len() {
             self.run_health_check(&window, at);
         }

@@ -181,9 +181,11 @@ fn leave_driver(connection: &mut Connection, number: NonZeroU64) {
 
 impl LoopThreads {
     fn new_worker(&self) -> io::Result<Worker<'_>> {
-        Worker::new(&self.node).ok_or_else(|| {
+        let worker = Worker::new(&self.node).ok_or_else(|| {
             io::Error::other("cannot start the event loop: all worker slots are in use")
-        })
+        })?;
+        worker.stats().loop_index.get_or_init(|| self.home.index);
+        Ok(worker)
     }
 
     fn open_driver(&self, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {

@@ -291,13 +291,17 @@ fn a_command_that_fails_on_an_apply_thread_causes_a_full_sync() {
     until("the link is up", || replica.is_linked());
     replica.node.settings().replica_read_only.set(false);
     replica.node.apply_settings();
-    replica.client().check("SET counter text", "+OK\r\n");
+    primary.client().check("RPUSH list item", ":1\r\n");
+    until("the replica has the list", || replica.has_all_of(&primary));
+    replica.client().check("FLUSHDB", "+OK\r\n");
+    replica.node.settings().replica_read_only.set(true);
+    replica.node.apply_settings();
     burst(&primary, &replica, |client, number| {
-        let name =
-            if number == 9_000 { "INCRBY counter".into() } else { format!("SET key{number}") };
+        let name = if number == 9_000 { "LSET list 0".into() } else { format!("SET key{number}") };
         let padding = if number == 9_000 { 0 } else { 100 };
         client.run(&format!("{name} {number:0padding$}"));
     });
     until("a full sync", || primary.syncs().0 == 2 && replica.is_linked());
+    primary.client().check("LPOP list", "$4\r\n9000\r\n");
     check_equal(&primary, &replica);
 }

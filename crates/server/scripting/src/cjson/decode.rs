@@ -1,7 +1,7 @@
 //! Decodes JSON into Lua values.
 
 use super::number;
-use super::{DEPTH_MAX, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, Settings};
 use crate::direct::new_table;
 use crate::heap::{ELEMENT_BYTES, FIELD_BYTES, Heap, TableBuilder, Value};
 use crate::raise::{Outcome, Raise};
@@ -259,6 +259,11 @@ impl<'h> Decoder<'_, 'h> {
     }
 
     fn array(&mut self, table: &mut TableBuilder<'h>) -> Outcome<()> {
+        if self.settings.marks_arrays {
+            let mut metatable = new_table(self.heap)?;
+            metatable.set(self.heap.string(ARRAY_MARK.as_bytes()), Value::Boolean(true))?;
+            table.set_metatable(metatable);
+        }
         let mut token = self.token();
         if matches!(token.0, Token::ArrayEnd) {
             return Ok(());

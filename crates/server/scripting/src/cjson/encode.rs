@@ -1,30 +1,31 @@
 //! Encodes Lua values as JSON.
 
-use super::{DEPTH_MAX, NonFinitePolicy, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, NonFinitePolicy, Settings};
 use crate::allowance::Allowance;
 use crate::direct;
-use crate::heap::{Table, Value};
+use crate::heap::{Heap, Table, Value};
 use crate::raise::{Outcome, Raise};
 
 /// The initial capacity of the output, which fits most documents.
 const INITIAL_BYTES: usize = 256;
 
-/// Encodes `value` in about `limit` bytes at most.
-pub fn text(settings: &Settings, value: Value<'_>, limit: usize) -> Outcome<Vec<u8>> {
+/// Encodes `value` within about the script's memory limit.
+pub fn text<'h>(heap: Heap<'h>, settings: &Settings, value: Value<'h>) -> Outcome<Vec<u8>> {
     let out = Vec::with_capacity(INITIAL_BYTES);
-    let mut encoder = Encoder { settings, allowance: Allowance::new(limit), out };
+    let mut encoder = Encoder { heap, settings, allowance: Allowance::new(heap.bytes_max()), out };
     encoder.value(value, 0)?;
     Ok(encoder.out)
 }
 
-struct Encoder<'a> {
+struct Encoder<'a, 'h> {
+    heap: Heap<'h>,
     settings: &'a Settings,
     allowance: Allowance,
     out: Vec<u8>,
 }
 
-impl Encoder<'_> {
-    fn value(&mut self, value: Value<'_>, depth: i64) -> Outcome<()> {
+impl<'h> Encoder<'_, 'h> {
+    fn value(&mut self, value: Value<'h>, depth: i64) -> Outcome<()> {
         self.allowance.check(&self.out, 0)?;
         match value {
             Value::String(text) => self.string(text.bytes())?,
@@ -89,10 +90,14 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn table(&mut self, table: Table<'_>, depth: i64) -> Outcome<()> {
+    fn table(&mut self, table: Table<'h>, depth: i64) -> Outcome<()> {
         direct::step()?;
         if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
             return Err(Raise::Text(format!("Cannot serialise, excessive nesting ({depth})")));
+        }
+        let mark = table.metatable().map(|metatable| self.heap.field(metatable, ARRAY_MARK));
+        if !matches!(mark, None | Some(Value::Nil | Value::Boolean(false))) {
+            return self.array(table, table.length(), depth);
         }
         match self.array_len(table)? {
             Some(len) if len > 0 => self.array(table, len, depth),
@@ -101,7 +106,7 @@ impl Encoder<'_> {
     }
 
     /// Returns the length of `table` if it is an array.
-    fn array_len(&self, table: Table<'_>) -> Outcome<Option<i64>> {
+    fn array_len(&self, table: Table<'h>) -> Outcome<Option<i64>> {
         let (mut len, mut items) = (0, 0);
         for [key, _] in table.pairs() {
             // As in Redis, a table with a larger key, such as a timestamp, is an object.
@@ -119,7 +124,7 @@ impl Encoder<'_> {
         Ok(Some(len))
     }
 
-    fn array(&mut self, table: Table<'_>, len: i64, depth: i64) -> Outcome<()> {
+    fn array(&mut self, table: Table<'h>, len: i64, depth: i64) -> Outcome<()> {
         self.out.push(b'[');
         for at in 1..=len {
             if at > 1 {
@@ -131,7 +136,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn object(&mut self, table: Table<'_>, depth: i64) -> Outcome<()> {
+    fn object(&mut self, table: Table<'h>, depth: i64) -> Outcome<()> {
         self.out.push(b'{');
         for (at, [key, value]) in table.pairs().enumerate() {
             if at > 0 {

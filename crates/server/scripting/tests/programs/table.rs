@@ -1,4 +1,4 @@
-//! The format of the tables in this directory, which hold scripts and the replies of Redis 7.0.15.
+//! The format of the tables in this directory, which hold scripts and the replies of Redis 8.8.
 //!
 //! ```text
 //! return {KEYS[1], 5}          the script, up to the first line with a marker

@@ -247,7 +247,7 @@ pub(super) fn unknown(args: &[Vec<u8>]) -> String {
     for arg in args.iter().skip(1).take(QUOTED_ARGUMENTS_MAX) {
         shown.extend(["'", &printable(arg), "' "]);
     }
-    format!("ERR unknown command '{name}', with args beginning with: {shown}")
+    engine::CommandError::UnknownCommand { name, args: shown }.to_string()
 }
 
 fn printable(bytes: &[u8]) -> String {

@@ -55,6 +55,8 @@ pub(super) fn resolve(request: &[Vec<u8>]) -> Option<&'static CommandEntry> {
         .iter()
         .copied()
         .find(|sub| name.eq_ignore_ascii_case(sub.command.spec.name.as_bytes()))
+        // Other sentinels lack this subcommand. Only its complete form is accepted, for clients that send it to every node.
+        .filter(|sub| sub.full_name != "client|no-touch" || request.len() == 3)
 }
 
 fn row(spec: &CommandSpec, subcommands: Vec<&'static Command>) -> &'static Command {

@@ -20,10 +20,10 @@ pub enum UsersError {
 /// The error reply to a request that its client may not make.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AccessError {
-    #[error("NOPERM this user has no permissions to access one of the channels used as arguments")]
+    #[error("NOPERM No permissions to access a channel")]
     Channel,
-    #[error("NOPERM this user has no permissions to run the '{0}' command")]
-    Command(String),
+    #[error("NOPERM User {user} has no permissions to run the '{name}' command")]
+    Command { user: String, name: String },
     #[error("LOADING The server has not loaded its ACL users yet")]
     Loading,
     #[error("NOAUTH Authentication required.")]

@@ -226,7 +226,10 @@ impl Accounts {
             return Err(AccessError::Channel);
         }
         self.note(session, DenialReason::Command, name.as_bytes(), &session.user);
-        Err(AccessError::Command(name))
+        Err(AccessError::Command {
+            user: String::from_utf8_lossy(&session.user).into_owned(),
+            name,
+        })
     }
 
     /// Checks a request against the users of the embedding server, if they apply.
@@ -251,7 +254,10 @@ impl Accounts {
             Some(user) if (user.name() != acl::DEFAULT || !user.is_open()) && !is_vote(args) => {
                 let name = self.commands.name(AclRequest::new(&self.commands, args).at).to_owned();
                 self.note(session, DenialReason::Command, name.as_bytes(), user.name());
-                Err(AccessError::Command(name))
+                Err(AccessError::Command {
+                    user: String::from_utf8_lossy(user.name()).into_owned(),
+                    name,
+                })
             }
             _ => Err(AccessError::Unauthenticated),
         }

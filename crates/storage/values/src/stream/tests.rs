@@ -102,7 +102,7 @@ proptest! {
 }
 
 proptest! {
-    /// An exact ACKED trim matches its definition, and an approximate one removes only entire blocks of that result.
+    /// An ACKED trim matches its definition, except that a trim by length may end less than a block early, as in Redis.
     #[test]
     fn an_acked_trim_preserves_entries_that_groups_need(
         steps in proptest::collection::vec(step(), 0..40),
@@ -134,20 +134,13 @@ proptest! {
         }
         let exact = Trim { to, approximate: false, limit: None };
         let found = stream.acknowledged_to_trim(exact);
-        prop_assert_eq!(&found, &expected);
-        let whole = stream.acknowledged_to_trim(Trim { approximate: true, ..exact });
-        prop_assert!(whole.iter().all(|id| !stream.is_referenced(*id)));
-        let within = |id: &StreamId| match to {
-            TrimTo::Len(_) => true,
-            TrimTo::MinId(lowest) => *id < lowest,
-        };
-        prop_assert!(whole.iter().all(within) && whole.len() <= expected.len());
-        for (_, pack) in stream.blocks().map(|(first, pack)| (first, Block::of(first, pack).unwrap())) {
-            let ids: Vec<_> =
-                pack.entries().filter(|entry| !entry.deleted).map(|entry| entry.id).collect();
-            let gone = ids.iter().filter(|id| whole.contains(id)).count();
-            prop_assert!(gone == 0 || gone == ids.len());
+        prop_assert!(expected.starts_with(&found));
+        if found.len() < expected.len() {
+            let counts = stream.blocks().map(|(first, pack)| Block::of(first, pack).unwrap().count);
+            let excess = model.len() - found.len() - usize::try_from(len).unwrap();
+            prop_assert!(by_len && excess < counts.max().unwrap());
         }
+        prop_assert_eq!(stream.acknowledged_to_trim(Trim { approximate: true, ..exact }), found);
     }
 }
 

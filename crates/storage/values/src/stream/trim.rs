@@ -1,8 +1,8 @@
 //! Trimming: removes the oldest entries until a maximum length or a minimum ID is reached.
 //!
 //! An ACKED trim skips entries that a group has yet to read or acknowledge and continues after them, so it leaves gaps.
-//! The entries that it removes count as explicitly deleted. An approximate ACKED trim removes a block only if the
-//! entire block is eligible and none of its entries is skipped.
+//! The entries that it removes count as explicitly deleted. As in Redis, it ends with the first block that is
+//! not eligible as a whole, and is never approximate.
 
 use super::stored::{self, StoredBlock};
 use super::{Block, Stream, StreamId, block};
@@ -75,10 +75,9 @@ impl Stream {
         for (&first, pack) in self.blocks.range(..=read) {
             let Some(block) = pack.open(first) else { break };
             let step = self.next_step((first, pack), left, ids.len() as u64, trim);
-            if matches!(step, Step::Stop) || matches!(step, Step::Within) && trim.approximate {
+            if matches!(step, Step::Stop) {
                 break;
             }
-            let (before, count) = (ids.len(), block.count);
             for entry in block.entries().filter(|entry| !entry.deleted) {
                 if is_kept(entry.id, left, trim) {
                     return ids;
@@ -88,9 +87,8 @@ impl Stream {
                     left -= 1;
                 }
             }
-            if trim.approximate && ids.len() - before < count {
-                left += (ids.len() - before) as u64;
-                ids.truncate(before);
+            if matches!(step, Step::Within) {
+                break;
             }
         }
         ids

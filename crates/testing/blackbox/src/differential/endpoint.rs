@@ -3,7 +3,7 @@
 //! The endpoint runs each batch first. Redis then runs the commands and transactions that the endpoint has not refused with
 //! a documented error, and must give the same replies.
 
-use super::{BATCH, Step, chosen, comparable, groups};
+use super::{BATCH, Step, chosen, groups, replies};
 use crate::interop::CaseContext;
 use base::random::Random;
 use base::{Millis, clock};
@@ -24,19 +24,6 @@ const VOTE_INTERVAL: Millis = Millis(31_000);
 /// The errors that the manual lists for the endpoint.
 const DOCUMENTED: [&str; 3] =
     ["CROSSSLOT Keys in", "denied in Cluster mode", "involves other nodes, and cannot run"];
-
-/// The shapes for which any Redoubt server behaves like Redis 7.0 instead of 8.8, each with a replacement. A numeric sort
-/// accepts an empty element, and `DBSIZE` counts a key that was set with a past expiry time until it is deleted. `LREM`
-/// accepts the minimum integer, and `LSET` rejects the maximum one, which 8.8 truncates to -1.
-const AS_IN_REDIS_7: [(&str, &str); 4] = [
-    ("LREM ", "LREM $list $offset $element"),
-    ("LSET ", "LSET $list $offset $element"),
-    ("SORT $list [LIMIT", "SORT $list [LIMIT $index $count] [ASC|DESC] ALPHA [STORE $list]"),
-    (
-        "SET $string $text [NX",
-        "SET $string $text [NX|XX|GET|NX GET] [EX $span|PX $span|EXAT 4102444800|KEEPTTL]",
-    ),
-];
 
 /// Sends at least `commands` commands, and continues until the topology has changed `changes_min` times.
 pub(super) fn compare(
@@ -156,10 +143,6 @@ fn run_round((port, redis): (u16, &Node), seed: u64, round: u64) -> Outcome<(usi
         redis.ok(arguments)?;
     }
     let mut shapes = chosen("")?;
-    for (start, replacement) in AS_IN_REDIS_7 {
-        let shape = shapes.iter_mut().find(|shape| shape.starts_with(start));
-        *shape.ok_or_else(|| Failure::new(format!("no shape starts with {start}")))? = replacement;
-    }
     shapes.extend(["DBSIZE", "= KEYS (*|*1|s*)"]);
     let (mut sent, mut refused) = (0, 0);
     for batch in groups(seed, round, shapes).chunks(BATCH) {
@@ -174,8 +157,7 @@ fn run_round((port, redis): (u16, &Node), seed: u64, round: u64) -> Outcome<(usi
         }
         let expected = redis.replies(accepted.iter().map(|(step, _)| &step.arguments))?;
         for ((step, found), expected) in accepted.iter().zip(&expected) {
-            let [left, right] = [found, expected].map(|reply| comparable(reply, step.mark));
-            ensure(crate::doubles::are_alike(&step.arguments[0], &left, &right), || {
+            ensure(replies::are_alike(found, expected, step.mark), || {
                 let (line, found, expected) = (step.shown(), shown(found), shown(expected));
                 format!(
                     "round {round} of seed {seed}: {line}\n    endpoint  {found}\n    Redis     {expected}"

@@ -1,6 +1,7 @@
 //! Generates random commands from shapes. There are few keys, so that commands interact. Most arguments are ordinary,
 //! and some are edge cases.
 
+use super::grammar::Grammar;
 use base::random::Random;
 
 /// How the replies to a command are compared.
@@ -12,9 +13,9 @@ pub enum CompareMode {
     Unordered,
     /// Ignoring the order of pairs.
     Pairs,
-    /// Ignoring integers, which depend on the clock.
+    /// Ignoring integers other than negative codes, because they depend on the clock.
     Numbers,
-    /// Only by whether the reply is an error.
+    /// Ignoring all replies but errors.
     Failed,
 }
 
@@ -32,6 +33,13 @@ impl Step {
     pub fn new(arguments: &[&str]) -> Step {
         let arguments = arguments.iter().map(|word| word.as_bytes().to_vec()).collect();
         Step { arguments, mark: CompareMode::Exact }
+    }
+
+    /// Returns the arguments that have the form of a generated key.
+    pub fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.arguments
+            .iter()
+            .filter(|word| matches!(word[..], [b'a'..=b'z', .., b'-', b'0'..=b'2']))
     }
 
     /// Formats the command as a user would type it.
@@ -120,8 +128,13 @@ const ODD_SCORES: &[&str] = &["nan", "x", ""];
 const BOUNDS: &[&str] = &["-inf", "+inf", "0", "1", "(1", "(2", "2", "3.5", "(-1"];
 const LEXES: &[&str] = &["-", "+", "[a", "(a", "[b", "(d", "[", "[10"];
 const IDS: &[&str] = &["0-1", "1-0", "1-1", "2-0", "3", "5-5", "7-1", "0", "9-9"];
-// No TTL elapses during a run, because two servers would not expire a key at the same instant.
-const SPANS: &[&str] = &["90000", "100000", "500000", "360000"];
+/// Unix times in the distant past and future, in seconds and in milliseconds.
+const DATES: &[&str] = &["1", "4102444800", "4102444801", "5000000000"];
+const INSTANTS: &[&str] = &["1", "4102444800000", "4102444800001", "5000000000000"];
+const PATTERNS: &[&str] = &["*", "a", "h*o", "?", "[a-c]", "^a", "l+", "\\", ""];
+/// The digests of `a` and `hello`.
+const DIGESTS: &[&str] = &["e6c632b61e964e1f", "9555E8555C62DCFD"];
+const ODD_NUMBERS: &[&str] = &["", "x", " 1", "+1", "01", "1.5", "18446744073709551616"];
 const ODD_SPANS: &[&str] = &["0", "-1", "x", "9223372036854775807", "1.5"];
 const POINTS: &[&str] =
     &["13.361389 38.115556", "15.087269 37.502669", "0 0", "-122.4 37.7", "179.9 1"];
@@ -131,23 +144,25 @@ const UNITS: &[&str] = &["m", "km", "mi", "ft"];
 pub struct CommandGenerator {
     random: Random,
     shapes: Vec<&'static str>,
+    /// The number of TTLs that have been generated.
+    spans: u64,
 }
 
 impl CommandGenerator {
     /// Creates a generator for `shapes`. The output is determined by `seed`.
     pub fn new(seed: u64, shapes: Vec<&'static str>) -> CommandGenerator {
-        CommandGenerator { random: Random::from_seed(seed), shapes }
+        CommandGenerator { random: Random::from_seed(seed), shapes, spans: 0 }
     }
 
-    /// Generates a single command or, occasionally, a transaction.
-    pub fn next(&mut self) -> Vec<Step> {
+    /// Generates a single command or, occasionally, a transaction. With a `grammar`, half of the commands are from it.
+    pub fn next(&mut self, grammar: Option<&Grammar>) -> Vec<Step> {
         if !self.random.one_in(40) {
-            return vec![self.step()];
+            return vec![self.step(grammar)];
         }
         let mut steps = vec![Step::new(&["MULTI"])];
         for _ in 0..=self.random.below(5) {
             // EXEC returns a single reply, so every command in it must be comparable exactly.
-            let step = self.step();
+            let step = self.step(grammar);
             if step.mark == CompareMode::Exact {
                 steps.push(step);
             }
@@ -156,8 +171,11 @@ impl CommandGenerator {
         steps
     }
 
-    fn step(&mut self) -> Step {
-        let shape = self.pick_shape();
+    fn step(&mut self, grammar: Option<&Grammar>) -> Step {
+        let shape = match grammar {
+            Some(grammar) if self.random.one_in(2) => &grammar.shape(&mut self.random),
+            _ => self.pick_shape(),
+        };
         let (mark, shape) = match shape.split_at(1) {
             ("=", rest) => (CompareMode::Unordered, rest),
             ("%", rest) => (CompareMode::Pairs, rest),
@@ -167,12 +185,14 @@ impl CommandGenerator {
         };
         let mut arguments = Vec::new();
         self.sequence(&mut shape.trim_start(), &mut arguments, true);
-        // BITCOUNT with only a start requires a version after 7.0, and an empty command has no reply.
-        let may_be_short =
-            arguments.len() > 1 && arguments.first().is_none_or(|name| name != b"BITCOUNT");
-        let is_short = self.random.one_in(200) && may_be_short && arguments.pop().is_some();
-        let of_stream = arguments.first().is_some_and(|name| name.starts_with(b"X"));
-        let mark = if is_short && of_stream { CompareMode::Failed } else { mark };
+        // An empty command has no reply.
+        if arguments.len() > 1 && self.random.one_in(100) {
+            arguments.pop();
+        }
+        // Redoubt accepts a start without an end, as Valkey does.
+        if arguments.len() == 3 && arguments[0] == b"BITCOUNT" {
+            arguments.pop();
+        }
         Step { arguments, mark }
     }
 
@@ -322,8 +342,17 @@ impl CommandGenerator {
             "id" => self.pick(IDS),
             "range" if odd => self.pick(&["(1-1", "x", "(0"]),
             "range" => self.pick(&["-", "+", "1", "2-0", "5-5", "0", "7"]),
-            "span" if odd => self.pick(ODD_SPANS),
-            "span" => self.pick(SPANS),
+            "span" | "date" | "instant" if odd => self.pick(ODD_SPANS),
+            "span" => return self.span(),
+            "date" => self.pick(DATES),
+            "instant" => self.pick(INSTANTS),
+            "pattern" => self.pick(PATTERNS),
+            "digest" => self.pick(DIGESTS),
+            "small" if !odd => return self.between(0, 9),
+            "small" => self.pick(&["-1", "x", "", "5000"]),
+            "degrees" if !odd => return self.between(-80, 80),
+            "degrees" => self.pick(&["200", "x", "nan", "-86"]),
+            "odd" => self.pick(ODD_NUMBERS),
             "unit" => self.pick(UNITS),
             "group" => self.pick(&["g", "h"]),
             "consumer" => self.pick(&["alice", "bob"]),
@@ -332,10 +361,21 @@ impl CommandGenerator {
         text.as_bytes().to_vec()
     }
 
+    /// Returns a TTL in seconds or milliseconds. None elapses during a run, because two servers would not expire a key
+    /// at the same instant. Any two in a round differ by at least 50 s, so that `GT` and `LT` do not depend on the clock.
+    fn span(&mut self) -> Vec<u8> {
+        self.spans += 1;
+        (150_000 + self.spans * 7_919 % 10_007 * 100_000).to_string().into_bytes()
+    }
+
     fn key(&mut self, name: &str) -> Vec<u8> {
-        const TYPES: [&str; 7] = ["string", "list", "set", "hash", "zset", "stream", "log"];
-        let stray =
-            name == "any" || self.random.one_in(30) && !name.ends_with("full") && name != "flat";
+        const TYPES: [&str; 8] =
+            ["string", "list", "set", "hash", "zset", "stream", "log", "array"];
+        let stray = name == "any"
+            || self.random.one_in(30)
+                && !name.ends_with("full")
+                && name != "flat"
+                && name != "queue";
         let name = if stray { self.pick(&TYPES) } else { name };
         format!("{name}-{}", self.random.below(3)).into_bytes()
     }
@@ -379,7 +419,7 @@ mod tests {
     fn every_alternative_is_generated() {
         let mut draw = CommandGenerator::new(1, vec!["= (A|B [C|D E]) F"]);
         let sampled: BTreeSet<String> = (0..200)
-            .map(|_| draw.step())
+            .map(|_| draw.step(None))
             .filter(|step| step.arguments.len() > 1 || step.arguments.last().unwrap() == b"F")
             .map(|step| step.shown())
             .collect();
@@ -390,7 +430,7 @@ mod tests {
     #[test]
     fn pools_and_repetitions() {
         let mut draw = CommandGenerator::new(2, vec!["X $pair+ $count-* #$count \\$"]);
-        let step = draw.step();
+        let step = draw.step(None);
         let arguments: Vec<String> =
             step.arguments.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
         assert_eq!(arguments.last().unwrap(), "$");

@@ -29,10 +29,12 @@ pub(crate) fn regions(program: &Program, rounds: u64) -> Outcome {
     shapes.retain(|shape| !shape.contains("SWAPDB") && !shape.contains("PFCOUNT"));
     for round in 0..rounds {
         let node = &nodes[usize::from(round % 2 == 1)];
-        let mut pair = Pair { redoubt: node.wire()?, redis: plain.wire()?, resp3: false };
-        if let Some(found) = pair.execute(&groups(1, round, shapes.clone()).concat())? {
+        let differences =
+            Pair::open(node, &plain)?.execute(&groups(1, round, shapes.clone()), "2")?;
+        if let Some(found) = differences.first() {
             return Err(Failure::new(format!(
-                "round {round} differs from a plain server: {found}"
+                "round {round} differs from a plain server: {}",
+                found.description
             )));
         }
         converge(&nodes, round)?;

@@ -49,6 +49,7 @@ pub const KEYS: &[&str] = &[
     "~ OBJECT REFCOUNT $any",
     "MOVE $any $integer",
     "SORT $list [LIMIT $index $count] [ASC|DESC] [ALPHA] [STORE $list]",
+    "SORT $list BY none-* [DESC] [GET hash-*->a]",
     "SORT $set [GET #|GET string-* GET #] [DESC] ALPHA",
     "SORT_RO $zset [ASC|DESC] ALPHA",
     "= SORT $zset BY nosort [DESC] [ALPHA]",
@@ -62,7 +63,7 @@ pub const LISTS: &[&str] = &[
     "(LPOP|RPOP) $list [$count]",
     "LLEN $list",
     "LINDEX $list $index",
-    "LSET $list $index $element",
+    "LSET $list $offset $element",
     "LRANGE $list $index $index",
     "LTRIM $list $index $index",
     "LREM $list $index $element",
@@ -152,8 +153,7 @@ pub const SORTED_SETS: &[&str] = &[
     "GEORADIUSBYMEMBER_RO $geo $element $radius $unit [WITHCOORD] (ASC|DESC)",
 ];
 
-/// Streams. Since Redis 7.2, an empty read also creates a consumer, the lag is never negative, and errors name commands
-/// in lowercase. These are not compared with Redis 7.0.
+/// Streams.
 pub const STREAMS: &[&str] = &[
     "XADD $stream [NOMKSTREAM] [(MAXLEN|MINID) [=] $seq] $id $pair+",
     "XADD $stream $seq-* $pair+",
@@ -167,7 +167,7 @@ pub const STREAMS: &[&str] = &[
     "XGROUP CREATE $stream $group ($id|\\$) [MKSTREAM]",
     "XGROUP SETID $stream $group ($id|\\$)",
     "XGROUP DESTROY $stream $group",
-    "~ XGROUP CREATECONSUMER $stream $group $consumer",
+    "XGROUP CREATECONSUMER $stream $group $consumer",
     "XGROUP DELCONSUMER $stream $group $consumer",
     "XREADGROUP GROUP $group $consumer [COUNT $count] [NOACK] STREAMS $stream (>|$id)",
     "XACK $stream $group $id+",
@@ -175,7 +175,17 @@ pub const STREAMS: &[&str] = &[
     "@ XPENDING $stream $group $range $range $count [$consumer]",
     "XCLAIM $stream $group $consumer 0 $id+ [RETRYCOUNT $count] [FORCE] [JUSTID]",
     "XAUTOCLAIM $stream $group $consumer 0 $id [COUNT $count] [JUSTID]",
-    "~ XINFO GROUPS $stream",
+    "XINFO GROUPS $stream",
+];
+
+/// Streams that are trimmed with `ACKED`, which Redis 7.0 does not have. Redoubt counts the trimmed entries as deleted, so
+/// `XINFO` is not compared for these keys.
+pub const QUEUES: &[&str] = &[
+    "XADD $queue [ACKED (MAXLEN|MINID) [=|~] $seq] 9-* $pair+",
+    "XGROUP CREATE $queue $group 0 MKSTREAM",
+    "XREADGROUP GROUP $group $consumer [NOACK] STREAMS $queue >",
+    "XACK $queue $group 9-$seq+",
+    "XTRIM $queue MAXLEN [=|~] $count (ACKED|DELREF)",
 ];
 
 /// Commands whose replies or effects are random or depend on the clock. They must leave the same data on every replica.

@@ -1,27 +1,60 @@
 //! Compares the data of two servers: digests, expiry times, types, and DUMP payloads that each restores from the other.
 
+use super::generator::{CompareMode, Step};
+use super::pair::{Aspect, Difference};
+use super::replies;
 use harness::failure::Outcome;
 use harness::wait;
 use harness::wire::{ValueExt, Wire, shown};
 use resp::Value;
+use std::collections::BTreeSet;
 
 /// The timeout for the expiry cycle to delete expired keys.
 const EXPIRY_MS: u64 = 30_000;
 /// The key to which the other server's payload is restored.
 const TRIAL: &[u8] = b"trial";
+/// The encodings that Redoubt may report, each with that of Redis. The manual lists these differences.
+const ALTERNATIVE_ENCODINGS: [(&str, &str); 5] = [
+    ("embstr", "raw"),
+    ("int", "raw"),
+    ("listpack", "skiplist"),
+    ("listpack", "listpackex"),
+    ("hashtable", "listpackex"),
+];
+const ENCODING: &[&str] = &["OBJECT", "ENCODING"];
 
 /// The databases that generated MOVE and SWAPDB commands use.
 const DATABASES: [&str; 4] = ["0", "1", "2", "7"];
 /// The tolerance for expiry times that were set as relative TTLs.
 const CLOCKS_MS_MAX: u64 = 5_000;
 
-/// Returns the first difference between the data of two servers, if any. Each server also restores the other's
-/// payloads, so the datasets should be small.
+/// Returns the differences between the data of two servers. Each server also restores the other's payloads, so the
+/// datasets should be small.
 ///
 /// # Errors
 /// Returns an error if a connection fails.
-pub fn difference(redoubt: &mut Wire, redis: &mut Wire) -> Outcome<Option<String>> {
-    compare(redoubt, redis, true)
+pub fn differences(redoubt: &mut Wire, redis: &mut Wire) -> Outcome<Vec<Difference>> {
+    take_out_expired(redoubt)?;
+    take_out_expired(redis)?;
+    let mut differences = Vec::new();
+    for_each_key(redoubt, redis, |redoubt, redis, name| {
+        let kind = ask(redis, &["TYPE"], name)?.text();
+        let found = match of_key(redoubt, redis, name)? {
+            None => exchange_payloads(redoubt, redis, name)?,
+            found => found,
+        };
+        let [left, right] = [ask(redoubt, ENCODING, name)?, ask(redis, ENCODING, name)?];
+        if let Some(description) = found {
+            let cause = format!("Data {kind}");
+            differences.push(Difference { aspect: Aspect::Data, cause, description });
+        } else if left != right && !ALTERNATIVE_ENCODINGS.contains(&(&left.text(), &right.text())) {
+            let cause = format!("Encoding {}, expected {}", left.text(), right.text());
+            let description = format!("{cause} for {}", name.escape_ascii());
+            differences.push(Difference { aspect: Aspect::Encoding, cause, description });
+        }
+        Ok(())
+    })?;
+    Ok(differences)
 }
 
 /// Returns the first difference between the data of a primary and its replica, if any.
@@ -29,26 +62,29 @@ pub fn difference(redoubt: &mut Wire, redis: &mut Wire) -> Outcome<Option<String
 /// # Errors
 /// Returns an error if a connection fails.
 pub fn replica_difference(primary: &mut Wire, replica: &mut Wire) -> Outcome<Option<String>> {
-    compare(primary, replica, false)
+    let mut first = None;
+    for_each_key(primary, replica, |primary, replica, name| {
+        first = first.take().or(of_key(primary, replica, name)?);
+        Ok(())
+    })?;
+    Ok(first)
 }
 
-fn compare(redoubt: &mut Wire, redis: &mut Wire, exchange: bool) -> Outcome<Option<String>> {
-    if exchange {
-        take_out_expired(redoubt)?;
-        take_out_expired(redis)?;
-    }
-    let digest = [b"DEBUG".to_vec(), b"DIGEST".to_vec()];
-    let (left, right) = (redoubt.bytes(&digest)?, redis.bytes(&digest)?);
+/// Calls `visit` for each key that exists on either server, with its database selected.
+fn for_each_key(
+    left: &mut Wire,
+    right: &mut Wire,
+    mut visit: impl FnMut(&mut Wire, &mut Wire, &[u8]) -> Outcome,
+) -> Outcome {
     for database in DATABASES {
-        redoubt.ok(&["SELECT", database])?;
-        redis.ok(&["SELECT", database])?;
-        let found = in_database(redoubt, redis, exchange)?;
-        if found.is_some() {
-            return Ok(found.map(|text| format!("in database {database}: {text}")));
+        let mut names = BTreeSet::new();
+        for server in [&mut *left, &mut *right] {
+            server.ok(&["SELECT", database])?;
+            names.extend(server.ok(&["KEYS", "*"])?.items().iter().map(bytes));
         }
+        names.iter().try_for_each(|name| visit(left, right, name))?;
     }
-    Ok((left != right)
-        .then(|| format!("DEBUG DIGEST: Redoubt {}, Redis {}", shown(&left), shown(&right))))
+    Ok(())
 }
 
 /// Deletes expired keys by scanning them. Until then they are included in the digest. With active-active replication, a
@@ -66,54 +102,84 @@ fn take_out_expired(server: &mut Wire) -> Outcome {
     Ok(())
 }
 
-fn in_database(redoubt: &mut Wire, redis: &mut Wire, exchange: bool) -> Outcome<Option<String>> {
-    let keys = [b"KEYS".to_vec(), b"*".to_vec()];
-    let mut names: Vec<Vec<u8>> = redis.bytes(&keys)?.items().iter().map(bytes).collect();
-    names.extend(redoubt.bytes(&keys)?.items().iter().map(bytes));
-    names.sort();
-    names.dedup();
-    for name in names {
-        let mut found = of_key(redoubt, redis, &name)?;
-        if exchange && found.is_none() {
-            found = exchange_payloads(redoubt, redis, &name)?;
+fn of_key(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
+    let word = |text: &str| text.as_bytes().to_vec();
+    let mut questions =
+        vec![vec![word("TYPE"), name.to_vec()], vec![word("PEXPIRETIME"), name.to_vec()]];
+    let kind = ask(redoubt, &["TYPE"], name)?.text();
+    // Redis has changed its digests of scores and field expiries between versions.
+    if kind != "hash" && kind != "zset" {
+        questions.push(vec![word("DEBUG"), word("DIGEST-VALUE"), name.to_vec()]);
+    }
+    match kind.as_str() {
+        "hash" => {
+            let fields = ask(redoubt, &["HKEYS"], name)?;
+            let count = word(&fields.items().len().to_string());
+            let mut question = vec![word("HPEXPIRETIME"), name.to_vec(), word("FIELDS"), count];
+            question.extend(fields.items().iter().map(bytes));
+            questions.push(question);
+            let mut values = vec![word("HMGET"), name.to_vec()];
+            values.extend(fields.items().iter().map(bytes));
+            questions.extend([values, vec![word("HLEN"), name.to_vec()]]);
         }
-        if found.is_some() {
-            return Ok(found);
+        "zset" => {
+            let range = ["0", "-1", "WITHSCORES"].map(word);
+            questions.push([&[word("ZRANGE"), name.to_vec()][..], &range].concat());
+        }
+        "stream" if !name.starts_with(b"queue") => {
+            questions.push(vec![word("XINFO"), word("STREAM"), name.to_vec(), word("FULL")]);
+        }
+        "array" => questions.push(vec![word("ARNEXT"), name.to_vec()]),
+        _ => {}
+    }
+    for arguments in questions {
+        let left = redoubt.bytes(&arguments)?;
+        let right = redis.bytes(&arguments)?;
+        if !agree(&left, &right) {
+            let question = Step { arguments, mark: CompareMode::Exact }.shown();
+            return Ok(Some(format!("{question}: {}, expected {}", shown(&left), shown(&right))));
         }
     }
     Ok(None)
 }
 
-fn of_key(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
-    for question in [&["TYPE"][..], &["PEXPIRETIME"], &["DEBUG", "DIGEST-VALUE"]] {
-        let mut arguments: Vec<Vec<u8>> =
-            question.iter().map(|word| word.as_bytes().to_vec()).collect();
-        arguments.push(name.to_vec());
-        let (left, right) = (redoubt.bytes(&arguments)?, redis.bytes(&arguments)?);
-        let both = left.as_integer().zip(right.as_integer());
-        let alike = both.is_some_and(|(left, right)| left.abs_diff(right) < CLOCKS_MS_MAX);
-        if left != right && !alike {
-            let (question, name) = (question.join(" "), String::from_utf8_lossy(name).into_owned());
-            let (left, right) = (shown(&left), shown(&right));
-            return Ok(Some(format!("{question} {name}: Redoubt {left}, Redis {right}")));
+/// Returns whether two replies are equal, apart from the tolerance of expiry times.
+fn agree(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Integer(left @ 1_000_000_000_000..), Value::Integer(right)) => {
+            left.abs_diff(*right) < CLOCKS_MS_MAX
         }
+        (Value::Array(left), Value::Array(right))
+            if left.iter().all(|item| item.as_integer().is_some()) =>
+        {
+            left.len() == right.len() && left.iter().zip(right).all(|pair| agree(pair.0, pair.1))
+        }
+        _ => replies::are_alike(left, right, CompareMode::Exact),
     }
-    Ok(None)
+}
+
+/// Sends `command` with the key `name` as its last argument.
+fn ask(server: &mut Wire, command: &[&str], name: &[u8]) -> Outcome<Value> {
+    let mut step = Step::new(command);
+    step.arguments.push(name.to_vec());
+    server.bytes(&step.arguments)
 }
 
 /// Restores each server's payload of the key `name` on the other, and returns the difference, if any.
 ///
-/// The reference is what Redis restores from its own payload. That can differ from the original: a sorted set that becomes a
+/// The reference is what a server restores from its own payload. That can differ from the original: a sorted set that becomes a
 /// listpack loses the sign of a zero.
 fn exchange_payloads(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
     let dump = [b"DUMP".to_vec(), name.to_vec()];
     let (of_redoubt, of_redis) = (redoubt.bytes(&dump)?, redis.bytes(&dump)?);
-    let expected = restored_digest(redis, &of_redis)?;
-    for (direction, found) in [
-        ("from Redoubt to Redis", restored_digest(redis, &of_redoubt)?),
-        ("from Redis to Redoubt", restored_digest(redoubt, &of_redis)?),
+    for (direction, server, own, other) in [
+        ("from Redoubt to Redis", redis, &of_redis, &of_redoubt),
+        ("from Redis to Redoubt", redoubt, &of_redoubt, &of_redis),
     ] {
-        if found.is_error() || found != expected {
+        let expected = restored_digest(server, own)?;
+        let found = restored_digest(server, other)?;
+        // Redis refuses its own payload of a stream whose block a trim has emptied.
+        if found.is_error() || found != expected && !expected.is_error() {
             let (name, found, expected) = (name.escape_ascii(), shown(&found), shown(&expected));
             return Ok(Some(format!("RESTORE of {name} {direction}: {found}, not {expected}")));
         }

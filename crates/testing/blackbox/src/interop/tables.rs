@@ -1,5 +1,5 @@
 //! Checks the names that tools depend on: INFO fields, settings, COMMAND entries and CLIENT LIST fields. Each name in
-//! Redis 7.0.15 must exist in Redoubt if the feature is implemented.
+//! Redis 8.8 must exist in Redoubt if the feature is implemented.
 
 use super::CaseContext;
 use harness::failure::{Outcome, ensure};
@@ -72,9 +72,6 @@ pub fn client_list(context: &CaseContext) -> Outcome {
     nothing_missing(&names(&redoubt)?, &names(&redis)?)
 }
 
-/// Commands whose arity became variable when Redis 7.2 added WITHSCORE.
-const GREW: [&str; 2] = ["zrank", "zrevrank"];
-
 /// Compares the arity, flags and key positions of every command that both servers have.
 pub fn commands(context: &CaseContext) -> Outcome {
     let [redoubt, redis] = both(context)?;
@@ -85,9 +82,6 @@ pub fn commands(context: &CaseContext) -> Outcome {
     let (mut redoubt, mut redis) = (redoubt.wire()?, redis.wire()?);
     let mut differences = Vec::new();
     for name in here.intersection(&there).filter(|name| !name.contains('|')) {
-        if GREW.contains(&name.as_str()) {
-            continue;
-        }
         let (a, b) = (row(&mut redoubt, name)?, row(&mut redis, name)?);
         if a != b {
             differences.push(format!("{name}: {a} against {b}"));
@@ -96,11 +90,22 @@ pub fn commands(context: &CaseContext) -> Outcome {
     ensure(differences.is_empty(), || differences.join("\n  "))
 }
 
+/// Returns whether the manual lists that Redoubt's `command` does not have `flag`.
+fn is_omitted(command: &str, flag: &str) -> bool {
+    matches!(
+        (command, flag),
+        ("wait" | "waitaof", "blocking")
+            | ("subscribe" | "psubscribe" | "ssubscribe", "denyoom")
+            | (_, "module")
+    )
+}
+
 fn row(wire: &mut Wire, name: &str) -> Outcome<String> {
     let reply = wire.ok(&["COMMAND", "INFO", name])?;
     let row = reply.items().first().map(Value::items).unwrap_or_default();
     let number = |at: usize| row.get(at).and_then(Value::as_integer).unwrap_or(i64::MIN);
-    let flags: BTreeSet<String> =
+    let mut flags: BTreeSet<String> =
         row.get(2).map(Value::items).unwrap_or_default().iter().map(Value::text).collect();
+    flags.retain(|flag| !is_omitted(name, flag));
     Ok(format!("arity {}, {flags:?}, keys {} {} {}", number(1), number(3), number(4), number(5)))
 }

@@ -12,6 +12,7 @@ pub(super) const SETNAME: Command = Command {
         summary: "Sets the name of the connection. An empty name clears it.",
         flags: OWN,
         args: &[Arg::bytes("connection-name")],
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Status("OK")],
         health_check: true,
         ..CommandSpec::EMPTY
@@ -45,6 +46,7 @@ pub(super) const SETINFO: Command = Command {
             "attr",
             &[Arg::bytes("libname").token("LIB-NAME"), Arg::bytes("libver").token("LIB-VER")],
         )],
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Status("OK")],
         health_check: true,
         ..CommandSpec::EMPTY

@@ -44,7 +44,7 @@ fn names() {
         server.check(line, expected);
     }
     assert!(
-        server.line("client info").contains(" resp=2 lib-name=redis-py lib-ver=5.0 tot-net-in=")
+        server.line("client info").contains(" resp=2 lib-name=redis-py lib-ver=5.0 io-thread=")
     );
 }
 
@@ -93,8 +93,9 @@ fn list_filters() {
     let line = one.lines().nth(1).expect("a line");
     let expected = "id=2 addr=10.0.0.1:1 laddr=127.0.0.1:6379 fd=9 name= age=0 idle=0 flags=N db=0 \
         sub=0 psub=0 ssub=0 multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 \
-        oll=0 omem=0 tot-mem=0 events=r cmd=NULL user=default redir=-1 resp=2 lib-name= lib-ver= \
-        tot-net-in=0 tot-net-out=0 tot-cmds=0";
+        oll=0 omem=0 omem-shared=0 omem-unshared=0 tot-mem=0 events=r cmd=NULL user=default redir=-1 resp=2 \
+        lib-name= lib-ver= io-thread=0 tot-net-in=0 tot-net-out=0 tot-cmds=0 read-events=0 \
+        avg-pipeline-len-sum=0 avg-pipeline-len-cnt=0";
     assert_eq!(line, expected);
     server.line("hello 3");
     server.line("subscribe a");

@@ -21,7 +21,8 @@ fn cursors_and_options() {
     for (line, expected) in [
         ("scan abc", "-ERR invalid cursor\r\n"),
         ("scan 18446744073709551616", "-ERR invalid cursor\r\n"),
-        ("scan ' 1'", "-ERR invalid cursor\r\n"),
+        ("scan ''", "-ERR invalid cursor\r\n"),
+        ("scan -1", "-ERR invalid cursor\r\n"),
         ("scan '1 '", "-ERR invalid cursor\r\n"),
         ("scan 0 foo", "-ERR syntax error\r\n"),
         ("scan 0 count 0", "-ERR syntax error\r\n"),
@@ -30,17 +31,21 @@ fn cursors_and_options() {
         ("scan 0 count", "-ERR syntax error\r\n"),
         ("scan 0 match", "-ERR syntax error\r\n"),
         ("scan 0", "*2\r\n$1\r\n0\r\n*0\r\n"),
-        ("scan ''", "*2\r\n$1\r\n0\r\n*0\r\n"),
+        ("scan ' 0'", "*2\r\n$1\r\n0\r\n*0\r\n"),
         ("mset one 1 two 2 three 3", "+OK\r\n"),
         ("scan 0 match t*o", "*2\r\n$1\r\n0\r\n*1\r\n$3\r\ntwo\r\n"),
         ("scan 0 type hash", "*2\r\n$1\r\n0\r\n*0\r\n"),
         ("scan 0 match one type STRING", "*2\r\n$1\r\n0\r\n*1\r\n$3\r\none\r\n"),
-        ("set gone v pxat 1", "+OK\r\n"),
+    ] {
+        server.check(line, expected);
+    }
+    server.set_expired("gone", "v");
+    for (line, expected) in [
         ("scan 0 type hash match g*", "*2\r\n$1\r\n0\r\n*0\r\n"),
         ("dbsize", ":4\r\n"),
         ("scan 0 match g*", "*2\r\n$1\r\n0\r\n*0\r\n"),
         ("dbsize", ":3\r\n"),
-        ("scan 0 type nope", "-ERR unknown type name 'nope'\r\n"),
+        ("scan 0 type nope", "*2\r\n$1\r\n0\r\n*0\r\n"),
         ("scan", "-ERR wrong number of arguments for 'scan' command\r\n"),
     ] {
         server.check(line, expected);
@@ -71,9 +76,10 @@ fn count_bounds_a_call_and_an_idle_scan_has_no_duplicates() {
 #[test]
 fn expired_keys_are_removed_and_logged() {
     let mut server = Server::new();
-    server.line("set k v pxat 1");
+    server.set_expired("k", "v");
     server.check_log("scan 0", &["DEL k"]);
-    for line in ["set k v pxat 1", "multi", "set a 1", "scan 0", "set b 2"] {
+    server.set_expired("k", "v");
+    for line in ["multi", "set a 1", "scan 0", "set b 2"] {
         server.line(line);
     }
     server.check_log("exec", &["MULTI", "set a 1", "DEL k", "set b 2", "EXEC"]);

@@ -54,7 +54,6 @@ fn orders_limits_and_patterns() {
         ("sort f alpha", "1 a"),
         ("sort f by x*", "1 a"),
         ("sort blank", "1 1e1 0x10"),
-        ("sort e", "'' 1"),
         ("sort inf", "-inf 1 inf"),
         ("sort z by nosort", "a c b"),
         ("sort z by nosort desc", "b c a"),

@@ -40,9 +40,9 @@ fn expiries_are_set_and_removed() {
         ("exists h", ":0\r\n"),
         ("hexpire h 10 2 a", "-ERR wrong number of arguments for 'hexpire' command\r\n"),
         ("hexpire h 10 2 a b c", "-ERR unknown argument: 2\r\n"),
-        ("hexpire h 10 nx nx nx", missing),
+        ("hexpire h 10 nx nx nx", "-ERR missing FIELDS argument\r\n"),
         ("hexpire h 10 fields 0 a", "-ERR Parameter `numFields` should be greater than 0\r\n"),
-        ("hexpire h 10 fields 2 a", "-ERR wrong number of arguments for 'hexpire' command\r\n"),
+        ("hexpire h 10 fields 2 a", "-ERR wrong number of arguments\r\n"),
         ("hexpire h 10 fields 1 a b", "-ERR unknown argument: b\r\n"),
         ("hexpire h x fields 1 a", "-ERR value is not an integer or out of range\r\n"),
         ("hexpire h -1 fields 1 a", "-ERR invalid expire time, must be >= 0\r\n"),
@@ -112,10 +112,10 @@ fn values_with_expiries() {
         ("hsetex h nx xx fields 1 a 1", "-ERR syntax error\r\n"),
         ("hsetex h what fields 1 a 1", "-ERR unknown argument: what\r\n"),
         ("hsetex h fields 0 a 1", "-ERR invalid number of fields\r\n"),
-        ("hsetex h fields 2 a 1 b", "-ERR wrong number of arguments for 'hsetex' command\r\n"),
+        ("hsetex h fields 2 a 1 b", "-ERR wrong number of arguments\r\n"),
         ("hsetex h fields 1 a 1 b", "-ERR unknown argument: b\r\n"),
         ("hgetex h ex -1 fields 1 a", "-ERR invalid expire time, must be >= 0\r\n"),
-        ("hgetex h ex 1 fields 2 a", "-ERR wrong number of arguments for 'hgetex' command\r\n"),
+        ("hgetex h ex 1 fields 2 a", "-ERR wrong number of arguments\r\n"),
         ("hgetex h fields 1 a b", "-ERR unknown argument: b\r\n"),
     ] {
         server.check(line, expected);
@@ -337,7 +337,7 @@ fn expired_fields_are_hidden_and_removed_on_access() {
             );
         }
         assert_eq!(found, logged, "{line}");
-        let counted = server.line("info stats").contains("expired_subkeys:");
+        let counted = !server.line("info stats").contains("expired_subkeys:0");
         assert_eq!(counted, logged.first().is_some_and(|first| *first != "hset h a 1"), "{line}");
     }
 }

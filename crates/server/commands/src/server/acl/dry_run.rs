@@ -73,7 +73,7 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             format!("access database {}", text(argument.unwrap_or(request.argument(0))))
         }
     };
-    cx.reply.bulk(format!("This user has no permissions to {what}"));
+    cx.reply.bulk(format!("User {} has no permissions to {what}", text(user.name())));
     Ok(())
 }
 

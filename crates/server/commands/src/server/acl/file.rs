@@ -22,6 +22,7 @@ pub(super) const SAVE: Command = Command {
         name: "save",
         summary: "Writes all users to the ACL file.",
         complexity: "O(N) in the users.",
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Status("OK")],
         endpoint: EndpointRoute::AllNodes(ReplyJoin::Same),
         ..ADMIN

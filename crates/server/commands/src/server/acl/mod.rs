@@ -110,7 +110,7 @@ fn cat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let found: Vec<_> = cx.node.table().all().iter().copied().filter(belongs).collect();
     cx.reply.array(found.len());
     for command in found {
-        cx.reply.bulk(&command.full_name);
+        cx.reply.bulk(cx.node.data().extensions().listed_name(&command.full_name));
     }
     Ok(())
 }

@@ -29,11 +29,9 @@ fn check_as(server: &mut Server, session: &mut Session, lines: &[(&str, &str)]) 
     std::mem::swap(&mut server.session, session);
 }
 
-const COMMAND: &str = "-NOPERM this user has no permissions to run the";
-const KEY: &str =
-    "-NOPERM this user has no permissions to access one of the keys used as arguments\r\n";
-const CHANNEL: &str =
-    "-NOPERM this user has no permissions to access one of the channels used as arguments\r\n";
+const COMMAND: &str = "-NOPERM User u has no permissions to run the";
+const KEY: &str = "-NOPERM No permissions to access a key\r\n";
+const CHANNEL: &str = "-NOPERM No permissions to access a channel\r\n";
 
 #[test]
 fn connections_start_as_the_default_user() {
@@ -118,7 +116,7 @@ fn rules_determine_permissions() {
     check_as(&mut server, &mut session, &[("config get port", &config)]);
     server.check(
         "acl dryrun u set r 1",
-        "$50\r\nThis user has no permissions to access the 'r' key\r\n",
+        "$47\r\nUser u has no permissions to access the 'r' key\r\n",
     );
 }
 
@@ -154,12 +152,12 @@ fn commands_in_transactions_and_scripts_are_checked() {
     std::mem::swap(&mut server.session, &mut session);
     let refused = server.line("eval \"return redis.call('incr','a')\" 0");
     assert!(
-        refused.starts_with("-ERR The user executing the script can't run this command"),
+        refused.starts_with("-ERR ACL failure in script: User u has no permissions to run"),
         "{refused}"
     );
     let refused = server.line("eval \"return redis.call('get','b')\" 0");
     assert!(
-        refused.starts_with("-ERR The user executing the script can't access at least"),
+        refused.starts_with("-ERR ACL failure in script: No permissions to access a key"),
         "{refused}"
     );
     server.check("eval \"return redis.acl_check_cmd('get','a')\" 0", ":1\r\n");
@@ -364,21 +362,14 @@ fn users_may_run_the_same_commands_as_in_redis() {
 #[test]
 fn users_reach_the_keys_that_their_lines_name() {
     let mut server = guide();
-    let key = |key: &str| {
-        let text = format!("This user has no permissions to access the '{key}' key");
-        format!("${}\r\n{text}\r\n", text.len())
-    };
-    let run = |name: &str| {
-        let text = format!("This user has no permissions to run the '{name}' command");
-        format!("${}\r\n{text}\r\n", text.len())
-    };
-    let ok = || "+OK\r\n".to_owned();
-    for (line, expected) in [
-        ("admin set other 1", ok()),
-        ("admin flushall", ok()),
-        ("appuser set app:1 1", ok()),
-        ("appuser get session:", ok()),
-        ("appuser mget app:1 cache:2", ok()),
+    let key = |key: &str| Some(format!("access the '{key}' key"));
+    let run = |name: &str| Some(format!("run the '{name}' command"));
+    for (line, denied) in [
+        ("admin set other 1", None),
+        ("admin flushall", None),
+        ("appuser set app:1 1", None),
+        ("appuser get session:", None),
+        ("appuser mget app:1 cache:2", None),
         ("appuser get app", key("app")),
         ("appuser mget app:1 other", key("other")),
         ("appuser rename app:1 other", key("other")),
@@ -387,15 +378,20 @@ fn users_reach_the_keys_that_their_lines_name() {
         ("appuser keys *", run("keys")),
         ("appuser flushall", run("flushall")),
         ("appuser config get *", run("config|get")),
-        ("appuser xadd app:s * a b", ok()),
+        ("appuser xadd app:s * a b", None),
         ("appuser xreadgroup group g c streams app:s other > >", key("other")),
-        ("readonly get anything", ok()),
-        ("readonly hgetall anything", ok()),
+        ("readonly get anything", None),
+        ("readonly hgetall anything", None),
         ("readonly set anything 1", run("set")),
         ("readonly expire anything 1", run("expire")),
-        ("replicator psync ? -1", ok()),
+        ("replicator psync ? -1", None),
         ("replicator get anything", run("get")),
     ] {
+        let user = line.split(' ').next().unwrap();
+        let expected = denied.map_or("+OK\r\n".to_owned(), |what| {
+            let text = format!("User {user} has no permissions to {what}");
+            format!("${}\r\n{text}\r\n", text.len())
+        });
         server.check(&format!("acl dryrun {line}"), &expected);
     }
     assert!(!server.other_session().info.login.is_authenticated());

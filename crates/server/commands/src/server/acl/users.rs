@@ -16,6 +16,7 @@ pub(super) const SETUSER: Command = Command {
         complexity: "O(N) in the rules, and in the connections if the user has any.",
         args: &[USERNAME, Arg::bytes("rule").optional().multiple()],
         secrets: &Secrets::From(2),
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Status("OK")],
         history: &[("6.2.0", "Accepts channel rules."), ("7.0.0", "Accepts selectors.")],
         endpoint: EndpointRoute::Users,
@@ -31,6 +32,8 @@ pub(super) const DELUSER: Command = Command {
         summary: "Deletes users and closes their connections.",
         complexity: "O(N) in the usernames, and in the connections if the users have any.",
         args: &[USERNAME.multiple()],
+        secrets: &Secrets::From(2),
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Integer("The number of users deleted.")],
         endpoint: EndpointRoute::Users,
         ..EXCLUSIVE
@@ -45,6 +48,7 @@ pub(super) const GETUSER: Command = Command {
         summary: "Returns a user's permissions.",
         complexity: "O(N) in the user's rules.",
         args: &[USERNAME],
+        secrets: &Secrets::From(2),
         reply: &[
             ReplyShape::Map("The flags, password hashes and rules."),
             ReplyShape::Null("The user does not exist."),

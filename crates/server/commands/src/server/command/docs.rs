@@ -27,7 +27,7 @@ fn write_all(reply: &mut Writer<'_>, catalog: Catalog<'_>, commands: &[&CommandE
         if reply.is_over_limit() {
             break;
         }
-        reply.bulk(&command.full_name);
+        reply.bulk(catalog.name_of(command));
         write(reply, catalog, command);
     }
 }

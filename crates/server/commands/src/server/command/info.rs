@@ -36,7 +36,7 @@ pub(super) fn all(
     let commands = catalog.table.commands();
     reply.array(commands.len());
     for command in commands {
-        describe(reply, command);
+        describe(catalog, reply, command);
     }
     Ok(())
 }
@@ -52,17 +52,17 @@ pub(super) fn named(
     reply.array(args.left());
     while let Some(name) = args.next() {
         match catalog.table.find_full(name) {
-            Some(command) => describe(reply, command),
+            Some(command) => describe(catalog, reply, command),
             None => reply.null(),
         }
     }
     Ok(())
 }
 
-fn describe(reply: &mut Writer<'_>, command: &CommandEntry) {
+fn describe(catalog: Catalog<'_>, reply: &mut Writer<'_>, command: &CommandEntry) {
     let spec = &command.command.spec;
     reply.array(10);
-    reply.bulk(&command.full_name);
+    reply.bulk(catalog.name_of(command));
     reply.integer(command.arity);
     let flags: Vec<&str> = SHOWN
         .iter()
@@ -92,7 +92,7 @@ fn describe(reply: &mut Writer<'_>, command: &CommandEntry) {
     }
     reply.set(command.subcommands.len());
     for command in &command.subcommands {
-        describe(reply, command);
+        describe(catalog, reply, command);
     }
 }
 

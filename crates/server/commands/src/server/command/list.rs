@@ -52,7 +52,7 @@ pub(super) fn list(
         let subcommands = command.subcommands.iter().copied();
         let passing =
             std::iter::once(*command).chain(subcommands).filter(|c| filter.passes(catalog, c));
-        names.extend(passing.map(|command| &command.full_name));
+        names.extend(passing.map(|command| catalog.name_of(command)));
     }
     reply.array(names.len());
     for name in &names {

@@ -17,7 +17,7 @@ fn rows_describe_commands_as_redis_does() {
         ("replconf", -1, "admin noscript loading stale allow_busy", "@admin @slow @dangerous"),
         ("psync", -3, "admin noscript no_async_loading no_multi", "@admin @slow @dangerous"),
         ("sync", 1, "admin noscript no_async_loading no_multi", "@admin @slow @dangerous"),
-        ("wait", 3, "noscript", "@slow @connection"),
+        ("wait", 3, "", "@slow @connection"),
         ("info", -1, "loading stale", "@slow @dangerous"),
         ("command", -1, "loading stale", "@slow @connection"),
         ("command|getkeys", -3, "loading stale", "@slow @connection"),

@@ -52,6 +52,7 @@ const RESETSTAT: Command = Command {
         group: Group::Server,
         summary: "Resets the statistics that INFO reports.",
         flags: FLAGS,
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Status("OK")],
         endpoint: EndpointRoute::AllNodes(ReplyJoin::Same),
         ..CommandSpec::EMPTY

@@ -14,6 +14,7 @@ pub(super) const REWRITE: Command = Command {
         summary: "Writes the settings into the configuration file.",
         complexity: "O(N) in the size of the file.",
         flags: FLAGS,
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         reply: &[ReplyShape::Status("OK")],
         endpoint: EndpointRoute::AllNodes(ReplyJoin::Same),
         ..CommandSpec::EMPTY

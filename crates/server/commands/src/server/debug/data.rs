@@ -1,6 +1,5 @@
 //! DEBUG DIGEST, DIGEST-VALUE, LOADAOF, OBJECT, POPULATE and RELOAD: subcommands that operate on the dataset.
 
-use crate::generic::object::references;
 use base::Millis;
 use base::thread::OnPanic;
 use engine::budget::Exceeded;
@@ -108,7 +107,6 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
         .find(db, place.hash, key)
         .and_then(StoredEntry::resident)
         .ok_or(CommandError::NoSuchKey)?;
-    let references = references(entry, cx.node.settings());
     let encoding = image::encoding(entry);
     cx.budget.reserve(image::payload_memory_bytes(entry))?;
     // Exclude the leading type byte and the trailer.
@@ -117,7 +115,7 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let (access, place) = (entry.access(), std::ptr::from_ref(entry));
     let idle_s = clock.idle_s(access);
     let mut line = format!(
-        "Value at:{place:p} refcount:{references} encoding:{encoding} serializedlength:{len} \
+        "Value at:{place:p} refcount:1 encoding:{encoding} serializedlength:{len} \
          lru:{access} lru_seconds_idle:{idle_s}"
     );
     if kind_of(entry) == Kind::List {

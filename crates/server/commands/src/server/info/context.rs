@@ -4,12 +4,16 @@ use super::cpu::Times;
 use super::process::ProcessMemory;
 use base::{Millis, RunId};
 use engine::Node;
+use engine::connections::client::ClientInfo;
 use engine::connections::client::registry::Clients;
+use engine::data::survey::Summary;
 use engine::role::replication::{Link, ReplicaRow};
 use engine::services::ClusterService;
 use engine::telemetry::counter::Counter;
+use keyspace::{DbId, KeyCounts};
 use psync::history::History;
 use std::cell::OnceCell;
+use std::sync::Arc;
 
 /// A lazily collected view of the node's state for one INFO reply.
 pub(in crate::server) struct InfoContext<'a> {
@@ -20,6 +24,11 @@ pub(in crate::server) struct InfoContext<'a> {
     pub(in crate::server) is_endpoint: bool,
     /// The reply is merged with those of the other shards.
     pub(in crate::server) is_part: bool,
+    /// The client has requested `keysizes` by name, which justifies a scan of all keys.
+    pub(super) scans_keys: bool,
+    all_clients: OnceCell<Vec<Arc<ClientInfo>>>,
+    key_counts: OnceCell<Vec<(DbId, KeyCounts)>>,
+    summary: OnceCell<Arc<Summary>>,
     memory: OnceCell<Memory>,
     replication: OnceCell<ReplicationFacts>,
     times: OnceCell<Times>,
@@ -66,6 +75,10 @@ impl<'a> InfoContext<'a> {
             now: base::clock::monotonic(),
             is_endpoint: false,
             is_part: false,
+            scans_keys: false,
+            all_clients: OnceCell::new(),
+            key_counts: OnceCell::new(),
+            summary: OnceCell::new(),
             memory: OnceCell::new(),
             replication: OnceCell::new(),
             times: OnceCell::new(),
@@ -75,6 +88,25 @@ impl<'a> InfoContext<'a> {
     /// Returns the number of cluster bus connections and their memory usage in bytes.
     pub(in crate::server) fn cluster_links(&self) -> (usize, usize) {
         self.node.services().cluster().map_or((0, 0), ClusterService::links)
+    }
+
+    pub(super) fn all_clients(&self) -> &[Arc<ClientInfo>] {
+        self.all_clients.get_or_init(|| self.clients().all())
+    }
+
+    pub(super) fn key_counts(&self) -> &[(DbId, KeyCounts)] {
+        let keyspace = self.node.data().keyspace();
+        self.key_counts
+            .get_or_init(|| keyspace.census_unless(|| self.node.has_slow_command()).dbs().collect())
+    }
+
+    pub(super) fn summary(&self) -> &Summary {
+        self.summary.get_or_init(|| {
+            if self.scans_keys {
+                return self.node.data().current_summary();
+            }
+            self.node.data().summary(self.key_counts().iter().map(|(_, counts)| counts.keys).sum())
+        })
     }
 
     pub(super) fn times(&self) -> &Times {

@@ -15,8 +15,19 @@ pub(super) fn commands(info: &InfoContext<'_>, text: &mut String) {
         let _ = write!(
             text,
             "cmdstat_{name}:calls={calls},usec={usec},usec_per_call={each:.2},\
-             rejected_calls={rejected},failed_calls={failed}\r\n"
+             rejected_calls={rejected},failed_calls={failed}"
         );
+        let slow = info.node.telemetry().stats().slow_totals(Some(command.index));
+        if slow.count > 0 {
+            let _ = write!(
+                text,
+                ",slowlog_count={},slowlog_time_ms_sum={:.2},slowlog_time_ms_max={:.2}",
+                slow.count,
+                ratio(slow.sum_us, 1000),
+                ratio(slow.max_us, 1000)
+            );
+        }
+        text.push_str("\r\n");
     }
 }
 

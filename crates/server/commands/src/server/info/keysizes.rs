@@ -1,62 +1,30 @@
 //! INFO keysizes: the distribution of string lengths and collection sizes, in power-of-two buckets.
-//!
-//! The distribution is computed on request, one shard at a time. Maintaining it continuously would add a length check
-//! before and after every change of every collection on the hot path, for a section that is requested a few times a
-//! day. The cost is a scan of all keys (about 50 ns per key), which locks one shard at a time and occupies only the
-//! event loop that received the request. The section is therefore not part of INFO ALL.
 
 use super::context::InfoContext;
-use engine::data::image;
-use keyspace::{DbId, Residence, StoredEntry};
-use std::collections::BTreeMap;
+use engine::data::survey::KINDS;
 use std::fmt::Write;
-use values::Kind;
 
-/// The field name of each type, which also indicates whether it counts elements or bytes.
-const NAMES: &[(Kind, &str)] = &[
-    (Kind::String, "strings_sizes"),
-    (Kind::List, "lists_items"),
-    (Kind::Set, "sets_items"),
-    (Kind::SortedSet, "zsets_items"),
-    (Kind::Hash, "hashes_items"),
-];
+/// The field name of each of [`KINDS`], which also indicates whether it counts elements or bytes.
+const NAMES: [&str; KINDS.len()] =
+    ["strings_sizes", "lists_items", "sets_items", "zsets_items", "hashes_items"];
 
 /// Writes a line of `length=keys` pairs for each type in each database. A bucket covers the lengths from `length` up to
 /// twice that.
 pub(super) fn distributions(info: &InfoContext<'_>, text: &mut String) {
-    let mut counts: BTreeMap<(DbId, usize), BTreeMap<u64, u64>> = BTreeMap::new();
-    info.node.data().keyspace().each_shard(|_, shard| {
-        for (number, db) in shard.dbs() {
-            for entry in db.iter() {
-                let kind = entry.kind();
-                let at = NAMES.iter().position(|(known, _)| *known == kind);
-                let (Some(at), Some(bucket)) = (at, bucket(entry)) else { continue };
-                *counts.entry((number, at)).or_default().entry(bucket).or_default() += 1;
+    for (db, summary) in info.summary() {
+        for (name, counts) in NAMES.iter().zip(&summary.sizes) {
+            let lengths = std::iter::once(0).chain((0..u64::BITS).map(|power| 1 << power));
+            let buckets: Vec<String> = lengths
+                .zip(counts)
+                .filter(|(_, keys)| **keys > 0)
+                .map(|(length, keys)| format!("{}={keys}", short(length)))
+                .collect();
+            if !buckets.is_empty() {
+                // Writing to a string cannot fail.
+                let _ = write!(text, "db{db}_distrib_{name}:{}\r\n", buckets.join(","));
             }
         }
-    });
-    for ((number, at), sizes) in counts {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "db{number}_distrib_{}:", NAMES[at].1);
-        for (index, (size, keys)) in sizes.iter().enumerate() {
-            let comma = if index == 0 { "" } else { "," };
-            let _ = write!(text, "{comma}{}={keys}", short(*size));
-        }
-        text.push_str("\r\n");
     }
-}
-
-/// Returns the bucket of a value, which may be on disk.
-fn bucket(entry: StoredEntry<'_>) -> Option<u64> {
-    match entry.residence() {
-        Residence::Cold(cold) => Some((1 << cold.stub().size_class) >> 1),
-        Residence::Resident(entry) => image::length(entry).map(|len| floor(len as u64)),
-    }
-}
-
-/// Rounds `len` down to a power of two. Zero stays zero.
-fn floor(len: u64) -> u64 {
-    len.checked_ilog2().map_or(0, |power| 1 << power)
 }
 
 /// Abbreviates a power of two: 512, 1K, 4M.
@@ -90,6 +58,26 @@ mod tests {
         ] {
             assert!(reply.contains(&format!("{line}\r\n")), "{line}: {reply}");
         }
-        assert!(!server.line("info all").contains("Keysizes"));
+        assert!(server.line("info").contains("db0_distrib_sets_items:2=1\r\n"));
+    }
+
+    #[test]
+    fn a_large_dataset_is_reported_after_a_periodic_pass() {
+        let mut server = Server::new();
+        for key in 0..10_000 {
+            server.line(&format!("set {key} value ex 1000"));
+        }
+        server.line("hsetex h ex 1000 fields 1 f v");
+        let sizes = "db0_distrib_strings_sizes:4=10000\r\n";
+        assert!(!server.line("info").contains(sizes));
+        assert!(server.line("info keysizes").contains(sizes));
+        for _ in 0..3 {
+            engine::cron::tick(server.node());
+        }
+        let reply = server.line("info");
+        assert!(reply.contains(sizes), "{reply}");
+        let (_, rest) = reply.split_once("db0:keys=10001,expires=10000,avg_ttl=").unwrap();
+        let (ttl_ms, _) = rest.split_once(",subexpiry=1\r\n").unwrap();
+        assert!((800_000..=1_000_000).contains(&ttl_ms.parse::<u64>().unwrap()), "{ttl_ms}");
     }
 }

@@ -10,6 +10,11 @@ pub(super) const FIELDS: &[Field] = &[
     Always("used_memory_rss_human", |info| human(info.memory().rss)),
     Always("used_memory_peak", |info| info.memory().peak.to_string()),
     Always("used_memory_peak_human", |info| human(info.memory().peak)),
+    Always("used_memory_peak_time", |info| {
+        // Reading the memory may set a new peak.
+        info.memory();
+        info.node.telemetry().stats().peak_memory_time_s().to_string()
+    }),
     Always("used_memory_peak_perc", |info| percent(info.memory().used, info.memory().peak)),
     Always("used_memory_overhead", |info| overhead(info).to_string()),
     Always("used_memory_startup", |info| startup(info).to_string()),
@@ -69,6 +74,13 @@ pub(super) const FIELDS: &[Field] = &[
     Always("mem_total_replication_buffers", |info| info.memory().log.to_string()),
     Always("mem_clients_slaves", |info| info.memory().replicas.to_string()),
     Always("mem_clients_normal", |info| info.memory().clients.to_string()),
+    Always("mem_clients_normal_shared", |_| "0".into()),
+    Always("mem_clients_normal_unshared", |info| info.memory().clients.to_string()),
+    // These streams pass through the replication log or a file, not through buffers of their own.
+    Always("mem_replica_full_sync_buffer", |_| "0".into()),
+    Always("mem_cluster_slot_migration_output_buffer", |_| "0".into()),
+    Always("mem_cluster_slot_migration_input_buffer", |_| "0".into()),
+    Always("mem_cluster_slot_migration_input_buffer_peak", |_| "0".into()),
     Always("mem_cluster_links", |info| info.cluster_links().1.to_string()),
     Always("mem_aof_buffer", |_| "0".into()),
     // A table grows by one bucket at a time.

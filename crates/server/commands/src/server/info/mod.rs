@@ -19,6 +19,7 @@ mod region;
 mod replication;
 mod server;
 mod stats;
+mod threads;
 mod tier;
 mod tls;
 
@@ -97,6 +98,10 @@ const SECTIONS: &[Section] = &[
     Section { fields: clients::FIELDS, ..Section::new(&["clients"], "Clients") },
     Section { fields: memory::FIELDS, ..Section::new(&["memory"], "Memory") },
     Section { fields: persistence::FIELDS, ..Section::new(&["persistence"], "Persistence") },
+    Section {
+        fields: &[Field::Lines(&["io_thread_<n>:clients=,reads=,writes="], threads::lines)],
+        ..Section::new(&["threads"], "Threads")
+    },
     Section { fields: stats::FIELDS, ..Section::new(&["stats"], "Stats") },
     Section { fields: replication::FIELDS, ..Section::new(&["replication"], "Replication") },
     Section {
@@ -112,6 +117,7 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["lossless"], "Lossless")
     },
     Section { fields: cpu::FIELDS, ..Section::new(&["cpu"], "CPU") },
+    Section { fields: stats::HOTKEYS_FIELDS, ..Section::new(&["hotkeys"], "Hotkeys") },
     Section {
         fields: &[Field::Lines(&["module:name=,ver=,..."], extensions::list)],
         ..Section::new(&["modules", "module_list"], "Modules")
@@ -145,7 +151,7 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["cluster"], "Cluster")
     },
     Section {
-        fields: &[Field::Lines(&["db<n>:keys=,expires=,avg_ttl="], keyspace::dbs)],
+        fields: &[Field::Lines(&["db<n>:keys=,expires=,avg_ttl=,subexpiry="], keyspace::dbs)],
         ..Section::new(&["keyspace"], "Keyspace")
     },
     Section {
@@ -155,8 +161,6 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["debug"], "Debug")
     },
     Section {
-        by_default: false,
-        by_name_only: true,
         fields: &[Field::Lines(
             &["db<n>_distrib_<type>_<measure>:<length>=<keys>,..."],
             keysizes::distributions,
@@ -193,6 +197,7 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut context = InfoContext::new(cx.node);
     (context.is_endpoint, context.is_part) =
         (cx.session.info.has(ClientFlag::Endpoint), cx.is_endpoint_part());
+    context.scans_keys = names.iter().any(|name| name.eq_ignore_ascii_case(b"keysizes"));
     let (mut text, mut keyspace_at) = (String::with_capacity(TEXT_BYTES), None);
     for (section, _) in SECTIONS.iter().zip(requested).filter(|(_, requested)| *requested) {
         if !text.is_empty() {

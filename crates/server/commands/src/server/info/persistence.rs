@@ -37,6 +37,9 @@ pub(super) const FIELDS: &[Field] = &[
         info.node.persistence().saves().state().last_save_s.to_string()
     }),
     Always("rdb_last_bgsave_status", |info| status(!info.node.persistence().saves().last_failed())),
+    Always("rdb_saves_consecutive_failures", |info| {
+        info.node.persistence().saves().consecutive_failures().to_string()
+    }),
     Always("rdb_last_bgsave_time_sec", |info| {
         info.node.persistence().saves().state().last_duration_s.to_string()
     }),

@@ -1,6 +1,7 @@
 //! INFO server.
 
 use super::Field::{self, Always, When};
+use super::context::InfoContext;
 use engine::services::ProcessService;
 use spec::REDIS_VERSION;
 use std::sync::LazyLock;
@@ -50,6 +51,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("io_threads_active", |info| {
         super::context::flag(info.node.connections().loops().occupied() > 1)
     }),
+    Field::Lines(&["listener<n>:name=,bind=,port="], listeners),
     When("availability_zone", |info| {
         let zone = info.node.settings().availability_zone.string();
         (!zone.is_empty()).then(|| zone.replace(char::is_control, " "))
@@ -69,6 +71,22 @@ pub(super) const FIELDS: &[Field] = &[
     }),
     When("redoubt_failure", |info| info.node.data().failure().reason()),
 ];
+
+/// Writes a line for each kind of socket that clients can connect to, with the index that Redis gives it.
+fn listeners(info: &InfoContext<'_>, text: &mut String) {
+    let settings = info.node.settings();
+    let addresses = settings.bind.get();
+    let addresses = addresses.iter().map(|address| format!(",bind={}", address.escape_ascii()));
+    let addresses: String = addresses.collect();
+    let on_port = |name, port| (port > 0).then(|| format!("{name}{addresses},port={port}"));
+    let path = settings.unixsocket.get();
+    let unix = (!path.is_empty()).then(|| format!("unix,bind={}", path.escape_ascii()));
+    let lines =
+        [on_port("tcp", settings.port.get()), unix, on_port("tls", settings.tls_port.get())];
+    for (index, line) in lines.into_iter().enumerate() {
+        text.extend(line.map(|line| format!("listener{index}:name={line}\r\n")));
+    }
+}
 
 /// Returns the operating system's name, release and architecture.
 pub fn os() -> String {

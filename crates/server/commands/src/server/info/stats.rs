@@ -1,13 +1,13 @@
 //! INFO stats.
 
 use super::Field::{self, Always, Later, When};
-use super::context::{InfoContext, count, ratio};
+use super::context::{InfoContext, count, flag, ratio};
 use acl::DenialReason;
 use engine::connections::pubsub::Kind;
 use engine::memory::defrag::DefragStats;
 use engine::telemetry::counter::LocalCounter;
 use engine::telemetry::rate::Rate;
-use engine::telemetry::stats::{LoopStats, Rates};
+use engine::telemetry::stats::{LoopStats, Rates, SlowTotals};
 
 pub(super) const FIELDS: &[Field] = &[
     Always("total_connections_received", |info| count(&info.node.connections().clients().accepted)),
@@ -51,10 +51,10 @@ pub(super) const FIELDS: &[Field] = &[
         (diverged > 0).then(|| diverged.to_string())
     }),
     Always("expired_keys", |info| count(&info.node.telemetry().stats().expired_keys)),
-    // From Redis 7.4; shown only if nonzero.
-    When("expired_subkeys", |info| {
-        let expired = info.node.telemetry().stats().expired_subkeys.get();
-        (expired > 0).then(|| expired.to_string())
+    Later("expired_keys_active", |info| count(&info.node.telemetry().stats().expired_keys_active)),
+    Later("expired_subkeys", |info| count(&info.node.telemetry().stats().expired_subkeys)),
+    Later("expired_subkeys_active", |info| {
+        count(&info.node.telemetry().stats().expired_subkeys_active)
     }),
     Always("expired_stale_perc", |_| "0.00".into()),
     Always("expired_time_cap_reached_count", |_| "0".into()),
@@ -66,10 +66,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("memory_paused_clients", |info| count(&info.node.memory().process().client_pauses)),
     Always("memory_paused_writes", |info| count(&info.node.memory().process().write_pauses)),
     Always("memory_refused_requests", |info| count(&info.node.memory().process().refused_requests)),
-    When("evicted_scripts", |info| {
-        let evicted = info.node.scripts().cache().evicted.get();
-        (evicted > 0).then(|| evicted.to_string())
-    }),
+    Later("evicted_scripts", |info| info.node.scripts().cache().evicted.get().to_string()),
     Always("total_eviction_exceeded_time", |_| "0".into()),
     Always("current_eviction_exceeded_time", |_| "0".into()),
     Always("keyspace_hits", |info| sum(info, |loops| &loops.hits)),
@@ -109,6 +106,8 @@ pub(super) const FIELDS: &[Field] = &[
     Always("total_writes_processed", |info| sum(info, |loops| &loops.writes)),
     Always("io_threaded_reads_processed", |_| "0".into()),
     Always("io_threaded_writes_processed", |_| "0".into()),
+    Later("io_threaded_total_prefetch_batches", |_| "0".into()),
+    Later("io_threaded_total_prefetch_entries", |_| "0".into()),
     Always("reply_buffer_shrinks", |_| "0".into()),
     Always("reply_buffer_expands", |_| "0".into()),
     Later("client_query_buffer_limit_disconnections", |info| {
@@ -141,7 +140,32 @@ pub(super) const FIELDS: &[Field] = &[
         let cycles = rate(info, |rates| &rates.cycles);
         (rate(info, |rates| &rates.cycle_us) / cycles.max(1)).to_string()
     }),
+    Later("eventloop_cycles_with_clients_processing", |info| {
+        sum(info, |loops| &loops.cycles_with_commands)
+    }),
+    Later("total_client_processing_events", |info| sum(info, |loops| &loops.reads)),
+    Later("avg_pipeline_length_sum", |info| sum(info, |loops| &loops.requests)),
+    Later("avg_pipeline_length_cnt", |info| sum(info, |loops| &loops.reads)),
+    Later("avg_pipeline_length", |info| {
+        let stats = info.node.telemetry().stats();
+        format!("{:.2}", ratio(stats.sum(|loops| &loops.requests), stats.sum(|loops| &loops.reads)))
+    }),
+    Later("slowlog_commands_count", |info| slow(info).count.to_string()),
+    Later("slowlog_commands_time_ms_max", |info| format!("{:.2}", ratio(slow(info).max_us, 1000))),
+    Later("slowlog_commands_time_ms_sum", |info| format!("{:.2}", ratio(slow(info).sum_us, 1000))),
 ];
+
+/// INFO hotkeys, which is empty until tracking has been started.
+pub(super) const HOTKEYS_FIELDS: &[Field] = &[
+    When("hotkeys-tracking-active", |info| info.node.telemetry().hotkeys().status().map(flag)),
+    When("hotkeys-cmd-cpu-time", |info| {
+        info.node.telemetry().hotkeys().status().map(|_| "0".into())
+    }),
+];
+
+fn slow(info: &InfoContext<'_>) -> SlowTotals {
+    info.node.telemetry().stats().slow_totals(None)
+}
 
 /// Returns the names of the fields that every server has, which a sentinel also reports.
 pub fn names() -> impl Iterator<Item = &'static str> {

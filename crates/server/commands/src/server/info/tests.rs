@@ -30,18 +30,21 @@ fn sections_are_chosen_as_in_redis() {
         "Clients",
         "Memory",
         "Persistence",
+        "Threads",
         "Stats",
         "Replication",
         "CPU",
+        "Hotkeys",
         "Modules",
         "Errorstats",
         "Cluster",
         "Keyspace",
+        "Keysizes",
     ];
     assert_eq!(headings(&mut server, "info"), default);
     assert_eq!(headings(&mut server, "info default"), default);
     let all = headings(&mut server, "info all");
-    assert_eq!(all.len(), 15);
+    assert_eq!(all.len(), 18);
     assert_eq!(all, headings(&mut server, "INFO everything"));
     assert_eq!(headings(&mut server, "info KEYSPACE cpu cpu"), ["CPU", "Keyspace"]);
     assert_eq!(headings(&mut server, "info modules"), ["Modules"]);
@@ -62,13 +65,13 @@ fn the_fields_match_redis() {
          tracking_clients clients_in_timeout_table";
     // Fields added in later versions.
     let later = "total_blocking_keys total_blocking_keys_on_nokey pubsub_clients watching_clients \
-         total_watched_keys";
+         total_watched_keys active_clients";
     let clients = format!("{clients} {later}");
     assert_eq!(names(&mut server, "info clients").join(" "), clients);
     let cpu = "used_cpu_sys used_cpu_user used_cpu_sys_children used_cpu_user_children \
          used_cpu_sys_main_thread used_cpu_user_main_thread";
     assert_eq!(names(&mut server, "info cpu").join(" "), cpu);
-    let counts = [("server", 29), ("memory", 58), ("persistence", 36), ("stats", 66)];
+    let counts = [("server", 30), ("memory", 65), ("persistence", 37), ("stats", 80)];
     for (section, count) in counts {
         assert_eq!(names(&mut server, &format!("info {section}")).len(), count, "{section}");
     }
@@ -84,7 +87,7 @@ fn keys_and_calls_are_counted() {
     server.line("wait x 0");
     assert_eq!(
         text(&mut server, "info keyspace"),
-        "# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0\r\n"
+        "# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0,subexpiry=0\r\n"
     );
     let stats = text(&mut server, "info stats");
     assert!(stats.contains("\r\nkeyspace_misses:1\r\n"), "{stats}");

@@ -136,8 +136,8 @@ const RESET: Command = Command {
         name: "reset",
         summary: "Clears the latency spikes of the given event types, or of all.",
         args: &[Arg::bytes("event").optional().multiple()],
+        tips: &["request_policy:all_nodes", "response_policy:agg_sum"],
         reply: &[ReplyShape::Integer("The number of event types cleared.")],
-        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         ..ROW
     },
     run: reset,

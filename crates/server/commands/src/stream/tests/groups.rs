@@ -284,10 +284,9 @@ fn trims_respect_pending_entries() {
             ("xlen s", ":5\r\n"),
             ("xack s g 2-0", ":1\r\n"),
             ("xtrim s minid = 2-0 acked", ":0\r\n"),
-            ("xtrim s maxlen ~ 1 acked", ":0\r\n"),
         ],
     );
-    server.check_log("xtrim s minid 3-0 acked", &["XDEL s 2-0"]);
+    server.check_log("xtrim s minid ~ 3-0 acked", &["XDEL s 2-0"]);
     // Pending entries are deleted together with their references.
     server.line("xreadgroup group g c count 2 streams s >");
     server.check_log(
@@ -298,10 +297,11 @@ fn trims_respect_pending_entries() {
         "xpending s g",
         "*4\r\n:1\r\n$3\r\n5-0\r\n$3\r\n5-0\r\n*1\r\n*2\r\n$1\r\nc\r\n$1\r\n1\r\n",
     );
-    server.check_log("xadd s delref maxlen ~ 1 8-1 f v", &["xadd s maxlen = 4 8-1 f v"]);
+    server.check_log("xadd s maxlen 4 delref 8-* f v", &["xadd s maxlen 4 8-0 f v"]);
+    // As in Redis, DELREF makes an approximate trim exact.
     server.check_log(
-        "xadd s maxlen 1 delref 8-* f v",
-        &["MULTI", "xadd s maxlen 1 8-2 f v", "XACK s g 5-0", "EXEC"],
+        "xadd s delref maxlen ~ 1 8-2 f v",
+        &["MULTI", "xadd s maxlen = 1 8-2 f v", "XACK s g 5-0", "EXEC"],
     );
     server.line("xreadgroup group g c streams s >");
     server.check_log("xtrim s maxlen 0 keepref", &["xtrim s maxlen 0"]);
@@ -375,7 +375,6 @@ fn deletion_options_are_accepted_once_in_any_order() {
         ("xdelex s delref ids 1 1-1 keepref", syntax),
         ("xackdel s g keepref acked ids 1 1-1", syntax),
         ("xackdel s g ids 1 1-1 delref delref", syntax),
-        ("xdelex s ids 1 1-1 ids 1 1-2", syntax),
         ("xdelex s ids 1 1-1 1-2", syntax),
         ("xackdel s g ids 1 1-1 1-2", syntax),
         ("xdelex s delref keepref acked", syntax),

@@ -34,7 +34,8 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
         text,
         " age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={multi} watch={} qbuf={query} \
          qbuf-free={free} argv-mem=0 multi-mem={queued} rbs={listed} rbp={listed} obl={held} \
-         oll={} omem={more} tot-mem={} events=r cmd={command} user={user} redir={} resp={}",
+         oll={} omem={more} omem-shared=0 omem-unshared={more} tot-mem={} \
+         events=r cmd={command} user={user} redir={} resp={}",
         seconds(client.created.0),
         seconds(client.last_interaction().0),
         flags(client),
@@ -57,11 +58,14 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
     out.extend_from_slice(&library);
     out.extend_from_slice(b" lib-ver=");
     out.extend_from_slice(&version);
+    let commands = client.commands.get();
+    let reads = client.reads.get();
     let tail = format!(
-        " tot-net-in={} tot-net-out={} tot-cmds={}",
+        " io-thread={} tot-net-in={} tot-net-out={} tot-cmds={commands} read-events={reads} \
+         avg-pipeline-len-sum={commands} avg-pipeline-len-cnt={reads}",
+        client.loop_index(),
         client.total_in.load(Ordering::Relaxed),
         client.total_out.load(Ordering::Relaxed),
-        client.commands.get(),
     );
     out.extend_from_slice(tail.as_bytes());
 }

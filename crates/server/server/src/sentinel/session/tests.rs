@@ -32,9 +32,8 @@ fn a_sentinel_user_has_the_configured_permissions() {
     let mut accounts = Accounts::new(UserConfig { lines, ..UserConfig::default() }).unwrap();
     let mut session = session();
     session.authenticated = accounts.is_open();
-    let refused = |name: &str| {
-        format!("-NOPERM this user has no permissions to run the '{name}' command\r\n")
-    };
+    let refused =
+        |name: &str| format!("-NOPERM User ops has no permissions to run the '{name}' command\r\n");
     for (line, verdict, expected) in [
         ("PING", Verdict::Done, "-NOAUTH Authentication required.\r\n"),
         ("AUTH ops pw", Verdict::Done, "+OK\r\n"),
@@ -44,12 +43,7 @@ fn a_sentinel_user_has_the_configured_permissions() {
         ("ACL whoami", Verdict::Done, &refused("acl|whoami")),
         ("SHUTDOWN", Verdict::Done, &refused("shutdown")),
         ("CLIENT ID", Verdict::Done, ":7\r\n"),
-        (
-            "SUBSCRIBE +odown",
-            Verdict::Done,
-            "-NOPERM this user has no permissions to access one of the \
-                                             channels used as arguments\r\n",
-        ),
+        ("SUBSCRIBE +odown", Verdict::Done, "-NOPERM No permissions to access a channel\r\n"),
         ("SUBSCRIBE +sdown", Verdict::Done, "*3\r\n$9\r\nsubscribe\r\n$6\r\n+sdown\r\n:1\r\n"),
     ] {
         let mut out = Vec::new();

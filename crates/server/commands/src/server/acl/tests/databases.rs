@@ -89,7 +89,10 @@ fn scripts_are_checked_in_the_database_that_they_select() {
         ("return redis.acl_check_cmd('select','2')", "$-1\r\n"),
         ("return redis.call('select',2)", "-ERR ACL failure in script: No permissions"),
         ("return redis.call('flushall')", "-ERR ACL failure in script: No permissions"),
-        ("redis.call('select',1) return redis.call('set','a',1)", "-ERR The user executing"),
+        (
+            "redis.call('select',1) return redis.call('set','a',1)",
+            "-ERR ACL failure in script: User u",
+        ),
     ] {
         let reply = server.line(&format!("eval \"{script}\" 0"));
         assert!(reply.starts_with(expected), "{script}: {reply}");
