@@ -1,6 +1,6 @@
 //! The basic cases of clusters.
 
-use crate::support::cluster::{ENABLED, agree, cluster, detect_failures, start_in};
+use crate::support::cluster::{ENABLED, agree, cluster, detect_failures, primaries, start_in};
 use crate::support::server::{Server, ask};
 use resp::value::Value;
 
@@ -74,4 +74,24 @@ fn a_node_starts_with_an_empty_nodes_file() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("nodes.conf"), "").unwrap();
     assert_eq!(start_in(dir).ask("cluster myid").len(), 40);
+}
+
+#[test]
+fn slots_select_hot_keys_and_their_removal_takes_the_cluster_down_at_once() {
+    let nodes = primaries(1, &[]);
+    let node = &nodes[0];
+    // The slots of the keys are 866 and 12182.
+    node.ok("hotkeys start metrics 1 net slots 1 866");
+    node.ok("set hello 1");
+    node.ok("set foo 1");
+    let mut client = node.server.connect();
+    let report = client.call(&["hotkeys", "get"]);
+    let ranked = report.as_array().unwrap()[0].as_array().unwrap().last().unwrap();
+    let keys: Vec<_> = ranked.as_array().unwrap().iter().step_by(2).collect();
+    assert_eq!(keys, [&Value::Bulk(b"hello".to_vec())]);
+
+    node.ok("cluster delslotsrange 0 9");
+    assert!(node.ask("cluster info").contains("cluster_state:fail"));
+    node.ok("cluster addslotsrange 0 9");
+    assert!(node.ask("cluster info").contains("cluster_state:ok"));
 }

@@ -116,16 +116,19 @@ impl Cluster {
         }
         self.unclaimed = self.unclaimed.without(slots);
         self.moves.retain(|&slot, one| !matches!(one, Move::To(_)) || !slots.contains(slot));
+        // A script that goes on to wait for the state `ok` must not find the state of before.
+        self.role_changed();
+        self.update_health(request.now);
         self.map_changed(request.now)
     }
 
     fn map_changed(&mut self, now: Millis) -> Value {
+        self.role_changed();
         // Tools send MIGRATE right after they have covered a slot again; they do not wait for the next tick.
         if !self.is_up() {
             self.update_health(now);
         }
         self.changed(UnsavedChanges::Critical);
-        self.role_changed();
         ok()
     }
 
