@@ -68,6 +68,8 @@ impl Permissions {
         let changed = match verb(command).0.as_str() {
             // A dictionary belongs to no index.
             "DICTADD" | "DICTDEL" => [None, None],
+            // This changes nothing, and programs that create their index at each start expect the usual error.
+            "CREATE" if catalog.definitions.contains_key(&(db, name.to_vec())) => [None, None],
             "CREATE" => {
                 let definition = Definition::parse(Arguments(&words[1..]))?;
                 self.check_read(node, &definition)?;

@@ -40,6 +40,7 @@ use crate::schema::definition::Definition;
 use base::Millis;
 use base::lock::{Mutex, Rank, RwLock};
 use engine::Node;
+use engine::memory::background::BackgroundRoom;
 use keyspace::{DbId, Keyspace, ObserverLoad, SHARD_COUNT};
 use queue::Queue;
 use std::collections::BTreeMap;
@@ -52,6 +53,16 @@ pub(crate) use postings::DocId;
 
 /// The chunks of the saved graph of each field.
 pub(crate) type SavedGraphs = BTreeMap<usize, Vec<Bytes>>;
+
+/// Whether a new index or field covers the existing keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Backfill {
+    Skipped,
+    /// A client of this node has just asked for it. The scan waits while the data exceeds `maxmemory`.
+    Requested,
+    /// The definition is older, so queries rely on it. Only the limit of the process holds up the scan.
+    Required,
+}
 
 /// The contents, and the point in the queue that they reflect.
 #[derive(Debug, Default)]
@@ -102,17 +113,18 @@ impl std::fmt::Debug for Index {
 }
 
 impl Index {
-    /// Creates an empty index. If `scans` is set, it will index the existing keys.
+    /// Creates an empty index.
     pub(crate) fn new(
         keyspace: &Keyspace,
         db: DbId,
         definition: Arc<Definition>,
-        scans: bool,
+        backfill: Backfill,
     ) -> Index {
         let load = Arc::clone(&keyspace.observer_load);
         let mut queue = Queue::new(definition, Arc::clone(&load));
-        if scans {
+        if backfill != Backfill::Skipped {
             queue.rebuild();
+            queue.backfill = backfill;
         }
         Index {
             id: base::random::system_u64(),
@@ -136,14 +148,14 @@ impl Index {
         self.id.wrapping_add(self.queue.lock().epoch)
     }
 
-    /// Switches to a definition that extends the current one. If `scans` is set, existing keys are indexed again for new
-    /// fields. The caller has exclusive access.
-    pub(crate) fn redefine(&self, definition: &Arc<Definition>, scans: bool) {
+    /// Switches to a definition that extends the current one. The caller has exclusive access.
+    pub(crate) fn redefine(&self, definition: &Arc<Definition>, backfill: Backfill) {
         let mut queue = self.queue.lock();
         let old = std::mem::replace(&mut queue.definition, Arc::clone(definition)).fields.len();
-        if definition.fields.len() > old && scans {
+        if definition.fields.len() > old && backfill != Backfill::Skipped {
             if queue.scan.is_none() {
                 queue.complete_fields = Some(old);
+                queue.backfill = backfill;
             }
             queue.start_scan();
         }
@@ -192,7 +204,20 @@ impl Index {
 
     /// Returns whether a scan is running, and must wait until memory is free.
     pub(crate) fn is_scan_paused(&self, node: &Node) -> bool {
-        self.scan_progress().is_some() && !node.has_memory_for_background()
+        let backfill = {
+            let queue = self.queue.lock();
+            queue.scan.map(|_| queue.backfill)
+        };
+        backfill.is_some_and(|backfill| match node.background_room() {
+            BackgroundRoom::Ample => false,
+            BackgroundRoom::AboveMaxmemory => backfill == Backfill::Requested,
+            BackgroundRoom::Exhausted => true,
+        })
+    }
+
+    /// Returns whether a scan is running, and may continue.
+    fn is_scan_ready(&self, node: &Node) -> bool {
+        self.scan_progress().is_some() && !self.is_scan_paused(node)
     }
 
     pub(crate) fn touch(&self) {

@@ -14,6 +14,7 @@ use crate::catalog::change::ALIAS_ADD;
 use crate::catalog::merge::encode_step;
 use crate::catalog::{Catalog, IndexName};
 use crate::error::{Code, Result};
+use crate::index::Backfill;
 use crate::schema::definition::Definition;
 use crate::state::State;
 use engine::definitions::source::{Contents, DefinitionSource, Installation};
@@ -129,7 +130,7 @@ impl DefinitionSource for State {
         });
         *self.catalog.lock() = catalog;
         // Even with SKIPINITIALSCAN, because documents can arrive before their index.
-        State::install(self, keyspace, true);
+        State::install(self, keyspace, Backfill::Required);
         if let Some(node) = cluster_node {
             self.coordinator.refresh(&node);
         }

@@ -34,8 +34,9 @@ pub(crate) struct Common {
     pub(crate) dialect: usize,
     pub(crate) timeout_ms: u64,
     pub(crate) expansions: Expansions,
-    /// Set by WITHCOUNT and WITHOUTCOUNT.
-    counts: Option<bool>,
+    /// Whether the reply has the number of all matches. Only WITHOUTCOUNT clears it: clients page by that number, also in
+    /// dialect 4.
+    pub(crate) counts: bool,
     is_resp3: bool,
     is_expanded: bool,
     keeps_stop_words: bool,
@@ -65,7 +66,7 @@ impl Common {
             dialect: number(settings::DIALECT),
             timeout_ms: number(settings::TIMEOUT) as u64,
             expansions: Expansions::All,
-            counts: None,
+            counts: true,
             is_resp3,
             is_expanded: false,
             keeps_stop_words: false,
@@ -99,7 +100,7 @@ impl Common {
                     self.expansions = named;
                 }
             }
-            b"WITHCOUNT" | b"WITHOUTCOUNT" => self.counts = Some(name == b"WITHCOUNT"),
+            b"WITHCOUNT" | b"WITHOUTCOUNT" => self.counts = name == b"WITHCOUNT",
             b"SCORER" => {
                 let name = arguments.word("SCORER")?;
                 self.options.scorer = Scorer::parse(name).ok_or_else(|| {
@@ -191,11 +192,6 @@ impl Common {
         };
         self.conditions.push(kind.unwrap_or(Kind::Nothing).into());
         Ok(())
-    }
-
-    /// Returns whether the reply has the number of all matches.
-    pub(crate) fn counts(&self) -> bool {
-        self.counts.unwrap_or(self.dialect < 4)
     }
 
     fn json_format(&self) -> JsonFormat {

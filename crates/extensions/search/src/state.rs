@@ -6,7 +6,7 @@ use crate::clock::Thread;
 use crate::cluster::Coordinator;
 use crate::cursors::Cursors;
 use crate::index::router::Router;
-use crate::index::{Index, maintenance};
+use crate::index::{Backfill, Index, maintenance};
 use crate::workers::Workers;
 use crate::{indexer, snapshot};
 use ahash::AHashMap;
@@ -100,9 +100,8 @@ impl State {
         }
     }
 
-    /// Makes the indexes match the catalog. If `scans` is set, new indexes and fields will cover the existing keys. The
-    /// caller has exclusive access and holds no shard lock.
-    pub(crate) fn install(&self, keyspace: &Keyspace, scans: bool) {
+    /// Makes the indexes match the catalog. The caller has exclusive access and holds no shard lock.
+    pub(crate) fn install(&self, keyspace: &Keyspace, backfill: Backfill) {
         self.revision.fetch_add(1, Ordering::Release);
         let definitions = Arc::clone(&self.catalog.lock().definitions);
         let old = self.indexes();
@@ -111,7 +110,7 @@ impl State {
         };
         if old.all.len() != definitions.len() || !old.all.iter().zip(&*definitions).all(is_current)
         {
-            self.replace_indexes(keyspace, &definitions, &old.all, scans);
+            self.replace_indexes(keyspace, &definitions, &old.all, backfill);
             self.free_later(old);
         }
         self.start_threads();
@@ -122,17 +121,17 @@ impl State {
         keyspace: &Keyspace,
         definitions: &Definitions,
         reusable: &BTreeMap<IndexName, Arc<Index>>,
-        scans: bool,
+        backfill: Backfill,
     ) {
         let mut new = Indexes::default();
         for (name, definition) in definitions {
             let index = match reusable.get(name).map(|index| (index, index.definition())) {
                 Some((index, old)) if Arc::ptr_eq(&old, definition) => Arc::clone(index),
                 Some((index, old)) if definition.extends(&old) => {
-                    index.redefine(definition, scans);
+                    index.redefine(definition, backfill);
                     Arc::clone(index)
                 }
-                _ => Arc::new(Index::new(keyspace, name.0, Arc::clone(definition), scans)),
+                _ => Arc::new(Index::new(keyspace, name.0, Arc::clone(definition), backfill)),
             };
             // A name takes precedence over an alias.
             new.by_name.entry(name.1.clone()).or_default().insert(0, Arc::clone(&index));
@@ -193,7 +192,7 @@ impl ExtensionState for State {
 
     fn set_aux_data(&self, keyspace: &Keyspace, data: &ExtensionAux) {
         let ((catalog, mut graphs), old) = (snapshot::load(data), self.indexes());
-        self.replace_indexes(keyspace, &catalog.definitions, &BTreeMap::new(), true);
+        self.replace_indexes(keyspace, &catalog.definitions, &BTreeMap::new(), Backfill::Required);
         *self.catalog.lock() = catalog;
         self.revision.fetch_add(1, Ordering::Release);
         self.indexes().all.iter().for_each(|(name, index)| {
@@ -211,7 +210,7 @@ impl ExtensionState for State {
         let has_changed = self.catalog.lock().flush(db);
         if has_changed {
             self.coordinator.note_flush();
-            self.install(keyspace, true);
+            self.install(keyspace, Backfill::Required);
         }
         has_changed
     }

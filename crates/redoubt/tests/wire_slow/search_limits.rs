@@ -95,6 +95,27 @@ fn an_index_that_does_not_fit_waits_for_memory_or_evicts_keys() {
 }
 
 #[test]
+fn an_existing_index_is_rebuilt_above_maxmemory() {
+    let server = Server::start(&["--enable-debug-command", "yes"]);
+    let mut client = server.connect();
+    check(&mut client, "ft.create i schema body tag casesensitive sortable unf", "OK");
+    fill(&mut client, 1_500);
+    let is_complete = |client: &mut Client<TcpStream>| {
+        ask(client, "ft.search i * limit 0 0").contains("Integer(1500)")
+    };
+    base::poll::until(|| is_complete(&mut client));
+    client.set("maxmemory", "1mb");
+    for lines in [&["debug reload"][..], &["swapdb 0 1", "swapdb 0 1"]] {
+        for line in lines {
+            check(&mut client, line, "OK");
+        }
+        base::poll::until(|| is_complete(&mut client));
+    }
+    let restarted = Server::start_in(server.kill(), &["--maxmemory", "1mb"]).unwrap();
+    assert!(is_complete(&mut restarted.connect()));
+}
+
+#[test]
 fn queries_and_cursors_evict_no_keys() {
     let options = ["--maxmemory-policy", "allkeys-lru"];
     check_no_eviction(&Server::start(&options));
@@ -139,6 +160,7 @@ fn limits_and_permissions_apply_across_shards() {
     nodes[1].ok("acl setuser app on >x ~app:* %R~hr:* +@all");
     check(&mut client, "auth app x", "OK");
     check(&mut client, "ft.create all schema t text", "NOPERM");
+    check(&mut client, "ft.create i schema t text", "already exists");
     for line in ["ft.alter i schema add list numeric", "ft.dropindex i", "ft.aliasadd a i"] {
         // The node that receives the command no longer has the definition.
         nodes[1].ok("flushall");

@@ -1,6 +1,6 @@
 //! Memory management: measuring usage, evicting keys, freeing in the background and defragmenting.
 
-mod background;
+pub mod background;
 pub mod buffers;
 pub mod cold_store;
 pub mod defrag;

@@ -14,7 +14,7 @@ use crate::ranking::Top;
 use crate::round::Round;
 use crate::rows::{Reader, Source};
 use crate::run::Run;
-use crate::selection::{Selection, Window};
+use crate::selection::{Common, Selection, Window};
 use crate::settings;
 use crate::table::Table;
 use crate::value::Value;
@@ -61,8 +61,8 @@ impl Aggregate {
         if adds_scores {
             planner.provide(SCORE_PROPERTY, Source::Score, true);
         }
-        let (pipeline, timeout_ms, counts) =
-            (planner.plan(clauses)?, common.timeout_ms, common.counts());
+        let pipeline = planner.plan(clauses)?;
+        let Common { timeout_ms, counts, .. } = common;
         Ok(Aggregate {
             aggregation: Arc::new(Aggregation { selection, pipeline, timeout_ms, counts }),
             nearest,

@@ -7,9 +7,9 @@ use crate::catalog::change::{DROP, verb};
 use crate::clock::{Clock, Thread};
 use crate::cluster::{self, PERIODIC};
 use crate::error::{Code, Error, Result};
-use crate::index::Index;
 use crate::index::scan::scan;
 use crate::index::view::Needs;
+use crate::index::{Backfill, Index};
 use crate::schema::definition::Definition;
 use crate::state::State;
 use crate::{purge, snapshot, workers};
@@ -112,7 +112,14 @@ fn install(
     let (state, keyspace) = (State::of(cx.node)?, cx.node.data().keyspace());
     cx.keys.release();
     // A staging node passes on only its catalog, and an index that awaits its scan costs nothing.
-    state.install(keyspace, !skips_scan || cx.node.is_staging());
+    let backfill = if skips_scan && !cx.node.is_staging() {
+        Backfill::Skipped
+    } else if cx.session.is_replaying || cx.session.info.primary {
+        Backfill::Required
+    } else {
+        Backfill::Requested
+    };
+    state.install(keyspace, backfill);
     let indexes = state.indexes();
     let mut scanning = indexes
         .all

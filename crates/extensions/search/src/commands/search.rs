@@ -212,7 +212,7 @@ impl Search {
             timeout_ms,
             flags,
             window,
-            counts: common.counts() || window.count == 0,
+            counts: common.counts || window.count == 0,
             descends: sort.map(|sort| sort.1),
             sources,
             outputs,

@@ -39,9 +39,9 @@ fn turn() -> impl Fn() -> bool {
 
 /// Indexes all existing keys as far as memory allows, and restores the saved graphs.
 pub(crate) fn build(node: &Node, indexes: &[&Arc<Index>]) {
-    let is_scanning = || indexes.iter().any(|index| index.scan_progress().is_some());
-    while is_scanning() && node.has_memory_for_background() {
-        scan(node.data().keyspace(), indexes.iter().copied(), BUILD_BATCH_BYTES, || false);
+    let ready = || indexes.iter().copied().filter(|index| index.is_scan_ready(node));
+    while ready().next().is_some() {
+        scan(node.data().keyspace(), ready(), BUILD_BATCH_BYTES, || false);
         for index in indexes {
             index.catch_up(node);
             while index.merge_segments(node, Load::Scan) {}
@@ -54,8 +54,8 @@ pub(crate) fn build(node: &Node, indexes: &[&Arc<Index>]) {
 
 /// Continues the scans of `indexes` for one turn, unless they must wait for memory.
 pub(crate) fn advance_scans<'a>(node: &Node, indexes: impl Iterator<Item = &'a Arc<Index>>) {
-    let mut scanning = indexes.filter(|index| index.scan_progress().is_some()).peekable();
-    if scanning.peek().is_some() && node.has_memory_for_background() {
+    let mut scanning = indexes.filter(|index| index.is_scan_ready(node)).peekable();
+    if scanning.peek().is_some() {
         scan(node.data().keyspace(), scanning, SCAN_BATCH_BYTES, turn());
     }
 }

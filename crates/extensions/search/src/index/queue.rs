@@ -1,5 +1,6 @@
 //! The changes that an index has yet to apply. Changes are numbered in the order of their arrival.
 
+use super::Backfill;
 use super::documents::Key;
 use super::images::Readers;
 use super::record::Record;
@@ -63,6 +64,8 @@ pub(super) struct Queue {
     /// The shards of the changes after the cut.
     pub(super) touched: FixedBitSet,
     pub(super) scan: Option<Scan>,
+    /// The reason for the last scan.
+    pub(super) backfill: Backfill,
     /// The number of scans that have started.
     pub(super) scans: u64,
     /// If the last scan is only for new fields, the number of the others.
@@ -95,6 +98,7 @@ impl Queue {
             cut: 0,
             touched: FixedBitSet::with_capacity(SHARD_COUNT.into()),
             scan: None,
+            backfill: Backfill::Skipped,
             scans: 0,
             complete_fields: None,
             complete_at: 0,
@@ -214,6 +218,7 @@ impl Queue {
         self.set_bytes(0);
         self.set_reclaimable(0);
         self.start_scan();
+        self.backfill = Backfill::Required;
         self.complete_fields = None;
         (self.epoch, self.end, self.awaits_scan) = (self.epoch + 1, self.end + 1, true);
     }

@@ -121,11 +121,15 @@ fn only_changes_require_write_access() {
 #[test]
 fn a_pattern_must_cover_every_key_with_the_prefix() {
     let mut node = node_for("on");
+    let mut count = 0;
     let mut is_allowed = |rule: &str| {
         let words: [&[u8]; 6] =
             [b"acl", b"setuser", b"app", b"resetkeys", b"clearselectors", rule.as_bytes()];
         assert!(node.value(&words).is_status("OK"));
-        !node.show("ft.create new prefix 1 hr: schema t text").starts_with("-NOPERM")
+        count += 1;
+        !node
+            .show(&format!("ft.create new{count} prefix 1 hr: schema t text"))
+            .starts_with("-NOPERM")
     };
     for rule in ["~hr:*", "~h*", "%R~*", "~?[a-z]:*", "~*:*", "(+ft.create ~hr:*)"] {
         assert!(is_allowed(rule), "{rule}");

@@ -12,6 +12,17 @@ const EXCESS_DIVISOR: u64 = 16;
 /// batch, which has left the queue and may still be in progress.
 const INDEX_BYTES_PER_BYTE: u64 = 64;
 
+/// The memory that is left for background work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackgroundRoom {
+    /// Any work may allocate.
+    Ample,
+    /// The data exceeds `maxmemory`, but the process has room for work that restores what existed before.
+    AboveMaxmemory,
+    /// The process is near its limit.
+    Exhausted,
+}
+
 impl Node {
     /// Returns the memory that one step of background work can expect, even when the data has reached its limit.
     pub fn background_bytes_max(&self) -> usize {
@@ -53,8 +64,8 @@ impl Node {
         self.process_bytes() + INDEX_BYTES_PER_BYTE * bytes as u64 <= self.levels().ceiling()
     }
 
-    /// Returns whether background work, such as building an index, may allocate more. Starts the evictions that it needs.
-    pub fn has_memory_for_background(&self) -> bool {
+    /// Returns the room for background work, such as building an index. Starts the evictions that it needs.
+    pub fn background_room(&self) -> BackgroundRoom {
         let (usage, maxmemory) =
             (self.memory().usage(), self.memory().process().data_limit_bytes());
         usage.confirm();
@@ -68,7 +79,12 @@ impl Node {
             usage.set_evicting(true);
             self.connections().loops().wake();
         }
-        excess_bytes <= maxmemory / EXCESS_DIVISOR
-            && self.process_bytes() <= self.levels().critical()
+        if self.process_bytes() > self.levels().critical() {
+            BackgroundRoom::Exhausted
+        } else if excess_bytes > maxmemory / EXCESS_DIVISOR {
+            BackgroundRoom::AboveMaxmemory
+        } else {
+            BackgroundRoom::Ample
+        }
     }
 }
