@@ -194,6 +194,17 @@ impl<'a> Budget<'a> {
         if bytes <= UNCHECKED_BYTES_MAX { Ok(()) } else { self.reserve(bytes) }
     }
 
+    /// Checks that a command whose additions cannot be evicted leaves a cache room for keys. The caller holds no shard lock.
+    ///
+    /// # Errors
+    /// Returns [`Exceeded::ProcessMemory`] if it may not.
+    pub fn leave_room_for_keys(&self) -> Result<(), Exceeded> {
+        if self.command.is_some_and(CommandEntry::may_allocate) {
+            self.confirm_room(self.node.key_reserve_bytes())?;
+        }
+        Ok(())
+    }
+
     /// Checks that a reply of `bytes` is allowed, for a command that can compute the size in advance.
     ///
     /// # Errors

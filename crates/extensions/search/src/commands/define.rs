@@ -70,6 +70,8 @@ pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     if !is_replayed {
         let copied_bytes = state.catalog.lock().copied_bytes(db, &words);
         cx.budget.reserve_if_large(copied_bytes)?;
+        cx.keys.release();
+        cx.budget.leave_room_for_keys()?;
     }
     apply(cx, db, &words, !is_replayed)
 }

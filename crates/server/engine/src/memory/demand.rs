@@ -28,6 +28,9 @@ const LOAN_US: u64 = 2_000_000;
 const OCCUPIED_LOAN_US: u64 = 30_000_000;
 /// The resident memory outside the allocator, which is mostly that of stacks.
 const STACK_BYTES: u64 = 4 << 20;
+/// The most memory that state which cannot be evicted leaves for keys, and what evicting a key frees at least.
+const KEY_RESERVE_BYTES_MAX: usize = 16 << 20;
+const KEY_BYTES_MIN: usize = 16;
 /// The interval at which a thread that can block polls its demand.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -206,6 +209,17 @@ impl Node {
         let anonymous_bytes = process.resident_bytes().saturating_sub(process.kernel_bytes());
         let tolerance_bytes = STACK_BYTES.max(self.levels().unit() / 2);
         anonymous_bytes.saturating_sub(usage::occupied_bytes()) > tolerance_bytes
+    }
+
+    /// Returns the free memory that a cache needs in addition to its keys, so that evicting them always makes room for a write.
+    pub(crate) fn key_reserve_bytes(&self) -> usize {
+        if self.memory().process().maxmemory_bytes() == 0 || !evict::evicts(self) {
+            return 0;
+        }
+        let reserve_bytes = usize::try_from(2 * self.levels().unit()).unwrap_or(usize::MAX);
+        reserve_bytes
+            .min(KEY_RESERVE_BYTES_MAX)
+            .saturating_sub(KEY_BYTES_MIN * self.data().key_count())
     }
 
     fn lends_memory(&self) -> bool {
