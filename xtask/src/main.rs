@@ -17,7 +17,8 @@ mod tidy;
 
 use blackbox::{
     alerts, backups, cluster_drill, combined, console, crash, differential, drill, endpoint,
-    interop, kubernetes, linearizability, lossless, lua_replies, manual, memory, regions, workers,
+    interop, kubernetes, linearizability, lossless, lua_replies, manual, memory, regions, releases,
+    workers,
 };
 use clap::Parser;
 use harness::failure::{EXIT_SKIPPED, Outcome};
@@ -102,6 +103,8 @@ enum Task {
     Alerts(Binary),
     /// Run the shell examples in README.md and docs/; requires root
     Manual(manual::Arguments),
+    /// Run the wire tests and examples of earlier releases against a binary; requires root
+    Releases(releases::Arguments),
     /// Interoperability with Redis 7.0, Redis 8.8 and Valkey 9.1
     ///
     /// For the cases of --only types, Redis 8.8 loads the colon-separated module files in `REDIS8_MODULES`.
@@ -187,6 +190,7 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
         Task::Memory(arguments) => memory::task(&arguments),
         Task::Alerts(binary) => alerts::task(&binary),
         Task::Manual(arguments) => manual::task(arguments),
+        Task::Releases(arguments) => releases::task(&arguments),
         Task::Interop(arguments) => interop::task(arguments),
         Task::Kubernetes(arguments) => kubernetes::task(arguments),
         Task::Differential(arguments) => differential::task(arguments),

@@ -83,6 +83,7 @@ pub const LONG: &[Suite] = &[
     suite("backups-mocks", "backups --mocks --program SERVER"),
     suite("losses", "drill --losses --program SERVER"),
     suite("lua-replies", "programs"),
+    suite("releases", "releases --program SERVER"),
     suite("combined", "combined --upgrade --program SERVER"),
     suite("differential", "differential --program SERVER"),
     suite("differential-replicated", "differential --replicated --program SERVER"),

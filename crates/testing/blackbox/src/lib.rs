@@ -25,4 +25,5 @@ pub mod manual;
 pub mod memory;
 mod partitions;
 pub mod regions;
+pub mod releases;
 pub mod workers;

@@ -34,6 +34,8 @@ const SECURED_PAGES: [&str; 6] = [
     "docs/start/migrate-in-place.md",
     "docs/start/migrate.md",
 ];
+/// Adds the password and TLS to each program. Pages that are older than it were not written for that.
+const SECURED_WRAPPER: &str = "tests/manual/secured.sh";
 /// The timeout for one page.
 const PAGE_MS: u64 = 300_000;
 
@@ -62,47 +64,61 @@ pub fn task(arguments: Arguments) -> Outcome {
         ensure(is_isolated, || format!("{INSIDE} is internal; use --only PAGE"))?;
         return shell::execute(&page::parse(&fs::read_to_string(path)?)?);
     }
-    let pages = pages(&only)?;
-    run::output(Command::new("unshare").args(NAMESPACES).arg("true"))
-        .during(|| "creating namespaces requires root".to_owned())
-        .map_err(Failure::missing)?;
-    setup::example_tools()?;
     let program = match program {
         Some(path) => std::path::absolute(path)?,
         None => build::binaries()?.join("redoubt"),
     };
-    let links = link_programs(&program)?;
     let mut verdicts = Verdicts::default();
-    let is_secured = |page: &&PathBuf| SECURED_PAGES.contains(&&*workspace::name_of(page));
-    let secured = pages.iter().filter(is_secured).map(|page| (page, true));
-    let runs = pages.iter().map(|page| (page, false)).chain(secured).collect();
-    let work = |(page, is_secured): (&PathBuf, bool)| {
-        let name = workspace::name_of(page) + if is_secured { "-with-tls" } else { "" };
-        let outcome = run_page(page, &name, &links, is_secured);
-        (name, outcome)
-    };
-    parallel::run(runs, CONCURRENCY, work, |(name, outcome)| {
+    let count = run(&workspace::root(), &program, &only, |name, outcome| {
         verdicts.outcome(&format!("manual: {name}"), outcome);
-    });
+    })?;
+    ensure(count > 0, || format!("no page with examples matches \"{only}\""))?;
     verdicts.finish()
 }
 
-/// Returns the pages that have examples and whose path contains `only`.
-fn pages(only: &str) -> Outcome<Vec<PathBuf>> {
+/// Runs the pages of the source tree at `root` whose path contains `only`, and reports each run. Returns their number.
+pub(crate) fn run(
+    root: &Path,
+    program: &Path,
+    only: &str,
+    mut report: impl FnMut(String, Outcome) + Send,
+) -> Outcome<usize> {
+    let pages = pages(root, only)?;
+    run::output(Command::new("unshare").args(NAMESPACES).arg("true"))
+        .during(|| "creating namespaces requires root".to_owned())
+        .map_err(Failure::missing)?;
+    setup::example_tools()?;
+    let links = link_programs(program)?;
+    let is_secured = |page: &&String| {
+        SECURED_PAGES.contains(&page.as_str()) && root.join(SECURED_WRAPPER).is_file()
+    };
+    let secured = pages.iter().filter(is_secured).map(|page| (page, true));
+    let runs = pages.iter().map(|page| (page, false)).chain(secured).collect();
+    let work = |(page, is_secured): (&String, bool)| {
+        let name = page.clone() + if is_secured { "-with-tls" } else { "" };
+        let outcome = run_page(&root.join(page), &name, &links, is_secured);
+        (name, outcome)
+    };
+    parallel::run(runs, CONCURRENCY, work, |(name, outcome)| report(name, outcome));
+    Ok(pages.len())
+}
+
+/// Returns the paths, relative to `root`, of the pages that have examples and contain `only`.
+fn pages(root: &Path, only: &str) -> Outcome<Vec<String>> {
     let mut pages = Vec::new();
-    for path in workspace::files()? {
-        let name = workspace::name_of(&path);
+    for path in
+        workspace::files_under(&root.join("docs"))?.into_iter().chain([root.join("README.md")])
+    {
+        let name = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();
         let is_markdown = path.extension().is_some_and(|extension| extension == "md");
-        if is_markdown && (name == "README.md" || name.starts_with("docs/")) && name.contains(only)
-        {
+        if is_markdown && name.contains(only) {
             // A malformed page is selected too, so that it is reported with the other results.
-            let steps = page::parse(&fs::read_to_string(&path).during(|| name)?);
+            let steps = page::parse(&fs::read_to_string(&path).during(|| name.clone())?);
             if !steps.is_ok_and(|steps| steps.is_empty()) {
-                pages.push(path);
+                pages.push(name);
             }
         }
     }
-    ensure(!pages.is_empty(), || format!("no page with examples matches \"{only}\""))?;
     Ok(pages)
 }
 
@@ -133,7 +149,7 @@ fn run_page(page: &Path, name: &str, links: &Path, is_secured: bool) -> Outcome 
     if is_secured {
         certificates::certify(&directory)?;
         for program in ["redoubt", "redis-server", "redis-cli"] {
-            symlink(workspace::root().join("tests/manual/secured.sh"), directory.join(program))?;
+            symlink(workspace::root().join(SECURED_WRAPPER), directory.join(program))?;
         }
         command.env("CERTIFICATES", &directory).env("REAL_PATH", env::join_paths(&directories)?);
         directories.insert(0, directory.clone());

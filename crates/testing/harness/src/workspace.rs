@@ -48,8 +48,16 @@ pub fn scratch(name: &str) -> Outcome<PathBuf> {
 /// # Errors
 /// Returns an error if a directory cannot be read.
 pub fn files() -> Outcome<Vec<PathBuf>> {
+    files_under(&root())
+}
+
+/// Like [`files`], for another directory.
+///
+/// # Errors
+/// Returns an error if a directory cannot be read.
+pub fn files_under(top: &Path) -> Outcome<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let mut directories = vec![root()];
+    let mut directories = vec![top.to_owned()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).during(|| format!("read {}", directory.display()))? {
             let entry = entry?;

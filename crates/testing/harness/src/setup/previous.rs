@@ -4,6 +4,7 @@ use crate::failure::{During, Outcome};
 use crate::program::{Kind, Program};
 use crate::{run, workspace};
 use std::fs;
+use std::path::Path;
 
 /// The commit of the previous release.
 const COMMIT: &str = "3c9c94a3";
@@ -19,10 +20,7 @@ pub fn program() -> Outcome<Program> {
     let path = workspace::target().join(format!("redoubt-{COMMIT}"));
     if !path.is_file() {
         let source = workspace::scratch("previous")?;
-        let archive = source.join("source.tar");
-        run::output(run::command("git", &["archive", COMMIT, "--output"]).arg(&archive))
-            .during(|| format!("export the commit {COMMIT}, which a shallow clone lacks"))?;
-        run::output(run::command("tar", &["-xf"]).arg(&archive).current_dir(&source))?;
+        export(COMMIT, &source)?;
         let mut cargo = run::command("cargo", &["build", "--locked", "--target-dir", "target"]);
         cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
         cargo.env("CARGO_PROFILE_DEV_OVERFLOW_CHECKS", "false");
@@ -31,4 +29,16 @@ pub fn program() -> Outcome<Program> {
         fs::remove_dir_all(source)?;
     }
     Program::at(Kind::Redoubt, &path)
+}
+
+/// Writes the files of `commit` to `directory`.
+///
+/// # Errors
+/// Returns an error if the history lacks the commit.
+pub fn export(commit: &str, directory: &Path) -> Outcome {
+    let archive = directory.join("source.tar");
+    run::output(run::command("git", &["archive", commit, "--output"]).arg(&archive))
+        .during(|| format!("export the commit {commit}, which a shallow clone lacks"))?;
+    run::output(run::command("tar", &["-xf"]).arg(&archive).current_dir(directory))?;
+    Ok(fs::remove_file(archive)?)
 }
