@@ -43,6 +43,13 @@ fn every_node_appears_as_a_standalone_primary() {
         assert!(info.contains(field), "{field}: {info}");
     }
     assert!(run(&mut client, "hello 2").contains("mode standalone role master"));
+    check(
+        &mut client,
+        &[
+            ("xreadgroup group g c count 1 streams s", "ERR Unbalanced..."),
+            ("lmpop 0 k left", "ERR numkeys..."),
+        ],
+    );
     let single_node = "ERR 'bgsave' applies to a single node...";
     check(
         &mut client,

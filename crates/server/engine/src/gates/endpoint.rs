@@ -59,10 +59,16 @@ pub(crate) fn check(case: &Admission<'_>) -> Option<Verdict> {
     }
 }
 
-/// Like [`route_of`], but a script without keys runs on a primary.
+/// Like [`route_of`], but a script without keys runs on a primary. So does a write whose keys are malformed, which a replica
+/// would refuse with the wrong error.
 pub(crate) fn route(case: &Admission<'_>) -> EndpointRoute {
     let command = case.command;
-    if command.flags.has(Flag::RunsScript) && command.keys(case.request).next().is_none() {
+    let is_keyed_write = command.flags.has(Flag::Write)
+        && command.endpoint == EndpointRoute::Local
+        && !command.command.spec.keys.is_empty();
+    if (command.flags.has(Flag::RunsScript) || is_keyed_write)
+        && command.keys(case.request).next().is_none()
+    {
         return EndpointRoute::AnyPrimary;
     }
     command.endpoint
