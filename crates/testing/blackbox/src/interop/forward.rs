@@ -28,8 +28,8 @@ pub fn to_peer(context: &CaseContext) -> Outcome {
             ("exec", "42"),
             ("incr secret", "NOPERM"),
             (WRITE, "READONLY"),
-            ("eval return(redis.call('get','secret')) 0", "can't access"),
-            ("eval return(redis.call('flushall')) 0", "can't run"),
+            ("eval return(redis.call('get','secret')) 0", "No permissions to access"),
+            ("eval return(redis.call('flushall')) 0", "no permissions to run"),
             ("sort app:list by nosort get secret*", "READONLY"),
         ],
     )?;

@@ -42,7 +42,7 @@ const REQUESTS: [&str; 32] = [
     "ECHO \"unbalanced\r\n",
     "ECHO 'unbalanced\r\n",
     "ECHO \"a\"b\r\n",
-    "SET a\r\nNONSENSE\r\nQUIT\r\n",
+    "SET a\r\nNONSENSE a\r\nQUIT\r\n",
     "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$0\r\n\r\n*2\r\n$3\r\nGET\r\n$1\r\na\r\nQUIT\r\n",
     "*2\r\n$4\r\nECHO\r\n$6\r\na\r\nb\r\n\r\nQUIT\r\n",
     "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
