@@ -72,7 +72,8 @@ impl Options {
         while args.left() > 0 {
             let has_value = args.left() >= 2;
             if has_value && args.take_token("IDS") {
-                let count = args.integer().ok().and_then(|count| usize::try_from(count).ok());
+                let count = args.integer().ok().and_then(|count| i32::try_from(count).ok());
+                let count = count.and_then(|count| usize::try_from(count).ok());
                 let count = count
                     .filter(|&count| count > 0)
                     .ok_or_else(|| CommandError::text("ERR numids must be a positive integer"))?;
@@ -156,6 +157,7 @@ mod tests {
             ("no bad ids 1 1", "NOGROUP No such key 's' or consumer group 'no'"),
             ("g bad ids 1 1", "ERR mode must be SILENT, FAIL, or FATAL"),
             ("g fail ids 0 1", "ERR numids must be a positive integer"),
+            ("g fail ids 2147483648 1", "ERR numids must be a positive integer"),
             ("g fail ids 2 1", "ERR number of IDs doesn't match numids"),
             ("g fail ids 2 1 x", "ERR Invalid stream ID specified as stream command argument"),
             ("g fail ids 1 1 2", "ERR Unrecognized XNACK option '2'"),

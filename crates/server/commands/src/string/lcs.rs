@@ -77,7 +77,10 @@ fn text_at(cx: &mut Context<'_>, key: &[u8]) -> Result<Vec<u8>, CommandError> {
 
 fn lcs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (one, other) = (args.key()?, args.key()?);
-    let (one, other) = (text_at(cx, one)?, text_at(cx, other)?);
+    // As in Redis, a miss of the second key is published even if the first has the wrong type.
+    let one = text_at(cx, one);
+    let other = text_at(cx, other)?;
+    let one = one?;
     let options = Options::parse(args)?;
     let bytes_max = usize::try_from(cx.node.settings().proto_max_bulk_len.get()).unwrap_or(0);
     if options.idx {
