@@ -150,8 +150,7 @@ impl Grammar {
         if is_malformed && random.one_in(4) {
             parts.push("x".to_owned());
         }
-        if parts.iter().any(|part| part.starts_with("ACKED"))
-            && has_word("xadd xtrim", &command.name)
+        if parts.iter().any(|part| part.contains("ACKED")) && has_word("xadd xtrim", &command.name)
         {
             "$queue".clone_into(&mut parts[0]);
         }
@@ -159,6 +158,8 @@ impl Grammar {
         let marker = match MARKERS.iter().find(is_marked) {
             Some((marker, _)) => marker,
             None if command.name == "hgetall" => "%",
+            // The members of a set have no order.
+            None if parts.iter().any(|part| part.contains("nosort")) => "=",
             None => "",
         };
         format!("{marker} {} {}", command.name.replace('|', " ").to_uppercase(), parts.join(" "))

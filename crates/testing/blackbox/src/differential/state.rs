@@ -14,10 +14,11 @@ const EXPIRY_MS: u64 = 30_000;
 /// The key to which the other server's payload is restored.
 const TRIAL: &[u8] = b"trial";
 /// The encodings that Redoubt may report, each with that of Redis. The manual lists these differences.
-const ALTERNATIVE_ENCODINGS: [(&str, &str); 5] = [
+const ALTERNATIVE_ENCODINGS: [(&str, &str); 6] = [
     ("embstr", "raw"),
     ("int", "raw"),
     ("listpack", "skiplist"),
+    ("listpack", "hashtable"),
     ("listpack", "listpackex"),
     ("hashtable", "listpackex"),
 ];
