@@ -218,11 +218,6 @@ impl KeySpec {
         flags.iter().copied().filter(|flag| *flag != KeyFlag::VariableFlags).collect()
     }
 
-    /// Returns whether the positions of the keys depend only on the number of arguments.
-    pub fn is_fixed(&self) -> bool {
-        matches!((self.begin, self.find), (BeginSearch::Index(_), FindKeys::Range { .. }))
-    }
-
     /// Returns whether the specification may miss some or all keys.
     pub fn is_unknown(&self) -> bool {
         matches!(self.begin, BeginSearch::Unknown { .. })

@@ -25,7 +25,7 @@ use crate::role::pause::Extent;
 use acl::Context;
 use base::HELLO_CHANNEL;
 use keyspace::Slot;
-use spec::{CommandSpec, EndpointRoute, Flag, KeyFlag, KeySpec};
+use spec::{CommandSpec, EndpointRoute, Flag, KeyFlag};
 
 /// A bit set of admission checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -243,7 +243,7 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
     }
     let needs_data =
         flags.has(Flag::MayReplicate) || KEY_ACCESS_FLAGS.iter().any(|flag| flags.has(*flag));
-    let may_lack_keys = spec.keys.is_empty() || write && !spec.keys.iter().any(KeySpec::is_fixed);
+    let may_lack_keys = spec.keys.is_empty() || write && flags.has(Flag::MovableKeys);
     if endpoint::route_of(spec) != EndpointRoute::Local || needs_data && may_lack_keys {
         gates |= ENDPOINT;
     }

@@ -19,6 +19,13 @@ use std::rc::Rc;
 
 /// The maximum nesting depth, regardless of the settings.
 const DEPTH_MAX: i64 = 1_000;
+/// Selects a setting that is on or off.
+type Switch = fn(&mut Settings) -> &mut bool;
+/// The functions that read and change such a setting.
+const SWITCHES: [(&str, Switch); 2] = [
+    ("encode_keep_buffer", |settings| &mut settings.keeps_buffer),
+    ("decode_array_with_array_mt", |settings| &mut settings.marks_arrays),
+];
 /// A table whose metatable has this field is encoded as an array, even if it is empty.
 const ARRAY_MARK: &str = "__is_cjson_array";
 
@@ -165,22 +172,16 @@ fn add_settings(
         }
         Ok(settings.0.get().precision)
     })?;
-    let settings = shared.clone();
-    natives.add(lua, table, "encode_keep_buffer", move |lua, args| {
-        at_most(&args, 1)?;
-        if let Some(choice) = choice(lua, &args, &["off", "on"])? {
-            settings.change(|settings| settings.keeps_buffer = choice == 1);
-        }
-        Ok(settings.0.get().keeps_buffer)
-    })?;
-    let settings = shared.clone();
-    natives.add(lua, table, "decode_array_with_array_mt", move |lua, args| {
-        at_most(&args, 1)?;
-        if let Some(choice) = choice(lua, &args, &["off", "on"])? {
-            settings.change(|settings| settings.marks_arrays = choice == 1);
-        }
-        Ok(settings.0.get().marks_arrays)
-    })?;
+    for (name, switch) in SWITCHES {
+        let settings = shared.clone();
+        natives.add(lua, table, name, move |lua, args| {
+            at_most(&args, 1)?;
+            if let Some(choice) = choice(lua, &args, &["off", "on"])? {
+                settings.change(|settings| *switch(settings) = choice == 1);
+            }
+            Ok(*switch(&mut settings.0.get()))
+        })?;
+    }
     add_non_finite_settings(lua, natives, table, shared)
 }
 
