@@ -99,7 +99,7 @@ fn signed(len: usize) -> i64 {
 }
 
 /// Returns the evaluation budget. A replica must apply what its primary accepted.
-fn budget<'a>(request: &'a RequestBudget<'a>, is_replaying: bool, root: Value<'_>) -> Budget<'a> {
+fn budget<'a>(request: &'a RequestBudget<'a>, is_replaying: bool, root: Value<'a>) -> Budget<'a> {
     if is_replaying { Budget::unlimited() } else { Budget::for_request(request, root) }
 }
 

@@ -24,6 +24,7 @@ pub(crate) const TYPE: DataType = DataType {
     inline: Some(InlineForm {
         bytes: |value| value.get::<Document>()?.packed(),
         boxed: |bytes| ExtensionRef::new(Document::from_packed(bytes.to_vec())),
+        expanded_bytes: |bytes| bytes.len() + Value::unpack(bytes).shared_name_bytes(),
     }),
     is_offloadable: true,
     merging: Merging::ByMember(MemberForm { split, join, event: &"json.set" }),

@@ -8,9 +8,12 @@
 //! 84 u64 | 85 f64           an integer above i64::MAX | a float
 //! 86 size bytes             a string
 //! 87 size count values      an array
-//! 88 size count members     an object; a member is the name's size, the name and the value
+//! 88 size count members     an object; a member is a name and a value
 //! 89..8c size count floats  a typed array of F16, BF16, F32 or F64, without tags
 //! ```
+//!
+//! A name starts with a varint. The values in [`SHARED_NAMES`] refer to [shared names](structures::names). Any other is
+//! the size of the name, which follows; sizes skip that range.
 //!
 //! Sizes and counts are LEB128 varints. A container's size is that of its items, so a reader skips it in O(1). Only this
 //! crate produces the encoding, and it is never saved or sent. Member names are unique and strings are UTF-8.
@@ -18,6 +21,8 @@
 use crate::number::{Number, Precision};
 use crate::value::{Items, Value};
 use smallvec::SmallVec;
+use std::ops::Range;
+use structures::names::{self, NAMES_MAX};
 
 /// The number of integers and string lengths that fit in a tag.
 pub(crate) const SHORT: u8 = 0x40;
@@ -29,6 +34,9 @@ pub(crate) const UNSIGNED: u8 = 0x84;
 pub(crate) const FLOAT: u8 = 0x85;
 pub(crate) const STRING: u8 = 0x86;
 const ARRAY: u8 = 0x87;
+
+/// The varints that refer to shared names. The first 64 of them, and the sizes below them, take 1 byte.
+pub(crate) const SHARED_NAMES: Range<usize> = 64..64 + NAMES_MAX as usize;
 
 /// The size of the header of a container with fewer than 128 bytes of items.
 const HEADER_BYTES_MIN: usize = 3;
@@ -64,9 +72,19 @@ impl Shape {
     }
 }
 
+/// Appends the name of a member of new input. It becomes shared if it is frequent.
 #[inline]
 pub(crate) fn push_name(out: &mut Vec<u8>, name: &[u8]) {
-    base::leb128::push(out, name.len() as u64);
+    push_name_or_id(out, name, names::share(name));
+}
+
+#[inline]
+fn push_name_or_id(out: &mut Vec<u8>, name: &[u8], id: Option<u16>) {
+    if let Some(id) = id {
+        return base::leb128::push(out, (SHARED_NAMES.start + usize::from(id)) as u64);
+    }
+    let skipped = if name.len() < SHARED_NAMES.start { 0 } else { SHARED_NAMES.len() };
+    base::leb128::push(out, (name.len() + skipped) as u64);
     out.extend_from_slice(name);
 }
 
@@ -77,7 +95,8 @@ pub(crate) fn push_string(out: &mut Vec<u8>, text: &[u8]) {
         out.extend_from_slice(text);
     } else {
         out.push(STRING);
-        push_name(out, text);
+        base::leb128::push(out, text.len() as u64);
+        out.extend_from_slice(text);
     }
 }
 
@@ -138,7 +157,8 @@ pub(crate) fn push_item(out: &mut Vec<u8>, shape: Shape, name: &[u8], value: Val
             out.extend(precision.encode(number.to_f64()).into_iter().take(precision.width()));
         }
         (Shape::Object, _) => {
-            push_name(out, name);
+            // Copies and edits do not count towards sharing, or a busy document would fill the table with its own names.
+            push_name_or_id(out, name, names::find(name));
             push_value(out, value);
         }
         _ => push_value(out, value),

@@ -1,9 +1,10 @@
 //! A borrowed view of a JSON value, which is the same for packed bytes and for trees.
 
 use crate::number::{Number, Precision};
-use crate::packed::{self, Shape};
+use crate::packed::{self, SHARED_NAMES, Shape};
 use crate::tree::{Chunk, Content, Tree};
 use std::sync::Arc;
+use structures::names::{self, NAMES_MAX};
 
 /// Containers nest fewer than this number of levels, which bounds every recursion over a value.
 pub(crate) const DEPTH_LIMIT: usize = 128;
@@ -104,6 +105,13 @@ impl<'a> Value<'a> {
                 Storage::Tree(tree) => tree.size(),
             },
         }
+    }
+
+    /// Returns the total length of the members' names that are shared, which [`Value::size`] omits. O(size).
+    pub(crate) fn shared_name_bytes(self) -> usize {
+        let items = self.container().into_iter().flat_map(Container::items);
+        let own_bytes = |name: &[u8]| names::find(name).map_or(0, |_| name.len());
+        items.map(|(name, value)| own_bytes(name) + value.shared_name_bytes()).sum()
     }
 
     /// Returns the number of nested levels of containers. O(size).
@@ -233,7 +241,7 @@ impl<'a> Iterator for Items<'a> {
         let bytes = &mut self.bytes;
         Some(match self.shape {
             Shape::Array => (&[], take_value(bytes)),
-            Shape::Object => (take_sized(bytes), take_value(bytes)),
+            Shape::Object => (take_name(bytes), take_value(bytes)),
             Shape::Typed(precision) => {
                 let number = precision.decode(take(bytes, precision.width()));
                 (&[], Value::Number(Number::Float(number)))
@@ -268,6 +276,16 @@ fn take_len(bytes: &mut &[u8]) -> usize {
 fn take_sized<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
     let len = take_len(bytes);
     take(bytes, len)
+}
+
+#[inline]
+fn take_name<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
+    let number = take_len(bytes);
+    let Some(above) = number.checked_sub(SHARED_NAMES.start) else { return take(bytes, number) };
+    match u16::try_from(above) {
+        Ok(id @ ..NAMES_MAX) => names::get(id),
+        _ => take(bytes, number - SHARED_NAMES.len()),
+    }
 }
 
 #[inline]

@@ -122,7 +122,7 @@ fn reads(members: &[Member], index: &SortedIndex, baseline: &Baseline) {
     );
     let range = measure(count, || {
         members.iter().fold(0, |sum, (_, score)| {
-            let from = index.partition(|_, other| other < *score);
+            let from = index.partition_at(*score, |_| false);
             let to = (from + RANGE).min(index.len());
             sum + index.iter(from..to).map(|(member, _)| member.len()).sum::<usize>()
         })

@@ -69,7 +69,8 @@ impl Chain {
     }
 
     /// Returns the first slot that has `tag` or the unknown tag and whose word satisfies `is_match`.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "on the hot path of every command")]
+    #[inline(always)]
     pub(crate) fn find(
         self,
         tag: u16,

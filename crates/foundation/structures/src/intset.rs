@@ -11,7 +11,7 @@
 
 #![deny(unsafe_code)]
 
-use crate::Mover;
+use crate::{Mover, size_class};
 
 /// The length of the header, in bytes.
 const HEADER_LEN: usize = 8;
@@ -136,9 +136,17 @@ fn width_of(value: i64) -> usize {
     }
 }
 
-/// An owned intset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IntsetBuf(Vec<u8>);
+/// An owned intset. Its buffer grows by size classes, and its header determines how much of that is in use.
+#[derive(Clone, Debug)]
+pub struct IntsetBuf(Box<[u8]>);
+
+impl PartialEq for IntsetBuf {
+    fn eq(&self, other: &IntsetBuf) -> bool {
+        self.view() == other.view()
+    }
+}
+
+impl Eq for IntsetBuf {}
 
 impl Default for IntsetBuf {
     fn default() -> IntsetBuf {
@@ -149,38 +157,40 @@ impl Default for IntsetBuf {
 impl IntsetBuf {
     /// Relocates the buffer if `mover` selects it.
     pub fn relocate(&mut self, mover: &mut Mover) {
-        mover.vec(&mut self.0);
+        mover.bytes(&mut self.0);
     }
 
     /// Creates an empty intset.
     pub fn new() -> IntsetBuf {
-        IntsetBuf(vec![2, 0, 0, 0, 0, 0, 0, 0])
+        IntsetBuf::from_trusted(&[2, 0, 0, 0, 0, 0, 0, 0])
     }
 
-    /// Wraps bytes that are known to be a valid intset.
-    pub fn from_trusted(bytes: Vec<u8>) -> IntsetBuf {
+    /// Copies bytes that are known to be a valid intset, and leaves space for another member.
+    pub fn from_trusted(bytes: &[u8]) -> IntsetBuf {
         debug_assert!(bytes.len() >= HEADER_LEN);
-        IntsetBuf(bytes)
+        let capacity = size_class(bytes.len() + size_of::<i64>());
+        let mut buffer = Vec::with_capacity(capacity);
+        buffer.extend_from_slice(bytes);
+        buffer.resize(capacity, 0);
+        IntsetBuf(buffer.into())
     }
 
     /// Returns the bytes.
-    pub fn into_bytes(self) -> Vec<u8> {
-        self.0
-    }
-
-    /// Returns the bytes.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.0[..HEADER_LEN + self.len() * usize::from(self.0[0])]
     }
 
     /// Returns a borrowed view.
+    #[inline]
     pub fn view(&self) -> Intset<'_> {
-        Intset::of(&self.0)
+        Intset::of(self.as_bytes())
     }
 
     /// Returns the number of members.
+    #[inline]
     pub fn len(&self) -> usize {
-        self.view().len()
+        u32::from_le_bytes([self.0[4], self.0[5], self.0[6], self.0[7]]) as usize
     }
 
     /// Returns whether there are no members.
@@ -196,11 +206,14 @@ impl IntsetBuf {
             self.widen(width);
         }
         let width = self.view().width();
-        let (at, len) = (HEADER_LEN + index * width, self.0.len());
-        self.0.resize(len + width, 0);
+        let at = HEADER_LEN + index * width;
+        let len = self.as_bytes().len();
+        if len + width > self.0.len() {
+            *self = IntsetBuf::from_trusted(self.as_bytes());
+        }
         self.0.copy_within(at..len, at + width);
         self.0[at..at + width].copy_from_slice(&value.to_le_bytes()[..width]);
-        self.set_count();
+        self.set_count(self.len() + 1);
         true
     }
 
@@ -209,24 +222,27 @@ impl IntsetBuf {
         let Ok(index) = self.view().find(value) else { return false };
         let width = self.view().width();
         let at = HEADER_LEN + index * width;
-        self.0.drain(at..at + width);
-        self.set_count();
+        let len = self.as_bytes().len();
+        self.0.copy_within(at + width..len, at);
+        self.set_count(self.len() - 1);
         true
     }
 
     /// Re-encodes all members with `width` bytes.
     fn widen(&mut self, width: usize) {
         let view = self.view();
-        let mut bytes = Vec::with_capacity(HEADER_LEN + (view.len() + 1) * width);
+        let mut bytes = Vec::with_capacity(HEADER_LEN + view.len() * width);
         bytes.extend_from_slice(&[u8::try_from(width).unwrap_or(8), 0, 0, 0, 0, 0, 0, 0]);
         for value in view.iter() {
             bytes.extend_from_slice(&value.to_le_bytes()[..width]);
         }
-        self.0 = bytes;
+        let count = view.len();
+        *self = IntsetBuf::from_trusted(&bytes);
+        self.set_count(count);
     }
 
-    fn set_count(&mut self) {
-        let count = u32::try_from(self.len()).expect("an intset has less than 2^32 members");
+    fn set_count(&mut self, count: usize) {
+        let count = u32::try_from(count).expect("an intset has less than 2^32 members");
         self.0[4..HEADER_LEN].copy_from_slice(&count.to_le_bytes());
     }
 }

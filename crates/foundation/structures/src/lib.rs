@@ -1,7 +1,7 @@
 //! The two containers of the keyspace: [`Entry`], one allocation that holds a key and its value, and [`Table`], an
 //! incrementally resized hash table of entries. The crate also has the compact encodings of small collections
-//! ([`listpack`] and [`intset`]) and their compression ([`lzf`]), all in safe code, and the encoding of large sets
-//! ([`PagedSet`]). A [`Mover`] defragments their allocations.
+//! ([`pack`], [`intset`] and, for files, [`listpack`]), their shared [`names`] and their compression ([`lzf`]), all in safe
+//! code, and the encoding of large sets ([`PagedSet`]). A [`Mover`] defragments their allocations.
 //!
 //! This is one of the few crates in which `unsafe` is allowed. Every block lists its assumptions, the tests compare
 //! with safe equivalents from `std`, and the public API is safe. `README.md` describes the layouts and invariants.
@@ -11,19 +11,25 @@
 mod chain;
 mod entry;
 mod hashing;
+mod integer;
 pub mod intset;
+mod item;
 pub mod linear;
 pub mod listpack;
 pub mod lzf;
 mod mover;
+pub mod names;
+pub mod pack;
 mod paged_set;
 mod prefetch;
+pub mod score;
 mod size_class;
 mod sorted;
 mod table;
 
 pub use entry::{Entry, KEY_BYTES_MAX, NewValue, VALUE_BYTES_MAX, ValueMut, ValueRef};
 pub use hashing::KeyHash;
+pub use item::Item;
 pub use mover::{Hints, Mover, RelocationStep};
 pub use paged_set::{Member, PageIter, PageWatch, PagedIter, PagedSet};
 pub use prefetch::{Lines, PrefetchStage, prefetch_object};

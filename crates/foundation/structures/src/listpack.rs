@@ -1,4 +1,4 @@
-//! A listpack: a sequence of strings and integers in one contiguous buffer, traversable in both directions.
+//! A listpack: the sequence of strings and integers in which files and `DUMP` payloads hold small collections.
 //!
 //! ```text
 //! listpack  total bytes: u32  elements: u16 (0xffff: unknown)  element*  0xff
@@ -13,10 +13,8 @@
 //!           first have their high bit set, so that the length can be read backwards
 //! ```
 //!
-//! Everything except the bit fields is little-endian. The format is identical to that of Redis, so listpacks are
-//! written to snapshots and sent to replicas unchanged. Elements that are the canonical form of an `i64` are stored as
-//! integers. An element is identified by the offset of its header. An edit moves the following bytes once and does not
-//! change earlier offsets.
+//! Everything except the bit fields is little-endian. Elements that are the canonical form of an `i64` are stored as
+//! integers. In memory, the same elements are in a [pack](crate::pack), which is smaller.
 //!
 //! [`Listpack`] and [`ListpackBuf`] trust their bytes: invalid bytes can cause wrong elements or a panic, but nothing
 //! worse. Use [`Listpack::validate`] for untrusted input.
@@ -25,15 +23,15 @@
 
 #![deny(unsafe_code)]
 
-mod edit;
+mod builder;
 mod element;
 mod iter;
 
-pub use edit::ListpackBuf;
-pub use element::{Item, integer};
+pub use builder::ListpackBuf;
+pub(crate) use element::element_len;
 pub use iter::Iter;
 
-use element::{back_len, decode, read_back};
+use element::back_len;
 
 /// The length of the listpack header, in bytes.
 const HEADER_LEN: usize = 6;
@@ -44,8 +42,11 @@ const END: u8 = 0xff;
 /// The element count in the header when the elements must be counted by traversal.
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
+/// The size of a listpack without its elements.
+pub(crate) const EMPTY_LEN: usize = HEADER_LEN + 1;
+
 /// The empty listpack.
-const EMPTY: [u8; HEADER_LEN + 1] = [7, 0, 0, 0, 0, 0, END];
+const EMPTY: [u8; EMPTY_LEN] = [7, 0, 0, 0, 0, 0, END];
 
 /// A view of a listpack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,87 +111,9 @@ impl<'a> Listpack<'a> {
         self.end() == HEADER_LEN
     }
 
-    /// Returns a double-ended iterator over the elements.
+    /// Iterates over the elements.
     pub fn iter(self) -> Iter<'a> {
-        Iter::new(self.0, HEADER_LEN, self.end())
-    }
-
-    /// Iterates over the elements, starting at offset `at`.
-    pub fn iter_from(self, at: usize) -> Iter<'a> {
-        Iter::new(self.0, at, self.end())
-    }
-
-    /// Returns the offset of the first element.
-    pub fn first(self) -> Option<usize> {
-        (!self.is_empty()).then_some(HEADER_LEN)
-    }
-
-    /// Returns the offset of the last element.
-    pub fn last(self) -> Option<usize> {
-        self.before(self.end())
-    }
-
-    /// Returns the offset of the element after the one at `at`.
-    pub fn next(self, at: usize) -> Option<usize> {
-        let next = self.next_offset(at);
-        (next < self.end()).then_some(next)
-    }
-
-    /// Returns the offset of the element before the one at `at`.
-    pub fn previous(self, at: usize) -> Option<usize> {
-        self.before(at)
-    }
-
-    /// Returns the offset of the element at `index`. Negative indexes count from the end, where -1 is the last element.
-    /// O(n), traversing from the nearer end.
-    pub fn index(self, index: isize) -> Option<usize> {
-        let (stored_count, distance) = (self.stored_count(), index.unsigned_abs());
-        let (mut forward, mut steps) =
-            (index >= 0, if index >= 0 { distance } else { distance - 1 });
-        if stored_count != COUNT_UNKNOWN {
-            let count = usize::from(stored_count);
-            if steps >= count {
-                return None;
-            }
-            if steps > count / 2 {
-                (forward, steps) = (!forward, count - 1 - steps);
-            }
-        }
-        let mut at = if forward { self.first() } else { self.last() }?;
-        for _ in 0..steps {
-            at = if forward { self.next(at) } else { self.previous(at) }?;
-        }
-        Some(at)
-    }
-
-    /// Returns the element at `at`.
-    pub fn get(self, at: usize) -> Item<'a> {
-        decode(self.0, at).0
-    }
-
-    /// Returns the offset of the first element equal to `wanted`. Starts at `from` (the beginning if `None`) and skips
-    /// `skip` elements after each comparison. O(n).
-    pub fn find(self, from: Option<usize>, wanted: &[u8], skip: usize) -> Option<usize> {
-        let end = self.end();
-        let mut at = from.unwrap_or(HEADER_LEN);
-        let number = integer(wanted);
-        while at < end {
-            let (item, len) = decode(self.0, at);
-            let same = match item {
-                Item::Bytes(bytes) => bytes == wanted,
-                Item::Int(value) => number == Some(value),
-            };
-            if same {
-                return Some(at);
-            }
-            at += len + back_len(len);
-            for _ in 0..skip {
-                if at < end {
-                    at = self.next_offset(at);
-                }
-            }
-        }
-        None
+        Iter(&self.0[HEADER_LEN..self.end()])
     }
 
     /// Returns the element count stored in the header.
@@ -201,20 +124,6 @@ impl<'a> Listpack<'a> {
     /// Returns the offset of the terminator.
     fn end(self) -> usize {
         self.0.len() - 1
-    }
-
-    /// Returns the end offset of the element at `at`.
-    fn next_offset(self, at: usize) -> usize {
-        let len = element::len_at(self.0, at);
-        at + len + back_len(len)
-    }
-
-    /// Returns the offset of the element that ends at `at`.
-    fn before(self, at: usize) -> Option<usize> {
-        (at > HEADER_LEN).then(|| {
-            let len = read_back(self.0, at);
-            at - len - back_len(len)
-        })
     }
 }
 

@@ -1,26 +1,31 @@
 //! Members ordered by score. A [`Table`] maps members to scores, and a counted tree maps between members and ranks.
 //!
-//! Each table entry holds the member as its key, the bits of the score as its inline value, and an optional expiry. The
+//! Each table entry holds the member as its key, the [score](crate::score) as its inline value, and an optional expiry. The
 //! items of the tree point to these entries, so members are stored only once.
 //!
 //! Invariants:
 //! 1. The tree has exactly one item for each table entry, with the same score.
 //! 2. The allocation and key of an entry do not move while the tree has its item. Table growth moves only pointers,
-//!    scores are replaced in place, and code that moves the key removes the item first. The exception is
+//!    and code that changes a score or an expiry removes the item first. The exception is
 //!    `relocate_members`, which updates the tree before it frees the old allocation.
-//! 3. An entry is removed from the tree before it is removed from the table.
+//! 3. An entry is removed from the tree before it is dropped.
 
 mod builder;
+mod leaf;
 mod relocate;
 mod tree;
 
 pub use builder::SortedBuilder;
 
-use crate::{Entry, NewValue, Table, ValueRef};
+use crate::{Entry, NewValue, Table, ValueRef, score};
 use base::Millis;
+use leaf::{Item, Leaf, Member};
 use std::fmt;
 use std::ops::Range;
-use tree::{Item, Member, Tree};
+use tree::Tree;
+
+/// The average size of the tree per member: a word, and a share of its leaf's free space and of the inner nodes.
+const TREE_BYTES_PER_MEMBER: usize = 11;
 
 /// A hash function for members.
 pub type MemberHash = fn(&[u8]) -> u64;
@@ -42,14 +47,24 @@ struct Totals {
 }
 
 impl Totals {
+    #[inline]
     fn add(&mut self, entry: &Entry<()>) {
         self.bytes += entry.allocated_bytes();
         self.expiring += usize::from(entry.expire_at().is_some());
     }
 
+    #[inline]
     fn subtract(&mut self, entry: &Entry<()>) {
         self.bytes -= entry.allocated_bytes();
         self.expiring -= usize::from(entry.expire_at().is_some());
+    }
+
+    /// Applies `change` to an entry that is counted.
+    #[inline]
+    fn update(&mut self, entry: &mut Entry<()>, change: impl FnOnce(&mut Entry<()>)) {
+        self.subtract(entry);
+        change(entry);
+        self.add(entry);
     }
 }
 
@@ -90,7 +105,7 @@ impl SortedIndex {
 
     /// Returns the approximate heap usage in bytes. O(1).
     pub fn memory_bytes(&self) -> usize {
-        self.table.memory_bytes() + self.totals.bytes + self.len() * 3 * size_of::<Item>() / 2
+        self.table.memory_bytes() + self.totals.bytes + self.len() * TREE_BYTES_PER_MEMBER
     }
 
     /// Returns the table of the members' entries.
@@ -124,13 +139,12 @@ impl SortedIndex {
     /// Inserts `member`, or updates its score and preserves its expiry. Returns the previous score. O(log n).
     pub fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
         let hash = (self.hash)(member);
-        let value = NewValue::Int(score.to_bits().cast_signed());
         if let Some(entry) = self.table.find_mut(hash, member) {
             let before = score_of(entry);
             if before.to_bits() != score.to_bits() {
-                self.tree.remove(before, member);
-                entry.set_value(value);
-                self.tree.insert(Item { score, member: Member::of(entry) });
+                unlink(&mut self.tree, entry, before);
+                self.totals.update(entry, |entry| set_score(entry, score));
+                link(&mut self.tree, entry, score);
             }
             return Some(before);
         }
@@ -140,38 +154,29 @@ impl SortedIndex {
 
     /// Inserts a member that is not present yet.
     fn put(&mut self, hash: u64, member: &[u8], score: f64, expire_at: Option<Millis>) {
-        let entry = Entry::new(member, NewValue::Int(score.to_bits().cast_signed()), expire_at);
+        let entry = Entry::new(member, value_of(score, &mut [0; 8]), expire_at);
         self.totals.add(&entry);
-        let pointer = Member::of(&entry);
+        link(&mut self.tree, &entry, score);
         self.table.insert_unique(hash, entry, &self.hash);
-        self.tree.insert(Item { score, member: pointer });
     }
 
     /// Sets or removes the expiry of `member`. Returns false if the member does not exist. O(log n).
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
         let Some(entry) = self.table.find_mut((self.hash)(member), member) else { return false };
-        if entry.expire_at().is_some() == at.is_some() {
-            // The entry does not move.
-            entry.set_expire_at(at);
-            return true;
-        }
         let score = score_of(entry);
-        self.tree.remove(score, member);
-        self.totals.subtract(entry);
-        entry.set_expire_at(at);
-        self.totals.add(entry);
-        self.tree.insert(Item { score, member: Member::of(entry) });
+        unlink(&mut self.tree, entry, score);
+        self.totals.update(entry, |entry| entry.set_expire_at(at));
+        link(&mut self.tree, entry, score);
         true
     }
 
     /// Removes `member` and returns its score. O(log n).
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
-        let hash = (self.hash)(member);
-        let score = score_of(self.table.find(hash, member)?);
-        self.tree.remove(score, member);
-        if let Some(entry) = self.table.remove(hash, member) {
-            self.totals.subtract(&entry);
-        }
+        // The entry stays readable until the end of this function, when the tree no longer has its item.
+        let entry = self.table.remove((self.hash)(member), member)?;
+        let score = score_of(&entry);
+        unlink(&mut self.tree, &entry, score);
+        self.totals.subtract(&entry);
         Some(score)
     }
 
@@ -187,20 +192,28 @@ impl SortedIndex {
 
     /// Returns the number of members that satisfy `is_before`, which must be true for exactly a prefix of the order.
     /// O(log n).
-    pub fn partition(&self, mut is_before: impl FnMut(&[u8], f64) -> bool) -> usize {
-        self.tree.partition(&mut |item| is_before(item.member.bytes(self), item.score))
+    pub fn partition(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
+        let is_before = |member: &Member| is_before(member.entry().key());
+        let search = |leaf: &Leaf| leaf.members().partition_point(is_before);
+        self.tree.partition(|item| is_before(&item.member), search)
+    }
+
+    /// Returns the number of members with a score below `score`, plus those with that score that satisfy `is_before`, which
+    /// must be true for exactly a prefix of them. O(log n).
+    pub fn partition_at(&self, score: f64, is_before: impl Fn(&[u8]) -> bool) -> usize {
+        let search = |leaf: &Leaf| leaf.search(score, &is_before);
+        self.tree.partition(|item| item.precedes(score, &is_before), search)
     }
 
     /// Returns the rank of `member`. O(log n).
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
-        let score = self.score(member)?;
-        Some(self.partition(|other, other_score| (other_score, other) < (score, member)))
+        Some(self.partition_at(self.score(member)?, |other| other < member))
     }
 
     /// Returns the member at `rank` and its score. O(log n).
     pub fn at(&self, rank: usize) -> Option<(&[u8], f64)> {
-        let (items, at) = self.tree.leaf(rank)?;
-        items.get(at).map(|item| (item.member.bytes(self), item.score))
+        let (members, at) = self.tree.leaf(rank)?;
+        members.get(at).map(scored)
     }
 
     /// Returns a double-ended iterator over the members in a range of ranks.
@@ -216,12 +229,12 @@ impl SortedIndex {
 
     /// Prefetches the entries in a range of ranks.
     pub fn prefetch(&self, ranks: Range<usize>) {
-        Items(self.iter(ranks)).for_each(|item| item.member.prefetch());
+        Items(self.iter(ranks)).for_each(|member| member.prefetch());
     }
 
     /// Returns a double-ended iterator over the entries in a range of ranks.
     pub fn entries(&self, ranks: Range<usize>) -> impl DoubleEndedIterator<Item = &Entry<()>> {
-        Items(self.iter(ranks)).map(|item| item.member.entry(self))
+        Items(self.iter(ranks)).map(Member::entry)
     }
 
     /// Visits the members of some buckets, like [`Table::scan`].
@@ -241,7 +254,7 @@ impl SortedIndex {
         let leaves = |entry: &mut Entry<()>| {
             let leaves = remove(entry);
             if leaves {
-                tree.remove(score_of(entry), entry.key());
+                unlink(tree, entry, score_of(entry));
             }
             leaves
         };
@@ -252,11 +265,48 @@ impl SortedIndex {
     }
 }
 
+/// Adds `entry`, which has `score`, to `tree`. The entry must be in the table of the same index, or be inserted next.
+fn link(tree: &mut Tree, entry: &Entry<()>, score: f64) {
+    // SAFETY: 1. The item leaves the tree before its entry moves or is dropped (invariants 2 and 3).
+    let member = unsafe { Member::of(entry) };
+    tree.insert(Item { score, member });
+}
+
+/// Removes `entry`, which has `score`, from `tree`.
+fn unlink(tree: &mut Tree, entry: &Entry<()>, score: f64) {
+    // SAFETY: 1. The pointer is used only during this call, for which the entry is borrowed.
+    let member = unsafe { Member::of(entry) };
+    tree.remove(Item { score, member });
+}
+
+#[inline]
+fn value_of(score: f64, buffer: &mut [u8; 8]) -> NewValue<'_, ()> {
+    match score::encode(score, buffer) {
+        crate::Item::Int(whole) => NewValue::Int(whole),
+        crate::Item::Bytes(bytes) => NewValue::Bytes(bytes),
+    }
+}
+
+/// Replaces the score in `entry`, which may move it.
+#[inline]
+fn set_score(entry: &mut Entry<()>, score: f64) {
+    entry.set_value(value_of(score, &mut [0; 8]));
+}
+
+#[allow(clippy::inline_always, reason = "a caller that ignores the score then does not decode it")]
+#[inline(always)]
 fn score_of(entry: &Entry<()>) -> f64 {
     match entry.value() {
-        ValueRef::Int(bits) => f64::from_bits(bits.cast_unsigned()),
-        _ => 0.0,
+        ValueRef::Int(whole) => score::decode(crate::Item::Int(whole)),
+        ValueRef::Bytes(bytes) => score::decode(crate::Item::Bytes(bytes)),
+        ValueRef::Boxed(()) => 0.0,
     }
+}
+
+#[allow(clippy::inline_always, reason = "a caller that ignores the score then does not decode it")]
+#[inline(always)]
+fn scored(member: &Member) -> (&[u8], f64) {
+    (member.entry().key(), score_of(member.entry()))
 }
 
 /// An iterator over members and their scores, in order.
@@ -264,12 +314,13 @@ fn score_of(entry: &Entry<()>) -> f64 {
 pub struct SortedIter<'a> {
     sorted: &'a SortedIndex,
     ranks: Range<usize>,
-    front: (&'a [Item], usize),
-    back: (&'a [Item], usize),
+    front: (&'a [Member], usize),
+    back: (&'a [Member], usize),
 }
 
 impl<'a> SortedIter<'a> {
-    fn next_item(&mut self) -> Option<&'a Item> {
+    #[inline]
+    fn next_item(&mut self) -> Option<&'a Member> {
         let rank = self.ranks.next()?;
         if self.front.1 >= self.front.0.len() {
             self.front = self.sorted.tree.leaf(rank)?;
@@ -279,7 +330,8 @@ impl<'a> SortedIter<'a> {
         Some(item)
     }
 
-    fn next_item_back(&mut self) -> Option<&'a Item> {
+    #[inline]
+    fn next_item_back(&mut self) -> Option<&'a Member> {
         let rank = self.ranks.next_back()?;
         if self.back.1 == 0 {
             let (items, at) = self.sorted.tree.leaf(rank)?;
@@ -293,9 +345,13 @@ impl<'a> SortedIter<'a> {
 impl<'a> Iterator for SortedIter<'a> {
     type Item = (&'a [u8], f64);
 
+    #[allow(
+        clippy::inline_always,
+        reason = "a caller that ignores the score then does not decode it"
+    )]
+    #[inline(always)]
     fn next(&mut self) -> Option<(&'a [u8], f64)> {
-        let item = self.next_item()?;
-        Some((item.member.bytes(self.sorted), item.score))
+        self.next_item().map(scored)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -304,9 +360,13 @@ impl<'a> Iterator for SortedIter<'a> {
 }
 
 impl DoubleEndedIterator for SortedIter<'_> {
+    #[allow(
+        clippy::inline_always,
+        reason = "a caller that ignores the score then does not decode it"
+    )]
+    #[inline(always)]
     fn next_back(&mut self) -> Option<Self::Item> {
-        let item = self.next_item_back()?;
-        Some((item.member.bytes(self.sorted), item.score))
+        self.next_item_back().map(scored)
     }
 }
 
@@ -314,9 +374,9 @@ impl DoubleEndedIterator for SortedIter<'_> {
 struct Items<'a>(SortedIter<'a>);
 
 impl<'a> Iterator for Items<'a> {
-    type Item = &'a Item;
+    type Item = &'a Member;
 
-    fn next(&mut self) -> Option<&'a Item> {
+    fn next(&mut self) -> Option<&'a Member> {
         self.0.next_item()
     }
 }
@@ -341,10 +401,58 @@ mod tests {
             .fold(7, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x9E37_79B9_7F4A_7C15))
     }
 
+    /// Scores that share a digest, lie outside the range of their leaf, or change the size of their entry.
+    fn score() -> impl Strategy<Value = f64> {
+        prop_oneof![
+            (-3..3).prop_map(f64::from),
+            (0..2000).prop_map(|step| 1.8e12 + f64::from(step) / 8.0),
+            -1e9..1e9,
+            prop::sample::select(&[f64::NEG_INFINITY, f64::MIN, -0.0, 5e-324, f64::INFINITY]),
+        ]
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 2 } else { 32 }))]
+
         #[test]
-        fn behaves_as_a_sorted_map(steps in prop::collection::vec((0..5u8, 0..900u32, -20..20i32), 1..3000)) {
+        fn any_scores_are_ordered_and_counted(
+            steps in prop::collection::vec(
+                (0..700u32, prop::option::weighted(0.7, score())),
+                if cfg!(miri) { 150..200 } else { 1..3000 },
+            ),
+        ) {
+            let mut sorted = SortedIndex::new(hash);
+            let mut model = BTreeMap::new();
+            for &(name, score) in &steps {
+                let member = format!("{name:020}").into_bytes();
+                if let Some(score) = score {
+                    prop_assert_eq!(sorted.insert(&member, score), model.insert(member, score));
+                } else {
+                    prop_assert_eq!(sorted.remove(&member), model.remove(&member));
+                }
+            }
+            let mut expected: Vec<_> = model.iter().map(|(member, score)| (&member[..], *score)).collect();
+            expected.sort_by(|one, other| one.1.partial_cmp(&other.1).unwrap());
+            prop_assert_eq!(&sorted.iter(0..sorted.len()).collect::<Vec<_>>(), &expected);
+            for bound in steps.iter().filter_map(|(_, score)| *score) {
+                let below = expected.partition_point(|(_, score)| *score < bound);
+                let up_to = expected.partition_point(|(_, score)| *score <= bound);
+                prop_assert_eq!(sorted.partition_at(bound, |_| false), below);
+                prop_assert_eq!(sorted.partition_at(bound, |_| true), up_to);
+            }
+            let bytes: usize = sorted.table.iter().map(Entry::allocated_bytes).sum();
+            prop_assert_eq!(sorted.totals.bytes, bytes);
+            // Emptying the set from the middle merges its leaves.
+            while let Some(&(member, _)) = expected.get(expected.len() / 2) {
+                prop_assert_eq!(sorted.rank(member), Some(expected.len() / 2));
+                sorted.remove(member);
+                expected.remove(expected.len() / 2);
+            }
+            prop_assert!(sorted.is_empty());
+        }
+
+        #[test]
+        fn behaves_as_a_sorted_map(steps in prop::collection::vec((0..5u8, 0..900u32, -20..20i32), 1..if cfg!(miri) { 400 } else { 3000 })) {
             let mut sorted = SortedIndex::new(hash);
             let mut model: BTreeMap<Vec<u8>, i32> = BTreeMap::new();
             let mut ends: BTreeMap<Vec<u8>, Millis> = BTreeMap::new();

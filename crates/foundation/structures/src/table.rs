@@ -239,7 +239,8 @@ impl<B> Table<B> {
         unsafe { Chain::new(self.bucket_pointer(bucket)) }
     }
 
-    #[inline]
+    #[allow(clippy::inline_always, reason = "on the hot path of every command")]
+    #[inline(always)]
     fn find_slot(&self, hash: u64, key: &[u8]) -> Option<*mut Word> {
         if self.buckets == 0 {
             return None;

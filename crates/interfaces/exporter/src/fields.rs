@@ -197,6 +197,7 @@ const RENAMED_GAUGES: &[(&str, &str)] = &[
     ("mem_overhead_db_hashtable_rehashing", "mem_overhead_db_hashtable_rehashing_bytes"),
     ("mem_replicas_repl_buffer", "mem_replicas_repl_buffer_bytes"),
     ("mem_replication_backlog", "mem_replication_backlog_bytes"),
+    ("mem_shared_names", "mem_shared_names_bytes"),
     ("mem_snapshot_buffers", "mem_snapshot_buffers_bytes"),
     ("mem_total_replication_buffers", "mem_total_replication_buffers_bytes"),
     ("migrate_cached_sockets", "migrate_cached_sockets_total"),

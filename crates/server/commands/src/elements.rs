@@ -5,7 +5,7 @@ use crate::generic::scan::cursor_of;
 use base::glob;
 use engine::{Args, CommandError, Context};
 use resp::reply::Writer;
-use structures::listpack::Item;
+use structures::Item;
 
 /// The number of elements that a call examines if COUNT is not given.
 const COUNT_DEFAULT: u64 = 10;

@@ -34,7 +34,7 @@ const UNCHECKED_BYTES_MAX: usize = 1 << 20;
 /// The size up to which a reply buffer grows without a measurement.
 const UNMEASURED_BYTES_MAX: usize = 64 << 10;
 /// The size of a reply relative to the stored form of its data, which is highest for small integers.
-const REPLY_BYTES_PER_BYTE: usize = 4;
+const REPLY_BYTES_PER_BYTE: usize = 8;
 /// The size from which an outgrown reply buffer is returned to the operating system at once.
 const PURGED_BYTES_MIN: usize = 64 << 20;
 /// By how much the reply writer typically overestimates the size of an element.

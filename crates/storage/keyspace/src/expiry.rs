@@ -11,7 +11,7 @@ use crate::shard::{Shard, raise};
 use base::Millis;
 use smallvec::SmallVec;
 use structures::ValueMut;
-use values::expiry_index::next_field_expiry;
+use values::expiry_index::{next_field_expiry, sweep_fields};
 use values::{Kind, Object};
 
 /// The maximum number of buckets of a database that one step visits.
@@ -61,7 +61,7 @@ impl Shard {
         let entry = self.find(db, hash, key)?.resident()?;
         let soonest = next_field_expiry(entry).filter(|_| Kind::of_tag(entry.tag()).0 == kind);
         soonest.filter(|&at| at <= now)?;
-        let (members, emptied) = sweep(self.change(db, hash, key)?.value_mut(), now, usize::MAX);
+        let (members, emptied) = self.change(db, hash, key)?.sweep(now);
         if emptied {
             self.discard(db, hash, key);
         }
@@ -122,7 +122,7 @@ impl Shard {
                 return true;
             }
             has_swept = true;
-            let (fields, emptied) = sweep(entry.value_mut(), now, FIELD_BUCKETS);
+            let (fields, emptied) = sweep_fields(entry, now, FIELD_BUCKETS);
             if !emptied {
                 observers.changed(db, None, Some(entry));
             }
@@ -151,12 +151,4 @@ impl Shard {
         dbs.drop_empty(db);
         has_swept
     }
-}
-
-/// Removes expired fields or members from at most `buckets` buckets. Returns them, and whether the collection is empty.
-fn sweep(value: ValueMut<'_, Object>, now: Millis, buckets: usize) -> (Vec<Vec<u8>>, bool) {
-    let mut fields = Vec::new();
-    let ValueMut::Boxed(object) = value else { return (fields, false) };
-    object.sweep(now, buckets, &mut |field| fields.push(field.to_vec()));
-    (fields, object.is_empty())
 }

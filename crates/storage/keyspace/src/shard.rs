@@ -13,7 +13,6 @@ use crate::ghosts::Ghosts;
 use crate::observer::Observers;
 use crate::snapshot_scan::{Registration, SnapshotScan, Visitor};
 use crate::stored::StoredEntry;
-use crate::stub::Stub;
 use crate::undo_log::UndoLog;
 use crate::watch::{WatchFlag, Watchers};
 use base::Millis;
@@ -23,7 +22,7 @@ use std::sync::Arc;
 use structures::{KeyHash, Lines, PrefetchStage};
 use structures::{NewValue, ValueMut, ValueRef};
 use values::Object;
-use values::expiry_index::{ExpiryIndex, next_field_expiry};
+use values::expiry_index::{ExpiryIndex, next_field_expiry, sweep_fields};
 use values::fragment::{FragmentSink, Fragmented};
 
 /// Mutable access to an entry that has been saved for every scan that needs it. Dropping the guard updates the
@@ -65,6 +64,11 @@ impl Change<'_> {
             undo_log.log_replaced_value(self.db, self.hash, self.entry);
         }
         self.entry.set_value(value);
+    }
+
+    /// Removes all members that have expired by `now`. Returns them, and whether the collection is empty.
+    pub(crate) fn sweep(&mut self, now: Millis) -> (Vec<Vec<u8>>, bool) {
+        sweep_fields(self.entry, now, usize::MAX)
     }
 
     /// Replaces the value with one of another type or encoding.
@@ -225,11 +229,9 @@ impl Shard {
             if let Some(collection) = object.fragmented() {
                 collection.sinks().moved(entry.key());
             }
-            database.expiries.note(hash, None, object.soonest());
             database.opaque.add(object);
-        } else if Stub::is(&entry) {
-            database.expiries.note(hash, None, next_field_expiry(&entry));
         }
+        database.expiries.note(hash, None, next_field_expiry(&entry));
         database.stubs.add(&entry);
         let (slots, has_slot_index) = (&mut database.slots, self.has_slot_index);
         let old = database.table.insert_with(hash, entry, &KeyHash, |key| {

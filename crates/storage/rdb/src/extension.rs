@@ -34,6 +34,8 @@ pub struct InlineForm {
     pub bytes: fn(&ExtensionRef) -> Option<&[u8]>,
     /// Builds a value from its inline form.
     pub boxed: fn(&[u8]) -> ExtensionRef,
+    /// Returns the size of an inline form, including the shared names that it refers to.
+    pub expanded_bytes: fn(&[u8]) -> usize,
 }
 
 /// How concurrent writes to a value are merged.

@@ -10,7 +10,7 @@ use crate::checksum::Checksum;
 use crate::format::{self, Dialect, opcode, value_type};
 use crate::load::{HashField, Item, LoadedValue, Loader, RawKeys};
 use crate::save::{Encoder, SavedField, SavedValue};
-use structures::listpack::Item as Element;
+use structures::Item as Element;
 
 /// The length of the version and the checksum.
 const FOOTER_LEN: usize = 10;

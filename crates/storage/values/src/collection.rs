@@ -5,6 +5,15 @@
 //! [`Object`](crate::Object).
 
 use crate::{Kind, Value};
+use structures::pack::Pack;
+
+/// The size, in bytes, up to which the listpack of a packed hash, set or sorted set may grow, whatever the settings are.
+pub(crate) const LISTPACK_BYTES_MAX: usize = 1 << 30;
+
+/// Returns whether `pack` can take elements of `bytes` bytes.
+pub(crate) fn has_capacity(pack: Pack<'_>, bytes: usize) -> bool {
+    pack.listpack_len() + bytes < LISTPACK_BYTES_MAX
+}
 
 /// A value with elements.
 pub trait Collection: Default + Value + 'static {

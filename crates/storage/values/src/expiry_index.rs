@@ -16,14 +16,20 @@
 //! 2. An inner node is the minimum of its children. Leaves without a bucket are `NEVER`.
 //! 3. Every bucket has a leaf, unless the root is `NEVER`.
 
-use crate::Object;
+use crate::hash::EXPIRING_FORM;
+use crate::{Collection as _, Hash, Kind, Object, Value as _};
 use base::Millis;
 use std::convert::Infallible;
 use structures::linear::{bucket_of, mask_for, parent_of};
-use structures::{Entry, Mover, PagedSet, SortedIndex, Table, ValueRef, size_class};
+use structures::{
+    Entry, Mover, NewValue, PagedSet, SortedIndex, Table, ValueMut, ValueRef, size_class,
+};
 
 /// The bound if no element expires.
 pub const NEVER: Millis = Millis(u64::MAX);
+
+/// The tag of an entry that holds a packed hash with expiries inline.
+const EXPIRING_HASH_TAG: u8 = Kind::Hash.tag(EXPIRING_FORM);
 
 /// The number of children of a node.
 const FANOUT: usize = 8;
@@ -244,12 +250,46 @@ fn minimum(group: &Group) -> Millis {
 pub fn next_field_expiry(entry: &Entry<Object>) -> Option<Millis> {
     match entry.value() {
         ValueRef::Boxed(object) => object.soonest(),
+        ValueRef::Bytes(bytes) if entry.tag() == EXPIRING_HASH_TAG => inline_hash_expiry(bytes),
         // The expiry follows the 16 bytes that every stub has.
-        ValueRef::Bytes(stub) if entry.tag() == crate::Kind::TIERED_TAG => {
+        ValueRef::Bytes(stub) if entry.tag() == Kind::TIERED_TAG => {
             Some(Millis(u64::from_le_bytes(*stub.get(16..)?.first_chunk()?)))
         }
         _ => None,
     }
+}
+
+#[inline(never)]
+fn inline_hash_expiry(bytes: &[u8]) -> Option<Millis> {
+    Hash::view(EXPIRING_FORM, bytes).soonest()
+}
+
+/// Removes the fields or members of `entry` that have expired by `now`, from at most `buckets` buckets. Returns them, and
+/// whether the collection is empty.
+pub fn sweep_fields(
+    entry: &mut Entry<Object>,
+    now: Millis,
+    buckets: usize,
+) -> (Vec<Vec<u8>>, bool) {
+    let mut fields = Vec::new();
+    let mut removed = |field: &[u8]| fields.push(field.to_vec());
+    let is_expiring_hash = entry.tag() == EXPIRING_HASH_TAG;
+    let is_empty = match entry.value_mut() {
+        ValueMut::Boxed(object) => {
+            object.sweep(now, buckets, &mut removed);
+            object.is_empty()
+        }
+        ValueMut::Bytes(bytes) if is_expiring_hash => {
+            let mut hash = Hash::unpack(EXPIRING_FORM, bytes);
+            hash.sweep(now, buckets, &mut removed);
+            if let Some((_, bytes)) = hash.packed() {
+                entry.set_value(NewValue::Bytes(bytes));
+            }
+            hash.is_empty()
+        }
+        _ => false,
+    };
+    (fields, is_empty)
 }
 
 impl ExpiringTable for Table<Object> {

@@ -1,14 +1,15 @@
-//! Checks whether listpacks from external sources can be stored unchanged.
+//! Checks whether listpacks from external sources can be converted to packs element by element.
 //!
-//! Redoubt encodes and searches for every canonical integer as an integer, so it would not find one that a listpack
-//! stores as text. The caller rebuilds such listpacks, and those that exceed a limit, from their elements. Streams
-//! whose blocks are not in ascending ID order are rebuilt too.
+//! The caller rebuilds a collection that exceeds a limit or has duplicates. Streams whose blocks are not in ascending ID
+//! order are rebuilt too.
 
+use crate::collection::LISTPACK_BYTES_MAX;
 use crate::stream::{Block, Limits, StreamId};
 use crate::{Stream, Value};
 use smallvec::SmallVec;
-use structures::KeyHash;
-use structures::listpack::{Item, Listpack};
+use structures::listpack::Listpack;
+use structures::pack::PackBuf;
+use structures::{Item, KeyHash};
 
 /// The longest integer is `-9223372036854775808`.
 const DIGITS_MAX: usize = 20;
@@ -16,37 +17,33 @@ const DIGITS_MAX: usize = 20;
 /// The number of fingerprints that are stored without allocating.
 const FINGERPRINTS_INLINE: usize = 64;
 
-/// Returns whether `pack` can be stored unchanged. No integer may be encoded as text. Every `step`-th element, starting
-/// with the first, must be unique and at most `value_max` bytes long; the others must be at most `other_max` bytes
-/// long. In rare cases, distinct elements are mistaken for duplicates.
-pub(crate) fn is_reusable(
-    pack: Listpack<'_>,
+/// Returns whether `listpack` can be packed as it is. Every `step`-th element, starting with the first, must be unique and
+/// at most `value_max` bytes long; the others must be at most `other_max` bytes long. In rare cases, distinct elements are
+/// mistaken for duplicates.
+pub(crate) fn is_packable(
+    listpack: Listpack<'_>,
     step: usize,
     value_max: usize,
     other_max: usize,
 ) -> bool {
     let mut fingerprints = SmallVec::<[u64; FINGERPRINTS_INLINE]>::new();
-    for (at, item) in pack.iter().enumerate() {
+    for (at, item) in listpack.iter().enumerate() {
         let is_name = at.is_multiple_of(step);
         let len_max = if is_name { value_max } else { other_max };
-        let alike = match item {
+        let fits = match item {
             Item::Int(_) => len_max >= DIGITS_MAX || item.len() <= len_max,
-            Item::Bytes(bytes) => bytes.len() <= len_max && item.as_int().is_none(),
+            Item::Bytes(bytes) => bytes.len() <= len_max,
         };
-        if !alike {
+        if !fits {
             return false;
         }
         if is_name {
-            fingerprints.push(fingerprint(item));
+            fingerprints.push(fingerprint(item.canonical()));
         }
     }
     fingerprints.sort_unstable();
-    fingerprints.is_sorted_by(|one, next| one < next)
-}
-
-/// Returns whether `item` is encoded canonically, that is, is not an integer stored as text.
-pub(crate) fn is_canonical(item: Item<'_>) -> bool {
-    matches!(item, Item::Int(_)) || item.as_int().is_none()
+    listpack.as_bytes().len() < LISTPACK_BYTES_MAX
+        && fingerprints.is_sorted_by(|one, next| one < next)
 }
 
 /// The block limits of a rebuilt stream, which are the defaults of Redis.
@@ -56,17 +53,18 @@ const BLOCKS: Limits = Limits { block_bytes: 4096, block_entries: 100 };
 /// names in one block may each need a copy of them.
 const GROWTH_MAX: usize = 4;
 
-/// Rebuilds a stream from `blocks`, each paired with its first ID. Entries may be in any order, and the stored counts
+/// Rebuilds a stream from the listpacks of `blocks`, each paired with its first ID. Entries may be in any order, and the stored counts
 /// are ignored. If several entries have the same ID, the first is used. Returns `None` if an entry is incomplete or the
 /// stream would be much larger than the blocks. O(n) in the number of entries, or O(n log n) if they are out of order.
 pub fn reordered<'a>(blocks: impl IntoIterator<Item = (StreamId, &'a [u8])>) -> Option<Stream> {
     let (mut entries, mut bytes_max) = (Vec::new(), BLOCKS.block_bytes);
+    let mut packs = Vec::new();
     for (first, bytes) in blocks {
         bytes_max = bytes_max.saturating_add(bytes.len().saturating_mul(GROWTH_MAX));
-        let pack = Listpack::validate(bytes)?;
-        if !pack.is_empty() {
-            entries.extend(Block::of_pack(first, pack)?.live_entries()?);
-        }
+        packs.push((first, PackBuf::of_listpack(Listpack::validate(bytes)?)));
+    }
+    for (first, pack) in packs.iter().filter(|(_, pack)| !pack.is_empty()) {
+        entries.extend(Block::of_pack(*first, pack)?.live_entries()?);
     }
     entries.sort_by_key(|entry| entry.id);
     entries.dedup_by_key(|entry| entry.id);
@@ -100,7 +98,7 @@ mod tests {
     use crate::{
         Collection, Hash, HashLimits, List, ListLimits, Set, SetLimits, SortedSet, SortedSetLimits,
     };
-    use structures::listpack::ListpackBuf;
+    use structures::listpack::{Listpack, ListpackBuf};
 
     fn pack(words: &[&str]) -> Vec<u8> {
         let mut pack = ListpackBuf::new();
@@ -116,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn only_canonical_listpacks_are_reused() {
+    fn only_listpacks_of_unique_elements_within_the_limits_are_packed() {
         let (hash, set) = (
             HashLimits { entries: 2, value: 4 },
             SetLimits { intset_entries: 2, listpack_entries: 3, listpack_value: 4 },
@@ -132,16 +130,26 @@ mod tests {
             (&["1", "2"], true, false),
         ] {
             if words.len().is_multiple_of(2) {
-                assert_eq!(Hash::of_pack(pack(words), hash).is_ok(), is_hash, "{words:?}");
+                assert_eq!(
+                    Hash::of_listpack(Listpack::of(&pack(words)), hash).is_some(),
+                    is_hash,
+                    "{words:?}"
+                );
             }
-            assert_eq!(Set::of_pack(pack(words), set).is_ok(), is_set, "{words:?}");
+            assert_eq!(
+                Set::of_listpack(Listpack::of(&pack(words)), set).is_some(),
+                is_set,
+                "{words:?}"
+            );
         }
-        assert!(Hash::of_pack(odd_pack(), hash).is_err());
-        assert!(Set::of_pack(odd_pack(), set).is_err());
+        // An integer that is stored as text is found.
+        let odd = Hash::of_listpack(Listpack::of(&odd_pack()), hash).unwrap();
+        assert!(odd.as_ref().get(b"7", base::Millis(0)).is_some());
+        assert!(Set::of_listpack(Listpack::of(&odd_pack()), set).unwrap().as_ref().contains(b"7"));
     }
 
     #[test]
-    fn only_ordered_sorted_set_listpacks_are_reused() {
+    fn only_ordered_sorted_set_listpacks_are_packed() {
         let limits = SortedSetLimits { entries: 3, value: 4 };
         for (words, is_kept) in [
             (&["a", "1", "b", "1", "c", "1.5"][..], true),
@@ -154,8 +162,8 @@ mod tests {
             (&["a", "0.12345678901234568"], true),
             (&["longer", "1"], false),
         ] {
-            let set = SortedSet::of_pack(pack(words), limits);
-            assert_eq!(set.is_ok(), is_kept, "{words:?}");
+            let set = SortedSet::of_listpack(Listpack::of(&pack(words)), limits);
+            assert_eq!(set.is_some(), is_kept, "{words:?}");
         }
     }
 
@@ -186,8 +194,9 @@ mod tests {
         assert_eq!(found, [0, 3, 5, 6, 9].map(id));
         assert_eq!((stream.len(), stream.last_id), (5, id(9)));
         // A truncated entry, and a listpack that is not a block.
-        let mut cut = ListpackBuf::from_trusted(earlier);
-        cut.truncate_back(1);
+        let whole = Listpack::of(&earlier);
+        let mut cut = ListpackBuf::new();
+        cut.extend(whole.iter().take(whole.len() - 1));
         assert!(reordered([(id(0), cut.as_bytes())]).is_none());
         assert!(reordered([(id(0), &pack(&["a"])[..])]).is_none());
     }
@@ -203,15 +212,15 @@ mod tests {
     }
 
     #[test]
-    fn a_list_reuses_listpacks_as_nodes() {
+    fn a_list_takes_listpacks_as_nodes() {
         let limits = ListLimits { size: 3, ..ListLimits::default() };
         let mut list = List::default();
         let mut expected = Vec::new();
         for words in [&["a", "1"][..], &["b"], &["c", "d", "e"], &[], &["f", "g", "h", "i"]] {
-            list.push_pack(pack(words), limits);
+            list.push_listpack(Listpack::of(&pack(words)), limits);
             expected.extend(words.iter().map(|word| word.as_bytes().to_vec()));
         }
-        list.push_pack(odd_pack(), limits);
+        list.push_listpack(Listpack::of(&odd_pack()), limits);
         expected.extend([b"7".to_vec(), b"v".to_vec()]);
         let mut found = Vec::new();
         list.as_ref().walk(0, |item| {

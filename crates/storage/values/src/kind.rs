@@ -74,6 +74,7 @@ impl Kind {
     ///
     /// # Panics
     /// Panics on a value that `tag` never returns.
+    #[inline]
     pub const fn of_tag(tag: u8) -> (Kind, u8) {
         match tag {
             0 => (Kind::String, 0),

@@ -107,6 +107,7 @@ macro_rules! boxed {
                 Object::$name(self.into())
             }
 
+            #[inline]
             fn of(object: &Object) -> Option<&$name> {
                 match object {
                     Object::$name(value) => Some(value),
@@ -114,6 +115,7 @@ macro_rules! boxed {
                 }
             }
 
+            #[inline]
             fn of_mut(object: &mut Object) -> Option<&mut $name> {
                 match object {
                     Object::$name(value) => Some(value),
@@ -128,6 +130,11 @@ boxed! { List Set Hash SortedSet Stream Array }
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_object_fits_a_size_class_of_32_bytes() {
+        assert!(size_of::<Object>() <= 32, "{}", size_of::<Object>());
+    }
 
     #[test]
     fn memory_counts_spare_capacity() {

@@ -54,7 +54,8 @@ pub trait Value {
         None
     }
 
-    /// Returns a lower bound on the next expiry of an element, or `None` if no element expires. O(1).
+    /// Returns a lower bound on the next expiry of an element, or `None` if no element expires. O(1), except for a packed hash
+    /// with expiries.
     fn soonest(&self) -> Option<Millis> {
         None
     }

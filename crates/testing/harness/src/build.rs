@@ -80,12 +80,17 @@ pub fn miri() -> Outcome {
     let remedy = "Miri is not installed; run `rustup +nightly component add miri rust-src`";
     run::quietly("rustup", &["run", "nightly", "cargo", "miri", "--version"])
         .map_err(|_| Failure::new(remedy).missing())?;
-    let test = ["run", "nightly", "cargo", "miri", "test", "-p", "structures", "--lib", "--"];
-    let mut cargo = run::command("rustup", &test);
-    // These modules have no unsafe code, and their inputs are too large for an interpreter.
-    cargo.args(["--skip", "intset::", "--skip", "listpack::", "--skip", "lzf::"]);
-    // With isolation, proptest cannot look for the file of its regressions.
-    run::finish(cargo.env("MIRIFLAGS", "-Zmiri-disable-isolation"))
+    // The skipped modules have no unsafe code, and their inputs are too large for an interpreter.
+    let selections = [
+        "structures --lib --test names -- --skip intset:: --skip listpack:: --skip lzf::",
+        "values --lib -- hash::tests sorted_set::tests::both_encodings",
+    ];
+    for selection in selections {
+        let mut cargo = run::command("rustup", &["run", "nightly", "cargo", "miri", "test", "-p"]);
+        // With isolation, proptest cannot look for the file of its regressions.
+        run::finish(cargo.args(selection.split(' ')).env("MIRIFLAGS", "-Zmiri-disable-isolation"))?;
+    }
+    Ok(())
 }
 
 impl TestBinary {

@@ -154,3 +154,14 @@ fn a_bson_document_yields_its_first_field() {
     assert_eq!(Document::from_bson(bson).unwrap().root(), Value::String(b"world"));
     assert!((0..bson.len()).all(|len| Document::from_bson(&bson[..len]).is_none()));
 }
+
+#[test]
+fn names_of_any_length_survive_packing() {
+    // The sizes of longer names skip the range that refers to shared names.
+    let lengths = [0, 1, 2, 32, 33, 63, 64, 127, 128, 4095, 4096, 4159, 4160, 9000];
+    let members = lengths.map(|len| format!(r#""{}":{len}"#, "n".repeat(len)));
+    for member in members.into_iter().cycle().take(100 * lengths.len()) {
+        let json = format!("{{{member}}}");
+        assert_eq!(text(&Document::parse(&json, None).unwrap()), json);
+    }
+}

@@ -40,13 +40,10 @@ pub(super) fn layout(size: usize) -> Layout {
     Layout::from_size_align(size, ALIGN).expect("the lengths are limited")
 }
 
+/// Allocates an entry, and checks that its address leaves the tag bits free.
 pub(super) fn allocate(size: usize) -> NonNull<u8> {
     // SAFETY: 1. The size is not zero: it includes the header.
-    check_allocation(unsafe { alloc(layout(size)) }, size)
-}
-
-/// Checks that the allocation succeeded and that its address leaves the tag bits free.
-pub(super) fn check_allocation(base: *mut u8, size: usize) -> NonNull<u8> {
+    let base = unsafe { alloc(layout(size)) };
     let Some(base) = NonNull::new(base) else { handle_alloc_error(layout(size)) };
     assert!(base.addr().get() <= ADDRESS_MASK, "the allocator returned an address over 48 bits");
     base

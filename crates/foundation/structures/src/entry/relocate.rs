@@ -1,6 +1,6 @@
 //! Relocation of an entry and of the box that holds its value.
 
-use super::pointer::{allocate, layout};
+use super::pointer::{allocate, layout, slot_tag, tagged};
 use super::{BOXED, Entry};
 use crate::Mover;
 use std::alloc::dealloc;
@@ -24,14 +24,14 @@ impl<B> Entry<B> {
         // SAFETY: 1. Both allocations are `size` bytes long and distinct. 2. Ownership of a boxed value moves to the
         // copy: the old bytes are freed, not dropped.
         unsafe { ptr::copy_nonoverlapping(old, fresh.as_ptr(), size) };
-        self.set_base(fresh);
+        self.pointer = tagged(fresh, slot_tag(self.pointer.as_ptr()));
         moved(self);
         // SAFETY: 1. The old allocation has this layout (invariant 1), and nothing points to it any more.
         unsafe { dealloc(old, layout(size)) };
     }
 
     fn relocate_box(&mut self, mover: &mut Mover) {
-        let at = self.value_pointer().cast::<*mut B>();
+        let at = self.value_range().0.cast::<*mut B>();
         // SAFETY: 1. The value is a pointer from `Box::into_raw` owned only by this entry (invariant 3). 2. It is
         // overwritten with another such pointer, and the old one is forgotten.
         unsafe {

@@ -20,16 +20,26 @@ enum Step {
     Set(Value),
     Expire(Option<u64>),
     Rename(Vec<u8>),
-    Append(Vec<u8>),
-    Resize(usize),
     TakeBoxed,
     Marks(u32, u32, u8),
 }
 
+/// Short strings, and strings around the length `wide` from which an entry is wide.
+fn bytes(wide: usize) -> impl Strategy<Value = Vec<u8>> {
+    let len = prop_oneof![3 => 0_usize..60, 1 => wide - 2..wide + 2];
+    (len, any::<u8>())
+        .prop_map(|(len, first)| (first..=255).chain(0..=255).cycle().take(len).collect())
+}
+
+fn expiry() -> impl Strategy<Value = Option<u64>> {
+    let limit = 1_u64 << 48;
+    prop::option::of(prop_oneof![3 => 0..limit, 1 => limit - 2..limit + 2, 1 => any::<u64>()])
+}
+
 fn value() -> impl Strategy<Value = Value> {
     prop_oneof![
-        any::<i64>().prop_map(Value::Int),
-        prop::collection::vec(any::<u8>(), 0..200).prop_map(Value::Bytes),
+        (any::<i64>(), 0..64_u32).prop_map(|(number, shift)| Value::Int(number >> shift)),
+        bytes(512).prop_map(Value::Bytes),
         Just(Value::Boxed),
     ]
 }
@@ -37,10 +47,8 @@ fn value() -> impl Strategy<Value = Value> {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         value().prop_map(Step::Set),
-        any::<Option<u64>>().prop_map(Step::Expire),
-        prop::collection::vec(any::<u8>(), 0..60).prop_map(Step::Rename),
-        prop::collection::vec(any::<u8>(), 0..60).prop_map(Step::Append),
-        (0_usize..300).prop_map(Step::Resize),
+        expiry().prop_map(Step::Expire),
+        bytes(128).prop_map(Step::Rename),
         Just(Step::TakeBoxed),
         (any::<u32>(), 0_u32..1 << 24, 0_u8..16).prop_map(|(e, a, t)| Step::Marks(e, a, t)),
     ]
@@ -98,18 +106,6 @@ fn run(entry: Entry<Shared>, model: &mut Model, step: Step, shared: &Shared) -> 
             entry = entry.renamed(&key);
             model.key = key;
         }
-        Step::Append(tail) => {
-            if let Value::Bytes(bytes) = &mut model.value {
-                entry.append_bytes(&tail);
-                bytes.extend(tail);
-            }
-        }
-        Step::Resize(length) => {
-            if let Value::Bytes(bytes) = &mut model.value {
-                entry.resize_bytes(length);
-                bytes.resize(length, 0);
-            }
-        }
         Step::TakeBoxed => {
             if entry.take_boxed().is_some() {
                 model.value = Value::Int(0);
@@ -130,9 +126,9 @@ proptest! {
 
     #[test]
     fn behaves_as_a_plain_struct(
-        key in prop::collection::vec(any::<u8>(), 0..60),
+        key in bytes(128),
         first in value(),
-        expire_at in any::<Option<u64>>(),
+        expire_at in expiry(),
         steps in prop::collection::vec(step(), 0..40),
     ) {
         let shared = Rc::new(());
@@ -152,18 +148,22 @@ proptest! {
 fn pointers_are_thin() {
     assert_eq!(size_of::<Entry<Shared>>(), 8);
     assert_eq!(size_of::<Option<Entry<Shared>>>(), 8);
-    assert_eq!(super::HEADER_BYTES, 16);
 }
 
 #[test]
 fn sizes_are_classes() {
-    let rows: [(usize, usize, bool, usize); 6] = [
-        (16, 64, false, 96),
-        (16, 64, true, 112),
+    // A narrow entry has 10 bytes in addition to its key and value, and 6 more with an expiry. A wide one has 16 and 8.
+    let rows = [
+        (16, 70, false, 96),
+        (16, 71, false, 112),
+        (16, 64, true, 96),
+        (16, 65, true, 112),
         (0, 0, false, 16),
-        (16, 65, false, 112),
-        (8, 8, true, 48),
-        (20, 1000, false, 1280),
+        (127, 503, false, 640),
+        (112, 512, false, 640),
+        (113, 512, false, 768),
+        (128, 8, true, 160),
+        (128, 9, true, 192),
     ];
     for (key_len, value_len, expires, expected) in rows {
         let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
@@ -175,7 +175,7 @@ fn sizes_are_classes() {
 
 #[test]
 fn a_value_of_the_same_class_is_written_in_place() {
-    let mut entry = Entry::<u8>::new(b"0123456789abcdef", NewValue::Bytes(&[1; 50]), None);
+    let mut entry = Entry::<u8>::new(b"0123456789abcdef", NewValue::Bytes(&[1; 55]), None);
     let before = entry.key().as_ptr();
     entry.set_value(NewValue::Bytes(&[2; 64]));
     assert_eq!(entry.key().as_ptr(), before);
@@ -192,9 +192,18 @@ fn the_access_clock_keeps_24_bits_and_leaves_the_tag() {
 }
 
 #[test]
-#[should_panic(expected = "only bytes have a length")]
-fn appending_to_an_integer_panics() {
-    Entry::<u8>::new(b"k", NewValue::Int(7), None).append_bytes(b"x");
+fn an_integer_takes_only_the_bytes_that_it_needs() {
+    let size =
+        |number| Entry::<u8>::new(&[b'k'; 20], NewValue::Int(number), None).allocated_bytes();
+    assert_eq!([-32_768, 32_767, 32_768].map(size), [32, 32, 48]);
+}
+
+#[test]
+fn a_member_has_no_access_clock() {
+    let member = Entry::<()>::new(&[b'm'; 19], NewValue::Int(1 << 46), None);
+    member.set_access(u32::MAX);
+    assert_eq!((member.allocated_bytes(), member.access()), (32, 0));
+    assert_eq!((member.key(), member.value()), (&[b'm'; 19][..], ValueRef::Int(1 << 46)));
 }
 
 #[test]
@@ -202,11 +211,4 @@ fn entries_are_send_and_sync() {
     fn is_send_and_sync<T: Send + Sync>() {}
     is_send_and_sync::<Entry<Vec<u8>>>();
     is_send_and_sync::<crate::Table<Vec<u8>>>();
-}
-
-#[test]
-fn lengths_are_limited_by_their_32_bits_only() {
-    for limit in [super::KEY_BYTES_MAX, super::VALUE_BYTES_MAX] {
-        assert_eq!(super::checked_len(limit, limit), u32::MAX);
-    }
 }

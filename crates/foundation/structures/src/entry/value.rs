@@ -1,19 +1,17 @@
 //! The types for storing and borrowing the value of an entry, and the bits that identify its encoding.
 
-/// The stored length of an integer or a pointer.
-pub(super) const WORD_BYTES: usize = 8;
+use crate::integer;
 
-pub(super) const ENCODING_SHIFT: u32 = 28;
-pub(super) const ENCODING_MASK: u32 = 0b11 << ENCODING_SHIFT;
+pub(super) const ENCODING_MASK: u8 = 0b11 << 4;
 
-pub(super) const INT: u32 = 0;
-pub(super) const BYTES: u32 = 1 << ENCODING_SHIFT;
-pub(super) const BOXED: u32 = 2 << ENCODING_SHIFT;
+pub(super) const INT: u8 = 0;
+pub(super) const BYTES: u8 = 1 << 4;
+pub(super) const BOXED: u8 = 2 << 4;
 
 /// A value to be stored.
 #[derive(Debug)]
 pub enum NewValue<'a, B> {
-    /// A number, stored in eight bytes.
+    /// A number, stored in as few bytes as it needs.
     Int(i64),
     /// Bytes, copied after the key; at most [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX).
     Bytes(&'a [u8]),
@@ -47,11 +45,12 @@ impl<B> NewValue<'_, B> {
     pub(super) fn stored_len(&self) -> usize {
         match self {
             NewValue::Bytes(bytes) => bytes.len(),
-            NewValue::Int(_) | NewValue::Boxed(_) => WORD_BYTES,
+            NewValue::Int(number) => integer::width(*number),
+            NewValue::Boxed(_) => size_of::<Box<B>>(),
         }
     }
 
-    pub(super) fn encoding(&self) -> u32 {
+    pub(super) fn encoding(&self) -> u8 {
         match self {
             NewValue::Int(_) => INT,
             NewValue::Bytes(_) => BYTES,

@@ -1,5 +1,7 @@
 //! Encoding and decoding of a listpack element: its header, body and backlen.
 
+use crate::Item;
+
 /// The maximum header length: that of a 64-bit integer, which has no body.
 const HEAD_LEN_MAX: usize = 9;
 
@@ -15,136 +17,34 @@ const INT_24: u8 = 0xf2;
 const INT_32: u8 = 0xf3;
 const INT_64: u8 = 0xf4;
 
-/// An element.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Item<'a> {
-    /// An integer, which represents its decimal form.
-    Int(i64),
-    /// Any other string.
-    Bytes(&'a [u8]),
-}
-
-impl<'a> Item<'a> {
-    /// Returns `bytes` as a listpack stores them: as an integer if they are the canonical form of one.
-    pub fn of(bytes: &'a [u8]) -> Item<'a> {
-        integer(bytes).map_or(Item::Bytes(bytes), Item::Int)
-    }
-
-    /// Appends the string to `out`.
-    pub fn write(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.bytes(&mut itoa::Buffer::new()));
-    }
-
-    /// Returns the string, formatting an integer into `buffer`.
-    pub fn bytes<'b>(self, buffer: &'b mut itoa::Buffer) -> &'b [u8]
-    where
-        'a: 'b,
-    {
-        match self {
-            Item::Int(value) => buffer.format(value).as_bytes(),
-            Item::Bytes(bytes) => bytes,
-        }
-    }
-
-    /// Returns an owned copy of the string.
-    pub fn to_vec(self) -> Vec<u8> {
-        self.bytes(&mut itoa::Buffer::new()).to_vec()
-    }
-
-    /// Returns whether the string equals `bytes`.
-    pub fn is(self, bytes: &[u8]) -> bool {
-        match self {
-            Item::Int(value) => integer(bytes) == Some(value),
-            Item::Bytes(own) => own == bytes,
-        }
-    }
-
-    /// Returns the length of the string.
-    pub fn len(self) -> usize {
-        self.bytes(&mut itoa::Buffer::new()).len()
-    }
-
-    /// Returns whether the string is empty.
-    pub fn is_empty(self) -> bool {
-        matches!(self, Item::Bytes([]))
-    }
-
-    /// Returns the integer of which the string is the canonical form, regardless of its encoding.
-    pub fn as_int(self) -> Option<i64> {
-        match self {
-            Item::Int(value) => Some(value),
-            Item::Bytes(bytes) => integer(bytes),
-        }
-    }
-}
-
-/// Parses an integer in canonical form: no plus sign and no leading zeros.
-pub fn integer(bytes: &[u8]) -> Option<i64> {
-    let (negative, digits) = match bytes {
-        [b'-', digits @ ..] => (true, digits),
-        digits => (false, digits),
+/// Returns the size of `item` in a listpack.
+#[inline]
+pub(crate) fn element_len(item: Item<'_>) -> usize {
+    let len = match item {
+        Item::Int(value) => return int_head_len(value) + 1,
+        Item::Bytes(bytes) if bytes.len() < SHORT_LEN_MIN => return bytes.len() + 2,
+        Item::Bytes(bytes) => string_head(bytes.len()).1 + bytes.len(),
     };
-    match digits {
-        [b'0'] => return (!negative).then_some(0),
-        [b'1'..=b'9', ..] if digits.len() <= 19 => {}
-        _ => return None,
-    }
-    // Nineteen digits fit u64.
-    let mut value = 0_u64;
-    for &byte in digits {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
+    len + back_len(len)
+}
+
+/// Appends `item` to the elements in `pack`.
+#[inline]
+pub(super) fn append(pack: &mut Vec<u8>, item: Item<'_>) {
+    let ((head, head_len), body) = match item {
+        // Nearly all elements have a 1-byte header and a 1-byte backlen.
+        Item::Int(value @ 0..=127) => return pack.extend([value.to_le_bytes()[0], 1]),
+        Item::Bytes(bytes) if bytes.len() < SHORT_LEN_MIN => {
+            pack.push(0x80 | low_byte(bytes.len()));
+            pack.extend_from_slice(bytes);
+            return pack.push(low_byte(1 + bytes.len()));
         }
-        value = value * 10 + u64::from(digit);
-    }
-    if negative { 0_i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
-}
-
-/// An element about to be written.
-pub(super) struct EncodedElement<'a> {
-    head: [u8; HEAD_LEN_MAX],
-    head_len: usize,
-    body: &'a [u8],
-    back: Backlen,
-}
-
-impl<'a> EncodedElement<'a> {
-    pub(super) fn of(item: Item<'a>) -> EncodedElement<'a> {
-        let (head, head_len, body) = match item {
-            Item::Int(value) => {
-                let (head, len) = int_head(value);
-                (head, len, &[][..])
-            }
-            Item::Bytes(bytes) => {
-                let (head, len) = string_head(bytes.len());
-                (head, len, bytes)
-            }
-        };
-        EncodedElement { head, head_len, body, back: Backlen::of(head_len + body.len()) }
-    }
-
-    /// Returns the encoded length in bytes.
-    pub(super) fn len(&self) -> usize {
-        self.head_len + self.body.len() + self.back.as_slice().len()
-    }
-
-    /// Appends the element to `pack`.
-    #[inline]
-    pub(super) fn append(&self, pack: &mut Vec<u8>) {
-        pack.extend_from_slice(&self.head[..self.head_len]);
-        pack.extend_from_slice(self.body);
-        pack.extend_from_slice(self.back.as_slice());
-    }
-
-    /// Writes the element to `target`, which must be [`EncodedElement::len`] bytes long.
-    pub(super) fn fill(&self, target: &mut [u8]) {
-        let (head, rest) = target.split_at_mut(self.head_len);
-        let (body, back) = rest.split_at_mut(self.body.len());
-        head.copy_from_slice(&self.head[..self.head_len]);
-        body.copy_from_slice(self.body);
-        back.copy_from_slice(self.back.as_slice());
-    }
+        Item::Int(value) => (int_head(value), &[][..]),
+        Item::Bytes(bytes) => (string_head(bytes.len()), bytes),
+    };
+    pack.extend_from_slice(&head[..head_len]);
+    pack.extend_from_slice(body);
+    pack.extend_from_slice(Backlen::of(head_len + body.len()).as_slice());
 }
 
 /// The backlen: the length that is stored after an element for reverse traversal.
@@ -174,6 +74,7 @@ impl Backlen {
 
 /// Returns the size of the backlen for a header and body of `len` bytes. As in Redis, multi-byte sizes exclude the
 /// largest length that they could represent.
+#[inline]
 pub(super) fn back_len(len: usize) -> usize {
     match len {
         0..=127 => 1,
@@ -184,41 +85,18 @@ pub(super) fn back_len(len: usize) -> usize {
     }
 }
 
-/// Decodes the backlen that ends at `at`.
-pub(super) fn read_back(bytes: &[u8], at: usize) -> usize {
-    let (mut len, mut shift) = (0, 0);
-    for &byte in bytes[..at].iter().rev().take(5) {
-        len |= usize::from(byte & 0x7f) << shift;
-        shift += 7;
-        if byte & 0x80 == 0 {
-            break;
-        }
-    }
-    len
-}
-
-/// Returns the element at `at` and the length of its header and body.
-pub(super) fn decode(pack: &[u8], at: usize) -> (Item<'_>, usize) {
+/// Returns the first of the valid `elements`, if there is one, and the length of its header and body.
+#[inline]
+pub(super) fn decode(elements: &[u8]) -> Option<(Item<'_>, usize)> {
     // Nearly all headers are 1 byte long. The other cases are handled out of line.
-    let head = pack[at];
-    if head < 0x80 {
-        (Item::Int(i64::from(head)), 1)
-    } else if head < 0xc0 {
-        let len = usize::from(head & 0x3f);
-        (Item::Bytes(&pack[at + 1..at + 1 + len]), 1 + len)
-    } else {
-        decode_checked(&pack[at..]).expect("the listpack was built locally or validated")
-    }
-}
-
-/// Returns the length of the header and body of the element at `at`.
-pub(super) fn len_at(pack: &[u8], at: usize) -> usize {
-    match pack[at] {
-        0..0x80 => 1,
-        head @ 0x80..0xc0 => 1 + usize::from(head & 0x3f),
-        0xc0..0xe0 => 2,
-        _ => decode(pack, at).1,
-    }
+    Some(match *elements.first()? {
+        head @ ..0x80 => (Item::Int(i64::from(head)), 1),
+        head @ 0x80..0xc0 => {
+            let len = 1 + usize::from(head & 0x3f);
+            (Item::Bytes(&elements[1..len]), len)
+        }
+        0xc0.. => decode_checked(elements).expect("the listpack was built locally or validated"),
+    })
 }
 
 /// Returns the length of an element's header and body if `head` is a complete 1-byte header.
@@ -260,36 +138,32 @@ pub(super) fn decode_checked(bytes: &[u8]) -> Option<(Item<'_>, usize)> {
     })
 }
 
+/// Returns the length of the header that holds `value`.
+#[inline]
+fn int_head_len(value: i64) -> usize {
+    match value {
+        0..=127 => 1,
+        -4096..4096 => 2,
+        -0x8000..0x8000 => 3,
+        -0x80_0000..0x80_0000 => 4,
+        -0x8000_0000..0x8000_0000 => 5,
+        _ => HEAD_LEN_MAX,
+    }
+}
+
 fn int_head(value: i64) -> ([u8; HEAD_LEN_MAX], usize) {
-    let [a, b, c, d, ..] = value.to_le_bytes();
+    let bytes @ [low, high, ..] = value.to_le_bytes();
+    let len = int_head_len(value);
     let mut head = [0; HEAD_LEN_MAX];
-    let len = match value {
-        0..=127 => {
-            head[0] = a;
-            1
-        }
-        -4096..4096 => {
-            head[..2].copy_from_slice(&[0xc0 | b & 0x1f, a]);
-            2
-        }
-        -0x8000..0x8000 => {
-            head[..3].copy_from_slice(&[INT_16, a, b]);
-            3
-        }
-        -0x80_0000..0x80_0000 => {
-            head[..4].copy_from_slice(&[INT_24, a, b, c]);
-            4
-        }
-        -0x8000_0000..0x8000_0000 => {
-            head[..5].copy_from_slice(&[INT_32, a, b, c, d]);
-            5
-        }
-        _ => {
-            head[0] = INT_64;
-            head[1..].copy_from_slice(&value.to_le_bytes());
-            9
-        }
-    };
+    head[1..].copy_from_slice(&bytes);
+    match len {
+        1 => head[0] = low,
+        2 => head[0] = 0xc0 | high & 0x1f,
+        3 => head[0] = INT_16,
+        4 => head[0] = INT_24,
+        5 => head[0] = INT_32,
+        _ => head[0] = INT_64,
+    }
     (head, len)
 }
 
@@ -311,6 +185,7 @@ fn string_head(len: usize) -> ([u8; HEAD_LEN_MAX], usize) {
     (head, head_len)
 }
 
+#[inline]
 fn low_byte(value: usize) -> u8 {
     u8::try_from(value & 0xff).unwrap_or(0)
 }

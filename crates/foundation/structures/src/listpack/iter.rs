@@ -1,41 +1,20 @@
-//! A double-ended iterator over the elements of a listpack.
+//! An iterator over the elements of a listpack.
 
-use super::element::{Item, back_len, decode, read_back};
+use super::element::{back_len, decode};
+use crate::Item;
 
-/// The iterator returned by [`super::Listpack::iter`].
+/// The iterator returned by [`super::Listpack::iter`]. It holds the bytes of the remaining elements.
 #[derive(Clone, Debug)]
-pub struct Iter<'a> {
-    bytes: &'a [u8],
-    /// The offset of the next element from the front. `back` is the end offset of the next element from the back.
-    front: usize,
-    back: usize,
-}
-
-impl<'a> Iter<'a> {
-    pub(super) fn new(bytes: &'a [u8], front: usize, back: usize) -> Iter<'a> {
-        Iter { bytes, front, back }
-    }
-}
+pub struct Iter<'a>(pub(super) &'a [u8]);
 
 impl<'a> Iterator for Iter<'a> {
     type Item = Item<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
-        (self.front < self.back).then(|| {
-            let (item, len) = decode(self.bytes, self.front);
-            self.front += len + back_len(len);
-            item
-        })
-    }
-}
-
-impl<'a> DoubleEndedIterator for Iter<'a> {
-    fn next_back(&mut self) -> Option<Item<'a>> {
-        (self.front < self.back).then(|| {
-            let len = read_back(self.bytes, self.back);
-            self.back -= len + back_len(len);
-            decode(self.bytes, self.back).0
-        })
+        let (item, len) = decode(self.0)?;
+        self.0 = &self.0[len + back_len(len)..];
+        Some(item)
     }
 }
 

@@ -3,16 +3,17 @@
 //! The table is filled first. The tree is then built from its leaves up after a single sort, which is linear if the
 //! members arrived in ascending or descending order.
 
-use super::tree::{Item, Member, Tree};
-use super::{MemberHash, SortedIndex, score_of};
-use crate::{Entry, NewValue, Table};
+use super::leaf::{Item, Member};
+use super::tree::Tree;
+use super::{MemberHash, SortedIndex, score_of, set_score, value_of};
+use crate::{Entry, Table};
 
 /// The members of a sorted set under construction.
 pub struct SortedBuilder {
-    /// The result, whose tree is still empty.
+    /// The result, whose tree is still empty and whose totals are still zero.
     sorted: SortedIndex,
-    /// One pointer to each entry of the table. Entries neither move nor leave the table.
-    members: Vec<Member>,
+    /// One pointer to each entry of the table, in the order of their arrival, until a new score moves an entry.
+    arrivals: Option<Vec<Member>>,
 }
 
 impl SortedBuilder {
@@ -20,31 +21,38 @@ impl SortedBuilder {
     pub fn new(hash: MemberHash, capacity: usize) -> SortedBuilder {
         let sorted =
             SortedIndex { table: Table::with_capacity(capacity), ..SortedIndex::new(hash) };
-        SortedBuilder { sorted, members: Vec::with_capacity(capacity) }
+        SortedBuilder { sorted, arrivals: Some(Vec::with_capacity(capacity)) }
     }
 
     /// Adds `member`. If it is present, `merge` computes its score from the previous score and `score`. O(1).
     #[inline]
     pub fn add(&mut self, member: &[u8], score: f64, merge: impl FnOnce(f64, f64) -> f64) {
-        let SortedIndex { hash: hasher, table, totals, .. } = &mut self.sorted;
-        let value = |score: f64| NewValue::Int(score.to_bits().cast_signed());
+        let SortedIndex { hash: hasher, table, .. } = &mut self.sorted;
         let hash = hasher(member);
         if let Some(entry) = table.find_mut(hash, member) {
-            entry.set_value(value(merge(score_of(entry), score)));
+            let address = entry.word();
+            set_score(entry, merge(score_of(entry), score));
+            if entry.word() != address {
+                self.arrivals = None;
+            }
         } else {
-            let entry = Entry::new(member, value(score), None);
-            let pointer = Member::of(&entry);
-            totals.add(&entry);
+            let entry = Entry::new(member, value_of(score, &mut [0; 8]), None);
+            if let Some(arrivals) = &mut self.arrivals {
+                // SAFETY: 1. No entry leaves the table, and the pointers are discarded as soon as one moves.
+                arrivals.push(unsafe { Member::of(&entry) });
+            }
             table.insert_unique(hash, entry, hasher);
-            self.members.push(pointer);
         }
     }
 
     /// Orders the members. O(n log n).
     pub fn finish(self) -> SortedIndex {
-        let SortedBuilder { mut sorted, members } = self;
-        let item = |member: Member| Item { score: score_of(member.entry(&sorted)), member };
-        sorted.tree = Tree::of(members.into_iter().map(item).collect());
+        let SortedBuilder { mut sorted, arrivals } = self;
+        // SAFETY: 1. The pointers enter the tree, for which invariants 2 and 3 of `sorted` hold.
+        let of_table = || sorted.table.iter().map(|entry| unsafe { Member::of(entry) }).collect();
+        let members: Vec<Member> = arrivals.unwrap_or_else(of_table);
+        let counted = members.into_iter().inspect(|member| sorted.totals.add(member.entry()));
+        sorted.tree = Tree::of(counted.map(Item::of).collect());
         sorted
     }
 }
@@ -61,6 +69,7 @@ mod tests {
             let mut random = Random::from_seed(len);
             let (mut builder, mut model) = (SortedBuilder::new(hash, 150), SortedIndex::new(hash));
             for (_, score) in (0..len).zip([2.5, -0.0, 0.0, -1.0].into_iter().cycle()) {
+                // With 8 bytes of member, only a score of 1 byte fits the smallest size class.
                 let member = random.below(len).to_le_bytes();
                 builder.add(&member, score, |one, other| one + other);
                 model.insert(&member, model.score(&member).map_or(score, |old| old + score));

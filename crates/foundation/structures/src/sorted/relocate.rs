@@ -1,7 +1,7 @@
 //! Incremental relocation of the allocations of a sorted set: first the table, then the tree.
 
-use super::tree::{Item, Member};
-use super::{SortedIndex, score_of};
+use super::SortedIndex;
+use super::leaf::{Item, Member};
 use crate::Mover;
 
 impl SortedIndex {
@@ -13,7 +13,8 @@ impl SortedIndex {
         let next = table.relocate_some(cursor, mover, |entry, mover| {
             members += 1;
             entry.relocate(mover, |moved| {
-                tree.repoint(Item { score: score_of(moved), member: Member::of(moved) });
+                // SAFETY: 1. The entry stays at its new address while the tree has its item (invariant 2 of `sorted`).
+                tree.repoint(Item::of(unsafe { Member::of(moved) }));
             });
         });
         (members, next)

@@ -3,88 +3,14 @@
 //! Invariants: only the root can be empty; all leaves have the same depth; a child's `count` is the number of items in
 //! its subtree, and its `first` is the first of them.
 
-use super::SortedIndex;
-use crate::entry::untagged;
-use crate::prefetch::prefetch;
-use crate::{Entry, Mover};
+use super::leaf::{Item, Leaf, Member};
+use crate::Mover;
 use std::cmp::Ordering;
-use std::mem::ManuallyDrop;
-use std::ptr::NonNull;
-use std::slice;
 
 /// The maximum number of items in a leaf and of children in an inner node.
 const WIDTH: usize = 64;
 /// The width of the nodes that are filled in order, which leaves space for a few insertions.
 const DENSE_WIDTH: usize = WIDTH - 4;
-
-/// Points to an entry of the table, whose key is the member.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Member(NonNull<u8>);
-
-// SAFETY: 1. A member is a shared view of an entry that the same `SortedIndex` owns, and is sent with it. 2. An entry
-// contains no thread-bound state.
-unsafe impl Send for Member {}
-// SAFETY: 1. A member exposes only immutable bytes.
-unsafe impl Sync for Member {}
-
-impl Member {
-    pub(super) fn of(entry: &Entry<()>) -> Member {
-        Member(entry.word())
-    }
-
-    /// Returns the member's bytes, which are valid until the sorted set is modified.
-    #[inline]
-    pub(super) fn bytes(self, _owner: &SortedIndex) -> &[u8] {
-        // SAFETY: 1. The item is in the tree of `_owner`, so its entry is in the table (invariants 1 and 3 of
-        // `sorted`). 2. `&SortedIndex` keeps it there for the returned lifetime.
-        unsafe { self.raw() }
-    }
-
-    /// Prefetches the member's entry.
-    #[inline]
-    pub(super) fn prefetch(self) {
-        prefetch(untagged(self.0.as_ptr()).cast_const());
-    }
-
-    /// Returns the entry that holds the member. In `cargo bench -p structures --bench sorted`, this takes 30 ns per
-    /// member in order (29 to 31 over 3 runs), compared with 276 ns (255 to 293) for a table lookup.
-    #[inline]
-    pub(super) fn entry<'a>(&'a self, _owner: &'a SortedIndex) -> &'a Entry<()> {
-        // SAFETY: 1. An `Entry` has the layout of its word, which points to a live entry (as in `bytes`). 2. The
-        // reference is shared, so the entry is not dropped and only its atomics can change.
-        unsafe { &*std::ptr::from_ref(&self.0).cast::<Entry<()>>() }
-    }
-
-    /// # Safety
-    /// The entry must stay in the table for `'a`.
-    #[inline]
-    unsafe fn raw<'a>(self) -> &'a [u8] {
-        // SAFETY: 1. The caller guarantees that the word points to a live entry. 2. The copy is never dropped, so the
-        // table remains the owner. 3. The key does not move or change (invariant 2 of `sorted`).
-        unsafe {
-            let entry = ManuallyDrop::new(Entry::<()>::from_word(self.0.as_ptr()));
-            let key = entry.key();
-            slice::from_raw_parts(key.as_ptr(), key.len())
-        }
-    }
-}
-
-/// A member and its score.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Item {
-    pub(super) score: f64,
-    pub(super) member: Member,
-}
-
-impl Item {
-    /// Compares the item with (score, member). Must be called only on items in the tree.
-    fn compare(&self, score: f64, member: &[u8]) -> Ordering {
-        let scores = self.score.partial_cmp(&score).unwrap_or(Ordering::Equal);
-        // SAFETY: 1. The entries of tree items are in the table (invariants 1 and 3 of `sorted`), and the borrow ends
-        // immediately.
-        scores.then_with(|| unsafe { self.member.raw() }.cmp(member))
-    }
-}
 
 #[derive(Debug)]
 struct Child {
@@ -102,28 +28,34 @@ impl Child {
 
 #[derive(Debug)]
 enum Node {
-    Leaf(Vec<Item>),
+    Leaf(Leaf),
     Inner(Vec<Child>),
+}
+
+impl Default for Node {
+    fn default() -> Node {
+        Node::Leaf(Leaf::default())
+    }
 }
 
 impl Node {
     fn count(&self) -> usize {
         match self {
-            Node::Leaf(items) => items.len(),
+            Node::Leaf(leaf) => leaf.members().len(),
             Node::Inner(children) => children.iter().map(|child| child.count).sum(),
         }
     }
 
     fn first(&self) -> Option<Item> {
         match self {
-            Node::Leaf(items) => items.first().copied(),
+            Node::Leaf(leaf) => leaf.members().first().copied().map(Item::of),
             Node::Inner(children) => children.first().map(|child| child.first),
         }
     }
 
     fn width(&self) -> usize {
         match self {
-            Node::Leaf(items) => items.len(),
+            Node::Leaf(leaf) => leaf.members().len(),
             Node::Inner(children) => children.len(),
         }
     }
@@ -131,22 +63,34 @@ impl Node {
     /// Inserts an item. Returns the new right sibling if the node was split.
     fn insert(&mut self, item: Item, member: &[u8]) -> Option<Node> {
         match self {
-            Node::Leaf(items) => {
-                let at = items.partition_point(|one| one.compare(item.score, member).is_lt());
+            Node::Leaf(leaf) => {
+                let at = leaf.search(item.score, |other| other < member);
+                if leaf.members().len() < WIDTH {
+                    leaf.insert(at, item);
+                    return None;
+                }
+                let mut items = Vec::with_capacity(WIDTH + 1);
+                items.extend(leaf.items());
                 items.insert(at, item);
-                let cut = if at + 1 == items.len() { DENSE_WIDTH } else { WIDTH / 2 };
-                (items.len() > WIDTH).then(|| Node::Leaf(items.split_off(cut)))
+                let (left, right) = items.split_at(split_point(at));
+                *leaf = Leaf::of(left);
+                Some(Node::Leaf(Leaf::of(right)))
             }
             Node::Inner(children) => {
                 let at = place(children, item.score, member);
                 let child = &mut children[at];
-                let split = child.node.insert(item, member);
-                child.count = child.node.count();
-                child.first = child.node.first().unwrap_or(item);
-                let fresh = split.and_then(Child::of)?;
+                if !child.first.precedes(item.score, |other| other < member) {
+                    child.first = item;
+                }
+                child.count += 1;
+                let fresh = child.node.insert(item, member).and_then(Child::of)?;
+                child.count -= fresh.count;
                 children.insert(at + 1, fresh);
-                let cut = if at + 2 == children.len() { DENSE_WIDTH } else { WIDTH / 2 };
-                (children.len() > WIDTH).then(|| Node::Inner(children.split_off(cut)))
+                (children.len() > WIDTH).then(|| {
+                    let right = children.split_off(split_point(at + 1));
+                    children.shrink_to_fit();
+                    Node::Inner(right)
+                })
             }
         }
     }
@@ -154,11 +98,8 @@ impl Node {
     /// Replaces the pointer of an item without changing its position.
     fn repoint(&mut self, item: Item, member: &[u8]) {
         match self {
-            Node::Leaf(items) => {
-                let found = items.binary_search_by(|one| one.compare(item.score, member));
-                if let Some(place) = found.ok().and_then(|at| items.get_mut(at)) {
-                    *place = item;
-                }
+            Node::Leaf(leaf) => {
+                leaf.repoint(leaf.search(item.score, |other| other < member), item.member);
             }
             Node::Inner(children) => {
                 let at = place(children, item.score, member);
@@ -173,9 +114,9 @@ impl Node {
     /// subtree. Returns the first rank after that leaf.
     fn relocate(&mut self, rank: usize, first: usize, mover: &mut Mover) -> usize {
         match self {
-            Node::Leaf(items) => {
-                mover.vec(items);
-                first + items.len()
+            Node::Leaf(leaf) => {
+                leaf.relocate(mover);
+                first + leaf.members().len()
             }
             Node::Inner(children) => {
                 if rank == first {
@@ -196,32 +137,42 @@ impl Node {
         }
     }
 
-    /// Removes an item and returns whether it was present.
-    fn remove(&mut self, score: f64, member: &[u8]) -> bool {
+    /// Removes an item, which must be present. Returns whether it was the first one.
+    fn remove(&mut self, item: Item, member: &[u8]) -> bool {
         match self {
-            Node::Leaf(items) => {
-                let found = items.binary_search_by(|one| one.compare(score, member));
-                found.map(|at| items.remove(at)).is_ok()
+            Node::Leaf(leaf) => {
+                let at = leaf.position(item).expect("the tree has an item for each entry");
+                leaf.remove(at);
+                at == 0
             }
             Node::Inner(children) => {
-                let at = place(children, score, member);
+                let at = place(children, item.score, member);
                 let child = &mut children[at];
-                let removed = child.node.remove(score, member);
-                child.count -= usize::from(removed);
-                match child.node.first() {
-                    Some(first) => child.first = first,
-                    None => drop(children.remove(at)),
+                let was_first = child.node.remove(item, member);
+                child.count -= 1;
+                if was_first {
+                    match child.node.first() {
+                        Some(first) => child.first = first,
+                        None => drop(children.remove(at)),
+                    }
                 }
                 join(children, at);
-                removed
+                was_first && at == 0
             }
         }
     }
 }
 
+/// Returns the index at which a full node is split after an insertion at the index `at`. Insertions at the end usually
+/// continue there, so the left node then stays nearly full.
+fn split_point(at: usize) -> usize {
+    if at == WIDTH { DENSE_WIDTH } else { WIDTH / 2 }
+}
+
 /// Returns the index of the child that contains, or would contain, (score, member).
 fn place(children: &[Child], score: f64, member: &[u8]) -> usize {
-    children.partition_point(|child| child.first.compare(score, member).is_le()).saturating_sub(1)
+    let starts_before = |child: &Child| child.first.precedes(score, |other| other <= member);
+    children.partition_point(starts_before).saturating_sub(1)
 }
 
 /// Merges child `at` with its next or previous sibling if their combined size is small.
@@ -235,39 +186,30 @@ fn join(children: &mut Vec<Child>, at: usize) {
     let target = &mut children[left];
     target.count += right.count;
     match (&mut *target.node, *right.node) {
-        (Node::Leaf(items), Node::Leaf(more)) => items.extend(more),
+        (Node::Leaf(leaf), Node::Leaf(more)) => {
+            *leaf = Leaf::of(&leaf.items().chain(more.items()).collect::<Vec<_>>());
+        }
         (Node::Inner(children), Node::Inner(more)) => children.extend(more),
         _ => unreachable!("all leaves have the same depth"),
     }
 }
 
 /// The tree.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Tree {
     root: Node,
 }
 
-impl Default for Tree {
-    fn default() -> Tree {
-        Tree { root: Node::Leaf(Vec::new()) }
-    }
-}
-
 impl Tree {
-    /// Creates a tree of distinct items in any order, whose entries are in the table.
+    /// Creates a tree of distinct items in any order.
     pub(super) fn of(mut items: Vec<Item>) -> Tree {
         // The stable sort merges runs, such as the inputs of a union.
-        items.sort_by(|one, other| match one.score.partial_cmp(&other.score) {
-            Some(order) if order.is_ne() => order,
-            // SAFETY: 1. The caller has inserted the entry into the table, and the borrow ends immediately.
-            _ => one.compare(other.score, unsafe { other.member.raw() }),
+        items.sort_by(|one, other| {
+            let scores = one.score.partial_cmp(&other.score).unwrap_or(Ordering::Equal);
+            scores.then_with(|| one.member.entry().key().cmp(other.member.entry().key()))
         });
-        let leaf = |items: &[Item]| {
-            let mut leaf = Vec::with_capacity(items.len().next_power_of_two());
-            leaf.extend_from_slice(items);
-            Node::Leaf(leaf)
-        };
-        let mut level: Vec<Node> = items.chunks(DENSE_WIDTH).map(leaf).collect();
+        let leaves = items.chunks(DENSE_WIDTH).map(Leaf::of);
+        let mut level: Vec<Node> = leaves.map(Node::Leaf).collect();
         while level.len() > 1 {
             let parents = 0..level.len().div_ceil(DENSE_WIDTH);
             let mut children = level.into_iter().filter_map(Child::of);
@@ -279,10 +221,8 @@ impl Tree {
     }
 
     pub(super) fn insert(&mut self, item: Item) {
-        // SAFETY: 1. The caller has inserted the entry into the table, and the borrow ends with this call.
-        let member = unsafe { item.member.raw() };
-        if let Some(right) = self.root.insert(item, member) {
-            let left = std::mem::replace(&mut self.root, Node::Leaf(Vec::new()));
+        if let Some(right) = self.root.insert(item, item.member.entry().key()) {
+            let left = std::mem::take(&mut self.root);
             let children = [left, right].into_iter().filter_map(Child::of).collect();
             self.root = Node::Inner(children);
         }
@@ -291,9 +231,7 @@ impl Tree {
     /// Updates the item with this score and member to point to `item.member`, the new address of the same entry. The
     /// old address must still be readable.
     pub(super) fn repoint(&mut self, item: Item) {
-        // SAFETY: 1. The caller holds the entry, and the borrow ends with this call.
-        let member = unsafe { item.member.raw() };
-        self.root.repoint(item, member);
+        self.root.repoint(item, item.member.entry().key());
     }
 
     /// Relocates the nodes that start on the path to `rank`. Returns the first rank after that leaf, or `None` after
@@ -304,23 +242,26 @@ impl Tree {
         (rank < behind && behind < count).then_some(behind)
     }
 
-    pub(super) fn remove(&mut self, score: f64, member: &[u8]) {
-        self.root.remove(score, member);
+    /// Removes an item, which must be present.
+    pub(super) fn remove(&mut self, item: Item) {
+        self.root.remove(item, item.member.entry().key());
         while let Node::Inner(children) = &mut self.root {
             match (children.len(), children.pop()) {
                 (1, Some(only)) => self.root = *only.node,
                 (_, Some(last)) => return children.push(last),
-                (_, None) => self.root = Node::Leaf(Vec::new()),
+                (_, None) => self.root = Node::default(),
             }
         }
     }
 
     /// Returns the leaf that contains `rank`, and the index of the item in it.
-    pub(super) fn leaf(&self, mut rank: usize) -> Option<(&[Item], usize)> {
+    pub(super) fn leaf(&self, mut rank: usize) -> Option<(&[Member], usize)> {
         let mut node = &self.root;
         loop {
             match node {
-                Node::Leaf(items) => return (rank < items.len()).then_some((&items[..], rank)),
+                Node::Leaf(leaf) => {
+                    return (rank < leaf.members().len()).then_some((leaf.members(), rank));
+                }
                 Node::Inner(children) => {
                     let mut found = None;
                     for child in children {
@@ -336,12 +277,17 @@ impl Tree {
         }
     }
 
-    /// Returns the length of the prefix of items that satisfy `is_before`.
-    pub(super) fn partition(&self, is_before: &mut impl FnMut(&Item) -> bool) -> usize {
-        let (mut node, mut rank) = (&self.root, 0);
+    /// Returns the length of the prefix of items that satisfy `is_before`. `search` returns that length for a leaf.
+    pub(super) fn partition(
+        &self,
+        is_before: impl Fn(&Item) -> bool,
+        search: impl FnOnce(&Leaf) -> usize,
+    ) -> usize {
+        let mut node = &self.root;
+        let mut rank = 0;
         loop {
             match node {
-                Node::Leaf(items) => return rank + items.partition_point(is_before),
+                Node::Leaf(leaf) => return rank + search(leaf),
                 Node::Inner(children) => {
                     let at = children.partition_point(|child| is_before(&child.first));
                     let Some(at) = at.checked_sub(1) else { return rank };

@@ -17,7 +17,7 @@ use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::{ColdValue, Entry, Slot};
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::cmp::Ordering;
-use structures::listpack::Item;
+use structures::Item;
 use values::list::End;
 use values::parts::Parts;
 use values::string::parse_double;

@@ -12,7 +12,7 @@ pub(super) fn each_in(
     mut visit: impl FnMut(&[u8], f64) -> bool,
 ) {
     let (start, end) = (scores.start as f64, scores.end as f64);
-    let first = set.partition(|_, score| score < start);
+    let first = set.count_below(start, false);
     let mut digits = itoa::Buffer::new();
     for (member, score) in set.iter(first..set.len()) {
         if score >= end || !visit(member.bytes(&mut digits), score) {

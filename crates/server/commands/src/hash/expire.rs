@@ -128,7 +128,21 @@ pub(super) fn instant(cx: &Context<'_>, number: i64, form: Form) -> Result<i64, 
 
 fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
     let key = args.key()?;
-    cx.keys.peek_at::<Hash>(key)?;
+    let (instant, condition, fields) = parse(cx, args, form).or_else(|error| {
+        // As in Redis, a key of the wrong type is reported before an invalid argument.
+        cx.keys.peek_at::<Hash>(key).and(Err(error))
+    })?;
+    let codes = expire_fields(cx, key, &fields, condition, instant)?;
+    write_reply(cx, &codes);
+    Ok(())
+}
+
+/// Parses the arguments after the key into the absolute time, the condition and the fields.
+fn parse<'a>(
+    cx: &Context<'_>,
+    args: &mut Args<'a>,
+    form: Form,
+) -> Result<(i64, Condition, Vec<&'a [u8]>), CommandError> {
     let instant = instant(cx, args.integer()?, form)?;
     let mut condition = Condition::default();
     let incomplete = "ERR FIELDS requires at least numfields and one field argument";
@@ -138,9 +152,7 @@ fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResul
     if condition.is_several() {
         return Err(CommandError::text("ERR Multiple condition flags specified"));
     }
-    let codes = expire_fields(cx, key, &fields, condition, instant)?;
-    write_reply(cx, &codes);
-    Ok(())
+    Ok((instant, condition, fields))
 }
 
 fn write_reply(cx: &mut Context<'_>, codes: &[i64]) {
@@ -173,7 +185,6 @@ pub(super) fn expire_fields(
     condition: Condition,
     instant: i64,
 ) -> Result<Vec<i64>, CommandError> {
-    remove_expired(cx, key, fields.iter().copied())?;
     let (now, at) = (cx.keys.fields_now(), millis(instant));
     let passed = cx.keys.is_due(at);
     let code = |hash: HashRef<'_>, field: &[u8]| match hash.expire_at(field, now) {
@@ -185,7 +196,11 @@ pub(super) fn expire_fields(
     let Some(hash) = cx.keys.peek_at::<Hash>(key)? else {
         return Ok(vec![NO_FIELD; fields.len()]);
     };
-    let codes: Vec<i64> = fields.iter().map(|field| code(hash, field)).collect();
+    // An expired field counts as missing, so its removal changes no code.
+    let mut codes: Vec<i64> = fields.iter().map(|field| code(hash, field)).collect();
+    if codes.contains(&NO_FIELD) {
+        remove_expired(cx, key, fields.iter().copied())?;
+    }
     if !codes.iter().any(|&code| code >= DONE) {
         return Ok(codes);
     }
@@ -193,32 +208,34 @@ pub(super) fn expire_fields(
         fields.iter().map(|field| Change::Update(Element::Member(Kind::Hash, field)))
     });
     let edited = cx.keys.edit::<Hash, _>(key, |hash| {
-        let one = |field: &&[u8]| {
-            let code = code(hash.as_ref(), field);
-            match code {
+        for (index, (field, result)) in fields.iter().zip(&mut codes).enumerate() {
+            // A field that is named again may have another result after its first change.
+            if index > 0 {
+                *result = code(hash.as_ref(), field);
+            }
+            match *result {
                 REMOVED => hash.remove(field),
                 DONE => hash.set_expire_at(field, Some(at)),
                 _ => false,
             };
-            code
-        };
-        Ok(fields.iter().map(one).collect::<Vec<i64>>())
+        }
+        Ok(())
     })?;
     let Some(edited) = edited else { return Ok(codes) };
     if passed {
-        let removed = of_code(fields, &edited.value, REMOVED);
+        let removed = of_code(fields, &codes, REMOVED);
         cx.changed(key, Event::HashDelete, removed.len(), edited.removed);
         cx.effects.name_fields(cx.node, removed.iter().copied());
         cx.node.telemetry().stats().expired_subkeys.add(removed.len() as u64);
         log_removal(cx, key, &removed);
     } else {
-        let done = of_code(fields, &edited.value, DONE);
+        let done = of_code(fields, &codes, DONE);
         cx.changed(key, Event::HashExpire, done.len(), false);
         cx.effects.name_fields(cx.node, done.iter().copied());
         let mut digits = itoa::Buffer::new();
         log_fields(cx, key, (b"HPEXPIREAT", &[digits.format(at.0).as_bytes()]), &done);
     }
-    Ok(edited.value)
+    Ok(codes)
 }
 
 /// Returns the fields whose result code is `expected`.

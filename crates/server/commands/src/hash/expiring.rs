@@ -174,7 +174,7 @@ fn values(
     let (mut reply_bytes, mut values) = (0, Vec::with_capacity(fields.len()));
     for field in fields {
         let value = hash.and_then(|hash| hash.get(field, now));
-        let value = value.map(structures::listpack::Item::to_vec);
+        let value = value.map(structures::Item::to_vec);
         reply_bytes += value.as_ref().map_or(0, Vec::len);
         cx.budget.check_reply(reply_bytes)?;
         values.push(value);

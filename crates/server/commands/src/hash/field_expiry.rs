@@ -122,10 +122,7 @@ pub(super) fn log_fields(
 ) {
     let mut digits = itoa::Buffer::new();
     let count = digits.format(fields.len()).as_bytes();
-    let mut words: Vec<&[u8]> = vec![verb, key];
-    words.extend(middle);
-    words.extend([&b"FIELDS"[..], count]);
-    words.extend(fields);
+    let words = [&[verb, key], middle, &[b"FIELDS", count], fields].concat();
     cx.effects.log_instead(cx.keys.db, &words);
 }
 

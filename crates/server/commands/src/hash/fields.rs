@@ -409,7 +409,7 @@ fn hlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn hstrlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, field, now) = (args.key()?, args.bytes()?, cx.keys.fields_now());
     let value = cx.keys.read::<Hash>(key)?.and_then(|hash| hash.get(field, now));
-    let len = value.map(structures::listpack::Item::len);
+    let len = value.map(structures::Item::len);
     if len.is_none() {
         remove_expired(cx, key, std::iter::once(field))?;
     }
@@ -454,16 +454,16 @@ fn hincrby(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (limits, now) = (limits(cx), cx.keys.fields_now());
     let (mut before, mut expiry) = (0, None);
     let hash = cx.keys.peek_at::<Hash>(key)?;
-    let may_have_expired = hash.is_some_and(|hash| hash.may_have_expired(now));
+    let soonest = hash.and_then(HashRef::soonest);
     if let Some(hash) = hash
         && let Some(value) = hash.get(field, now)
     {
         before = values::string::parse_i64(value.bytes(&mut itoa::Buffer::new()))
             .ok_or_else(|| CommandError::text("ERR hash value is not an integer"))?;
-        expiry = hash.expire_at(field, now).flatten();
+        expiry = soonest.and_then(|_| hash.expire_at(field, now).flatten());
     }
     let sum = before.checked_add(by).ok_or(CommandError::Overflow)?;
-    if may_have_expired {
+    if soonest.is_some_and(|at| at <= now) {
         remove_expired(cx, key, std::iter::once(field))?;
     }
     let mut digits = itoa::Buffer::new();

@@ -5,7 +5,7 @@ use base::Millis;
 use base::random::Random;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use structures::listpack::Item;
+use structures::Item;
 use values::{Hash, HashRef};
 
 /// The number of samples to try before falling back to the first unexpired field.

@@ -112,7 +112,7 @@ fn removals(
     backwards: bool,
 ) -> Vec<Change<'static>> {
     let (mut edits, mut visited, last) = (Vec::new(), 0, list.len().saturating_sub(1));
-    let visit = |item: structures::listpack::Item<'_>| {
+    let visit = |item: structures::Item<'_>| {
         if item.is(element) {
             let index = if backwards { last - visited } else { visited - edits.len() };
             edits.push(Change::List(ListEdit::Remove(index..index + 1)));

@@ -85,7 +85,9 @@ pub(super) fn try_move(
     let Some(list) = cx.keys.peek_at::<List>(source)? else { return Ok(false) };
     let index = if from == End::Left { 0 } else { list.len().saturating_sub(1) };
     let Some(element) = list.get(index) else { return Ok(false) };
-    cx.keys.peek_at::<List>(destination)?;
+    if source != destination {
+        cx.keys.peek_at::<List>(destination)?;
+    }
     let (limits, mut removed) = (limits(cx), false);
     cx.keys.declare(source, || [Change::List(ListEdit::Pop(from, 1))]);
     cx.keys.declare(destination, || [Change::List(ListEdit::Push(to, 1))]);

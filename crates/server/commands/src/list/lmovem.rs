@@ -120,7 +120,7 @@ impl<'a> Move<'a> {
             // The elements are copied into the destination and the reply.
             cx.budget.reserve_if_large(3 * list.bytes_at(self.from, self.count))?;
         }
-        let visit = |item: structures::listpack::Item<'_>| {
+        let visit = |item: structures::Item<'_>| {
             elements.push(item.to_vec());
             elements.len() < self.count
         };

@@ -108,7 +108,7 @@ fn find(list: ListRef<'_>, element: &[u8], options: &Options) -> Vec<usize> {
     };
     let Some(last) = list.len().checked_sub(1) else { return Vec::new() };
     let (mut indexes, mut compared, mut matches) = (Vec::new(), 0, 0);
-    let visit = |item: structures::listpack::Item<'_>| {
+    let visit = |item: structures::Item<'_>| {
         if item.is(element) {
             matches += 1;
             if matches >= options.rank {

@@ -114,7 +114,7 @@ fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, requested: us
         return;
     }
     let (mut digits, mut left) = (itoa::Buffer::new(), requested);
-    let visit = |item: structures::listpack::Item<'_>| {
+    let visit = |item: structures::Item<'_>| {
         reply.bulk(item.bytes(&mut digits));
         left -= 1;
         left > 0 && !reply.is_over_limit()

@@ -67,7 +67,7 @@ pub const RPUSHX: Command = Command {
 
 fn push(cx: &mut Context<'_>, args: &mut Args<'_>, end: End, creates: bool) -> CommandResult {
     let key = args.key()?;
-    if cx.keys.peek_at::<List>(key)?.is_none() && !creates {
+    if !creates && cx.keys.peek_at::<List>(key)?.is_none() {
         cx.reply.integer(0);
         return Ok(());
     }

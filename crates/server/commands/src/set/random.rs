@@ -7,7 +7,7 @@ use engine::changes::{Change, Element};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use structures::listpack::Item;
+use structures::Item;
 use values::journal::Journaled;
 use values::{Collection, Set, SetRef};
 use values::{Kind, Value};

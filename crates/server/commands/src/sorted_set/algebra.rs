@@ -10,7 +10,7 @@ use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Forwarding, Group, KeyFlag, KeySpec, ReplyShape};
 use std::cmp::Ordering;
-use structures::listpack::Item;
+use structures::Item;
 use structures::{KeyHash, SortedBuilder, SortedIndex};
 use values::string::{parse_double, parse_i64};
 use values::{Kind, Set, SortedSet};

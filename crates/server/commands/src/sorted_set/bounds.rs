@@ -88,22 +88,16 @@ impl<'a> MemberRange<'a> {
         let ranks = match self.0 {
             Bounds::Ranks(start, stop) => return resolve_ranks(start, stop, set.len(), reversed),
             Bounds::Scores(min, max) => {
-                let start = set.partition(|_, score| {
-                    if min.excluded { score <= min.score } else { score < min.score }
-                });
-                let end = set.partition(|_, score| {
-                    if max.excluded { score < max.score } else { score <= max.score }
-                });
-                start..end
+                set.count_below(min.score, min.excluded)..set.count_below(max.score, !max.excluded)
             }
             Bounds::Lex(min, max) => {
-                let start = set.partition(|member, _| match min {
+                let start = set.partition(|member| match min {
                     LexBound::Lowest => false,
                     LexBound::Highest => true,
                     LexBound::Included(bound) => member < bound,
                     LexBound::Excluded(bound) => member <= bound,
                 });
-                let end = set.partition(|member, _| match max {
+                let end = set.partition(|member| match max {
                     LexBound::Lowest => false,
                     LexBound::Highest => true,
                     LexBound::Included(bound) => member <= bound,

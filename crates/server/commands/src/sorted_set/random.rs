@@ -4,7 +4,7 @@ use crate::sampling::{Pool, SampleRequest};
 use base::random::Random;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use structures::listpack::Item;
+use structures::Item;
 use values::{SortedSet, SortedSetRef};
 
 /// ZRANDMEMBER.

@@ -20,6 +20,7 @@ use conf::Settings;
 use keyspace::{Change, Entry};
 use rdb::{DataTypes, LoadedValue, SavedValue, StringRef};
 use std::sync::Arc;
+use structures::pack::Pack;
 use structures::{NewValue, ValueRef};
 use values::digest::ValueDigest;
 use values::string::encoding_name;
@@ -153,11 +154,37 @@ pub fn boxed_bytes(entry: &Entry) -> usize {
     }
 }
 
-/// Returns the approximate memory that serializing the value of `entry` takes: the payload, its last reallocation, and a copy of
-/// the blocks of a stream or the cold nodes of a list.
+/// Returns the size that the inline value of `entry` would have as a listpack, or with its own copy of each name. A hash with
+/// field expiries counts as a table. O(bytes) at most.
+pub fn expanded_bytes(entry: &Entry, types: DataTypes) -> usize {
+    /// The size of a table without its fields.
+    const TABLE_BYTES: usize = 256;
+    let ValueRef::Bytes(bytes) = entry.value() else { return boxed_bytes(entry) };
+    match Kind::of_tag(entry.tag()) {
+        (Kind::List | Kind::Set | Kind::Hash, 0) => Pack::of(bytes).listpack_len(),
+        (Kind::Hash, _) => Pack::of(bytes).listpack_len() + TABLE_BYTES,
+        (Kind::SortedSet, _) => values::sorted_set::listpack_len_max(Pack::of(bytes)),
+        (Kind::Module, _) => types.inline_form().map_or(0, |form| (form.expanded_bytes)(bytes)),
+        _ => bytes.len(),
+    }
+}
+
+/// Returns the approximate memory that serializing the value of `entry` takes: the payload, its last reallocation, and the
+/// listpacks of the blocks of a stream or the nodes of a list.
 pub fn payload_memory_bytes(entry: &Entry) -> usize {
-    let is_copied = matches!(resident_kind(entry), Kind::Stream | Kind::List | Kind::Module);
-    boxed_bytes(entry) * if is_copied { 3 } else { 2 }
+    /// The typical number of elements of a stream's entry.
+    const ENTRY_ELEMENTS: u64 = 8;
+    // An element takes about 1 byte more in a listpack than in memory.
+    let elements = match resident_kind(entry) {
+        Kind::List => length(entry).unwrap_or(0),
+        Kind::Stream => {
+            let elements = view::<Stream>(entry).map_or(0, |stream| stream.len() * ENTRY_ELEMENTS);
+            usize::try_from(elements).unwrap_or(0)
+        }
+        Kind::Module => 0,
+        _ => return 2 * boxed_bytes(entry),
+    };
+    3 * (boxed_bytes(entry) + elements)
 }
 
 /// Returns the value of `entry` in the form to save.
@@ -298,20 +325,20 @@ pub fn entry(
             collection(key, set::build_expiring(members, limits.set), expire_at)
         }
         LoadedValue::SetPack(bytes) => {
-            collection(key, set::build_packed(bytes, limits.set), expire_at)
+            collection(key, set::build_packed(&bytes, limits.set), expire_at)
         }
         LoadedValue::Intset(bytes) => {
-            collection(key, set::build_intset(bytes, limits.set), expire_at)
+            collection(key, set::build_intset(&bytes, limits.set), expire_at)
         }
         LoadedValue::Hash(fields) => collection(key, hash::build(fields, limits.hash), expire_at),
         LoadedValue::HashPack(bytes) => {
-            collection(key, hash::build_packed(bytes, limits.hash), expire_at)
+            collection(key, hash::build_packed(&bytes, limits.hash), expire_at)
         }
         LoadedValue::SortedSet(members) => {
             collection(key, sorted_set::build(&members, limits.sorted_set), expire_at)
         }
         LoadedValue::SortedSetPack(bytes) => {
-            collection(key, sorted_set::build_packed(bytes, limits.sorted_set), expire_at)
+            collection(key, sorted_set::build_packed(&bytes, limits.sorted_set), expire_at)
         }
         LoadedValue::Stream(image) => {
             collection(key, stream::build(stream::Blocks::default(), *image), expire_at)

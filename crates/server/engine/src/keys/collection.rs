@@ -23,7 +23,8 @@ pub struct EditResult<T> {
 ///
 /// # Errors
 /// Returns `WrongType` if the entry holds another type.
-#[inline]
+#[allow(clippy::inline_always, reason = "a call would return the view through memory")]
+#[inline(always)]
 pub fn view<C: Boxed>(entry: &Entry) -> Result<C::Ref<'_>, CommandError> {
     let (kind, form) = Kind::of_tag(entry.tag());
     if kind != C::KIND {
@@ -145,10 +146,13 @@ impl Keys<'_> {
         let Some(entry) = shard.find(db, hash, key).and_then(StoredEntry::resident) else {
             return Ok(None);
         };
-        view::<C>(entry)?;
+        let (kind, form) = Kind::of_tag(entry.tag());
+        if kind != C::KIND {
+            return Err(CommandError::WrongType);
+        }
         entry.set_access(clock.touched(entry.access()));
         let (value, is_empty) = if let ValueRef::Bytes(bytes) = entry.value() {
-            let mut collection = C::unpack(Kind::of_tag(entry.tag()).1, bytes);
+            let mut collection = C::unpack(form, bytes);
             let value = edit(&mut collection)?;
             let is_empty = collection.is_empty();
             if let Some(change) = shard.change(db, hash, key).filter(|_| !is_empty) {

@@ -55,12 +55,12 @@ impl Local {
     }
 }
 
-/// Returns the total bytes allocated.
+/// Returns the total bytes allocated, including the table of shared names.
 pub fn used_memory() -> u64 {
     let _epoch = tikv_jemalloc_ctl::epoch::advance();
     let allocated = tikv_jemalloc_ctl::stats::allocated::read().unwrap_or(0);
     let cached: usize = CACHED.name().read().unwrap_or(0);
-    allocated.saturating_sub(cached) as u64
+    (allocated.saturating_sub(cached) + structures::names::memory_bytes()) as u64
 }
 
 /// Returns the resident memory of the process without the pages of files. Where the kernel does not report that, returns

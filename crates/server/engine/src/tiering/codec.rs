@@ -46,6 +46,8 @@ const MEMORY_DIVISOR: u64 = 2;
 const TEXT_MEMORY_DIVISOR: u64 = 8;
 /// The same for the capacity of the disk. A full cache leaves only that much free.
 const DISK_DIVISOR: u64 = 6;
+/// The memory below which offloading a packed value would free next to nothing, because its stub takes 16 bytes.
+const PACKED_BYTES_MIN: usize = 24;
 /// The default of `tier-max-size`, which does not apply to values that move in parts.
 const DEFAULT_BYTES_MAX: usize = 8 << 20;
 
@@ -164,8 +166,12 @@ impl Eligibility {
             ValueRef::Bytes(bytes) => bytes.len(),
             ValueRef::Boxed(object) => is_movable(object).then(|| object.heap_bytes())?,
         };
-        let is_eligible = (self.bytes_min..=self.bytes_max).contains(&bytes)
-            && entry.key().len() <= self.bytes_max;
+        // The minimum refers to what a client has stored. Packed, the same data can be several times smaller.
+        let is_large_enough = bytes >= self.bytes_min
+            || bytes >= PACKED_BYTES_MIN
+                && image::expanded_bytes(entry, self.types) >= self.bytes_min;
+        let is_eligible =
+            is_large_enough && bytes <= self.bytes_max && entry.key().len() <= self.bytes_max;
         is_eligible.then_some(bytes)
     }
 }
@@ -290,4 +296,33 @@ fn restore(node: &Node, key: &[u8], kind: Kind, bytes: &[u8]) -> Option<Entry> {
         }
     }
     Some(entry)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::new_entry;
+
+    #[test]
+    fn the_minimum_size_includes_shared_names() {
+        let hash_of = |fields: usize| {
+            let mut hash = Hash::default();
+            for number in 0..fields {
+                hash.set(
+                    format!("a-long-name-{number}").as_bytes(),
+                    b"value",
+                    None,
+                    HashLimits::default(),
+                );
+            }
+            new_entry(b"key", hash, None)
+        };
+        let is_eligible =
+            |entry: &Entry| stub_bytes(&Settings::new(), DataTypes::default(), entry).is_some();
+        // A listpack has 7 bytes, and 22 for each of these fields.
+        let hashes: Vec<_> = (0..100).map(|_| hash_of(6)).collect();
+        assert!(hashes[99].allocated_bytes() < 128);
+        assert!(hashes.iter().all(is_eligible));
+        assert!(!is_eligible(&hash_of(5)));
+    }
 }

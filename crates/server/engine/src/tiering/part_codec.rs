@@ -18,7 +18,7 @@ use crate::keys::new_entry;
 use base::Millis;
 use keyspace::{Entry, ReadError};
 use std::hash::{BuildHasher, RandomState};
-use structures::listpack::Item;
+use structures::Item;
 use structures::{KeyHash, NewValue, SortedBuilder};
 use values::fragment::{CollectionHeader, Fragment};
 use values::parts::Parts;

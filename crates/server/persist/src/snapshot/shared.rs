@@ -133,7 +133,7 @@ impl SharedRecord {
                 encoder.begin_list(&mut out, &self.key, parts.len(), &self.attributes);
                 for part in parts {
                     let node = match part {
-                        Part::Pack(bytes) => ListNode::Packed(bytes),
+                        Part::Listpack(bytes) => ListNode::Packed(bytes.into()),
                         Part::Long(bytes) => ListNode::Plain(bytes),
                     };
                     encoder.push_node(&mut out, &node);
@@ -143,7 +143,7 @@ impl SharedRecord {
             Value::Stream(blocks, rest) => {
                 encoder.begin_stream(&mut out, &self.key, blocks.len(), rest, &self.attributes);
                 for (id, block) in blocks {
-                    encoder.push_block(&mut out, (id.ms, id.seq), &block.read());
+                    encoder.push_block(&mut out, (id.ms, id.seq), &block.to_listpack());
                     flush_from(&mut out, PART_BYTES)?;
                 }
                 encoder.end_stream(&mut out, rest);

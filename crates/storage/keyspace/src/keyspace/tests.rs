@@ -470,17 +470,29 @@ fn watchers_are_notified_of_every_kind_of_change() {
 
 #[test]
 fn expired_fields_are_removed() {
-    use values::{Boxed, Hash, HashLimits};
+    let table = values::HashLimits { entries: 0, value: 0 };
+    check_expired_fields_are_removed(table, false);
+    check_expired_fields_are_removed(values::HashLimits::default(), false);
+    check_expired_fields_are_removed(values::HashLimits::default(), true);
+}
+
+fn check_expired_fields_are_removed(limits: values::HashLimits, is_inline: bool) {
+    use values::{Boxed, Collection, Hash, Kind};
     let keyspace = Keyspace::new(1);
     let mut shard = keyspace.lock(0);
     let mut put = |key: &[u8], ends: &[Option<u64>]| {
         let mut hash = Hash::default();
         for (number, at) in ends.iter().enumerate() {
             let field = number.to_string();
-            hash.set(field.as_bytes(), b"v", at.map(Millis), HashLimits::default());
+            hash.set(field.as_bytes(), b"v", at.map(Millis), limits);
         }
-        let value = NewValue::Boxed(hash.into_object());
-        shard.insert(DbId::ZERO, Keyspace::hash(key), Entry::new(key, value, None));
+        let (form, value) = match hash.packed().filter(|_| is_inline) {
+            Some((form, bytes)) => (form, NewValue::Bytes(bytes)),
+            None => (0, NewValue::Boxed(hash.clone().into_object())),
+        };
+        let mut entry = Entry::new(key, value, None);
+        entry.set_tag(Kind::Hash.tag(form));
+        shard.insert(DbId::ZERO, Keyspace::hash(key), entry);
     };
     put(b"some", &[Some(100), None, Some(300)]);
     put(b"all", &[Some(100), Some(50)]);

@@ -9,8 +9,9 @@
 use super::{LoadError, LoadedValue, Loader};
 use crate::format::value_type;
 use base::Millis;
+use structures::Item;
 use structures::intset::Intset;
-use structures::listpack::{Item, Listpack, ListpackBuf};
+use structures::listpack::{Listpack, ListpackBuf};
 
 /// The maximum number of members for which the loader converts a set to a listpack.
 const PACKED_ELEMENTS_MAX: u64 = 128;

@@ -15,7 +15,8 @@
 use super::{HashField, LoadError, LoadedValue, Loader, Section};
 use std::collections::HashMap;
 use std::sync::Arc;
-use structures::listpack::{Item, Listpack};
+use structures::Item;
+use structures::listpack::Listpack;
 
 /// The names of fields, in order.
 pub(super) type Names = Arc<[Vec<u8>]>;

@@ -9,7 +9,8 @@ use crate::stream::StreamImage;
 use base::Millis;
 use std::borrow::Cow;
 use std::fmt;
-use structures::listpack::{Item, ListpackBuf};
+use structures::Item;
+use structures::listpack::ListpackBuf;
 use values::{Array, ExtensionRef};
 
 /// An iterator over elements.
@@ -26,12 +27,12 @@ pub enum SavedValue<'a> {
     /// A set: the number of members, and the members.
     Set(usize, Elements<'a, Item<'a>>),
     /// A sorted set as a listpack of members and scores.
-    SortedSetPack(&'a [u8]),
+    SortedSetPack(Cow<'a, [u8]>),
     /// A sorted set: the number of members, and the members with their scores. Redis loads them fastest in descending
     /// order.
     SortedSet(usize, Elements<'a, (Item<'a>, f64)>),
     /// A hash as a listpack of fields and values.
-    HashPack(&'a [u8]),
+    HashPack(Cow<'a, [u8]>),
     /// A hash: the number of fields, and the fields with their values.
     Hash(usize, Elements<'a, (Item<'a>, Item<'a>)>),
     /// A hash with field expiry, saved as a listpack.
@@ -139,9 +140,10 @@ impl Encoder {
                     self.push_node(out, node);
                 }
             }
-            SavedValue::Intset(bytes)
-            | SavedValue::SortedSetPack(bytes)
-            | SavedValue::HashPack(bytes) => self.push_bytes(out, bytes),
+            SavedValue::Intset(bytes) => self.push_bytes(out, bytes),
+            SavedValue::SortedSetPack(bytes) | SavedValue::HashPack(bytes) => {
+                self.push_bytes(out, &bytes);
+            }
             SavedValue::Set(count, members) => {
                 push_count(out, count);
                 members.for_each(|member| self.push_item(out, member));

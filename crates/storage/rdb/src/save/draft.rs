@@ -207,7 +207,7 @@ mod tests {
     use super::*;
     use crate::save::SavedValue;
     use crate::{Attributes, Item, LoadedValue, Loader, Options, StringRef, Writer};
-    use structures::listpack::Item as Element;
+    use structures::Item as Element;
 
     fn written(draft: &Draft) -> Vec<u8> {
         let mut out = Vec::new();
@@ -228,7 +228,7 @@ mod tests {
             let value = match number % 4 {
                 0 => SavedValue::String(StringRef::Bytes(text)),
                 1 => SavedValue::String(StringRef::Int(7)),
-                2 => SavedValue::HashPack(text),
+                2 => SavedValue::HashPack(text.into()),
                 _ => {
                     let members = vec![Element::Bytes(b"short"), Element::Bytes(text)];
                     SavedValue::Set(2, Box::new(members.into_iter()))

@@ -117,7 +117,7 @@ impl Encoder {
 mod tests {
     use super::*;
     use crate::save::{SavedField, SavedValue};
-    use structures::listpack::Item;
+    use structures::Item;
 
     fn outline(kind: Kind, soonest: Option<u64>) -> CollectionHeader {
         CollectionHeader { kind, len: 2, soonest: soonest.map(Millis) }

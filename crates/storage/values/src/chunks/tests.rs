@@ -42,7 +42,8 @@ fn cold_stream(store: &Store) -> Stream {
 #[test]
 fn a_cold_stream_needs_little_memory() {
     let stream = cold_stream(&store());
-    assert!(Chunked::cold_bytes(&stream) > 4_900_000 && stream.heap_bytes() < 100_000);
+    // Each of the 1,250 or more blocks has about 90 bytes of a node of the B-tree.
+    assert!(Chunked::cold_bytes(&stream) > 4_900_000 && stream.heap_bytes() < 150_000);
 }
 
 #[test]

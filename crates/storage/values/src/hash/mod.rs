@@ -1,19 +1,26 @@
 //! Hashes: fields with values and optional per-field expiries.
 //!
-//! A small hash is a listpack of alternating fields and values. A hash that exceeds the limits, or has a field with an
-//! expiry, is permanently converted to a table (as in Valkey 9).
+//! A small hash is [packed](packed), with or without expiries. A hash that exceeds the limits is permanently converted to a
+//! table.
 
+mod packed;
+
+pub use packed::{PackedFields, PackedHashRef};
+
+use crate::collection::has_capacity;
 use crate::fields::{Field, Fields, has_expired, value_of};
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
-use structures::Mover;
-use structures::listpack::{self, Item, Listpack, ListpackBuf};
+use packed::PackedHash;
+use structures::listpack::Listpack;
+use structures::pack::{self, Element, PackBuf};
+use structures::{Item, Mover};
 
-/// The size, in bytes, at which a listpack accepts no more elements.
-const LISTPACK_BYTES_MAX: usize = 1 << 30;
+/// The number of the packed encoding that has expiries; see [`Collection::packed`].
+pub(crate) const EXPIRING_FORM: u8 = 1;
 
 /// The size limits of a packed hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,47 +44,39 @@ pub struct Hash(Form);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Form {
-    Packed(ListpackBuf),
+    Packed(PackedHash),
     Large(Box<Fields>),
 }
 
 /// A view of a hash. Methods that take `now` ignore fields that have expired by then; pass zero to include all fields.
 #[derive(Clone, Copy, Debug)]
 pub enum HashRef<'a> {
-    /// A listpack of field-value pairs.
-    Packed(Listpack<'a>),
+    /// A pack of fields.
+    Packed(PackedHashRef<'a>),
     /// A table of fields.
     Large(&'a Fields),
 }
 
 impl Default for Hash {
     fn default() -> Hash {
-        Hash(Form::Packed(ListpackBuf::new()))
-    }
-}
-
-impl From<ListpackBuf> for Hash {
-    /// Wraps a listpack of field-value pairs with distinct fields.
-    fn from(pack: ListpackBuf) -> Hash {
-        Hash(Form::Packed(pack))
+        Hash(Form::Packed(PackedHash::default()))
     }
 }
 
 impl Hash {
-    /// Creates a hash from a validated listpack of pairs from an external source. O(n log n).
-    ///
-    /// # Errors
-    /// Returns the listpack if it cannot be stored unchanged.
-    pub fn of_pack(bytes: Vec<u8>, limits: HashLimits) -> Result<Hash, Vec<u8>> {
-        let pack = Listpack::of(&bytes);
-        let is_reusable = bytes.len() < LISTPACK_BYTES_MAX
-            && pack.len() / 2 <= limits.entries
-            && import::is_reusable(pack, 2, limits.value, limits.value);
-        if is_reusable {
-            Ok(Hash(Form::Packed(ListpackBuf::from_trusted(bytes))))
-        } else {
-            Err(bytes)
+    /// Creates a packed hash from a listpack of pairs from an external source. Returns `None` if it exceeds the limits or
+    /// may have duplicates. O(n log n).
+    pub fn of_listpack(listpack: Listpack<'_>, limits: HashLimits) -> Option<Hash> {
+        if listpack.len() / 2 > limits.entries
+            || !import::is_packable(listpack, 2, limits.value, limits.value)
+        {
+            return None;
         }
+        let elements = listpack.iter().map(Item::canonical).enumerate().map(|(index, item)| {
+            if index.is_multiple_of(2) { Element::name(item) } else { item.into() }
+        });
+        let pack = PackBuf::collect(listpack.as_bytes().len(), elements);
+        Some(Hash(Form::Packed(PackedHash { pack, has_expiries: false })))
     }
 
     /// Sets the value and expiry of a field. Returns whether the field is new.
@@ -88,20 +87,15 @@ impl Hash {
         expire_at: Option<Millis>,
         limits: HashLimits,
     ) -> bool {
-        if let Form::Packed(pack) = &mut self.0 {
-            let short = field.len() <= limits.value && value.len() <= limits.value;
-            if short && expire_at.is_none() && pack.as_bytes().len() < LISTPACK_BYTES_MAX {
-                if let Some(at) = value_at(pack.view(), field) {
-                    pack.replace(at, value);
-                    return false;
-                }
-                pack.push_back(field);
-                pack.push_back(value);
-                if pack.len() / 2 > limits.entries {
-                    self.enlarge();
-                }
-                return true;
+        if let Form::Packed(packed) = &mut self.0
+            && field.len().max(value.len()) <= limits.value
+            && has_capacity(packed.pack.view(), field.len() + value.len())
+        {
+            let is_new = packed.set(field, value, expire_at);
+            if is_new && packed.view().len() > limits.entries {
+                self.enlarge();
             }
+            return is_new;
         }
         self.enlarge().insert(field, value, expire_at)
     }
@@ -109,10 +103,7 @@ impl Hash {
     /// Removes a field and returns whether it was present.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {
-            Form::Packed(pack) => match pack.view().find(None, field, 1) {
-                Some(at) => pack.remove(at, 2) == 2,
-                None => false,
-            },
+            Form::Packed(packed) => packed.remove(field),
             Form::Large(fields) => fields.remove(field),
         }
     }
@@ -120,18 +111,18 @@ impl Hash {
     /// Sets or removes the expiry of a field. Returns false if the field does not exist.
     pub fn set_expire_at(&mut self, field: &[u8], at: Option<Millis>) -> bool {
         match &mut self.0 {
-            Form::Packed(pack) if at.is_none() => pack.view().find(None, field, 1).is_some(),
-            _ => self.enlarge().set_expire_at(field, at),
+            Form::Packed(packed) => packed.set_expire_at(field, at),
+            Form::Large(fields) => fields.set_expire_at(field, at),
         }
     }
 
     fn enlarge(&mut self) -> &mut Fields {
-        if let Form::Packed(pack) = &self.0 {
+        if let Form::Packed(_) = self.0 {
             let mut fields = Box::<Fields>::default();
             let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
-            for (field, value) in HashRef::Packed(pack.view()).iter(Millis(0)) {
-                fields.insert(field.bytes(&mut name), value.bytes(&mut text), None);
-            }
+            self.as_ref().each(|field, value, expire_at| {
+                fields.insert(field.bytes(&mut name), value.bytes(&mut text), expire_at);
+            });
             self.0 = Form::Large(fields);
         }
         match &mut self.0 {
@@ -141,17 +132,12 @@ impl Hash {
     }
 }
 
-/// Returns the offset of the value of `field`.
-fn value_at(pack: Listpack<'_>, field: &[u8]) -> Option<usize> {
-    pack.find(None, field, 1).and_then(|at| pack.next(at))
-}
-
 impl<'a> HashRef<'a> {
     /// Returns the number of fields, including expired fields that have not been removed yet.
     #[inline]
     pub fn len(self) -> usize {
         match self {
-            HashRef::Packed(pack) => pack.len() / 2,
+            HashRef::Packed(packed) => packed.len(),
             HashRef::Large(fields) => fields.len(),
         }
     }
@@ -161,23 +147,25 @@ impl<'a> HashRef<'a> {
         self.len() == 0
     }
 
-    /// Returns the name that OBJECT ENCODING reports.
-    pub const fn encoding(self) -> &'static str {
+    /// Returns the name that OBJECT ENCODING reports. As in Valkey 9, a hash that has had a field expiry is a `hashtable`.
+    pub fn encoding(self) -> &'static str {
         match self {
-            HashRef::Packed(_) => "listpack",
-            HashRef::Large(_) => "hashtable",
+            HashRef::Packed(packed) if packed.pairs().is_some() => "listpack",
+            HashRef::Packed(_) | HashRef::Large(_) => "hashtable",
         }
     }
 
     /// Returns a lower bound on the next expiry, or `None` if no field expires.
+    #[inline]
     pub fn soonest(self) -> Option<Millis> {
         match self {
-            HashRef::Packed(_) => None,
+            HashRef::Packed(packed) => packed.soonest(),
             HashRef::Large(fields) => fields.soonest(),
         }
     }
 
     /// Returns whether any field may have expired by `now`.
+    #[inline]
     pub fn may_have_expired(self, now: Millis) -> bool {
         self.soonest().is_some_and(|at| at <= now)
     }
@@ -186,7 +174,14 @@ impl<'a> HashRef<'a> {
     #[inline]
     pub fn get(self, field: &[u8], now: Millis) -> Option<Item<'a>> {
         match self {
-            HashRef::Packed(pack) => value_at(pack, field).map(|at| pack.get(at)),
+            HashRef::Packed(packed) => {
+                let at = packed.find(field)?;
+                if packed.expire_at(at).is_some_and(|at| at <= now) {
+                    None
+                } else {
+                    packed.value(at)
+                }
+            }
             HashRef::Large(fields) => {
                 let found = fields.get(field).filter(|found| !has_expired(found, now));
                 found.map(|found| Item::Bytes(value_of(found)))
@@ -198,7 +193,10 @@ impl<'a> HashRef<'a> {
     #[allow(clippy::option_option, reason = "distinguishes no field from no expiry")]
     pub fn expire_at(self, field: &[u8], now: Millis) -> Option<Option<Millis>> {
         match self {
-            HashRef::Packed(pack) => pack.find(None, field, 1).map(|_| None),
+            HashRef::Packed(packed) => {
+                let expire_at = packed.expire_at(packed.find(field)?);
+                expire_at.is_none_or(|at| at > now).then_some(expire_at)
+            }
             HashRef::Large(fields) => {
                 let found = fields.get(field).filter(|found| !has_expired(found, now));
                 found.map(Field::expire_at)
@@ -207,9 +205,16 @@ impl<'a> HashRef<'a> {
     }
 
     /// Returns whether a field has expired by `now` but has not been removed yet.
+    #[inline]
     pub fn has_expired(self, field: &[u8], now: Millis) -> bool {
         match self {
-            HashRef::Packed(_) => false,
+            HashRef::Packed(packed) => {
+                packed.pairs().is_none()
+                    && packed
+                        .find(field)
+                        .and_then(|at| packed.expire_at(at))
+                        .is_some_and(|at| at <= now)
+            }
             HashRef::Large(fields) => {
                 self.may_have_expired(now)
                     && fields.get(field).is_some_and(|found| has_expired(found, now))
@@ -220,7 +225,10 @@ impl<'a> HashRef<'a> {
     /// Iterates over the fields and their values.
     pub fn iter(self, now: Millis) -> Pairs<'a> {
         match self {
-            HashRef::Packed(pack) => Pairs::Packed(pack.iter()),
+            HashRef::Packed(packed) => match packed.pairs() {
+                Some(pairs) => Pairs::Packed(pairs.iter()),
+                None => Pairs::Expiring(packed.fields_from(0), now),
+            },
             HashRef::Large(fields) => Pairs::Large(fields.iter(), now),
         }
     }
@@ -228,8 +236,10 @@ impl<'a> HashRef<'a> {
     /// Visits every field with its value and expiry, including expired fields. Used for snapshots and copies.
     pub fn each(self, mut visit: impl FnMut(Item<'a>, Item<'a>, Option<Millis>)) {
         match self {
-            HashRef::Packed(_) => {
-                self.iter(Millis(0)).for_each(|(field, value)| visit(field, value, None));
+            HashRef::Packed(packed) => {
+                packed
+                    .fields_from(0)
+                    .for_each(|field| visit(field.name, field.value, field.expire_at));
             }
             HashRef::Large(fields) => fields.iter().for_each(|field| {
                 let value = Item::Bytes(value_of(field));
@@ -256,10 +266,9 @@ impl<'a> HashRef<'a> {
     /// Returns a random field and its value. The field may have expired.
     pub fn random(self, random: &mut Random) -> Option<(Item<'a>, Item<'a>)> {
         match self {
-            HashRef::Packed(pack) => {
-                let len = u64::try_from(pack.len() / 2).unwrap_or(u64::MAX);
-                let at = pack.index(isize::try_from(random.below(len) * 2).unwrap_or(0))?;
-                Some((pack.get(at), pack.get(pack.next(at)?)))
+            HashRef::Packed(packed) => {
+                let index = usize::try_from(random.below(packed.len() as u64)).ok()?;
+                packed.fields_from(index).next().map(|field| (field.name, field.value))
             }
             HashRef::Large(fields) => fields
                 .random(random)
@@ -271,8 +280,10 @@ impl<'a> HashRef<'a> {
 /// An iterator over the fields and values of a hash, created by [`HashRef::iter`].
 #[allow(missing_debug_implementations, reason = "the table iterator does not implement Debug")]
 pub enum Pairs<'a> {
-    /// Iterates over a listpack.
-    Packed(listpack::Iter<'a>),
+    /// Iterates over a pack without expiries.
+    Packed(pack::Iter<'a>),
+    /// Iterates over a pack, skipping fields that have expired by the given time.
+    Expiring(PackedFields<'a>, Millis),
     /// Iterates over a table, skipping fields that have expired by the given time.
     Large(structures::Iter<'a, std::convert::Infallible>, Millis),
 }
@@ -280,9 +291,13 @@ pub enum Pairs<'a> {
 impl<'a> Iterator for Pairs<'a> {
     type Item = (Item<'a>, Item<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<(Item<'a>, Item<'a>)> {
         match self {
-            Pairs::Packed(iter) => Some((iter.next()?, iter.next()?)),
+            Pairs::Packed(elements) => Some((elements.next()?, elements.next()?)),
+            Pairs::Expiring(fields, now) => {
+                fields.find(|field| !field.has_expired(*now)).map(|field| (field.name, field.value))
+            }
             Pairs::Large(iter, now) => iter
                 .find(|field| !has_expired(field, *now))
                 .map(|field| (Item::Bytes(field.key()), Item::Bytes(value_of(field)))),
@@ -301,7 +316,7 @@ impl Value for Hash {
 
     fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Form::Packed(pack) => pack.as_bytes().len(),
+            Form::Packed(packed) => packed.pack.heap_bytes(),
             Form::Large(fields) => size_of::<Fields>() + fields.heap_bytes(),
         }
     }
@@ -336,15 +351,18 @@ impl Value for Hash {
 
     fn sweep(&mut self, now: Millis, buckets: usize, removed: &mut dyn FnMut(&[u8])) -> bool {
         match &mut self.0 {
-            Form::Packed(_) => true,
+            Form::Packed(packed) => {
+                packed.sweep(now, removed);
+                true
+            }
             Form::Large(fields) => fields.sweep(now, buckets, removed),
         }
     }
 
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         match &mut self.0 {
-            Form::Packed(pack) => {
-                pack.relocate(mover);
+            Form::Packed(packed) => {
+                packed.pack.relocate(mover);
                 0
             }
             Form::Large(fields) => {
@@ -363,24 +381,29 @@ impl Collection for Hash {
     const KIND: Kind = Kind::Hash;
     type Ref<'a> = HashRef<'a>;
 
-    fn view(_form: u8, bytes: &[u8]) -> HashRef<'_> {
-        HashRef::Packed(Listpack::of(bytes))
+    #[inline]
+    fn view(form: u8, bytes: &[u8]) -> HashRef<'_> {
+        HashRef::Packed(PackedHashRef::of(bytes, form == EXPIRING_FORM))
     }
 
+    #[inline]
     fn as_ref(&self) -> HashRef<'_> {
         match &self.0 {
-            Form::Packed(pack) => HashRef::Packed(pack.view()),
+            Form::Packed(packed) => HashRef::Packed(packed.view()),
             Form::Large(fields) => HashRef::Large(fields),
         }
     }
 
-    fn unpack(_form: u8, bytes: &[u8]) -> Hash {
-        Hash(Form::Packed(ListpackBuf::from_trusted(bytes.to_vec())))
+    fn unpack(form: u8, bytes: &[u8]) -> Hash {
+        let pack = PackBuf::for_editing(bytes);
+        Hash(Form::Packed(PackedHash { pack, has_expiries: form == EXPIRING_FORM }))
     }
 
     fn packed(&self) -> Option<(u8, &[u8])> {
         match &self.0 {
-            Form::Packed(pack) => Some((0, pack.as_bytes())),
+            Form::Packed(PackedHash { pack, has_expiries }) => {
+                Some((if *has_expiries { EXPIRING_FORM } else { 0 }, pack.as_bytes()))
+            }
             Form::Large(_) => None,
         }
     }
@@ -415,21 +438,25 @@ mod tests {
         assert_eq!(held.len(), model.values().filter(|(_, at)| alive(*at)).count());
         if let Some((form, bytes)) = hash.packed() {
             assert_eq!(&Hash::unpack(form, bytes), hash);
+            assert_eq!(view.soonest(), model.values().filter_map(|(_, at)| *at).min());
         }
         assert_eq!(&hash.clone(), hash);
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 4 } else { 256 }))]
+
         #[test]
         fn a_hash_is_a_map(steps in prop::collection::vec(
-            (0..6u8, "[a-d0-9]{1,2}", "[0-9a]{0,7}", 1..100u64), 0..60)) {
+            (0..6u8, "[a-d0-2]{1,2}", "[0-9a]{0,6}", 1..100u64), 0..if cfg!(miri) { 20 } else { 60 }),
+            limits in prop_oneof![Just(SMALL), Just(HashLimits::default())]) {
             let (mut hash, mut model) = (Hash::default(), Model::new());
             for (step, field, value, at) in steps {
                 let (field, value) = (field.into_bytes(), value.into_bytes());
                 let at = (step % 3 == 0).then_some(Millis(at));
                 match step {
                     0..3 => {
-                        let fresh = hash.set(&field, &value, at, SMALL);
+                        let fresh = hash.set(&field, &value, at, limits);
                         prop_assert_eq!(fresh, model.insert(field, (value, at)).is_none());
                     }
                     3 | 4 => {
@@ -448,6 +475,25 @@ mod tests {
             compare(&hash, &model);
             prop_assert!(!hash.as_ref().may_have_expired(NOW));
         }
+    }
+
+    #[test]
+    fn a_hash_with_expiries_stays_packed_and_keeps_them_when_it_outgrows_that() {
+        let mut hash = Hash::default();
+        hash.set(b"a", b"1", None, SMALL);
+        hash.set(b"b", b"2", Some(Millis(90)), SMALL);
+        assert!(hash.packed().is_some());
+        assert_eq!(hash.as_ref().encoding(), "hashtable");
+        // The fields remain in the order of their insertion.
+        assert!(
+            hash.as_ref()
+                .iter(NOW)
+                .map(|(field, _)| field)
+                .eq([b"a", b"b"].map(|name| Item::Bytes(name)))
+        );
+        hash.set(b"c", b"too long", None, SMALL);
+        assert!(hash.packed().is_none());
+        assert_eq!(hash.as_ref().expire_at(b"b", NOW), Some(Some(Millis(90))));
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub(super) struct ListJournal {
     pub(super) len: usize,
     pub(super) compressed: usize,
     pub(super) changes: Vec<NodeChange>,
-    /// The limits of a conversion to a listpack, which is postponed until the commit.
+    /// The limits of a conversion to a pack, which is postponed until the commit.
     pub(super) shrinks: Option<ListLimits>,
 }
 

@@ -1,6 +1,6 @@
 //! Lists: elements in insertion order, accessible from both ends.
 //!
-//! A short list is a listpack in the format of Redis. A list that outgrows one node becomes a deque of nodes
+//! A short list is a [pack](structures::pack). A list that outgrows one node becomes a deque of nodes
 //! ([`Quicklist`]). It is converted back when a single node remains that is at most 50% full.
 
 mod journal;
@@ -14,11 +14,11 @@ pub use quicklist::{Quicklist, SharedNodes};
 
 use crate::chunks::Chunked;
 use crate::journal::Journaled;
-use crate::{Collection, Kind, Value, import};
-use std::borrow::Cow;
+use crate::{Collection, Kind, Value};
 use std::ops::Range;
-use structures::Mover;
-use structures::listpack::{Item, Listpack, ListpackBuf};
+use structures::listpack::Listpack;
+use structures::pack::{Pack, PackBuf};
+use structures::{Item, Mover};
 
 /// One end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,60 +35,57 @@ pub struct List(Form);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Form {
-    Packed(ListpackBuf),
+    Packed(PackBuf),
     Large(Box<Quicklist>),
 }
 
 /// A view of a list.
 #[derive(Clone, Copy, Debug)]
 pub enum ListRef<'a> {
-    /// A listpack.
-    Packed(Listpack<'a>),
+    /// A pack.
+    Packed(Pack<'a>),
     /// A quicklist.
     Large(&'a Quicklist),
 }
 
 impl Default for List {
     fn default() -> List {
-        List(Form::Packed(ListpackBuf::new()))
+        List(Form::Packed(PackBuf::default()))
     }
 }
 
 impl List {
-    /// Appends the elements of a validated listpack from an external source, reusing it as a node if possible.
-    /// O(bytes).
-    pub fn push_pack(&mut self, bytes: Vec<u8>, limits: ListLimits) {
-        let pack = Listpack::of(&bytes);
-        let len = pack.len();
-        let whole = !pack.is_empty()
-            && !limits.exceeds(bytes.len(), len)
-            && pack.iter().all(import::is_canonical);
-        if !whole {
+    /// Appends the elements of a listpack from an external source, as one node if possible. O(bytes).
+    pub fn push_listpack(&mut self, listpack: Listpack<'_>, limits: ListLimits) {
+        let bytes = listpack.as_bytes().len();
+        let len = listpack.len();
+        if listpack.is_empty() || limits.exceeds(bytes, len) {
             let mut digits = itoa::Buffer::new();
-            pack.iter().for_each(|item| self.push(End::Right, item.bytes(&mut digits), limits));
+            listpack.iter().for_each(|item| self.push(End::Right, item.bytes(&mut digits), limits));
             return;
         }
+        let pack = PackBuf::of_listpack(listpack);
         match &mut self.0 {
-            Form::Packed(own) if own.is_empty() => *own = ListpackBuf::from_trusted(bytes),
+            Form::Packed(own) if own.is_empty() => *own = pack,
             Form::Packed(own)
-                if !limits.exceeds(own.as_bytes().len() + bytes.len(), own.len() + len) =>
+                if !limits.exceeds(own.view().listpack_len() + bytes, own.len() + len) =>
             {
-                own.append(pack);
+                own.append(pack.view());
             }
             _ => {
-                self.grow(bytes.len(), len, limits);
+                self.grow(bytes, len, limits);
                 if let Form::Large(list) = &mut self.0 {
-                    list.push_pack(ListpackBuf::from_trusted(bytes), limits);
+                    list.push_pack(pack, limits);
                 }
             }
         }
     }
 
-    /// Prepares for `count` more elements with a total of `bytes` bytes. Converts a listpack that would become too
+    /// Prepares for `count` more elements with a total of `bytes` bytes. Converts a pack that would become too
     /// large to a quicklist.
     pub fn grow(&mut self, bytes: usize, count: usize, limits: ListLimits) {
         if let Form::Packed(pack) = &mut self.0
-            && limits.exceeds(pack.as_bytes().len().saturating_add(bytes), pack.len() + count)
+            && limits.exceeds(pack.view().listpack_len().saturating_add(bytes), pack.len() + count)
         {
             self.0 = Form::Large(Box::new(Quicklist::of_pack(std::mem::take(pack))));
         }
@@ -160,7 +157,7 @@ impl List {
         removed
     }
 
-    /// Converts a quicklist that has become small to a listpack.
+    /// Converts a quicklist that has become small to a pack.
     fn shrink(&mut self, limits: ListLimits) {
         if let Form::Large(list) = &mut self.0
             && let Some(pack) = list.take_small(limits)
@@ -169,7 +166,7 @@ impl List {
         }
     }
 
-    /// Returns copy-on-write references to the nodes, or `None` if the list is a listpack. O(nodes).
+    /// Returns copy-on-write references to the nodes, or `None` if the list is a pack. O(nodes).
     pub fn share(&mut self) -> Option<SharedNodes> {
         match &mut self.0 {
             Form::Packed(_) => None,
@@ -230,10 +227,10 @@ impl<'a> ListRef<'a> {
         found
     }
 
-    /// Returns the contents of each node, or the single listpack.
+    /// Returns the nodes as a snapshot has them. O(bytes).
     pub fn parts(self) -> Vec<Part<'a>> {
         match self {
-            ListRef::Packed(pack) => vec![Part::Pack(Cow::Borrowed(pack.as_bytes()))],
+            ListRef::Packed(pack) => vec![Part::Listpack(pack.to_listpack())],
             ListRef::Large(list) => list.parts().collect(),
         }
     }
@@ -250,7 +247,7 @@ impl Value for List {
 
     fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Form::Packed(pack) => pack.as_bytes().len(),
+            Form::Packed(pack) => pack.heap_bytes(),
             Form::Large(list) => size_of::<Quicklist>() + list.heap_bytes(),
         }
     }
@@ -315,10 +312,12 @@ impl Collection for List {
     const KIND: Kind = Kind::List;
     type Ref<'a> = ListRef<'a>;
 
+    #[inline]
     fn view(_form: u8, bytes: &[u8]) -> ListRef<'_> {
-        ListRef::Packed(Listpack::of(bytes))
+        ListRef::Packed(Pack::of(bytes))
     }
 
+    #[inline]
     fn as_ref(&self) -> ListRef<'_> {
         match &self.0 {
             Form::Packed(pack) => ListRef::Packed(pack.view()),
@@ -327,7 +326,7 @@ impl Collection for List {
     }
 
     fn unpack(_form: u8, bytes: &[u8]) -> List {
-        List(Form::Packed(ListpackBuf::from_trusted(bytes.to_vec())))
+        List(Form::Packed(PackBuf::for_editing(bytes)))
     }
 
     fn packed(&self) -> Option<(u8, &[u8])> {

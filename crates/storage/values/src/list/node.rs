@@ -1,4 +1,4 @@
-//! A quicklist node: a listpack or one long element, either of which may be compressed or on disk.
+//! A quicklist node: a pack or one long element, either of which may be compressed or on disk.
 //!
 //! A compressed or cold node is unpacked into a temporary buffer for reading, and in place for modification. The list
 //! decides which nodes to compress.
@@ -8,9 +8,9 @@ use crate::Shared;
 use crate::chunks::ColdChunk;
 use std::borrow::Cow;
 use std::cell::RefCell;
-use structures::Mover;
-use structures::listpack::{Item, Listpack, ListpackBuf};
 use structures::lzf::{self, Compressor};
+use structures::pack::{Element, Pack, PackBuf, Position};
+use structures::{Item, Mover};
 
 /// The minimum size, in bytes, at which compression is attempted.
 const COMPRESSED_BYTES_MIN: usize = 48;
@@ -25,7 +25,9 @@ thread_local! {
 /// A node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
-    count: usize,
+    count: u32,
+    /// The size of the contents as a listpack, or of the long element. The limits refer to this size.
+    len_bytes: usize,
     /// Whether an attempt to compress the current contents has failed.
     is_incompressible: bool,
     body: Shared<Body>,
@@ -34,7 +36,7 @@ pub(super) struct Node {
 /// The contents of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Body {
-    Pack(ListpackBuf),
+    Pack(PackBuf),
     Long(Vec<u8>),
     Compressed { bytes: Box<[u8]>, len: usize, is_long: bool },
     Cold { chunk: ColdChunk, is_long: bool },
@@ -48,23 +50,32 @@ impl Default for Body {
 
 impl Body {
     /// Returns the uncompressed bytes. O(1), or O(bytes) if they are compressed.
-    pub(super) fn open(&self) -> Part<'_> {
-        match self {
-            Body::Pack(pack) => Part::Pack(Cow::Borrowed(pack.as_bytes())),
-            Body::Long(bytes) => Part::Long(Cow::Borrowed(bytes)),
+    pub(super) fn open(&self) -> Contents<'_> {
+        let (bytes, is_long) = match self {
+            Body::Pack(pack) => (Cow::Borrowed(pack.as_bytes()), false),
+            Body::Long(bytes) => (Cow::Borrowed(&bytes[..]), true),
             Body::Compressed { bytes, len, is_long } => {
-                Part::of(decompressed(bytes, *len), *is_long)
+                (decompressed(bytes, *len).into(), *is_long)
             }
-            Body::Cold { chunk, is_long } => Part::of(chunk.read().to_vec(), *is_long),
-        }
+            Body::Cold { chunk, is_long } => (chunk.read().to_vec().into(), *is_long),
+        };
+        Contents { bytes, is_long }
     }
 }
 
 /// The uncompressed bytes of a node, for reading.
+#[derive(Debug)]
+pub(super) struct Contents<'a> {
+    /// A pack, or one long element.
+    pub(super) bytes: Cow<'a, [u8]>,
+    is_long: bool,
+}
+
+/// A node as a snapshot has it.
 #[derive(Clone, Debug)]
 pub enum Part<'a> {
     /// A listpack.
-    Pack(Cow<'a, [u8]>),
+    Listpack(Vec<u8>),
     /// One long element.
     Long(Cow<'a, [u8]>),
 }
@@ -72,40 +83,48 @@ pub enum Part<'a> {
 impl Node {
     /// Creates a node with one element.
     pub(super) fn of(element: &[u8], limits: ListLimits) -> Node {
-        let body = if limits.is_long(element.len()) {
-            Body::Long(element.to_vec())
+        if limits.is_long(element.len()) {
+            Node::of_long(element)
         } else {
-            let mut pack = ListpackBuf::new();
-            pack.push_back(element);
-            Body::Pack(pack)
-        };
-        Node { count: 1, is_incompressible: false, body: body.into() }
-    }
-
-    /// Creates a node from a listpack.
-    pub(super) fn of_pack(pack: ListpackBuf) -> Node {
-        Node { count: pack.len(), is_incompressible: false, body: Body::Pack(pack).into() }
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.count
-    }
-
-    /// Returns the uncompressed size of the listpack or element, in bytes.
-    pub(super) fn len_bytes(&self) -> usize {
-        match &*self.body {
-            Body::Pack(pack) => pack.as_bytes().len(),
-            Body::Long(bytes) => bytes.len(),
-            Body::Compressed { len, .. } => *len,
-            Body::Cold { chunk, .. } => chunk.len(),
+            Node::of_pack(PackBuf::of(&[Element::of(element)]))
         }
+    }
+
+    /// Creates a node with one long element.
+    pub(super) fn of_long(element: &[u8]) -> Node {
+        let body = Body::Long(element.to_vec()).into();
+        Node { count: 1, len_bytes: element.len(), is_incompressible: false, body }
+    }
+
+    /// Creates a node from a pack.
+    pub(super) fn of_pack(mut pack: PackBuf) -> Node {
+        pack.shrink_to_fit();
+        let (count, len_bytes) = measure(pack.view());
+        Node { count, len_bytes, is_incompressible: false, body: Body::Pack(pack).into() }
+    }
+
+    /// Provides space for a new pack to become as large as the pack of `other`.
+    pub(super) fn reserve_like(&mut self, other: &Node) {
+        if let (Body::Pack(own), Body::Pack(other)) = (self.body.make_mut(), &*other.body) {
+            own.reserve(other.as_bytes().len());
+        }
+    }
+
+    #[inline]
+    pub(super) fn count(&self) -> usize {
+        self.count as usize
+    }
+
+    /// Returns the size of the contents as an uncompressed listpack, or of the long element, in bytes.
+    pub(super) fn len_bytes(&self) -> usize {
+        self.len_bytes
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
         match &*self.body {
             Body::Long(bytes) => bytes.capacity(),
             Body::Compressed { bytes, .. } => bytes.len(),
-            Body::Pack(_) => self.len_bytes(),
+            Body::Pack(pack) => pack.heap_bytes(),
             Body::Cold { .. } => 0,
         }
     }
@@ -151,17 +170,17 @@ impl Node {
     pub(super) fn takes(&self, len: usize, limits: ListLimits) -> bool {
         !self.is_long()
             && !limits.is_long(len)
-            && !limits.exceeds_with(self.len_bytes(), self.count, len)
+            && !limits.exceeds_with(self.len_bytes, self.count(), len)
     }
 
     /// Returns whether the node can be merged with `other`.
     pub(super) fn may_join(&self, other: &Node, limits: ListLimits) -> bool {
         let bytes = self.len_bytes() + other.len_bytes();
-        !self.is_long() && !other.is_long() && !limits.exceeds(bytes, self.count + other.count)
+        !self.is_long() && !other.is_long() && !limits.exceeds(bytes, self.count() + other.count())
     }
 
     /// Returns the uncompressed bytes. O(1), or O(bytes) if they are compressed.
-    pub(super) fn open(&self) -> Part<'_> {
+    pub(super) fn open(&self) -> Contents<'_> {
         self.body.open()
     }
 
@@ -180,36 +199,30 @@ impl Node {
         }
     }
 
-    /// Calls `edit` with the node's listpack. Returns `None` without calling it if the node is a long element.
-    pub(super) fn edit<T>(&mut self, edit: impl FnOnce(&mut ListpackBuf) -> T) -> Option<T> {
+    /// Calls `edit` with the node's pack. Returns `None` without calling it if the node is a long element.
+    pub(super) fn edit<T>(&mut self, edit: impl FnOnce(&mut PackBuf) -> T) -> Option<T> {
         self.unpack();
         self.is_incompressible = false;
         let Body::Pack(pack) = self.body.make_mut() else { return None };
         let result = edit(pack);
-        self.count = pack.len();
+        (self.count, self.len_bytes) = measure(pack.view());
         Some(result)
     }
 
-    /// Replaces the contents with a long element.
-    pub(super) fn set_long(&mut self, element: &[u8]) {
-        self.is_incompressible = false;
-        self.body = Body::Long(element.to_vec()).into();
-    }
-
-    /// Moves the listpack elements starting at index `offset` to a new node.
+    /// Moves the elements of the pack starting at index `offset` to a new node.
     pub(super) fn split_off(&mut self, offset: usize) -> Option<Node> {
         self.edit(|pack| {
             let mut tail = pack.clone();
-            tail.truncate_front(offset);
-            pack.truncate_back(tail.len());
+            tail.remove(Position::START, offset);
+            pack.remove(pack.view().position(offset), tail.len());
             Node::of_pack(tail)
         })
     }
 
     /// Appends the elements of `other`.
     pub(super) fn join(&mut self, other: &Node) {
-        if let Part::Pack(bytes) = other.open() {
-            self.edit(|pack| pack.append(Listpack::of(&bytes)));
+        if let Some(more) = other.open().pack() {
+            self.edit(|pack| pack.append(more));
         }
     }
 
@@ -219,10 +232,10 @@ impl Node {
             return;
         }
         let mut packed = Vec::new();
-        if let Part::Pack(bytes) | Part::Long(bytes) = self.open()
-            && bytes.len() >= COMPRESSED_BYTES_MIN
-        {
-            let most = bytes.len() - SAVED_BYTES_MIN;
+        let Contents { bytes, is_long } = self.open();
+        let len = bytes.len();
+        if len >= COMPRESSED_BYTES_MIN {
+            let most = len - SAVED_BYTES_MIN;
             COMPRESSOR.with_borrow_mut(|compressor| {
                 compressor.compress(&bytes, most, &mut packed);
             });
@@ -231,23 +244,22 @@ impl Node {
             self.is_incompressible = true;
             return;
         }
-        let (len, is_long) = (self.len_bytes(), self.is_long());
         self.body = Body::Compressed { bytes: packed.into(), len, is_long }.into();
     }
 
     /// Decompresses or loads the node in place.
     pub(super) fn unpack(&mut self) {
         if self.is_compressed() || self.is_cold() {
-            let body = match self.open() {
-                Part::Long(bytes) => Body::Long(bytes.into_owned()),
-                Part::Pack(bytes) => Body::Pack(ListpackBuf::from_trusted(bytes.into_owned())),
-            };
+            let Contents { bytes, is_long } = self.open();
+            let bytes = bytes.into_owned();
+            let body =
+                if is_long { Body::Long(bytes) } else { Body::Pack(PackBuf::from_trusted(bytes)) };
             self.body = body.into();
         }
     }
 
-    /// Returns the listpack, or `None` if the node is a long element.
-    pub(super) fn into_pack(mut self) -> Option<ListpackBuf> {
+    /// Returns the pack, or `None` if the node is a long element.
+    pub(super) fn into_pack(mut self) -> Option<PackBuf> {
         self.unpack();
         match self.body.into_owned() {
             Body::Pack(pack) => Some(pack),
@@ -260,9 +272,15 @@ fn decompressed(bytes: &[u8], len: usize) -> Vec<u8> {
     lzf::decompress(bytes, len).expect("the node was compressed by this module")
 }
 
-impl Part<'_> {
-    fn of(bytes: Vec<u8>, is_long: bool) -> Self {
-        if is_long { Part::Long(bytes.into()) } else { Part::Pack(bytes.into()) }
+/// Returns the number of elements of a node's pack, and its size as a listpack.
+fn measure(pack: Pack<'_>) -> (u32, usize) {
+    (u32::try_from(pack.len()).expect("the size of a node is limited"), pack.listpack_len())
+}
+
+impl Contents<'_> {
+    /// Returns the pack, unless the node is a long element.
+    fn pack(&self) -> Option<Pack<'_>> {
+        (!self.is_long).then(|| Pack::of(&self.bytes))
     }
 
     /// Visits the elements from index `from` towards the tail, or towards the head if `backwards` is set. Stops and
@@ -273,63 +291,61 @@ impl Part<'_> {
         backwards: bool,
         visit: &mut impl FnMut(Item<'_>) -> bool,
     ) -> bool {
-        match self {
-            Part::Pack(bytes) => walk(Listpack::of(bytes), from, backwards, visit),
-            Part::Long(bytes) => visit(Item::Bytes(bytes)),
+        match self.pack() {
+            Some(pack) => walk(pack, from, backwards, visit),
+            None => visit(Item::Bytes(&self.bytes)),
         }
     }
 
     /// Returns whether any element equals `wanted`.
     pub(super) fn has(&self, wanted: &[u8]) -> bool {
-        match self {
-            Part::Pack(bytes) => Listpack::of(bytes).find(None, wanted, 0).is_some(),
-            Part::Long(bytes) => **bytes == *wanted,
+        match self.pack() {
+            Some(pack) => pack.find::<1>(Position::START, wanted).is_some(),
+            None => *self.bytes == *wanted,
         }
     }
 }
 
-/// Visits the elements of a listpack, like [`Part::walk`].
+impl<'a> From<Contents<'a>> for Part<'a> {
+    fn from(contents: Contents<'a>) -> Part<'a> {
+        match contents.pack() {
+            Some(pack) => Part::Listpack(pack.to_listpack()),
+            None => Part::Long(contents.bytes),
+        }
+    }
+}
+
+/// Visits the elements of a pack, like [`Contents::walk`].
 pub(super) fn walk(
-    pack: Listpack<'_>,
+    pack: Pack<'_>,
     from: usize,
     backwards: bool,
     visit: &mut impl FnMut(Item<'_>) -> bool,
 ) -> bool {
-    let mut at = offset_of_index(pack, from);
-    if !backwards {
-        return at.is_none_or(|at| pack.iter_from(at).all(visit));
+    if backwards {
+        from >= pack.len() || pack.range(Position::START, pack.position(from + 1)).rev().all(visit)
+    } else {
+        pack.range(pack.position(from), pack.end()).all(visit)
     }
-    while let Some(here) = at {
-        if !visit(pack.get(here)) {
-            return false;
-        }
-        at = pack.previous(here);
-    }
-    true
 }
 
-/// Returns the offset of the element at `index` in a listpack.
-pub(super) fn offset_of_index(pack: Listpack<'_>, index: usize) -> Option<usize> {
-    pack.index(isize::try_from(index).ok()?)
-}
-
-/// Removes up to `count_max` elements equal to `wanted` from a listpack, starting from the head, or from the tail if
+/// Removes up to `count_max` elements equal to `wanted` from a pack, starting from the head, or from the tail if
 /// `backwards` is set. Returns the number removed. O(bytes).
 pub(super) fn remove_equal(
-    pack: &mut ListpackBuf,
+    pack: &mut PackBuf,
     wanted: &[u8],
     count_max: usize,
     backwards: bool,
 ) -> usize {
     let view = pack.view();
     let mut found = Vec::new();
-    let mut next = view.find(None, wanted, 0);
+    let mut next = view.find::<1>(Position::START, wanted);
     while let Some(at) = next {
         found.push(at);
         if !backwards && found.len() == count_max {
             break;
         }
-        next = view.next(at).and_then(|from| view.find(Some(from), wanted, 0));
+        next = view.forward(at, 1).and_then(|from| view.find::<1>(from, wanted));
     }
     if backwards {
         found.drain(..found.len().saturating_sub(count_max));
@@ -337,18 +353,11 @@ pub(super) fn remove_equal(
     if let [at] = found[..] {
         pack.remove(at, 1);
     } else if !found.is_empty() {
-        let mut kept = ListpackBuf::with_capacity(view.as_bytes().len());
-        let (mut at, mut gone) = (view.first(), found.iter().peekable());
-        while let Some(here) = at {
-            if gone.next_if_eq(&&here).is_none() {
-                match view.get(here) {
-                    Item::Int(number) => kept.push_back_int(number),
-                    Item::Bytes(bytes) => kept.push_back(bytes),
-                }
-            }
-            at = view.next(here);
-        }
-        *pack = kept;
+        let mut removed = found.iter().map(|at| at.index()).peekable();
+        let mut indexes = 0..;
+        pack.remove_groups(1, |_| {
+            indexes.next().is_some_and(|index| removed.next_if_eq(&index).is_some())
+        });
     }
     found.len()
 }

@@ -4,7 +4,7 @@
 //! with that depth; `bytes`, `cold_bytes` and `compressed` are totals over all nodes.
 
 use super::journal::{ListJournal, NodeChange};
-use super::node::{Body, Node, Part, offset_of_index, remove_equal};
+use super::node::{Body, Node, Part, remove_equal};
 use super::{End, ListLimits};
 use crate::Shared;
 use crate::chunks::{Chunked, STEP_CHUNKS_MAX, SegmentBuilder, WriteSegment};
@@ -12,8 +12,11 @@ use crate::journal::{COPIED_BYTES_MAX, Journal};
 use crate::relocate::{self, NODE_ELEMENTS};
 use std::collections::VecDeque;
 use std::ops::Range;
-use structures::Mover;
-use structures::listpack::{Item, ListpackBuf};
+use structures::pack::{Element, PackBuf, Position};
+use structures::{Item, Mover};
+
+/// The number of nodes from which a new node at an end is allocated in one step. Its free space is then a small part of the list.
+const PREALLOCATING_NODES_MIN: usize = 4;
 
 /// The encoding of a long list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,15 +37,15 @@ pub struct Quicklist {
 pub struct SharedNodes(Vec<Shared<Body>>);
 
 impl SharedNodes {
-    /// Iterates over the nodes in order.
+    /// Iterates over the nodes in order, as a snapshot has them.
     pub fn parts(&self) -> impl ExactSizeIterator<Item = Part<'_>> {
-        self.0.iter().map(|body| body.open())
+        self.0.iter().map(|body| body.open().into())
     }
 }
 
 impl Quicklist {
     /// Creates a list with `pack` as its only node.
-    pub(super) fn of_pack(pack: ListpackBuf) -> Quicklist {
+    pub(super) fn of_pack(pack: PackBuf) -> Quicklist {
         let mut list = Quicklist::default();
         if !pack.is_empty() {
             list.len = pack.len();
@@ -59,9 +62,9 @@ impl Quicklist {
         self.nodes.capacity() * size_of::<Node>() + self.bytes
     }
 
-    /// Iterates over the nodes in order.
+    /// Iterates over the nodes in order, as a snapshot has them.
     pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
-        self.nodes.iter().map(Node::open)
+        self.nodes.iter().map(|node| node.open().into())
     }
 
     /// Returns copy-on-write references to the current nodes. O(nodes).
@@ -87,13 +90,13 @@ impl Quicklist {
         self.nodes.len()
     }
 
-    /// Returns the total uncompressed size of the nodes, in bytes. O(nodes).
+    /// Returns the total size of the nodes as uncompressed listpacks, in bytes. O(nodes).
     pub fn plain_bytes(&self) -> usize {
         self.nodes.iter().map(Node::len_bytes).sum()
     }
 
-    /// Removes and returns the only node's listpack if the list is small enough to be converted back.
-    pub(super) fn take_small(&mut self, limits: ListLimits) -> Option<ListpackBuf> {
+    /// Removes and returns the only node's pack if the list is small enough to be converted back.
+    pub(super) fn take_small(&mut self, limits: ListLimits) -> Option<PackBuf> {
         let [Some(node), None] = [self.nodes.front(), self.nodes.get(1)] else { return None };
         if node.is_long() || !limits.is_half(node.len_bytes(), node.count()) {
             return None;
@@ -121,7 +124,7 @@ impl Quicklist {
         self.journal.start(|| ListJournal { len, compressed, changes: Vec::new(), shrinks: None });
     }
 
-    /// Stops recording. Returns the limits of a postponed conversion to a listpack.
+    /// Stops recording. Returns the limits of a postponed conversion to a pack.
     pub(super) fn commit(&mut self) -> Option<ListLimits> {
         self.journal.finish()?.shrinks
     }
@@ -208,14 +211,18 @@ impl Quicklist {
             self.change_element(at, record, |pack| push(pack, end, element));
         } else {
             let behind = if end == End::Left { 0 } else { self.nodes.len() };
-            self.insert_node(behind, Node::of(element, limits));
+            let mut node = Node::of(element, limits);
+            if self.nodes.len() >= PREALLOCATING_NODES_MIN {
+                node.reserve_like(&self.nodes[at]);
+            }
+            self.insert_node(behind, node);
         }
         self.len += 1;
         self.recompress(at, limits);
     }
 
-    /// Appends a non-empty listpack as a node.
-    pub(super) fn push_pack(&mut self, pack: ListpackBuf, limits: ListLimits) {
+    /// Appends a non-empty pack as a node.
+    pub(super) fn push_pack(&mut self, pack: PackBuf, limits: ListLimits) {
         self.len += pack.len();
         self.insert_node(self.nodes.len(), Node::of_pack(pack));
         self.recompress(self.nodes.len() - 1, limits);
@@ -231,7 +238,7 @@ impl Quicklist {
         if self.nodes[at].takes(element.len(), limits) {
             self.change(at, |node| node.edit(|pack| insert(pack, offset, element)));
         } else if offset == 0 && self.nodes[at - 1].takes(element.len(), limits) {
-            self.change(at - 1, |node| node.edit(|pack| pack.push_back(element)));
+            self.change(at - 1, |node| node.edit(|pack| push(pack, End::Right, element)));
         } else {
             let at = if offset > 0 { self.split(at, offset) } else { at };
             self.insert_node(at, Node::of(element, limits));
@@ -248,7 +255,7 @@ impl Quicklist {
         let (node, is_long) = (&self.nodes[at], limits.is_long(element.len()));
         let grown = node.len_bytes() + element.len();
         if node.is_long() && is_long {
-            self.change(at, |node| node.set_long(element));
+            self.change(at, |node| *node = Node::of_long(element));
         } else if !node.is_long()
             && !is_long
             && (node.count() == 1 || !limits.exceeds(grown, node.count()))
@@ -377,7 +384,7 @@ impl Quicklist {
         &mut self,
         at: usize,
         record: impl FnOnce(&Node) -> NodeChange,
-        edit: impl FnOnce(&mut ListpackBuf),
+        edit: impl FnOnce(&mut PackBuf),
     ) {
         let node = &self.nodes[at];
         match self.journal.records() {
@@ -505,8 +512,7 @@ impl Chunked for Quicklist {
         }
         let (mut builder, mut at) = (SegmentBuilder::default(), start);
         while at < end && !builder.is_full() && self.nodes[at].is_movable() {
-            let (Part::Pack(bytes) | Part::Long(bytes)) = self.nodes[at].open();
-            builder.add(&bytes, self.nodes[at].count());
+            builder.add(&self.nodes[at].open().bytes, self.nodes[at].count());
             at += 1;
         }
         for (at, chunk) in (start..).zip(builder.finish(write)) {
@@ -516,34 +522,28 @@ impl Chunked for Quicklist {
     }
 }
 
-/// Adds an element at one end of a listpack.
-pub(super) fn push(pack: &mut ListpackBuf, end: End, element: &[u8]) {
+/// Adds an element at one end of a pack.
+pub(super) fn push(pack: &mut PackBuf, end: End, element: &[u8]) {
+    let added = [Element::of(element)];
     match end {
-        End::Left => pack.push_front(element),
-        End::Right => pack.push_back(element),
+        End::Left => pack.splice(Position::START, 0, &added),
+        End::Right => pack.push(&added),
     }
 }
 
-/// Inserts an element at `index` of a listpack, or appends it if `index` is out of range.
-pub(super) fn insert(pack: &mut ListpackBuf, index: usize, element: &[u8]) {
-    match offset_of_index(pack.view(), index) {
-        Some(at) => pack.insert_before(at, element),
-        None => pack.push_back(element),
-    }
+/// Inserts an element at `index` of a pack, or appends it if `index` is out of range.
+pub(super) fn insert(pack: &mut PackBuf, index: usize, element: &[u8]) {
+    pack.splice(pack.view().position(index), 0, &[Element::of(element)]);
 }
 
-/// Replaces the element at `index` of a listpack.
-pub(super) fn replace(pack: &mut ListpackBuf, index: usize, element: &[u8]) {
-    if let Some(at) = offset_of_index(pack.view(), index) {
-        pack.replace(at, element);
-    }
+/// Replaces the element at `index` of a pack, which must exist.
+pub(super) fn replace(pack: &mut PackBuf, index: usize, element: &[u8]) {
+    pack.splice(pack.view().position(index), 1, &[Element::of(element)]);
 }
 
-/// Removes `count` elements from a listpack, starting at `index`.
-pub(super) fn cut(pack: &mut ListpackBuf, index: usize, count: usize) {
-    if let Some(at) = offset_of_index(pack.view(), index) {
-        pack.remove(at, count);
-    }
+/// Removes up to `count` elements from a pack, starting at `index`.
+pub(super) fn cut(pack: &mut PackBuf, index: usize, count: usize) {
+    pack.remove(pack.view().position(index), count);
 }
 
 #[cfg(test)]

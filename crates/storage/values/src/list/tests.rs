@@ -34,7 +34,7 @@ fn compare(list: &List, model: &Model, limits: ListLimits) {
     assert_eq!(view.get(model.len()), None);
     match view {
         ListRef::Packed(pack) => {
-            assert!(Listpack::validate(pack.as_bytes()).is_some());
+            assert!(Listpack::validate(&pack.to_listpack()).is_some());
             let (form, bytes) = list.packed().unwrap();
             assert_eq!(&List::unpack(form, bytes), list);
         }
@@ -45,7 +45,7 @@ fn compare(list: &List, model: &Model, limits: ListLimits) {
 impl Quicklist {
     fn check(&self, limits: ListLimits) {
         let counts = self.parts().map(|part| match part {
-            Part::Pack(bytes) => Listpack::validate(&bytes).expect("a valid listpack").len(),
+            Part::Listpack(bytes) => Listpack::validate(&bytes).expect("a valid listpack").len(),
             Part::Long(_) => 1,
         });
         let counts: Vec<usize> = counts.collect();

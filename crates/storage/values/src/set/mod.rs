@@ -1,6 +1,6 @@
 //! Sets of distinct members.
 //!
-//! Small sets are packed: in an intset if all members are integers, and otherwise in a listpack. A set that exceeds the
+//! Small sets are packed: in an intset if all members are integers, and otherwise in a pack. A set that exceeds the
 //! limits is permanently converted to a [`LargeSet`]. Encodings are chosen as in Redis 7.2 and later. Member expiry (a
 //! `KeyDB` feature) requires the large encoding. An expired member stays in the set until a sweep removes it.
 
@@ -8,6 +8,7 @@ mod large;
 
 pub use large::LargeSet;
 
+use crate::collection::has_capacity;
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
 use crate::simd::KERNELS;
@@ -15,11 +16,9 @@ use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
 use structures::intset::{Intset, IntsetBuf};
-use structures::listpack::{self, Item, Listpack, ListpackBuf};
-use structures::{Mover, PagedIter};
-
-/// The size, in bytes, at which a listpack accepts no more elements.
-const LISTPACK_BYTES_MAX: usize = 1 << 30;
+use structures::listpack::Listpack;
+use structures::pack::{self, Element, Pack, PackBuf, Position};
+use structures::{Item, Mover, PagedIter};
 
 /// The size limits of packed sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +45,7 @@ pub struct Set(Form);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Form {
     Ints(IntsetBuf),
-    Packed(ListpackBuf),
+    Packed(PackBuf),
     Large(Box<LargeSet>),
 }
 
@@ -55,8 +54,8 @@ enum Form {
 pub enum SetRef<'a> {
     /// An intset.
     Ints(Intset<'a>),
-    /// A listpack of members.
-    Packed(Listpack<'a>),
+    /// A pack of members.
+    Packed(Pack<'a>),
     /// A table of members.
     Large(&'a LargeSet),
 }
@@ -74,41 +73,20 @@ impl From<IntsetBuf> for Set {
     }
 }
 
-impl From<ListpackBuf> for Set {
-    /// Wraps a listpack of distinct elements.
-    fn from(pack: ListpackBuf) -> Set {
-        Set(Form::Packed(pack))
-    }
-}
-
 impl Set {
-    /// Creates a set from a validated listpack from an external source. O(n log n).
-    ///
-    /// # Errors
-    /// Returns the listpack if it cannot be stored unchanged.
-    pub fn of_pack(bytes: Vec<u8>, limits: SetLimits) -> Result<Set, Vec<u8>> {
-        let pack = Listpack::of(&bytes);
-        let is_reusable = bytes.len() < LISTPACK_BYTES_MAX
-            && pack.len() <= limits.listpack_entries
-            && pack.iter().any(|item| matches!(item, Item::Bytes(_)))
-            && import::is_reusable(pack, 1, limits.listpack_value, 0);
-        if is_reusable {
-            Ok(Set(Form::Packed(ListpackBuf::from_trusted(bytes))))
-        } else {
-            Err(bytes)
-        }
+    /// Creates a packed set from a listpack from an external source. Returns `None` if it exceeds the limits, may have
+    /// duplicates or has only integers. O(n log n).
+    pub fn of_listpack(listpack: Listpack<'_>, limits: SetLimits) -> Option<Set> {
+        let is_packable = listpack.len() <= limits.listpack_entries
+            && listpack.iter().any(|item| item.as_int().is_none())
+            && import::is_packable(listpack, 1, limits.listpack_value, 0);
+        is_packable.then(|| Set(Form::Packed(PackBuf::of_listpack(listpack))))
     }
 
-    /// Creates a set from a validated intset from an external source. O(1).
-    ///
-    /// # Errors
-    /// Returns the intset if it exceeds the size limit.
-    pub fn of_intset(bytes: Vec<u8>, limits: SetLimits) -> Result<Set, Vec<u8>> {
-        if Intset::of(&bytes).len() <= limits.intset_entries {
-            Ok(Set(Form::Ints(IntsetBuf::from_trusted(bytes))))
-        } else {
-            Err(bytes)
-        }
+    /// Creates a set from an intset from an external source, unless that exceeds the size limit. O(n).
+    pub fn of_intset(intset: Intset<'_>, limits: SetLimits) -> Option<Set> {
+        (intset.len() <= limits.intset_entries)
+            .then(|| Set(Form::Ints(IntsetBuf::from_trusted(intset.as_bytes()))))
     }
 
     /// Creates a set of `members` in the most compact encoding.
@@ -125,7 +103,7 @@ impl Set {
         match &mut self.0 {
             Form::Large(large) => return large.insert(member, None),
             Form::Ints(ints) => {
-                if let Some(value) = listpack::integer(member) {
+                if let Some(value) = Item::Bytes(member).as_int() {
                     let added = ints.insert(value);
                     if ints.len() > limits.intset_entries {
                         self.enlarge();
@@ -137,22 +115,21 @@ impl Set {
                 if ints.len() < limits.listpack_entries
                     && longest.max(member.len()) <= limits.listpack_value
                 {
-                    let mut pack = ListpackBuf::new();
-                    ints.view().iter().for_each(|value| pack.push_back_int(value));
-                    pack.push_back(member);
-                    self.0 = Form::Packed(pack);
+                    let members = ints.view().iter().map(Item::Int).chain([Item::Bytes(member)]);
+                    let bytes = ints.as_bytes().len() + member.len();
+                    self.0 = Form::Packed(PackBuf::collect(bytes, members.map(Element::from)));
                     return true;
                 }
             }
             Form::Packed(pack) => {
-                if pack.view().find(None, member, 0).is_some() {
+                if find(pack.view(), member).is_some() {
                     return false;
                 }
                 if pack.len() < limits.listpack_entries
                     && member.len() <= limits.listpack_value
-                    && pack.as_bytes().len() < LISTPACK_BYTES_MAX
+                    && has_capacity(pack.view(), member.len())
                 {
-                    pack.push_back(member);
+                    pack.push(&[Element::of(member)]);
                     return true;
                 }
             }
@@ -163,11 +140,10 @@ impl Set {
     /// Removes a member and returns whether it was present.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
-            Form::Ints(ints) => listpack::integer(member).is_some_and(|value| ints.remove(value)),
-            Form::Packed(pack) => match pack.view().find(None, member, 0) {
-                Some(at) => pack.remove(at, 1) == 1,
-                None => false,
-            },
+            Form::Ints(ints) => {
+                Item::Bytes(member).as_int().is_some_and(|value| ints.remove(value))
+            }
+            Form::Packed(pack) => find(pack.view(), member).map(|at| pack.remove(at, 1)).is_some(),
             Form::Large(large) => large.remove(member),
         }
     }
@@ -215,6 +191,10 @@ impl Set {
     }
 }
 
+fn find(pack: Pack<'_>, member: &[u8]) -> Option<Position> {
+    pack.find::<1>(Position::START, member)
+}
+
 fn digits(value: i64) -> usize {
     itoa::Buffer::new().format(value).len()
 }
@@ -249,9 +229,9 @@ impl<'a> SetRef<'a> {
     pub fn contains(self, member: &[u8]) -> bool {
         match self {
             SetRef::Ints(ints) => {
-                listpack::integer(member).is_some_and(|value| ints.contains(value))
+                Item::Bytes(member).as_int().is_some_and(|value| ints.contains(value))
             }
-            SetRef::Packed(pack) => pack.find(None, member, 0).is_some(),
+            SetRef::Packed(pack) => find(pack, member).is_some(),
             SetRef::Large(large) => large.contains(member),
         }
     }
@@ -321,10 +301,7 @@ impl<'a> SetRef<'a> {
         };
         match self {
             SetRef::Ints(ints) => ints.get(index(ints.len(), random)).map(Item::Int),
-            SetRef::Packed(pack) => {
-                let index = isize::try_from(index(pack.len(), random)).unwrap_or(0);
-                pack.index(index).map(|at| pack.get(at))
-            }
+            SetRef::Packed(pack) => pack.get(pack.position(index(pack.len(), random)), 0),
             SetRef::Large(large) => large.random(random).map(Item::Bytes),
         }
     }
@@ -335,8 +312,8 @@ impl<'a> SetRef<'a> {
 pub enum Members<'a> {
     /// Iterates over an intset. Holds the index of the next member.
     Ints(Intset<'a>, usize),
-    /// Iterates over a listpack.
-    Packed(listpack::Iter<'a>),
+    /// Iterates over a pack.
+    Packed(pack::Iter<'a>),
     /// Iterates over a table.
     Large(PagedIter<'a>),
 }
@@ -344,6 +321,7 @@ pub enum Members<'a> {
 impl<'a> Iterator for Members<'a> {
     type Item = Item<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
         match self {
             Members::Ints(ints, next) => {
@@ -368,7 +346,7 @@ impl Value for Set {
     fn heap_bytes(&self) -> usize {
         match &self.0 {
             Form::Ints(ints) => ints.as_bytes().len(),
-            Form::Packed(pack) => pack.as_bytes().len(),
+            Form::Packed(pack) => pack.heap_bytes(),
             Form::Large(large) => size_of::<LargeSet>() + large.heap_bytes(),
         }
     }
@@ -433,13 +411,15 @@ impl Collection for Set {
     const KIND: Kind = Kind::Set;
     type Ref<'a> = SetRef<'a>;
 
+    #[inline]
     fn view(form: u8, bytes: &[u8]) -> SetRef<'_> {
         match form {
-            0 => SetRef::Packed(Listpack::of(bytes)),
+            0 => SetRef::Packed(Pack::of(bytes)),
             _ => SetRef::Ints(Intset::of(bytes)),
         }
     }
 
+    #[inline]
     fn as_ref(&self) -> SetRef<'_> {
         match &self.0 {
             Form::Ints(ints) => SetRef::Ints(ints.view()),
@@ -450,8 +430,8 @@ impl Collection for Set {
 
     fn unpack(form: u8, bytes: &[u8]) -> Set {
         match form {
-            0 => Set(Form::Packed(ListpackBuf::from_trusted(bytes.to_vec()))),
-            _ => Set(Form::Ints(IntsetBuf::from_trusted(bytes.to_vec()))),
+            0 => Set(Form::Packed(PackBuf::for_editing(bytes))),
+            _ => Set(Form::Ints(IntsetBuf::from_trusted(bytes))),
         }
     }
 

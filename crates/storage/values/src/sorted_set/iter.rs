@@ -1,9 +1,8 @@
 //! A double-ended iterator over a range of ranks.
 
-use super::{SortedSetRef, packed_score};
+use super::SortedSetRef;
 use std::ops::Range;
-use structures::SortedIter;
-use structures::listpack::{self, Item};
+use structures::{Item, SortedIter, pack, score};
 
 /// An iterator over members and their scores in order, created by [`SortedSetRef::iter`].
 #[derive(Clone, Debug)]
@@ -11,25 +10,18 @@ pub struct ScoredMembers<'a>(Form<'a>);
 
 #[derive(Clone, Debug)]
 enum Form<'a> {
-    Packed { elements: listpack::Iter<'a>, left: usize },
+    Packed(pack::Iter<'a>),
     Large(SortedIter<'a>),
 }
 
 impl<'a> ScoredMembers<'a> {
     pub(super) fn new(set: SortedSetRef<'a>, ranks: Range<usize>) -> ScoredMembers<'a> {
-        let (len, end) = (set.len(), ranks.end.min(set.len()));
+        let end = ranks.end.min(set.len());
         let start = ranks.start.min(end);
         match set {
-            SortedSetRef::Packed(pack) => {
-                let mut elements = pack.iter();
-                if start > 0 {
-                    elements.nth(2 * start - 1);
-                }
-                if end < len {
-                    elements.nth_back(2 * (len - end) - 1);
-                }
-                ScoredMembers(Form::Packed { elements, left: end - start })
-            }
+            SortedSetRef::Packed(pack) => ScoredMembers(Form::Packed(
+                pack.range(pack.position(2 * start), pack.position(2 * end)),
+            )),
             SortedSetRef::Large(large) => {
                 ScoredMembers(Form::Large(large.sorted().iter(start..end)))
             }
@@ -40,12 +32,16 @@ impl<'a> ScoredMembers<'a> {
 impl<'a> Iterator for ScoredMembers<'a> {
     type Item = (Item<'a>, f64);
 
+    #[allow(
+        clippy::inline_always,
+        reason = "a caller that ignores the score then does not decode it"
+    )]
+    #[inline(always)]
     fn next(&mut self) -> Option<(Item<'a>, f64)> {
         match &mut self.0 {
-            Form::Packed { elements, left } => {
-                *left = left.checked_sub(1)?;
+            Form::Packed(elements) => {
                 let member = elements.next()?;
-                Some((member, packed_score(elements.next()?)))
+                Some((member, score::decode(elements.next()?)))
             }
             Form::Large(iter) => iter.next().map(|(member, score)| (Item::Bytes(member), score)),
         }
@@ -53,18 +49,22 @@ impl<'a> Iterator for ScoredMembers<'a> {
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         match &self.0 {
-            Form::Packed { left, .. } => (*left, Some(*left)),
+            Form::Packed(elements) => (elements.len() / 2, Some(elements.len() / 2)),
             Form::Large(iter) => iter.size_hint(),
         }
     }
 }
 
 impl DoubleEndedIterator for ScoredMembers<'_> {
+    #[allow(
+        clippy::inline_always,
+        reason = "a caller that ignores the score then does not decode it"
+    )]
+    #[inline(always)]
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Form::Packed { elements, left } => {
-                *left = left.checked_sub(1)?;
-                let score = packed_score(elements.next_back()?);
+            Form::Packed(elements) => {
+                let score = score::decode(elements.next_back()?);
                 Some((elements.next_back()?, score))
             }
             Form::Large(iter) => {

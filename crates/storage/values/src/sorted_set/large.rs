@@ -257,9 +257,9 @@ impl Fragmented for LargeSortedSet {
 
     fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool {
         let end = match &*position {
-            Position::Above(score, member) => self
-                .sorted
-                .partition(|other, other_score| (other_score, other) < (*score, &**member)),
+            Position::Above(score, member) => {
+                self.sorted.partition_at(*score, |other| other < member)
+            }
             _ => self.sorted.len(),
         };
         let mut bytes = 0;

@@ -1,30 +1,27 @@
 //! Sorted sets: distinct members ordered by (score, member).
 //!
-//! As in Redis, a small sorted set is an ordered listpack of alternating members and scores. A set that exceeds the
-//! limits is permanently converted to a table with a counted tree ([`structures::SortedIndex`]). Scores are never NaN. An
-//! integral score is packed as an integer, and any other in C's `%.17g` format. Member expiry (a `KeyDB` feature)
-//! requires the large encoding. An expired member stays in the set until a sweep removes it.
+//! A small sorted set is [packed](packed). A set that exceeds the limits is permanently converted to a table with a counted
+//! tree ([`structures::SortedIndex`]). Scores are never NaN. Member expiry (a `KeyDB` feature) requires the large encoding.
+//! An expired member stays in the set until a sweep removes it.
 
 mod iter;
 mod large;
+mod packed;
 
 pub use iter::ScoredMembers;
 pub use large::LargeSortedSet;
+pub use packed::{listpack_len_max, to_listpack};
 
+use crate::collection::has_capacity;
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
-use crate::string::double::parse_short_decimal;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use std::cmp::Ordering;
 use std::ops::Range;
-use structures::listpack::{Item, Listpack, ListpackBuf};
+use structures::listpack::Listpack;
+use structures::pack::{Pack, PackBuf};
 use structures::{KeyHash, Mover, SortedBuilder, SortedIndex};
-
-/// The size, in bytes, at which a listpack accepts no more elements.
-const LISTPACK_BYTES_MAX: usize = 1 << 30;
-/// Integral scores with an absolute value below this limit (2^62) are packed as integers.
-const INTEGER_SCORE_LIMIT: f64 = 4_611_686_018_427_387_904.0;
 
 /// The size limits of packed sorted sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +54,7 @@ pub struct SortedSet(Form);
 
 #[derive(Clone, Debug)]
 enum Form {
-    Packed(ListpackBuf),
+    Packed(PackBuf),
     Large(Box<LargeSortedSet>),
 }
 
@@ -65,14 +62,14 @@ enum Form {
 #[derive(Clone, Copy, Debug)]
 pub enum SortedSetRef<'a> {
     /// Packed members and scores.
-    Packed(Listpack<'a>),
+    Packed(Pack<'a>),
     /// A table and a tree.
     Large(&'a LargeSortedSet),
 }
 
 impl Default for SortedSet {
     fn default() -> SortedSet {
-        SortedSet(Form::Packed(ListpackBuf::new()))
+        SortedSet(Form::Packed(PackBuf::default()))
     }
 }
 
@@ -87,78 +84,21 @@ impl PartialEq for SortedSet {
 
 impl Eq for SortedSet {}
 
-/// Returns the score as an integer if it is packed as one.
-#[allow(
-    clippy::cast_possible_truncation,
-    clippy::cast_precision_loss,
-    clippy::float_cmp,
-    reason = "the round trip tests whether the score is integral"
-)]
-fn integral(score: f64) -> Option<i64> {
-    let integer = score as i64;
-    (score.abs() < INTEGER_SCORE_LIMIT && integer as f64 == score).then_some(integer)
-}
-
-/// Returns the score of a packed element.
-#[allow(clippy::cast_precision_loss, reason = "a packed integer score came from a double")]
-fn packed_score(item: Item<'_>) -> f64 {
-    match item {
-        Item::Int(integral) => integral as f64,
-        Item::Bytes(text) => parse_short_decimal(text)
-            .or_else(|| std::str::from_utf8(text).ok()?.parse().ok())
-            .unwrap_or(0.0),
-    }
-}
-
 /// Compares two members by score, and then by their bytes.
 fn order(score: f64, member: &[u8], other_score: f64, other: &[u8]) -> Ordering {
     score.partial_cmp(&other_score).unwrap_or(Ordering::Equal).then_with(|| member.cmp(other))
 }
 
-/// Returns whether an untrusted listpack is in order and all of its scores are numbers.
-fn is_ordered(pack: Listpack<'_>) -> bool {
-    let (mut elements, mut digits) = (pack.iter(), itoa::Buffer::new());
-    let mut before: Option<(f64, Item<'_>)> = None;
-    while let Some(member) = elements.next() {
-        let score = match elements.next() {
-            Some(number @ Item::Int(_)) => packed_score(number),
-            Some(Item::Bytes(text)) => {
-                let parsed = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-                parsed.unwrap_or(f64::NAN)
-            }
-            None => f64::NAN,
-        };
-        let follows = before.is_none_or(|(least, earlier)| {
-            let mut earlier_digits = itoa::Buffer::new();
-            let (earlier, member) = (earlier.bytes(&mut earlier_digits), member.bytes(&mut digits));
-            order(least, earlier, score, member).is_lt()
-        });
-        if score.is_nan() || !follows {
-            return false;
-        }
-        before = Some((score, member));
-    }
-    true
-}
-
 impl SortedSet {
-    /// Creates a sorted set from a validated listpack of members and scores from an external source. O(n log n).
-    ///
-    /// # Errors
-    /// Returns the listpack if it cannot be stored unchanged.
-    pub fn of_pack(bytes: Vec<u8>, limits: SortedSetLimits) -> Result<SortedSet, Vec<u8>> {
+    /// Creates a packed sorted set from a listpack of members and scores from an external source. Returns `None` if it
+    /// exceeds the limits, may have duplicates, is out of order or has an invalid score. O(n log n).
+    pub fn of_listpack(listpack: Listpack<'_>, limits: SortedSetLimits) -> Option<SortedSet> {
         /// The maximum length of a score, in bytes.
         const SCORE_LEN_MAX: usize = 32;
-        let pack = Listpack::of(&bytes);
-        let is_reusable = bytes.len() < LISTPACK_BYTES_MAX
-            && pack.len() / 2 <= limits.entries
-            && import::is_reusable(pack, 2, limits.value, SCORE_LEN_MAX)
-            && is_ordered(pack);
-        if is_reusable {
-            Ok(SortedSet(Form::Packed(ListpackBuf::from_trusted(bytes))))
-        } else {
-            Err(bytes)
-        }
+        let is_packable = listpack.len() / 2 <= limits.entries
+            && import::is_packable(listpack, 2, limits.value, SCORE_LEN_MAX);
+        let pack = is_packable.then(|| packed::of_listpack(listpack))??;
+        Some(SortedSet(Form::Packed(pack)))
     }
 
     /// Creates a sorted set from distinct members, in the most compact encoding.
@@ -181,7 +121,7 @@ impl SortedSet {
 
     /// Like [`SortedSet::of_members`], for members without expiries that are hashed with [`KeyHash`].
     pub fn of_index(sorted: SortedIndex, limits: SortedSetLimits) -> SortedSet {
-        // A listpack is filled fastest in descending order.
+        // A pack is filled fastest in descending order.
         let members = sorted.iter(0..sorted.len()).rev();
         if limits.admit(members.clone()) {
             return SortedSet::of_members(members, limits);
@@ -192,19 +132,19 @@ impl SortedSet {
     /// Inserts a member, or updates its score and preserves its expiry. Returns the previous score.
     pub fn insert(&mut self, member: &[u8], score: f64, limits: SortedSetLimits) -> Option<f64> {
         if let Form::Packed(pack) = &mut self.0 {
-            let before = pack_find(pack.view(), member);
+            let before = packed::find(pack.view(), member);
             if let Some((at, before)) = before {
                 if order(before, b"", score, b"").is_ne() {
                     pack.remove(at, 2);
-                    pack_insert(pack, member, score);
+                    packed::insert(pack, member, score);
                 }
                 return Some(before);
             }
             if pack.len() / 2 < limits.entries
                 && member.len() <= limits.value
-                && pack.as_bytes().len() < LISTPACK_BYTES_MAX
+                && has_capacity(pack.view(), member.len())
             {
-                pack_insert(pack, member, score);
+                packed::insert(pack, member, score);
                 return None;
             }
         }
@@ -219,7 +159,7 @@ impl SortedSet {
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         match &mut self.0 {
             Form::Packed(pack) => {
-                let (at, score) = pack_find(pack.view(), member)?;
+                let (at, score) = packed::find(pack.view(), member)?;
                 pack.remove(at, 2);
                 Some(score)
             }
@@ -232,10 +172,7 @@ impl SortedSet {
         match &mut self.0 {
             Form::Packed(pack) => {
                 let count = ranks.end.min(pack.len() / 2).saturating_sub(ranks.start);
-                let start = isize::try_from(2 * ranks.start).unwrap_or(isize::MAX);
-                if let Some(at) = pack.view().index(start).filter(|_| count > 0) {
-                    pack.remove(at, 2 * count);
-                }
+                pack.remove(pack.view().position(ranks.start.saturating_mul(2)), 2 * count);
             }
             Form::Large(large) => large.remove_ranks(ranks),
         }
@@ -244,12 +181,12 @@ impl SortedSet {
     /// Sets or removes the expiry of a member. Returns false if the member does not exist.
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
         match &mut self.0 {
-            Form::Packed(pack) if at.is_none() => pack_find(pack.view(), member).is_some(),
+            Form::Packed(pack) if at.is_none() => packed::find(pack.view(), member).is_some(),
             _ => self.enlarge().set_expire_at(member, at),
         }
     }
 
-    /// Converts to the large encoding in advance if `more` members would not fit in a listpack.
+    /// Converts to the large encoding in advance if `more` members would not fit in a pack.
     pub fn reserve(&mut self, more: usize, limits: SortedSetLimits) {
         if more > limits.entries {
             self.enlarge();
@@ -270,41 +207,6 @@ impl SortedSet {
             Form::Large(large) => large,
             Form::Packed(_) => unreachable!("the sorted set was just converted"),
         }
-    }
-}
-
-/// Returns the offset and the score of a member in a listpack.
-fn pack_find(pack: Listpack<'_>, member: &[u8]) -> Option<(usize, f64)> {
-    let at = pack.find(None, member, 1)?;
-    Some((at, packed_score(pack.get(pack.next(at)?))))
-}
-
-/// Inserts a new member at its sorted position.
-fn pack_insert(pack: &mut ListpackBuf, member: &[u8], score: f64) {
-    let mut digits = itoa::Buffer::new();
-    let view = pack.view();
-    let mut place = view.first();
-    while let Some(at) = place {
-        let Some(score_at) = view.next(at) else { break };
-        let other = view.get(at);
-        if order(packed_score(view.get(score_at)), other.bytes(&mut digits), score, member).is_gt()
-        {
-            break;
-        }
-        place = view.next(score_at);
-    }
-    let mut text = Vec::with_capacity(24);
-    match integral(score) {
-        Some(integral) => text.extend_from_slice(digits.format(integral).as_bytes()),
-        None => base::double::write(&mut text, score),
-    }
-    if let Some(at) = place {
-        // Insert the score first, so that the member can be inserted at the same offset.
-        pack.insert_before(at, &text);
-        pack.insert_before(at, member);
-    } else {
-        pack.push_back(member);
-        pack.push_back(&text);
     }
 }
 
@@ -361,7 +263,7 @@ impl<'a> SortedSetRef<'a> {
     /// Returns the score of a member.
     pub fn score(self, member: &[u8]) -> Option<f64> {
         match self {
-            SortedSetRef::Packed(pack) => pack_find(pack, member).map(|(_, score)| score),
+            SortedSetRef::Packed(pack) => packed::find(pack, member).map(|(_, score)| score),
             SortedSetRef::Large(large) => large.sorted().score(member),
         }
     }
@@ -369,10 +271,8 @@ impl<'a> SortedSetRef<'a> {
     /// Returns the rank of a member and its score.
     pub fn rank(self, member: &[u8]) -> Option<(usize, f64)> {
         match self {
-            SortedSetRef::Packed(_) => {
-                let mut all = self.iter(0..self.len()).enumerate();
-                let found = all.find(|(_, (other, _))| other.is(member));
-                found.map(|(rank, (_, score))| (rank, score))
+            SortedSetRef::Packed(pack) => {
+                packed::find(pack, member).map(|(at, score)| (at.index() / 2, score))
             }
             SortedSetRef::Large(large) => {
                 let sorted = large.sorted();
@@ -388,15 +288,27 @@ impl<'a> SortedSetRef<'a> {
 
     /// Returns the number of members that satisfy `is_before`, which must be true for exactly a prefix of the order.
     /// O(log n) for the large encoding.
-    pub fn partition(self, mut is_before: impl FnMut(&[u8], f64) -> bool) -> usize {
+    pub fn partition(self, is_before: impl Fn(&[u8]) -> bool) -> usize {
         match self {
-            SortedSetRef::Packed(_) => {
+            SortedSetRef::Packed(pack) => {
                 let mut digits = itoa::Buffer::new();
-                self.iter(0..self.len())
-                    .take_while(|(member, score)| is_before(member.bytes(&mut digits), *score))
-                    .count()
+                let members = pack.iter().step_by(2);
+                members.take_while(|member| is_before(member.bytes(&mut digits))).count()
             }
             SortedSetRef::Large(large) => large.sorted().partition(is_before),
+        }
+    }
+
+    /// Returns the number of members with a score below `bound`, or equal to it if `is_inclusive`. O(log n) for the large
+    /// encoding.
+    pub fn count_below(self, bound: f64, is_inclusive: bool) -> usize {
+        match self {
+            SortedSetRef::Packed(_) => {
+                let is_below =
+                    |score: f64| if is_inclusive { score <= bound } else { score < bound };
+                self.iter(0..self.len()).take_while(|&(_, score)| is_below(score)).count()
+            }
+            SortedSetRef::Large(large) => large.sorted().partition_at(bound, |_| is_inclusive),
         }
     }
 
@@ -424,7 +336,7 @@ impl Value for SortedSet {
 
     fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Form::Packed(pack) => pack.as_bytes().len(),
+            Form::Packed(pack) => pack.heap_bytes(),
             Form::Large(large) => size_of::<LargeSortedSet>() + large.heap_bytes(),
         }
     }
@@ -490,10 +402,12 @@ impl Collection for SortedSet {
     const KIND: Kind = Kind::SortedSet;
     type Ref<'a> = SortedSetRef<'a>;
 
+    #[inline]
     fn view(_: u8, bytes: &[u8]) -> SortedSetRef<'_> {
-        SortedSetRef::Packed(Listpack::of(bytes))
+        SortedSetRef::Packed(Pack::of(bytes))
     }
 
+    #[inline]
     fn as_ref(&self) -> SortedSetRef<'_> {
         match &self.0 {
             Form::Packed(pack) => SortedSetRef::Packed(pack.view()),
@@ -502,7 +416,7 @@ impl Collection for SortedSet {
     }
 
     fn unpack(_: u8, bytes: &[u8]) -> SortedSet {
-        SortedSet(Form::Packed(ListpackBuf::from_trusted(bytes.to_vec())))
+        SortedSet(Form::Packed(PackBuf::for_editing(bytes)))
     }
 
     fn packed(&self) -> Option<(u8, &[u8])> {

@@ -69,15 +69,24 @@ fn check(set: SortedSetRef<'_>, model: &Model) {
     for (rank, (score, member)) in model.0.iter().enumerate() {
         assert_eq!(set.rank(member), Some((rank, *score)));
         assert_eq!(set.score(member), Some(*score));
-        let before =
-            set.partition(|other, other_score| order(other_score, other, *score, member).is_lt());
-        assert_eq!(before, rank);
+        assert_eq!(
+            set.count_below(*score, false),
+            model.0.partition_point(|(other, _)| other < score)
+        );
+        assert_eq!(
+            set.count_below(*score, true),
+            model.0.partition_point(|(other, _)| other <= score)
+        );
+        assert_eq!(
+            set.partition(|other| model.0[..rank].iter().any(|(_, earlier)| earlier == other)),
+            rank
+        );
     }
     assert_eq!((set.rank(b"absent"), set.score(b"absent")), (None, None));
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 3 } else { 64 }))]
     #[test]
     fn both_encodings_behave_as_a_sorted_map(steps in steps(), entries in prop_oneof![Just(0usize), Just(10), Just(1000)]) {
         let limits = SortedSetLimits { entries, value: 64 };
@@ -110,14 +119,18 @@ proptest! {
 
 /// The expected bytes are the payload of a Redis DUMP of the same sorted set.
 #[test]
-fn packed_bytes_match_redis() {
+fn the_listpack_matches_redis() {
     let mut set = SortedSet::default();
     for (member, score) in [("b", 1.5), ("a", 1.5), ("c", -3.0), ("10", f64::INFINITY), ("d", 0.1)]
     {
         set.insert(member.as_bytes(), score, SortedSetLimits::default());
     }
     let (_, bytes) = set.packed().expect("the set is packed");
-    assert_eq!(bytes, REDIS_DUMP);
+    assert_eq!(to_listpack(Pack::of(bytes)), REDIS_DUMP);
+    assert_eq!(
+        SortedSet::of_listpack(Listpack::of(REDIS_DUMP), SortedSetLimits::default()),
+        Some(set)
+    );
 }
 
 const REDIS_DUMP: &[u8] = b"<\x00\x00\x00\x0a\x00\x81c\x02\xdf\xfd\x02\x81d\x02\x930.10000000000000001\x14\x81a\x02\x831.5\x04\x81b\x02\x831.5\x04\x0a\x01\x83inf\x04\xff";

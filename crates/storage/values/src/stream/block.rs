@@ -1,4 +1,4 @@
-//! A stream block: a listpack of entries with consecutive IDs, in the layout of Redis.
+//! A stream block: a [pack](structures::pack) of entries with consecutive IDs, with the elements that the listpack of Redis has.
 //!
 //! ```text
 //! block   count deleted fields field* 0 entry*      the fields are those of the first entry
@@ -14,7 +14,9 @@
 
 use super::StreamId;
 use crate::chunks::ChunkBytes;
-use structures::listpack::{Item, Listpack, ListpackBuf};
+use smallvec::SmallVec;
+use structures::Item;
+use structures::pack::{Element, Pack, PackBuf, Position};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
@@ -25,35 +27,35 @@ const ENTRY_ELEMENTS: i64 = 3;
 /// The number of entries that are searched from the end of a block before it is searched from the start.
 const TAIL_ENTRIES: usize = 6;
 
-/// A read position in a listpack.
+/// The elements of one entry while it is added.
+type Elements<'a> = SmallVec<[Element<'a>; 24]>;
+
+/// A read position in a pack.
 #[derive(Clone, Copy, Debug)]
 struct Cursor<'a> {
-    pack: Listpack<'a>,
-    at: Option<usize>,
+    pack: Pack<'a>,
+    at: Position,
 }
 
 impl<'a> Cursor<'a> {
+    #[inline]
     fn take(&mut self) -> Option<Item<'a>> {
-        let at = self.at?;
-        self.at = self.pack.next(at);
-        Some(self.pack.get(at))
+        self.pack.read(&mut self.at)
     }
 
+    #[inline]
     fn int(&mut self) -> Option<i64> {
-        match self.take()? {
-            Item::Int(value) => Some(value),
-            Item::Bytes(_) => None,
-        }
+        self.pack.read_int(&mut self.at)
     }
 
+    #[inline]
     fn count(&mut self) -> Option<usize> {
         usize::try_from(self.int()?).ok()
     }
 
+    #[inline]
     fn skip(&mut self, elements: usize) -> Option<()> {
-        for _ in 0..elements {
-            self.at = self.pack.next(self.at?);
-        }
+        self.at = self.pack.forward(self.at, elements)?;
         Some(())
     }
 }
@@ -68,15 +70,14 @@ pub struct Block<'a> {
     /// The number of tombstones.
     pub deleted: usize,
     fields: usize,
-    fields_at: Option<usize>,
-    entries_at: Option<usize>,
+    fields_at: Position,
+    entries_at: Position,
 }
 
 impl<'a> Block<'a> {
-    /// Creates a view of a valid listpack as a block. Returns `None` if the block header is invalid.
+    /// Creates a view of the bytes of a pack as a block. Returns `None` if the block header is invalid.
     pub fn of(first: StreamId, bytes: ChunkBytes<'a>) -> Option<Block<'a>> {
-        let pack = Listpack::of(&bytes);
-        let mut cursor = Cursor { pack, at: pack.first() };
+        let mut cursor = Cursor { pack: Pack::of(&bytes), at: Position::START };
         let (count, deleted, fields) = (cursor.count()?, cursor.count()?, cursor.count()?);
         let fields_at = cursor.at;
         cursor.skip(fields)?;
@@ -85,14 +86,14 @@ impl<'a> Block<'a> {
         Some(Block { first, bytes, count, deleted, fields, fields_at, entries_at })
     }
 
-    /// Like [`Block::of`], for a listpack in memory.
-    pub fn of_pack(first: StreamId, pack: Listpack<'a>) -> Option<Block<'a>> {
+    /// Like [`Block::of`], for a pack in memory.
+    pub fn of_pack(first: StreamId, pack: &'a PackBuf) -> Option<Block<'a>> {
         Block::of(first, ChunkBytes::Resident(pack.as_bytes()))
     }
 
     #[inline]
-    fn pack(&self) -> Listpack<'_> {
-        Listpack::of(&self.bytes)
+    fn pack(&self) -> Pack<'_> {
+        Pack::of(&self.bytes)
     }
 
     /// Iterates over the entries in order, including tombstones.
@@ -102,20 +103,20 @@ impl<'a> Block<'a> {
 
     /// Like [`Block::entries`], but may skip entries before `from`. O(1) if `from` is near the end, where consumers read.
     pub fn entries_near(self, from: StreamId) -> Entries<'a> {
-        let mut next = None;
+        let mut next = self.pack().end();
         for entry in self.clone().backwards().take(if from > self.first { TAIL_ENTRIES } else { 0 })
         {
             if entry.id < from {
                 return Entries { block: self, next };
             }
-            next = Some(entry.at);
+            next = entry.at;
         }
         self.entries()
     }
 
     /// Iterates over the entries in reverse order, including tombstones.
     pub fn backwards(self) -> Backwards<'a> {
-        Backwards { end: self.pack().last(), block: self }
+        Backwards { end: self.pack().end(), block: self }
     }
 
     /// Returns the ID of the last entry, even if it is deleted.
@@ -123,13 +124,13 @@ impl<'a> Block<'a> {
         self.backwards().next().map(|entry| entry.id)
     }
 
-    /// Returns whether an untrusted listpack is a valid block: every entry is complete and has the correct size, IDs
+    /// Returns whether a block from an untrusted source is valid: every entry is complete and has the correct size, IDs
     /// increase, and the counts match the header.
     pub fn is_valid(&self) -> bool {
         let (mut count, mut deleted, mut last) = (0, 0, None);
         let mut at = self.entries_at;
-        while let Some(from) = at {
-            let Some(entry) = self.entry(from).filter(|entry| Some(entry.id) > last) else {
+        while at != self.pack().end() {
+            let Some(entry) = self.entry(at).filter(|entry| Some(entry.id) > last) else {
                 return false;
             };
             if entry.size() != entry.stored_size() || entry.id < self.first {
@@ -141,7 +142,7 @@ impl<'a> Block<'a> {
                 count += 1;
             }
             last = Some(entry.id);
-            at = entry.end.and_then(|end| self.pack().next(end));
+            at = entry.end;
         }
         count == self.count && deleted == self.deleted
     }
@@ -150,23 +151,25 @@ impl<'a> Block<'a> {
     /// an entry is incomplete.
     pub(crate) fn live_entries(&self) -> Option<Vec<Entry<'a>>> {
         let (mut entries, mut at) = (Vec::new(), self.entries_at);
-        while let Some(from) = at {
-            let entry = self.entry(from)?;
-            at = entry.end.and_then(|end| self.pack().next(end));
+        while at != self.pack().end() {
+            let entry = self.entry(at)?;
+            at = entry.end;
             entries.extend((!entry.deleted).then_some(entry));
         }
         Some(entries)
     }
 
-    fn entry(&self, at: usize) -> Option<Entry<'a>> {
-        let mut cursor = Cursor { pack: self.pack(), at: Some(at) };
+    fn entry(&self, at: Position) -> Option<Entry<'a>> {
+        let mut cursor = Cursor { pack: self.pack(), at };
         let flags = cursor.int()?;
         let (ms, seq) = (cursor.int()?.cast_unsigned(), cursor.int()?.cast_unsigned());
         let id = StreamId::new(self.first.ms.wrapping_add(ms), self.first.seq.wrapping_add(seq));
         let shared = flags & SAME_FIELDS != 0;
         let fields = if shared { self.fields } else { cursor.count()? };
         let body = cursor.at;
-        cursor.skip(if shared { fields } else { fields.checked_mul(2)? })?;
+        let body_elements = if shared { fields } else { fields.checked_mul(2)? };
+        // Include the size element.
+        cursor.skip(body_elements.checked_add(1)?)?;
         Some(Entry {
             id,
             deleted: flags & DELETED != 0,
@@ -174,10 +177,10 @@ impl<'a> Block<'a> {
             at,
             flags,
             fields,
-            names: if shared { self.fields_at } else { None },
+            names: self.fields_at,
             shared,
             body,
-            end: Some(cursor.at?),
+            end: cursor.at,
         })
     }
 }
@@ -190,14 +193,15 @@ pub struct Entry<'a> {
     /// Whether the entry is a tombstone.
     pub(super) deleted: bool,
     bytes: ChunkBytes<'a>,
-    at: usize,
+    at: Position,
     flags: i64,
     fields: usize,
-    names: Option<usize>,
+    /// The position of the block's fields, which are those of the entry if `shared` is set.
+    names: Position,
     shared: bool,
-    body: Option<usize>,
-    /// The offset of the entry's size element.
-    end: Option<usize>,
+    body: Position,
+    /// The position after the entry's size element.
+    end: Position,
 }
 
 impl Entry<'_> {
@@ -213,7 +217,8 @@ impl Entry<'_> {
 
     /// Iterates over the fields and their values.
     pub fn fields(&self) -> Fields<'_> {
-        let cursor = |at| Cursor { pack: Listpack::of(&self.bytes), at };
+        let pack = Pack::of(&self.bytes);
+        let cursor = |at| Cursor { pack, at };
         let names = self.shared.then(|| cursor(self.names));
         Fields { names, body: cursor(self.body), left: self.fields }
     }
@@ -224,7 +229,7 @@ impl Entry<'_> {
     }
 
     fn stored_size(&self) -> i64 {
-        match self.end.map(|end| Listpack::of(&self.bytes).get(end)) {
+        match Pack::of(&self.bytes).range(self.body, self.end).next_back() {
             Some(Item::Int(size)) => size,
             _ => -1,
         }
@@ -246,6 +251,7 @@ pub struct Fields<'a> {
 impl<'a> Iterator for Fields<'a> {
     type Item = (Item<'a>, Item<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         let name = match &mut self.names {
@@ -260,15 +266,15 @@ impl<'a> Iterator for Fields<'a> {
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
     block: Block<'a>,
-    next: Option<usize>,
+    next: Position,
 }
 
 impl<'a> Iterator for Entries<'a> {
     type Item = Entry<'a>;
 
     fn next(&mut self) -> Option<Entry<'a>> {
-        let entry = self.block.entry(self.next?)?;
-        self.next = entry.end.and_then(|end| self.block.pack().next(end));
+        let entry = self.block.entry(self.next)?;
+        self.next = entry.end;
         Some(entry)
     }
 }
@@ -277,7 +283,8 @@ impl<'a> Iterator for Entries<'a> {
 #[derive(Clone, Debug)]
 pub struct Backwards<'a> {
     block: Block<'a>,
-    end: Option<usize>,
+    /// The position after the next entry.
+    end: Position,
 }
 
 impl<'a> Iterator for Backwards<'a> {
@@ -285,82 +292,77 @@ impl<'a> Iterator for Backwards<'a> {
 
     fn next(&mut self) -> Option<Entry<'a>> {
         let pack = self.block.pack();
-        let mut at = self.end?;
-        let Item::Int(size) = pack.get(at) else { return None };
-        if size <= 0 {
-            return None;
-        }
-        for _ in 0..size {
-            at = pack.previous(at)?;
-        }
-        self.end = pack.previous(at);
-        self.block.entry(at)
+        let size_at = pack.backward(self.end, 1)?;
+        let size = Cursor { pack, at: size_at }.count().filter(|&size| size > 0)?;
+        self.end = pack.backward(size_at, size)?;
+        self.block.entry(self.end)
     }
 }
 
-/// Creates a block with its first entry and a capacity of `bytes` bytes.
-pub(super) fn begin(pairs: &[&[u8]], bytes: usize) -> ListpackBuf {
-    let mut pack = ListpackBuf::with_capacity(bytes);
-    let head = [1, 0, to_int(pairs.len() / 2)].map(Item::Int);
-    let names = pairs.iter().step_by(2).map(|name| Item::of(name));
-    pack.extend(head.into_iter().chain(names).chain([Item::Int(0)]));
-    push_entry(&mut pack, StreamId::MIN, StreamId::MIN, pairs, true);
-    pack
+/// Creates a block with its first entry.
+pub(super) fn begin(pairs: &[&[u8]]) -> PackBuf {
+    let mut elements = Elements::new();
+    elements.extend([1, 0, to_int(pairs.len() / 2)].map(int));
+    elements.extend(pairs.iter().step_by(2).map(|name| Element::of(name)));
+    elements.push(int(0));
+    encode_entry(&mut elements, StreamId::MIN, StreamId::MIN, pairs, true);
+    PackBuf::of(&elements)
 }
 
 /// Appends an entry to the block with ID `first` if `has_room` returns true for the current number of entries,
 /// including tombstones. Returns whether the entry was added.
 pub(super) fn add(
-    pack: &mut ListpackBuf,
+    pack: &mut PackBuf,
     first: StreamId,
     id: StreamId,
     pairs: &[&[u8]],
     has_room: impl FnOnce(usize) -> bool,
 ) -> bool {
-    let Some(block) = Block::of_pack(first, pack.view()) else { return false };
+    let Some(block) = Block::of_pack(first, pack) else { return false };
     if !has_room(block.count + block.deleted) {
         return false;
     }
-    let names = Fields {
-        names: Some(Cursor { pack: pack.view(), at: block.fields_at }),
-        body: Cursor { pack: pack.view(), at: block.fields_at },
-        left: block.fields,
-    };
-    let mut own = pairs.iter().step_by(2);
-    let shared =
-        block.fields == pairs.len() / 2 && names.zip(&mut own).all(|((name, _), own)| name.is(own));
+    let names = pack.view().range(block.fields_at, block.entries_at);
+    let shared = block.fields == pairs.len() / 2
+        && pairs.iter().step_by(2).zip(names).all(|(own, name)| name.is(own));
     let count = to_int(block.count) + 1;
-    push_entry(pack, first, id, pairs, shared);
+    let mut elements = Elements::new();
+    encode_entry(&mut elements, first, id, pairs, shared);
+    pack.push(&elements);
     set_counts(pack, Some(count), None);
     true
 }
 
-fn push_entry(
-    pack: &mut ListpackBuf,
+/// Appends the elements of an entry of the block with ID `first`.
+fn encode_entry<'a>(
+    elements: &mut Elements<'a>,
     first: StreamId,
     id: StreamId,
-    pairs: &[&[u8]],
+    pairs: &[&'a [u8]],
     shared: bool,
 ) {
     let fields = to_int(pairs.len() / 2);
-    let flags = if shared { SAME_FIELDS } else { 0 };
-    let (ms, seq) = (id.ms.wrapping_sub(first.ms), id.seq.wrapping_sub(first.seq));
-    let head = [flags, ms.cast_signed(), seq.cast_signed()].map(Item::Int);
-    let count = (!shared).then_some(Item::Int(fields));
-    let body = pairs.iter().skip(usize::from(shared)).step_by(1 + usize::from(shared));
-    let size = Item::Int(entry_size(fields, shared));
-    pack.extend(head.into_iter().chain(count).chain(body.map(|word| Item::of(word))).chain([size]));
+    elements.push(int(if shared { SAME_FIELDS } else { 0 }));
+    elements.push(int(id.ms.wrapping_sub(first.ms).cast_signed()));
+    elements.push(int(id.seq.wrapping_sub(first.seq).cast_signed()));
+    if !shared {
+        elements.push(int(fields));
+    }
+    for word in pairs.iter().skip(usize::from(shared)).step_by(1 + usize::from(shared)) {
+        elements.push(Element::of(word));
+    }
+    elements.push(int(entry_size(fields, shared)));
 }
 
 /// Marks entries as deleted. `locations` must be in ascending order. `counts` are the block's current numbers of live
 /// entries and tombstones.
 pub(super) fn mark_all_deleted(
-    pack: &mut ListpackBuf,
+    pack: &mut PackBuf,
     locations: &[EntryLocation],
     counts: (usize, usize),
 ) {
-    // A flag from an external source may have an oversized encoding. Rewriting it then shifts the following bytes, so
-    // process the entries in reverse order.
+    // Flags from an external source can be any integer, whose size may change. That shifts the following bytes, so process
+    // the entries in reverse order.
     for location in locations.iter().rev() {
         pack.replace_int(location.at, location.flags | DELETED);
     }
@@ -369,19 +371,19 @@ pub(super) fn mark_all_deleted(
 }
 
 /// Removes the last `count` entries, which must be live, from the block with ID `first`.
-pub(super) fn drop_last(pack: &mut ListpackBuf, first: StreamId, count: usize) {
-    let Some(block) = Block::of_pack(first, pack.view()) else { return };
+pub(super) fn drop_last(pack: &mut PackBuf, first: StreamId, count: usize) {
+    let Some(block) = Block::of_pack(first, pack) else { return };
     let left = to_int(block.count - count);
     // Include the size element.
     let elements: i64 = block.backwards().take(count).map(|entry| entry.size() + 1).sum();
-    pack.truncate_back(usize::try_from(elements).unwrap_or(0));
+    truncate_back(pack, usize::try_from(elements).unwrap_or(0));
     set_counts(pack, Some(left), None);
 }
 
 /// Removes trailing tombstones with IDs above `last` from the block with ID `first`, so that entries with lower IDs can
 /// be added.
-pub(super) fn drop_tombstones_above(pack: &mut ListpackBuf, first: StreamId, last: StreamId) {
-    let Some(block) = Block::of_pack(first, pack.view()) else { return };
+pub(super) fn drop_tombstones_above(pack: &mut PackBuf, first: StreamId, last: StreamId) {
+    let Some(block) = Block::of_pack(first, pack) else { return };
     let is_above = |entry: &Entry<'_>| entry.deleted && entry.id > last;
     let above = block.clone().backwards().take_while(is_above);
     let (mut marks, mut elements) = (0, 0);
@@ -392,15 +394,15 @@ pub(super) fn drop_tombstones_above(pack: &mut ListpackBuf, first: StreamId, las
     }
     if marks > 0 {
         let deleted = to_int(block.deleted - marks);
-        pack.truncate_back(elements);
+        truncate_back(pack, elements);
         set_counts(pack, None, Some(deleted));
     }
 }
 
-/// The offset and flags of an entry.
+/// The position and flags of an entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryLocation {
-    at: usize,
+    at: Position,
     flags: i64,
 }
 
@@ -410,14 +412,23 @@ impl Entry<'_> {
     }
 }
 
-fn set_counts(pack: &mut ListpackBuf, count: Option<i64>, deleted: Option<i64>) {
-    let Some(first) = pack.view().first() else { return };
-    if let Some((at, deleted)) = pack.view().next(first).zip(deleted) {
-        pack.replace_int(at, deleted);
+/// Removes the last `count` elements.
+fn truncate_back(pack: &mut PackBuf, count: usize) {
+    pack.remove(pack.view().position(pack.len() - count), count);
+}
+
+fn set_counts(pack: &mut PackBuf, count: Option<i64>, deleted: Option<i64>) {
+    if let Some(deleted) = deleted {
+        pack.replace_int(pack.view().position(1), deleted);
     }
     if let Some(count) = count {
-        pack.replace_int(first, count);
+        pack.replace_int(Position::START, count);
     }
+}
+
+#[inline]
+fn int(number: i64) -> Element<'static> {
+    Item::Int(number).into()
 }
 
 fn to_int(number: usize) -> i64 {

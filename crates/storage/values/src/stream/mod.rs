@@ -1,7 +1,7 @@
 //! Streams: entries in ascending ID order, stored in blocks of about 100, and consumer groups.
 //!
-//! A block is a listpack in the layout of Redis ([`block`]), indexed by its first ID, so snapshots copy blocks
-//! unchanged. A deleted entry remains in its block as a tombstone, and a block is freed with its last live entry.
+//! A block is a pack with the elements that Redis has ([`block`]), indexed by its first ID, so snapshots have the same
+//! blocks. A deleted entry remains in its block as a tombstone, and a block is freed with its last live entry.
 //! Unlike other collections, an empty stream is not deleted: it retains its last ID and its groups.
 
 pub mod block;
@@ -23,18 +23,23 @@ pub use stored::StoredBlock;
 pub use trim::{Trim, TrimTo};
 
 use self::journal::{GroupChange, StreamJournal};
-use crate::chunks::{ChunkBytes, Chunked};
+use crate::chunks::Chunked;
 use crate::journal::{Journal, Journaled};
 use crate::relocate::NODE_ELEMENTS;
 use crate::{Collection, Kind, Shared, Value};
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use structures::Mover;
-use structures::listpack::{Listpack, ListpackBuf};
+use structures::listpack::Listpack;
+use structures::pack::PackBuf;
+use structures::{Mover, size_class};
 use thiserror::Error;
 
 /// The hard limit on the size of a block, in bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
+
+/// The size of a node of the B-tree, which has space for 11 blocks, and the number that it has if they were added in order.
+const NODE_BYTES: usize = size_class(11 * size_of::<(StreamId, Shared<StoredBlock>)>() + 16);
+const BLOCKS_PER_NODE: usize = 7;
 
 /// The size limits of a block.
 #[derive(Clone, Copy, Debug)]
@@ -106,9 +111,9 @@ impl Stream {
         radix_nodes(&keys, 0).max(1)
     }
 
-    /// Iterates over the blocks with their first IDs.
-    pub fn blocks(&self) -> impl ExactSizeIterator<Item = (StreamId, ChunkBytes<'_>)> {
-        self.blocks.iter().map(|(&first, pack)| (first, pack.read()))
+    /// Iterates over the blocks as listpacks, with their first IDs.
+    pub fn listpacks(&self) -> impl ExactSizeIterator<Item = (StreamId, Vec<u8>)> {
+        self.blocks.iter().map(|(&first, block)| (first, block.to_listpack()))
     }
 
     /// Returns copy-on-write references to the current blocks, with their first IDs. O(blocks).
@@ -117,14 +122,17 @@ impl Stream {
         self.blocks.iter_mut().map(|(&first, pack)| (first, pack.handle(is_cold))).collect()
     }
 
-    /// Appends a block from a snapshot, skipping it if it contains only tombstones. The loader must set all counters
+    /// Appends the listpack of a block from a snapshot, skipping it if it contains only tombstones. The loader must set all counters
     /// except `len`.
     ///
     /// # Errors
     /// Returns the bytes if they are not a valid block or do not follow the existing blocks (see
     /// [`crate::import::reordered`]).
     pub fn push_block(&mut self, first: StreamId, bytes: Vec<u8>) -> Result<(), Vec<u8>> {
-        let block = Listpack::validate(&bytes).and_then(|pack| Block::of_pack(first, pack));
+        let Some(mut pack) = Listpack::validate(&bytes).map(PackBuf::of_listpack) else {
+            return Err(bytes);
+        };
+        let block = Block::of_pack(first, &pack);
         let last = self.blocks.last_key_value();
         let last = last.and_then(|(&at, pack)| pack.open(at)?.last_id());
         let is_behind = last.is_none_or(|last| last < first);
@@ -138,8 +146,9 @@ impl Stream {
         if self.blocks.is_empty() {
             self.first_id = first_id;
         }
-        self.block_bytes += bytes.len();
-        self.blocks.insert(first, StoredBlock::Resident(ListpackBuf::from_trusted(bytes)).into());
+        pack.shrink_to_fit();
+        self.block_bytes += pack.as_bytes().len();
+        self.blocks.insert(first, StoredBlock::Resident(pack).into());
         Ok(())
     }
 
@@ -164,11 +173,11 @@ impl Stream {
             0 => BLOCK_BYTES_MAX,
             limit => limit.min(BLOCK_BYTES_MAX),
         };
-        let (mut is_added, mut last_bytes) = (false, 0);
+        let mut is_added = false;
         if let Some(mut last) = self.blocks.last_entry() {
-            last_bytes = last.get().len_bytes();
-            let fits = last_bytes + size < bytes_max;
+            let last_bytes = last.get().len_bytes();
             let (first, pack) = (*last.key(), stored::edit(last.get_mut(), &mut self.cold_bytes));
+            let fits = pack.view().listpack_len() + size < bytes_max;
             is_added = block::add(pack, first, id, pairs, |entries| {
                 fits && (limits.block_entries == 0 || entries < limits.block_entries)
             });
@@ -177,13 +186,10 @@ impl Stream {
                 if let Some(journal) = self.journal.records() {
                     journal.entry_added(first);
                 }
-            } else {
-                pack.shrink_to_fit();
             }
         }
         if !is_added {
-            // Preallocate the size of the previous block.
-            let pack = block::begin(pairs, last_bytes);
+            let pack = block::begin(pairs);
             self.block_bytes += pack.as_bytes().len();
             let old = self.blocks.insert(id, StoredBlock::Resident(pack).into());
             self.cold_bytes -= old.as_ref().map_or(0, |old| old.cold_bytes());
@@ -458,7 +464,7 @@ impl Value for Stream {
 
     fn heap_bytes(&self) -> usize {
         self.block_bytes - self.cold_bytes
-            + self.blocks.len() * size_of::<(StreamId, ListpackBuf)>()
+            + self.blocks.len().div_ceil(BLOCKS_PER_NODE) * NODE_BYTES
             + self.groups_bytes()
     }
 

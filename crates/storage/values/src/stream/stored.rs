@@ -6,27 +6,32 @@ use crate::chunks::{
     ChunkBytes, Chunked, ColdChunk, STEP_CHUNKS_MAX, SegmentBuilder, WriteSegment,
 };
 use std::ops::Bound::{Excluded, Included};
-use structures::listpack::ListpackBuf;
+use structures::pack::{Pack, PackBuf};
 
-/// The listpack of a block.
+/// The pack of a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredBlock {
     /// It is in memory.
-    Resident(ListpackBuf),
+    Resident(PackBuf),
     /// It is on disk.
     Cold(ColdChunk),
 }
 
 impl Default for StoredBlock {
     fn default() -> StoredBlock {
-        StoredBlock::Resident(ListpackBuf::default())
+        StoredBlock::Resident(PackBuf::default())
     }
 }
 
 impl StoredBlock {
-    /// Returns the listpack, which may block for a disk read.
+    /// Returns the block as a snapshot has it, which may block for a disk read.
+    pub fn to_listpack(&self) -> Vec<u8> {
+        Pack::of(&self.read()).to_listpack()
+    }
+
+    /// Returns the pack, which may block for a disk read.
     #[inline]
-    pub fn read(&self) -> ChunkBytes<'_> {
+    fn read(&self) -> ChunkBytes<'_> {
         match self {
             StoredBlock::Resident(pack) => ChunkBytes::Resident(pack.as_bytes()),
             StoredBlock::Cold(chunk) => chunk.read(),
@@ -39,7 +44,7 @@ impl StoredBlock {
         Block::of(first, self.read())
     }
 
-    /// Returns the size of the listpack.
+    /// Returns the size of the pack.
     pub(super) fn len_bytes(&self) -> usize {
         self.resident_bytes() + self.cold_bytes()
     }
@@ -59,17 +64,17 @@ impl StoredBlock {
     }
 }
 
-/// Returns the listpack of `block` for modification. A cold one moves into memory, and is deducted from `cold_bytes`.
+/// Returns the pack of `block` for modification. A cold one moves into memory, and is deducted from `cold_bytes`.
 #[inline]
 pub(super) fn edit<'a>(
     block: &'a mut Shared<StoredBlock>,
     cold_bytes: &mut usize,
-) -> &'a mut ListpackBuf {
+) -> &'a mut PackBuf {
     let block = block.make_mut();
     if let StoredBlock::Cold(chunk) = block {
         let bytes = chunk.read().to_vec();
         *cold_bytes -= bytes.len();
-        *block = StoredBlock::Resident(ListpackBuf::from_trusted(bytes));
+        *block = StoredBlock::Resident(PackBuf::from_trusted(bytes));
     }
     match block {
         StoredBlock::Resident(pack) => pack,

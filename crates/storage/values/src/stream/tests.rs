@@ -92,8 +92,8 @@ proptest! {
             prop_assert_eq!(stream.range_backwards(from, to).map(found).collect::<Vec<_>>(), expected);
         }
         let mut copy = Stream::default();
-        for (first, pack) in stream.blocks() {
-            prop_assert!(copy.push_block(first, pack.to_vec()).is_ok());
+        for (first, pack) in stream.listpacks() {
+            prop_assert!(copy.push_block(first, pack).is_ok());
         }
         prop_assert_eq!((copy.len(), copy.first_id()), (stream.len(), stream.first_id()));
         prop_assert_eq!(copy.block_bytes, stream.block_bytes);
@@ -136,7 +136,7 @@ proptest! {
         let found = stream.acknowledged_to_trim(exact);
         prop_assert!(expected.starts_with(&found));
         if found.len() < expected.len() {
-            let counts = stream.blocks().map(|(first, pack)| Block::of(first, pack).unwrap().count);
+            let counts = stream.blocks.values().map(|block| block.count());
             let excess = model.len() - found.len() - usize::try_from(len).unwrap();
             prop_assert!(by_len && excess < counts.max().unwrap());
         }
@@ -148,7 +148,7 @@ proptest! {
 fn untrusted_blocks_are_validated() {
     let mut stream = Stream::default();
     stream.add(StreamId::new(1, 1), &[b"f", b"v"], LIMITS).unwrap();
-    let bytes = stream.blocks().next().unwrap().1.to_vec();
+    let bytes = stream.listpacks().next().unwrap().1;
     for at in 0..bytes.len() {
         let mut other = bytes.clone();
         other[at] ^= 0x11;
@@ -157,16 +157,12 @@ fn untrusted_blocks_are_validated() {
     assert!(Stream::default().push_block(StreamId::new(1, 1), bytes.clone()).is_ok());
     assert!(stream.push_block(StreamId::new(1, 1), bytes.clone()).is_err());
     // Redis may store a block that contains only tombstones. Such a block is skipped.
-    let mut marks = ListpackBuf::from_trusted(bytes);
-    let location = Block::of_pack(StreamId::new(1, 1), marks.view())
-        .unwrap()
-        .entries()
-        .next()
-        .unwrap()
-        .location();
+    let mut marks = PackBuf::of_listpack(Listpack::of(&bytes));
+    let location =
+        Block::of_pack(StreamId::new(1, 1), &marks).unwrap().entries().next().unwrap().location();
     block::mark_all_deleted(&mut marks, &[location], (1, 0));
     let mut empty = Stream::default();
-    assert!(empty.push_block(StreamId::new(1, 1), marks.as_bytes().to_vec()).is_ok());
+    assert!(empty.push_block(StreamId::new(1, 1), marks.view().to_listpack()).is_ok());
     assert_eq!((empty.len(), empty.block_count()), (0, 0));
 }
 
@@ -211,8 +207,8 @@ fn block_of_wide_flags(entries: u8) -> Vec<u8> {
 /// Returns `stream` as it would be loaded from a snapshot.
 fn reloaded(stream: &Stream) -> Stream {
     let mut copy = Stream::default();
-    for (first, pack) in stream.blocks() {
-        copy.push_block(first, pack.to_vec()).unwrap();
+    for (first, pack) in stream.listpacks() {
+        copy.push_block(first, pack).unwrap();
     }
     copy
 }

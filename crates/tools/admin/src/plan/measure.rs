@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// The hash table overhead per key.
 const SLOT_BYTES: u64 = 10;
+/// The number of small hashes after which their field names are shared.
+const SHARING_KEYS: u64 = 100;
 /// The period over which a live server is sampled.
 const SPAN: Duration = Duration::from_secs(1);
 /// The timeout for connecting and for each reply.
@@ -62,8 +64,16 @@ pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
 
 /// Measures a dataset of uniform keys.
 pub(crate) fn shape(shape: &Shape) -> Load {
-    let each = key_bytes(&unique_string(0, shape.key_bytes), value(shape), &Settings::new());
-    let (each, offloadable) = each.unwrap_or_default();
+    let settings = Settings::new();
+    let key = unique_string(0, shape.key_bytes);
+    let is_small_hash = matches!(shape.kind, Kind::Hash)
+        && shape.elements <= settings.hash_max_listpack_entries.count()
+        && shape.value_bytes <= settings.hash_max_listpack_value.size();
+    let earlier_keys = if is_small_hash { shape.keys.min(SHARING_KEYS) } else { 0 };
+    for _ in 1..earlier_keys {
+        key_bytes(&key, value(shape), &settings);
+    }
+    let (each, offloadable) = key_bytes(&key, value(shape), &settings).unwrap_or_default();
     Load {
         data: each * shape.keys,
         keys: shape.keys,

@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 use std::ops::Range;
-use structures::listpack::Item;
+use structures::Item;
 
 enum Element {
     Int(i64),

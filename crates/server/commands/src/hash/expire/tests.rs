@@ -279,9 +279,11 @@ fn setting_with_a_past_expiry_emits_set_and_delete_events() {
     }
 }
 
-/// Returns a primary whose hash `h` has the permanent field `live` and the expired fields in `expired`.
-fn with_expired(expired: &[&str]) -> Server {
+/// Returns a primary whose hash `h` has the permanent field `live` and the expired fields in `expired`. The hash is
+/// packed if it has at most `packed_fields_max` fields.
+fn with_expired(expired: &[&str], packed_fields_max: usize) -> Server {
     let mut server = Server::new();
+    server.check(&format!("config set hash-max-listpack-entries {packed_fields_max}"), "+OK\r\n");
     server.follow("127.0.0.1", 1);
     let mut link = server.session_of_primary();
     server.apply(&mut link, "hset h live 1");
@@ -305,6 +307,11 @@ fn with_expired(expired: &[&str]) -> Server {
 
 #[test]
 fn expired_fields_are_hidden_and_removed_on_access() {
+    check_access_to_expired_fields(0);
+    check_access_to_expired_fields(512);
+}
+
+fn check_access_to_expired_fields(packed_fields_max: usize) {
     for (line, reply, logged) in [
         ("hget h a", "$-1\r\n", &["HDEL h a"][..]),
         ("hmget h a live b", "*3\r\n$-1\r\n$1\r\n1\r\n$-1\r\n", &["HDEL h a b"]),
@@ -325,7 +332,7 @@ fn expired_fields_are_hidden_and_removed_on_access() {
         ("hgetdel h fields 2 a live", "*2\r\n$-1\r\n$1\r\n1\r\n", &["HDEL h a", "HDEL h live"]),
         ("hsetex h fnx fields 1 a 1", ":1\r\n", &["HDEL h a", "HSET h a 1"]),
     ] {
-        let mut server = with_expired(&["a", "b"]);
+        let mut server = with_expired(&["a", "b"], packed_fields_max);
         server.check(line, reply);
         let mut found = server.logged();
         found.retain(|line| line != "SELECT 0");
@@ -340,4 +347,17 @@ fn expired_fields_are_hidden_and_removed_on_access() {
         let counted = !server.line("info stats").contains("expired_subkeys:0");
         assert_eq!(counted, logged.first().is_some_and(|first| *first != "hset h a 1"), "{line}");
     }
+}
+
+#[test]
+fn a_small_hash_stays_small_when_a_field_expires() {
+    let mut server = Server::new();
+    let usage = |server: &mut Server| -> usize {
+        server.line("memory usage h").trim_matches([':', '\r', '\n']).parse().unwrap()
+    };
+    server.check("hset h user 7 role customer token abcdef0123456789", ":3\r\n");
+    let before = usage(&mut server);
+    server.check("hexpire h 100 fields 1 token", &array(&[1]));
+    // The expiry takes 9 bytes, which is at most one size class.
+    assert!(usage(&mut server) <= before + 16);
 }

@@ -68,6 +68,8 @@ pub(super) const FIELDS: &[Field] = &[
     Always("mem_snapshot_buffers", |info| {
         info.node.persistence().snapshot_queues().bytes().to_string()
     }),
+    Always("mem_shared_names", |_| structures::names::memory_bytes().to_string()),
+    Always("number_of_shared_names", |_| structures::names::len().to_string()),
     Always("mem_replication_backlog", |info| {
         (info.memory().log - info.memory().replicas).to_string()
     }),
@@ -97,7 +99,7 @@ pub(in crate::server) fn startup(info: &InfoContext<'_>) -> u64 {
 
 pub(in crate::server) fn overhead(info: &InfoContext<'_>) -> u64 {
     let memory = info.memory();
-    startup(info) + memory.log + memory.clients
+    startup(info) + memory.log + memory.clients + structures::names::memory_bytes() as u64
 }
 
 pub(in crate::server) fn dataset(info: &InfoContext<'_>) -> u64 {

@@ -71,7 +71,7 @@ fn the_fields_match_redis() {
     let cpu = "used_cpu_sys used_cpu_user used_cpu_sys_children used_cpu_user_children \
          used_cpu_sys_main_thread used_cpu_user_main_thread";
     assert_eq!(names(&mut server, "info cpu").join(" "), cpu);
-    let counts = [("server", 30), ("memory", 65), ("persistence", 37), ("stats", 80)];
+    let counts = [("server", 30), ("memory", 67), ("persistence", 37), ("stats", 80)];
     for (section, count) in counts {
         assert_eq!(names(&mut server, &format!("info {section}")).len(), count, "{section}");
     }

@@ -180,8 +180,9 @@ mod tests {
     fn usage_counts_key_and_value() {
         let mut server = Server::new();
         server.check("set k v", "+OK\r\n");
-        server.check("memory usage k", ":40\r\n");
-        server.check("memory usage k samples 0", ":40\r\n");
+        // The smallest size class, and a slot.
+        server.check("memory usage k", ":24\r\n");
+        server.check("memory usage k samples 0", ":24\r\n");
         server.check("memory usage k samples", "-ERR syntax error\r\n");
         server.check("memory usage k samples -1", "-ERR syntax error\r\n");
         server.check("memory usage k foo", "-ERR syntax error\r\n");

@@ -4,7 +4,8 @@ use super::{BadValue, Image, Repair, WithRepair};
 use base::Millis;
 use conf::Settings;
 use rdb::{HashField, SavedField, SavedValue};
-use structures::listpack::{Item, Listpack};
+use structures::Item;
+use structures::listpack::Listpack;
 use values::digest::ValueDigest;
 use values::{Collection as _, Hash, HashLimits, HashRef};
 
@@ -43,21 +44,20 @@ pub(super) fn add(hash: &mut Hash, fields: Vec<HashField>, limits: HashLimits) -
 }
 
 /// Builds a hash from a valid listpack of field-value pairs.
-pub(super) fn build_packed(
-    bytes: Vec<u8>,
-    limits: HashLimits,
-) -> Result<WithRepair<Hash>, BadValue> {
-    if Listpack::of(&bytes).is_empty() {
+pub(super) fn build_packed(bytes: &[u8], limits: HashLimits) -> Result<WithRepair<Hash>, BadValue> {
+    let listpack = Listpack::of(bytes);
+    if listpack.is_empty() {
         return Err(BadValue::Empty);
     }
-    Hash::of_pack(bytes, limits).map(|hash| (hash, None)).or_else(|bytes| {
-        let mut elements = Listpack::of(&bytes).iter().map(Item::to_vec);
-        let mut fields = Vec::new();
-        while let (Some(field), Some(value)) = (elements.next(), elements.next()) {
-            fields.push(HashField { field, value, expire_at: None });
-        }
-        build(fields, limits)
-    })
+    if let Some(hash) = Hash::of_listpack(listpack, limits) {
+        return Ok((hash, None));
+    }
+    let mut elements = listpack.iter().map(Item::to_vec);
+    let mut fields = Vec::new();
+    while let (Some(field), Some(value)) = (elements.next(), elements.next()) {
+        fields.push(HashField { field, value, expire_at: None });
+    }
+    build(fields, limits)
 }
 
 impl Image for Hash {
@@ -65,19 +65,17 @@ impl Image for Hash {
     where
         Self: 'a,
     {
-        match hash {
-            HashRef::Packed(pack) => SavedValue::HashPack(pack.as_bytes()),
-            HashRef::Large(_) if hash.soonest().is_none() => {
-                SavedValue::Hash(hash.len(), Box::new(hash.iter(Millis(0))))
-            }
-            HashRef::Large(_) => {
-                let mut fields = Vec::with_capacity(hash.len());
-                hash.each(|field, value, expire_at| {
-                    fields.push(SavedField { field, value, expire_at });
-                });
-                SavedValue::ExpiringHash(fields)
-            }
+        if let HashRef::Packed(packed) = hash
+            && let Some(pairs) = packed.pairs()
+        {
+            return SavedValue::HashPack(pairs.to_listpack().into());
         }
+        if hash.soonest().is_none() {
+            return SavedValue::Hash(hash.len(), Box::new(hash.iter(Millis(0))));
+        }
+        let mut fields = Vec::with_capacity(hash.len());
+        hash.each(|field, value, expire_at| fields.push(SavedField { field, value, expire_at }));
+        SavedValue::ExpiringHash(fields)
     }
 
     fn encoding(hash: HashRef<'_>) -> &'static str {

@@ -3,6 +3,7 @@
 use super::{BadValue, Image};
 use conf::Settings;
 use rdb::{ListNode, LoadedNode, SavedValue};
+use structures::listpack::Listpack;
 use values::digest::ValueDigest;
 use values::list::{End, Part};
 use values::{List, ListLimits, ListRef, Value};
@@ -27,7 +28,7 @@ pub(super) fn build(nodes: Vec<LoadedNode>, limits: ListLimits) -> Result<List, 
 pub(super) fn add(list: &mut List, nodes: Vec<LoadedNode>, limits: ListLimits) {
     for node in nodes {
         match node {
-            LoadedNode::Packed(bytes) => list.push_pack(bytes, limits),
+            LoadedNode::Packed(bytes) => list.push_listpack(Listpack::of(&bytes), limits),
             LoadedNode::Elements(elements) => {
                 for element in elements {
                     list.push(End::Right, &element, limits);
@@ -43,7 +44,7 @@ impl Image for List {
         Self: 'a,
     {
         let node = |part| match part {
-            Part::Pack(bytes) => ListNode::Packed(bytes),
+            Part::Listpack(bytes) => ListNode::Packed(bytes.into()),
             Part::Long(bytes) => ListNode::Plain(bytes),
         };
         SavedValue::List(list.parts().into_iter().map(node).collect())

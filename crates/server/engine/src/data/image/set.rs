@@ -4,8 +4,9 @@ use super::{BadValue, Image, Repair, WithRepair};
 use base::Millis;
 use conf::Settings;
 use rdb::SavedValue;
+use structures::Item;
 use structures::intset::Intset;
-use structures::listpack::{Item, Listpack};
+use structures::listpack::Listpack;
 use values::digest::ValueDigest;
 use values::{Set, SetLimits, SetRef};
 
@@ -66,26 +67,21 @@ pub(super) fn add_expiring(
 }
 
 /// Builds a set from a valid listpack.
-pub(super) fn build_packed(bytes: Vec<u8>, limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
-    if Listpack::of(&bytes).is_empty() {
-        return Err(BadValue::Empty);
+pub(super) fn build_packed(bytes: &[u8], limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
+    let listpack = Listpack::of(bytes);
+    match Set::of_listpack(listpack, limits) {
+        Some(set) => Ok((set, None)),
+        None => build(listpack.iter().map(Item::to_vec).collect(), limits),
     }
-    Set::of_pack(bytes, limits).map(|set| (set, None)).or_else(|bytes| {
-        let members: Vec<_> = Listpack::of(&bytes).iter().map(Item::to_vec).collect();
-        build(members, limits)
-    })
 }
 
 /// Builds a set from a valid intset.
-pub(super) fn build_intset(bytes: Vec<u8>, limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
-    if Intset::of(&bytes).is_empty() {
-        return Err(BadValue::Empty);
+pub(super) fn build_intset(bytes: &[u8], limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
+    let intset = Intset::of(bytes);
+    match Set::of_intset(intset, limits).filter(|_| !intset.is_empty()) {
+        Some(set) => Ok((set, None)),
+        None => build(intset.iter().map(|value| Item::Int(value).to_vec()).collect(), limits),
     }
-    Set::of_intset(bytes, limits).map(|set| (set, None)).or_else(|bytes| {
-        let members: Vec<_> =
-            Intset::of(&bytes).iter().map(|value| Item::Int(value).to_vec()).collect();
-        build(members, limits)
-    })
 }
 
 impl Image for Set {

@@ -6,6 +6,7 @@ use rdb::SavedValue;
 use structures::SortedBuilder;
 use structures::listpack::Listpack;
 use values::digest::ValueDigest;
+use values::sorted_set::to_listpack;
 use values::{Collection as _, SortedSet, SortedSetLimits, SortedSetRef};
 
 const INVALID_SCORE: &str = "a score that is not a number";
@@ -52,21 +53,24 @@ pub(super) fn add(builder: &mut SortedBuilder, members: Vec<(Vec<u8>, f64)>) -> 
 
 /// Builds a sorted set from a valid listpack of members and scores.
 pub(super) fn build_packed(
-    bytes: Vec<u8>,
+    bytes: &[u8],
     limits: SortedSetLimits,
 ) -> Result<WithRepair<SortedSet>, BadValue> {
-    if Listpack::of(&bytes).is_empty() {
+    let listpack = Listpack::of(bytes);
+    if listpack.is_empty() {
         return Err(BadValue::Empty);
     }
-    SortedSet::of_pack(bytes, limits).map(|set| (set, None)).or_else(|bytes| {
-        let (mut elements, mut members) = (Listpack::of(&bytes).iter(), Vec::new());
-        while let (Some(member), Some(score)) = (elements.next(), elements.next()) {
-            let score = score.to_vec();
-            let score = std::str::from_utf8(&score).ok().and_then(|text| text.trim().parse().ok());
-            members.push((member.to_vec(), score.ok_or(BadValue::Damaged(INVALID_SCORE))?));
-        }
-        build(&members, limits)
-    })
+    if let Some(set) = SortedSet::of_listpack(listpack, limits) {
+        return Ok((set, None));
+    }
+    let mut elements = listpack.iter();
+    let mut members = Vec::new();
+    while let (Some(member), Some(score)) = (elements.next(), elements.next()) {
+        let score = score.to_vec();
+        let score = std::str::from_utf8(&score).ok().and_then(|text| text.trim().parse().ok());
+        members.push((member.to_vec(), score.ok_or(BadValue::Damaged(INVALID_SCORE))?));
+    }
+    build(&members, limits)
 }
 
 impl Image for SortedSet {
@@ -75,7 +79,7 @@ impl Image for SortedSet {
         Self: 'a,
     {
         match set {
-            SortedSetRef::Packed(pack) => SavedValue::SortedSetPack(pack.as_bytes()),
+            SortedSetRef::Packed(pack) => SavedValue::SortedSetPack(to_listpack(pack).into()),
             SortedSetRef::Large(_) => {
                 SavedValue::SortedSet(set.len(), Box::new(set.iter(0..set.len()).rev()))
             }

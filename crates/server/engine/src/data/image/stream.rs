@@ -1,6 +1,6 @@
 //! Loading, saving and digests of streams.
 //!
-//! Blocks are saved in their in-memory format. Input is validated entry by entry. Counters are trusted where Redis
+//! Each block is saved as a listpack. Input is validated entry by entry. Counters are trusted where Redis
 //! trusts them, unless the blocks contradict them.
 
 use super::{BadValue, Image, Repair, WithRepair};
@@ -33,7 +33,7 @@ const fn id_of((ms, seq): (u64, u64)) -> StreamId {
 /// The blocks of a stream that is being loaded.
 #[derive(Default)]
 pub(super) struct Blocks {
-    /// The valid blocks at the start, which are used unchanged.
+    /// The valid blocks at the start, which need no rebuilding.
     pub(super) stream: Stream,
     rest: Vec<(StreamId, Vec<u8>)>,
 }
@@ -56,7 +56,7 @@ impl Blocks {
         if self.rest.is_empty() {
             return Ok((self.stream, None));
         }
-        let valid: Vec<_> = self.stream.blocks().collect();
+        let valid: Vec<_> = self.stream.listpacks().collect();
         let valid = valid.iter().map(|(first, pack)| (*first, &pack[..]));
         let rest = self.rest.iter().map(|(first, pack)| (*first, &pack[..]));
         Ok((import::reordered(valid.chain(rest)).ok_or(DAMAGED)?, Some(Repair::Order)))
@@ -246,7 +246,7 @@ impl Image for Stream {
     where
         Self: 'a,
     {
-        let blocks = stream.blocks().map(|(first, pack)| (pair(first), pack.to_vec()));
+        let blocks = stream.listpacks().map(|(first, listpack)| (pair(first), listpack));
         SavedValue::Stream(Cow::Owned(StreamImage { blocks: blocks.collect(), ..rest(stream) }))
     }
 

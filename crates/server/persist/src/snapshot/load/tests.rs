@@ -8,7 +8,7 @@ use keyspace::{DbId, Keyspace, StoredEntry};
 use rdb::{Attributes, Encoder, Options, SavedValue, StringRef, Writer};
 use std::collections::BTreeMap;
 use structures::KeyHash;
-use structures::listpack::{self, ListpackBuf};
+use structures::listpack::ListpackBuf;
 use values::digest::ValueDigest;
 
 const SINGLE_THREAD: Parallelism = Parallelism { workers: 0, batch_bytes: 600 };
@@ -31,10 +31,10 @@ fn sample(keys: u64) -> Vec<u8> {
             let mut pack = ListpackBuf::new();
             pack.push_back(value.as_bytes());
             pack.push_back_int(5);
-            let members = [listpack::Item::Int(7), listpack::Item::Bytes(value.as_bytes())];
+            let members = [structures::Item::Int(7), structures::Item::Bytes(value.as_bytes())];
             let saved = match number % 3 {
                 0 => SavedValue::String(StringRef::Bytes(value.as_bytes())),
-                1 => SavedValue::HashPack(pack.as_bytes()),
+                1 => SavedValue::HashPack(pack.as_bytes().into()),
                 _ => SavedValue::Set(2, Box::new(members.into_iter())),
             };
             let mut record = Vec::new();
