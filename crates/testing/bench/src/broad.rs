@@ -1,7 +1,7 @@
 //! `cargo xtask bench --broad`: compares the CPU time of every command group with Redis 8.8 and Valkey 9.1.
 //!
 //! Each workload gets new servers, which take turns on one CPU. The result is one table, in which each ratio is relative
-//! to the peer that is faster on that workload.
+//! to the peer that is faster on that workload. With `--baseline`, another build of Redoubt is the only peer.
 
 pub(crate) mod cases;
 mod driver;
@@ -11,20 +11,19 @@ use self::cases::{Case, Traffic};
 use self::driver::Driver;
 use super::report::{self, Sample, check_minimum, check_target, median, quartile, table_header};
 use super::server::{self, Server, ServerConfig};
-use super::{BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
+use super::{BASELINE_LABEL, BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
 use harness::failure::{During, Outcome, ensure};
 use harness::node::START_MS;
-use harness::program::Program;
 use harness::verdicts::Verdicts;
 use harness::wire::Wire;
 use std::fmt::Write;
 
-/// The labels of the servers, in the order of the table's columns.
-const LABELS: [&str; 3] = ["Redoubt", "Redis 8.8", "Valkey 9.1"];
 /// The target for the geometric mean of the ratios.
 const MEAN_RATIO_MAX: f64 = 0.65;
 /// The target for the worst ratio.
 const WORST_RATIO_MAX: f64 = 1.1;
+/// The target for the worst ratio to `--baseline`.
+const BASELINE_RATIO_MAX: f64 = 1.05;
 /// The target for the throughput of `BullMQ`, relative to Redis 8.8.
 const BULLMQ_SPEEDUP_MIN: f64 = 1.2;
 
@@ -32,14 +31,14 @@ const BULLMQ_SPEEDUP_MIN: f64 = 1.2;
 struct Row {
     name: String,
     /// The CPU time per operation on each server, in microseconds, or `None` if the server lacks a command.
-    cpu_us: [Option<f64>; 3],
+    cpu_us: Vec<Option<f64>>,
 }
 
 impl Row {
     /// Returns Redoubt's CPU time relative to that of the faster peer.
     fn ratio(&self) -> f64 {
-        let [own, peers @ ..] = self.cpu_us;
-        own.unwrap_or(f64::NAN) / peers.into_iter().flatten().fold(f64::NAN, f64::min)
+        let peers = self.cpu_us.iter().skip(REDOUBT + 1).flatten();
+        self.cpu_us[REDOUBT].unwrap_or(f64::NAN) / peers.copied().fold(f64::NAN, f64::min)
     }
 }
 
@@ -51,14 +50,14 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     let selected: Vec<_> = cases::all().filter(|(name, _)| is_selected(name, &with.only)).collect();
     ensure(!selected.is_empty(), || format!("--only {} matches no workload", with.only))?;
     server::raise_file_limit()?;
-    let programs = [0, 1, 2].map(|server| &with.programs[server].1);
+    let has_baseline = with.labels().contains(&BASELINE_LABEL);
     let (mut rows, mut rates) = (Vec::new(), String::new());
     for (name, case) in selected {
-        let samples = measure_case(with, programs, case).during(|| name.clone())?;
+        let samples = measure_case(with, case).during(|| name.clone())?;
         let each = |server: usize, metric: fn(&Sample) -> f64| -> Vec<f64> {
             samples[server].iter().map(metric).collect()
         };
-        if matches!(case.traffic, Traffic::BullMq(_)) {
+        if matches!(case.traffic, Traffic::BullMq(_)) && !has_baseline {
             let [own, redis] = [0, 1].map(|server| median(&each(server, Sample::rate)));
             let _ = write!(
                 rates,
@@ -67,19 +66,20 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
             let check = format!("{name}: throughput ratio");
             check_minimum(verdicts, &check, own / redis, BULLMQ_SPEEDUP_MIN);
         }
-        let cpu_us = [0, 1, 2].map(|server| {
+        let cpu_us = (0..samples.len()).map(|server| {
             Some(quartile(&each(server, Sample::cpu_us), 1)).filter(|us| !us.is_nan())
         });
-        let row = Row { name, cpu_us };
+        let row = Row { name, cpu_us: cpu_us.collect() };
         eprintln!("{:.2} {}", row.ratio(), row.name);
         rows.push(row);
     }
     rows.sort_by(|one, other| other.ratio().total_cmp(&one.ratio()));
-    check_target(verdicts, "broad: worst ratio", rows[0].ratio(), WORST_RATIO_MAX);
-    if with.only.is_empty() {
+    let worst_max = if has_baseline { BASELINE_RATIO_MAX } else { WORST_RATIO_MAX };
+    check_target(verdicts, "broad: worst ratio", rows[0].ratio(), worst_max);
+    if with.only.is_empty() && !has_baseline {
         check_target(verdicts, "broad: geometric mean", geometric_mean(&rows), MEAN_RATIO_MAX);
     }
-    Ok(with.plan.description() + &table(&rows) + &rates)
+    Ok(with.plan.description() + &table(&with.labels(), &rows) + &rates)
 }
 
 /// Runs every workload that needs no other software once, saves and loads its data, and shuts the server down gracefully.
@@ -105,24 +105,20 @@ pub(crate) fn is_selected(name: &str, only: &str) -> bool {
 }
 
 /// Returns the samples of each server. A peer that lacks a command has none.
-fn measure_case(
-    with: &BenchContext<'_>,
-    programs: [&Program; 3],
-    case: &Case,
-) -> Outcome<[Vec<Sample>; 3]> {
+fn measure_case(with: &BenchContext<'_>, case: &Case) -> Outcome<Vec<Vec<Sample>>> {
     let mut running = Vec::new();
-    for (index, (label, program)) in LABELS.into_iter().zip(programs).enumerate() {
+    for (index, (label, program)) in with.programs.iter().enumerate() {
         let mut config = ServerConfig::new(label, program, SERVER_CPU);
         config.settings.push(format!("maxclients {}", with.idle + 1_000));
         let mut server = Server::start(config, &with.directory.join(index.to_string()))?;
         server::pin(GENERATOR_CPU)?;
         if index == REDOUBT || driver::is_supported(server.port(), case)? {
-            let driver = Driver::new(server.port(), case, with).during(|| label.to_owned())?;
+            let driver = Driver::new(server.port(), case, with).during(|| label.clone())?;
             server.pause();
             running.push((index, server, driver));
         }
     }
-    let mut samples = [const { Vec::new() }; 3];
+    let mut samples = vec![Vec::new(); with.programs.len()];
     for _ in 0..with.plan.rounds {
         for (index, server, driver) in &mut running {
             server.resume();
@@ -139,16 +135,17 @@ fn geometric_mean(rows: &[Row]) -> f64 {
     report::geometric_mean(rows.iter().map(Row::ratio))
 }
 
-fn table(rows: &[Row]) -> String {
+fn table(labels: &[&str], rows: &[Row]) -> String {
     let slower = rows.iter().filter(|row| row.ratio() > 1.0).count();
     let mut text = format!(
         "Ratios are relative to the faster peer. Geometric mean: **{:.2}**. Redoubt is slower on {slower} of {} workloads.\n\n",
         geometric_mean(rows),
         rows.len(),
     );
-    text += &table_header("CPU time per operation, µs", &[&LABELS[..], &["Ratio"]].concat());
+    text += &table_header("CPU time per operation, µs", &[labels, &["Ratio"]].concat());
     for row in rows {
-        let times = row.cpu_us.map(|us| us.map_or("unsupported".into(), |us| format!("{us:.2}")));
+        let time = |us: &Option<f64>| us.map_or("unsupported".into(), |us| format!("{us:.2}"));
+        let times: Vec<_> = row.cpu_us.iter().map(time).collect();
         let _ = writeln!(text, "| {} | {} | {:.2} |", row.name, times.join(" | "), row.ratio());
     }
     text
@@ -161,10 +158,10 @@ mod tests {
     #[test]
     fn ratios_are_relative_to_the_faster_peer() {
         let rows = [
-            Row { name: "A".into(), cpu_us: [Some(4.0), Some(8.0), Some(2.0)] },
-            Row { name: "B".into(), cpu_us: [Some(1.0), Some(8.0), None] },
+            Row { name: "A".into(), cpu_us: vec![Some(4.0), Some(8.0), Some(2.0)] },
+            Row { name: "B".into(), cpu_us: vec![Some(1.0), Some(8.0), None] },
         ];
-        let text = table(&rows);
+        let text = table(&["Redoubt", "A", "B"], &rows);
         assert!(text.contains("Geometric mean: **0.50**. Redoubt is slower on 1 of 2"), "{text}");
         assert!(
             text.contains("| A | 4.00 | 8.00 | 2.00 | 2.00 |\n| B | 1.00 | 8.00 | unsupported |")

@@ -132,7 +132,7 @@ const REDIS_AND_VALKEY: &[Peer] = &[Peer::Redis8, Peer::Valkey9];
 #[rustfmt::skip]
 const BENCHMARKS: [Benchmark; 14] = [
     row("production", REDIS_AND_VALKEY, (5, 1000, 100_000), production::measure, "A primary and two replicas with an AOF (the default)"),
-    row("memory", REDIS_AND_VALKEY, (1, 1000, 0), memory::measure, "Bytes per key for each data type"),
+    row("memory", REDIS_AND_VALKEY, (1, 1000, 500_000), memory::measure, "Bytes per key for the data of applications and for each type, after a load and after an hour's worth of changes"),
     row("syncing", REDIS_AND_VALKEY, (3, 1500, 2_000_000), syncing::measure, "Full sync time and replication lag"),
     row("failovers", REDIS_AND_VALKEY, (5, 1000, 0), failovers::measure, "Write downtime of a cluster shard after its primary is killed or its host is lost"),
     row("lossless", &[Peer::Redis8], (5, 1000, 100_000), lossless::measure, "Lossless mode, compared with appendfsync always, WAITAOF and etcd"),
@@ -189,7 +189,7 @@ pub struct Arguments {
     /// Also measure the Redis-compatible server at this path
     #[arg(long, conflicts_with = "manual")]
     against: Option<String>,
-    /// With --production, also measure this other build of Redoubt
+    /// With --production, also measure this other build of Redoubt; with --broad, compare only with it
     #[arg(long, value_name = "PATH", conflicts_with = "manual")]
     baseline: Option<PathBuf>,
     /// Run the benchmarks of docs/benchmarks.md, and store their results there; with another size, in a copy
@@ -300,8 +300,8 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     if arguments.summarize {
         return manual::summarize(&workspace::root());
     }
-    ensure(baseline.is_none() || selection.0.name == "production", || {
-        "--baseline requires --production".to_owned()
+    ensure(baseline.is_none() || ["production", "broad"].contains(&selection.0.name), || {
+        "--baseline requires --production or --broad".to_owned()
     })?;
     if arguments.manual {
         // A misspelled name is reported before the build.
@@ -321,6 +321,9 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
         programs.push((path.clone(), Program::at(Kind::Redis, Path::new(&path))?));
     }
     if let Some(path) = baseline {
+        if selection.0.name == "broad" {
+            programs.truncate(REDOUBT + 1);
+        }
         programs.push((BASELINE_LABEL.to_owned(), Program::at(Kind::Redoubt, &path)?));
     }
     let mut verdicts = Verdicts::default();

@@ -1,7 +1,7 @@
 //! `cargo xtask bench --manual`: runs the benchmarks of the manual one after another, and stores their results in its pages.
 //!
 //! Each result is a [block](pages) that records its own environment. The summary, the chart, the list of losses, the
-//! Environment section and the README's table are derived from those blocks, and a test fails if they are out of date.
+//! Environment section and the README's tables are derived from those blocks, and a test fails if they are out of date.
 //! They are rewritten after each benchmark, so an interrupted run leaves pages that name both environments.
 //!
 //! A missed target does not keep a result out of the manual, and does not fail the run.
@@ -155,9 +155,12 @@ fn derived_files(root: &Path) -> Outcome<[(&'static str, String); 3]> {
     ] {
         page = pages::replace_block(&page, name, &text).during(|| MAIN_PAGE.to_owned())?;
     }
-    let readme =
-        pages::replace_block(&pages::read(root, README)?, "summary", &summary.for_readme());
-    let readme = readme.during(|| README.to_owned())?;
+    let mut readme = pages::read(root, README)?;
+    for (name, text) in
+        [("summary", summary.for_readme()), ("memory", summary::memory_for_readme(&blocks)?)]
+    {
+        readme = pages::replace_block(&readme, name, &text).during(|| README.to_owned())?;
+    }
     Ok([(MAIN_PAGE, page), (README, readme), (CHART, chart::draw(&summary.replicated())?)])
 }
 

@@ -1,205 +1,204 @@
-//! `cargo xtask bench --memory`: measures the bytes per key or member, as reported by the server and by the kernel.
+//! `cargo xtask bench --memory`: measures the bytes per key or element, after a load and after an hour's worth of changes.
 //!
-//! Each dataset is loaded into a new server. `used` is the growth of `used_memory`, and RSS is the growth of the
-//! resident set. Both are divided by the number of keys, or by the number of members if the dataset is a single key.
+//! Each dataset is loaded into new servers, which all get the same requests. The hour has [`PERIODS`] periods without any
+//! waiting. In each, random items are updated, and others expire and are replaced, so the number of items stays the same.
+//!
+//! A result is the growth of the server's anonymous resident memory after `MEMORY PURGE`, and that of `used_memory`. Each
+//! server first gets requests that store nothing, so that its network buffers, whose size is fixed, do not count as data.
 
-use super::BenchContext;
-use super::report::{table_header, table_row};
+mod requests;
+mod shapes;
+
+use self::requests::Filler;
+use self::shapes::{SHAPES, Shape};
+use super::broad::is_selected;
+use super::production::MEAN;
+use super::report::{check_target, float, geometric_mean, table_header, table_row};
+use super::{BenchContext, REDOUBT};
+use base::random::Random;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
+use harness::setup::peers::has_command;
 use harness::verdicts::Verdicts;
 use harness::wire::Wire;
 use std::fs;
 use std::path::Path;
 
-/// The pipeline depth.
-const BATCH: u64 = 500;
-/// The page size in bytes.
-const PAGE: u64 = 4096;
+/// The titles of the two tables.
+pub const TITLES: [&str; 2] = ["Bytes after the load", "Bytes after an hour"];
+/// The label of the last column.
+pub const RATIO: &str = "Ratio";
 
-/// A dataset and its memory target.
-struct Shape {
-    name: &'static str,
-    /// The number of commands that create the dataset.
-    commands: u64,
-    /// The number of keys or members that each command adds.
-    things: u64,
-    /// Returns the arguments of the command with the given number.
-    argv: fn(u64) -> Vec<String>,
-    /// The maximum value of `used`, if the dataset has a target.
-    target: Option<f64>,
-}
+/// The targets for the ratios to the better peer.
+const MEAN_RATIO_MAX: f64 = 0.75;
+const WORST_RATIO_MAX: f64 = 1.0;
 
-/// All datasets.
-const SHAPES: [Shape; 10] = [
-    Shape {
-        name: "String of 64 bytes",
-        commands: 500_000,
-        things: 1,
-        argv: |n| vec!["SET".into(), format!("key:{n:012}"), "v".repeat(64)],
-        target: Some(108.0),
-    },
-    Shape {
-        name: "String of 64 bytes with an expiry",
-        commands: 500_000,
-        things: 1,
-        argv: |n| {
-            let key = format!("key:{n:012}");
-            vec!["SET".into(), key, "v".repeat(64), "EX".into(), "100000".into()]
-        },
-        target: None,
-    },
-    Shape {
-        name: "Integer",
-        commands: 500_000,
-        things: 1,
-        argv: |n| vec!["SET".into(), format!("key:{n:012}"), n.to_string()],
-        target: None,
-    },
-    Shape {
-        name: "Hash of 10 values of 16 bytes",
-        commands: 100_000,
-        things: 1,
-        argv: |n| {
-            let mut argv = vec!["HSET".into(), format!("key:{n:012}")];
-            argv.extend((0..10).flat_map(|at| [format!("f{at}"), format!("value:{:010}", n + at)]));
-            argv
-        },
-        target: Some(330.0),
-    },
-    Shape {
-        name: "Sorted set of 10 members of 8 bytes",
-        commands: 100_000,
-        things: 1,
-        argv: |n| {
-            let mut argv = vec!["ZADD".into(), format!("key:{n:012}")];
-            argv.extend((0..10).flat_map(|at| [(n + at).to_string(), format!("mem:{at:04}")]));
-            argv
-        },
-        target: Some(225.0),
-    },
-    Shape {
-        name: "List of 10 elements of 16 bytes",
-        commands: 100_000,
-        things: 1,
-        argv: |n| {
-            let mut argv = vec!["RPUSH".into(), format!("key:{n:012}")];
-            argv.extend((0..10).map(|at| format!("value:{:010}", n + at)));
-            argv
-        },
-        target: None,
-    },
-    Shape {
-        name: "Set of 10 integers",
-        commands: 100_000,
-        things: 1,
-        argv: |n| {
-            let mut argv = vec!["SADD".into(), format!("key:{n:012}")];
-            argv.extend((0..10).map(|at| (n + at).to_string()));
-            argv
-        },
-        target: None,
-    },
-    Shape {
-        name: "Member of 19 bytes in a set of 1,000,000",
-        commands: 100_000,
-        things: 10,
-        argv: |n| {
-            let mut argv = vec!["SADD".into(), "members".into()];
-            argv.extend((0..10).map(|at| format!("member:{:012}", 10 * n + at)));
-            argv
-        },
-        target: Some(34.0),
-    },
-    Shape {
-        name: "Member of 19 bytes in a sorted set of 1,000,000",
-        commands: 100_000,
-        things: 10,
-        argv: |n| {
-            let mut argv = vec!["ZADD".into(), "members".into()];
-            let pair = |at: u64| [(10 * n + at).to_string(), format!("member:{:012}", 10 * n + at)];
-            argv.extend((0..10).flat_map(pair));
-            argv
-        },
-        target: None,
-    },
-    Shape {
-        name: "Entry of 2 fields in a stream of 500,000",
-        commands: 500_000,
-        things: 1,
-        argv: |n| {
-            let id = format!("{}-0", n + 1);
-            let argv = ["XADD", "stream", &id, "sensor", "12", "value", "3.14159"];
-            argv.map(str::to_owned).to_vec()
-        },
-        target: None,
-    },
-];
+/// The number of items whose requests are pipelined.
+const BATCH: usize = 500;
+/// The number and the size of the requests that fill the network buffers.
+const WARM_UP_REQUESTS: usize = 20 * BATCH;
+const WARM_UP_BYTES: usize = 1000;
+/// The number of periods in the hour.
+const PERIODS: usize = 6;
+/// In each period, 1 in this many items is updated, and 1 in that many expires.
+const UPDATED_ONE_IN: u64 = 3;
+const EXPIRED_ONE_IN: u64 = 6;
 
-/// Bytes per key or member.
-struct Measurements {
-    used: f64,
+/// An amount of memory, in bytes.
+#[derive(Clone, Copy)]
+struct Usage {
     resident: f64,
+    used: f64,
 }
 
-/// Loads each dataset into each program, checks the targets and returns the report.
+/// A server with a dataset.
+struct Subject {
+    node: Node,
+    wire: Wire,
+    /// Its usage without data.
+    empty: Usage,
+    /// Whether it lacks a command of the dataset, and gets the fallback.
+    uses_fallback: bool,
+}
+
+/// Measures each dataset in each program, checks the targets and returns the report.
 ///
 /// # Errors
-/// Returns an error if a server fails to start or rejects a command.
+/// Returns an error if `--only` matches no dataset, or a server fails to start or rejects a command.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let BenchContext { programs, directory, .. } = with;
-    let mut text = table_header("Resident memory, bytes", &with.labels());
-    for shape in &SHAPES {
+    let shapes: Vec<_> =
+        SHAPES.iter().filter(|shape| is_selected(shape.name, &with.only)).collect();
+    ensure(!shapes.is_empty(), || format!("--only {} matches no dataset", with.only))?;
+    let mut results = Vec::new();
+    for shape in &shapes {
         eprintln!("{}", shape.name);
-        let mut cells = Vec::new();
-        for (place, (_, program)) in programs.iter().enumerate() {
-            let results = fill(program, &directory.join("memory"), shape)?;
-            cells.push(format!("{:.1} ({:.1})", results.resident, results.used));
-            if let Some(target) = shape.target.filter(|_| place == 0) {
-                let verdict = ensure(results.used <= target, || format!("{:.1}", results.used));
-                verdicts.outcome(&format!("memory: {} at most {target}", shape.name), verdict);
+        results.push(measure_shape(with, shape).during(|| shape.name.to_owned())?);
+    }
+    let mut tables = Vec::new();
+    for (stage, title) in TITLES.into_iter().enumerate() {
+        let mut table = table_header(title, &[with.labels(), vec![RATIO]].concat());
+        let ratios: Vec<f64> = results.iter().map(|stages| ratio(&stages[stage])).collect();
+        for ((shape, stages), ratio) in shapes.iter().zip(&results).zip(&ratios) {
+            let cell = |usage: &Usage| format!("{:.1} ({:.1})", usage.resident, usage.used);
+            let cells = stages[stage].iter().map(cell).chain([format!("{ratio:.2}")]);
+            table += &table_row(shape.name, cells);
+        }
+        let mean = geometric_mean(ratios.iter().copied());
+        let blanks = with.programs.iter().map(|_| String::new());
+        tables.push(table + &table_row(MEAN, blanks.chain([format!("{mean:.2}")])));
+        let worst = ratios.into_iter().fold(0.0, f64::max);
+        check_target(verdicts, &format!("memory: {title}: worst ratio"), worst, WORST_RATIO_MAX);
+        if with.only.is_empty() {
+            check_target(verdicts, &format!("memory: {title}: mean"), mean, MEAN_RATIO_MAX);
+        }
+    }
+    Ok(tables.join("\n"))
+}
+
+/// Returns Redoubt's resident memory relative to that of the better peer.
+fn ratio(usages: &[Usage]) -> f64 {
+    let peers = usages.iter().skip(REDOUBT + 1).map(|usage| usage.resident);
+    usages[REDOUBT].resident / peers.fold(f64::NAN, f64::min)
+}
+
+/// Returns the usage per item of each program, after the load and after the hour.
+fn measure_shape(with: &BenchContext<'_>, shape: &Shape) -> Outcome<[Vec<Usage>; 2]> {
+    let items = with.plan.keys * shape.items_percent / 100;
+    let directory = with.directory.join("memory");
+    let mut subjects = Vec::new();
+    for (index, (_, program)) in with.programs.iter().enumerate() {
+        subjects.push(Subject::start(program, &directory.join(index.to_string()), shape)?);
+    }
+    let mut filler = Filler::new(shape.item, items, with.plan.seed);
+    let mut random = Random::from_seed(with.plan.seed);
+    let mut live: Vec<u64> = (0..items).collect();
+    let mut new_ids = items..;
+    send(&mut subjects, &mut filler, shape, shape.create, &live)?;
+    let loaded = growth(&mut subjects, items)?;
+    for _ in 0..PERIODS {
+        for batch in live.chunks_mut(BATCH) {
+            let updated: Vec<u64> =
+                batch.iter().copied().filter(|_| random.one_in(UPDATED_ONE_IN)).collect();
+            send(&mut subjects, &mut filler, shape, shape.update, &updated)?;
+            let mut expired = Vec::new();
+            let mut created = Vec::new();
+            let replaced = batch.iter_mut().filter(|_| random.one_in(EXPIRED_ONE_IN));
+            for (id, new_id) in replaced.zip(&mut new_ids) {
+                expired.push(std::mem::replace(id, new_id));
+                created.push(new_id);
+            }
+            send(&mut subjects, &mut filler, shape, shape.create, &created)?;
+            send(&mut subjects, &mut filler, shape, shape.expire, &expired)?;
+        }
+    }
+    let aged = growth(&mut subjects, items)?;
+    for subject in &mut subjects {
+        subject.node.kill();
+    }
+    fs::remove_dir_all(directory)?;
+    Ok([loaded, aged])
+}
+
+/// Sends `steps`, which are requests of `shape`, to each server for each of the items `ids`.
+fn send(
+    subjects: &mut [Subject],
+    filler: &mut Filler,
+    shape: &Shape,
+    steps: &str,
+    ids: &[u64],
+) -> Outcome {
+    let fallback = shape.fallback.filter(|_| steps == shape.create).unwrap_or(steps);
+    let steps: Vec<_> = requests::steps(steps).into_iter().zip(requests::steps(fallback)).collect();
+    for batch in ids.chunks(BATCH) {
+        for (step, fallback) in &steps {
+            let mut fill = |step| batch.iter().map(|&id| filler.request(step, id)).collect();
+            let requests: Vec<_> = fill(step);
+            let fallbacks: Option<Vec<_>> = (step != fallback).then(|| fill(fallback));
+            for subject in &mut *subjects {
+                let fallbacks = fallbacks.as_ref().filter(|_| subject.uses_fallback);
+                subject.wire.pipeline(fallbacks.unwrap_or(&requests))?;
             }
         }
-        text += &table_row(shape.name, cells);
     }
-    Ok(text)
+    Ok(())
 }
 
-fn fill(program: &Program, directory: &Path, shape: &Shape) -> Outcome<Measurements> {
-    let mut node = Node::server(program, directory, ports::free(1)?, &["io-threads 1".to_owned()])?;
-    let mut wire = node.wire()?;
-    let (used, resident) = (used(&mut wire)?, resident(&mut node)?);
-    let mut next = 0;
-    while next < shape.commands {
-        let end = (next + BATCH).min(shape.commands);
-        let commands: Vec<Vec<String>> = (next..end).map(shape.argv).collect();
-        wire.pipeline(&commands)?;
-        next = end;
-    }
-    let things = shape.commands * shape.things;
-    let results = Measurements {
-        used: each(self::used(&mut wire)?.saturating_sub(used), things),
-        resident: each(self::resident(&mut node)?.saturating_sub(resident), things),
+/// Returns by how much each server has grown per item.
+fn growth(subjects: &mut [Subject], items: u64) -> Outcome<Vec<Usage>> {
+    let each = |subject: &mut Subject| {
+        let now = usage(&mut subject.node, &mut subject.wire)?;
+        Ok(Usage {
+            resident: (now.resident - subject.empty.resident) / float(items),
+            used: (now.used - subject.empty.used) / float(items),
+        })
     };
-    node.kill();
-    fs::remove_dir_all(directory)?;
-    Ok(results)
+    subjects.iter_mut().map(each).collect()
 }
 
-fn used(wire: &mut Wire) -> Outcome<u64> {
-    wire.info("memory", "used_memory")?.parse().during(|| "used_memory".to_owned())
+impl Subject {
+    fn start(program: &Program, directory: &Path, shape: &Shape) -> Outcome<Subject> {
+        let mut node = Node::server(program, directory, ports::free(1)?, &[])?;
+        let mut wire = node.wire()?;
+        let command = shape.create.split(' ').next().unwrap_or_default();
+        let uses_fallback = shape.fallback.is_some() && !has_command(&mut wire, command)?;
+        let warm_up = vec![vec!["EXISTS".to_owned(), "x".repeat(WARM_UP_BYTES)]; BATCH];
+        for _ in 0..WARM_UP_REQUESTS / BATCH {
+            wire.pipeline(&warm_up)?;
+        }
+        let empty = usage(&mut node, &mut wire)?;
+        Ok(Subject { node, wire, empty, uses_fallback })
+    }
 }
 
-fn resident(node: &mut Node) -> Outcome<u64> {
+fn usage(node: &mut Node, wire: &mut Wire) -> Outcome<Usage> {
+    wire.ok(&["MEMORY", "PURGE"])?;
+    let used = wire.info("memory", "used_memory")?.parse().during(|| "used_memory".to_owned())?;
     let id = node.process().map(|process| process.id());
     let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
-    let text = fs::read_to_string(format!("/proc/{id}/statm"))?;
-    let pages = text.split_whitespace().nth(1).unwrap_or_default();
-    Ok(pages.parse::<u64>().during(|| "statm".to_owned())? * PAGE)
-}
-
-#[allow(clippy::cast_precision_loss, reason = "reported values, far below 2^53")]
-fn each(bytes: u64, things: u64) -> f64 {
-    bytes as f64 / things as f64
+    let status = fs::read_to_string(format!("/proc/{id}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap_or_default();
+    let kilobytes = line.trim_end_matches("kB").trim();
+    let kilobytes: f64 = kilobytes.parse().during(|| "RssAnon".to_owned())?;
+    Ok(Usage { resident: kilobytes * 1024.0, used })
 }

@@ -1,6 +1,7 @@
-//! The summaries in the manual and in the README, which are derived from the tables of the production benchmark.
+//! The summaries in the manual and in the README, which are derived from the tables of the production and memory benchmarks.
 
 use super::pages::Block;
+use crate::memory;
 use crate::production::{MEAN, RATIOS, is_replicated};
 use crate::report::{table_header, table_row};
 use harness::failure::{Failure, Outcome};
@@ -37,6 +38,24 @@ impl Row<'_> {
 /// Returns whether Redoubt is worse than the peer at `ratio`.
 pub fn is_loss(ratio: f64, is_higher_better: bool) -> bool {
     if is_higher_better { ratio < 1.0 } else { ratio > 1.0 }
+}
+
+/// Formats the mean, the best and the worst of the memory benchmark for the README.
+pub fn memory_for_readme(blocks: &[Block]) -> Outcome<String> {
+    let tables =
+        blocks.iter().filter(|block| block.name == "memory").flat_map(|block| &block.tables);
+    let mut text = table_header("Resident memory", &["Geometric mean", "Best", "Worst"]);
+    for (title, name) in
+        memory::TITLES.into_iter().zip(["After the load", "After an hour's worth of changes"])
+    {
+        let missing = || Failure::new(format!("`memory` has no table \"{title}\" with a mean"));
+        let table = tables.clone().find(|table| table.header[0] == title).ok_or_else(missing)?;
+        let mean = table.value(MEAN, memory::RATIO).ok_or_else(missing)?;
+        let ratios = table.rows.iter().filter_map(|row| table.value(&row[0], memory::RATIO));
+        let summary = [mean, ratios.clone().fold(mean, f64::min), ratios.fold(mean, f64::max)];
+        text += &table_row(name, summary.map(|ratio| format!("{ratio:.2}")));
+    }
+    Ok(text)
 }
 
 /// The mean and all workloads.
