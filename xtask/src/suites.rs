@@ -89,6 +89,14 @@ pub const LONG: &[Suite] = &[
     suite("differential-replicated", "differential --replicated --program SERVER"),
     suite("differential-endpoint", "differential --endpoint --commands 100000 --program SERVER"),
     suite("differential-tiered", "differential --tiered --commands 300000 --program SERVER"),
+    suite(
+        "differential-background",
+        "differential --background --commands 300000 --program SERVER",
+    ),
+    suite(
+        "differential-full-syncs",
+        "differential --background --replicated --commands 100000 --program SERVER",
+    ),
     suite("linearizability-tiered", "linearizability --tiered --rounds 4000 --program SERVER"),
     suite("growth", "bench --growth --program SERVER"),
     suite("tier-memory-limit", "bench --tier --only recovery --program SERVER"),

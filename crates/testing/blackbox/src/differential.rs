@@ -4,6 +4,7 @@
 //! Commands run in rounds. Each round starts with empty servers and has its own seed, so it can be reproduced. A round
 //! that differs is shrunk to the few commands that cause the difference.
 
+mod background;
 mod endpoint;
 mod generator;
 mod grammar;
@@ -15,6 +16,7 @@ mod shrink;
 mod state;
 
 use crate::interop::CaseContext;
+use background::Background;
 use generator::{CommandGenerator, Step};
 use grammar::Grammar;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -55,6 +57,7 @@ const TYPES: [(&str, &[&str]); 6] = [
 
 /// The options of the task.
 #[derive(clap::Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct Arguments {
     #[command(flatten)]
     subject: Subject,
@@ -76,6 +79,19 @@ pub struct Arguments {
     /// Move every value to disk between commands
     #[arg(long)]
     tiered: bool,
+    /// Save snapshots and defragment during the commands; with --replicated, also start each round with a full sync
+    #[arg(long, conflicts_with = "endpoint")]
+    background: bool,
+}
+
+/// What a run sends.
+#[derive(Default)]
+struct Plan<'a> {
+    commands: usize,
+    seed: u64,
+    /// The comma-separated data types, or all if it is empty.
+    types: &'a str,
+    has_background_work: bool,
 }
 
 /// Runs the task.
@@ -83,7 +99,8 @@ pub struct Arguments {
 /// # Errors
 /// Returns an error if a program is missing or a difference is found.
 pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { subject, commands, seed, types, replicated, endpoint, tiered } = arguments;
+    let Arguments { subject, commands, seed, types, replicated, endpoint, tiered, background } =
+        arguments;
     let redoubt = subject.resolve()?.offloading_all(tiered);
     // The effects of most commands must also suit the oldest replicas.
     let peer = if replicated { Peer::Redis7 } else { Peer::Redis8 };
@@ -91,10 +108,11 @@ pub fn task(arguments: Arguments) -> Outcome {
     if endpoint {
         return endpoint::compare(&context, (commands, 10), seed);
     }
+    let plan = Plan { commands, seed, types: &types, has_background_work: background };
     if replicated {
-        return replicas(&context, commands, seed, &types);
+        return replicas(&context, &plan);
     }
-    compare(&context, commands, seed, &types)
+    compare(&context, &plan)
 }
 
 /// Runs the short version for `cargo xtask test`.
@@ -102,7 +120,7 @@ pub fn task(arguments: Arguments) -> Outcome {
 /// # Errors
 /// Returns an error that lists the differences.
 pub fn short(context: &CaseContext) -> Outcome {
-    compare(context, SHORT, 6, "")
+    compare(context, &Plan { commands: SHORT, seed: 6, ..Plan::default() })
 }
 
 /// Runs the short version with replicas.
@@ -110,7 +128,7 @@ pub fn short(context: &CaseContext) -> Outcome {
 /// # Errors
 /// Returns an error that describes the difference.
 pub fn short_replicated(context: &CaseContext) -> Outcome {
-    replicas(context, SHORT_REPLICATED, 7, "")
+    replicas(context, &Plan { commands: SHORT_REPLICATED, seed: 7, ..Plan::default() })
 }
 
 /// Runs the short version on the endpoint. The peer of `context` must be Redis 8.
@@ -139,7 +157,8 @@ fn start(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node> 
 }
 
 /// Sends at least `commands` commands to both servers in rounds, and reports one example for each cause of a difference.
-fn compare(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Outcome {
+fn compare(context: &CaseContext, plan: &Plan<'_>) -> Outcome {
+    let Plan { commands, seed, types, has_background_work } = *plan;
     let redoubt = start(context, &context.redoubt, "redoubt")?;
     let redis = start(context, &context.redis, "redis")?;
     // Redis checks the timeouts of blocking commands at this frequency.
@@ -150,6 +169,7 @@ fn compare(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Ou
     }
     let grammar = Grammar::read(&mut redis.wire()?)?;
     let mut pair = Pair::open(&redoubt, &redis)?;
+    let background = has_background_work.then(|| Background::start(&redoubt)).transpose()?;
     let mut reports = BTreeMap::new();
     let mut sent = 0;
     let mut round = 0;
@@ -171,6 +191,7 @@ fn compare(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Ou
         let count = reports.len();
         format!("{count} differences\n  {}", reports.into_values().collect::<Vec<_>>().join("\n  "))
     })?;
+    background.map_or(Ok(()), Background::finish)?;
     println!("{sent} commands of seed {seed}: no difference");
     Ok(())
 }
@@ -203,7 +224,8 @@ fn groups(seed: u64, round: u64, shapes: Vec<&'static str>) -> Vec<Vec<Step>> {
 
 /// Sends random commands, including nondeterministic ones, to a primary, and compares it with a Redis replica and a
 /// Redoubt replica after every round. Effects that Redis 7.0 does not support are tested with only the Redoubt replica.
-fn replicas(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Outcome {
+fn replicas(context: &CaseContext, plan: &Plan<'_>) -> Outcome {
+    let Plan { commands, seed, types, has_background_work } = *plan;
     let mut nodes = vec![start(context, &context.redoubt, "primary")?];
     for (name, program) in [("replica", &context.redoubt), ("redis-replica", &context.redis)] {
         let node = start(context, program, name)?;
@@ -212,19 +234,26 @@ fn replicas(context: &CaseContext, commands: usize, seed: u64, types: &str) -> O
     }
     let mut shapes = chosen(types)?;
     shapes.extend_from_slice(shapes::EFFECTS);
-    let (mut sent, mut round) = (0, 0);
-    while sent < commands {
-        let steps = groups(seed, round, shapes.clone()).concat();
-        sent += send_and_compare(&nodes, &steps, round)?;
+    let background = has_background_work.then(|| Background::start(&nodes[0])).transpose()?;
+    let mut round = 0;
+    let mut run_round = |nodes: &[Node], shapes: &[&'static str]| {
+        let steps = groups(seed, round, shapes.to_vec()).concat();
+        if has_background_work {
+            background::start_full_sync(&nodes[0], &nodes[1])?;
+        }
         round += 1;
+        send_and_compare(nodes, &steps, round - 1)
+    };
+    let mut sent = 0;
+    while sent < commands {
+        sent += run_round(&nodes, &shapes)?;
     }
     nodes.truncate(2);
     shapes.extend_from_slice(shapes::NEWER_EFFECTS);
     while sent < commands + commands / 4 {
-        let steps = groups(seed, round, shapes.clone()).concat();
-        sent += send_and_compare(&nodes, &steps, round)?;
-        round += 1;
+        sent += run_round(&nodes, &shapes)?;
     }
+    background.map_or(Ok(()), Background::finish)?;
     println!("{sent} commands of seed {seed}: all replicas match the primary");
     Ok(())
 }
