@@ -163,12 +163,13 @@ impl PackBuf {
     }
 
     /// Removes up to `count` elements, starting at `at`.
-    #[inline]
     pub fn remove(&mut self, at: Position, count: usize) {
         self.splice(at, count, &[]);
     }
 
-    /// Replaces up to `removed` elements, starting at `at`, by `added`.
+    /// Replaces up to `removed` elements, starting at `at`, by `added`. Inlining removes the loops where their lengths are
+    /// constant.
+    #[inline(always)]
     pub fn splice(&mut self, at: Position, removed: usize, added: &[Element<'_>]) {
         let old = self.view();
         let mut listpack_len = old.bodies.len() + old.overhead;

@@ -27,22 +27,31 @@ impl SortedBuilder {
     /// Adds `member`. If it is present, `merge` computes its score from the previous score and `score`. O(1).
     #[inline]
     pub fn add(&mut self, member: &[u8], score: f64, merge: impl FnOnce(f64, f64) -> f64) {
-        let SortedIndex { hash: hasher, table, .. } = &mut self.sorted;
-        let hash = hasher(member);
-        if let Some(entry) = table.find_mut(hash, member) {
-            let address = entry.word();
-            set_score(entry, merge(score_of(entry), score));
-            if entry.word() != address {
-                self.arrivals = None;
-            }
-        } else {
-            let entry = Entry::new(member, value_of(score, &mut [0; 8]), None);
-            if let Some(arrivals) = &mut self.arrivals {
-                // SAFETY: 1. No entry leaves the table, and the pointers are discarded as soon as one moves.
-                arrivals.push(unsafe { Member::of(&entry) });
-            }
-            table.insert_unique(hash, entry, hasher);
+        let hash = (self.sorted.hash)(member);
+        let Some(entry) = self.sorted.table.find_mut(hash, member) else {
+            return self.put(hash, member, score);
+        };
+        let address = entry.word();
+        set_score(entry, merge(score_of(entry), score));
+        if entry.word() != address {
+            self.arrivals = None;
         }
+    }
+
+    /// Adds `member`, which must not be present. O(1).
+    #[inline]
+    pub fn add_unique(&mut self, member: &[u8], score: f64) {
+        self.put((self.sorted.hash)(member), member, score);
+    }
+
+    #[inline]
+    fn put(&mut self, hash: u64, member: &[u8], score: f64) {
+        let entry = Entry::new(member, value_of(score, &mut [0; 8]), None);
+        if let Some(arrivals) = &mut self.arrivals {
+            // SAFETY: 1. No entry leaves the table, and the pointers are discarded as soon as one moves.
+            arrivals.push(unsafe { Member::of(&entry) });
+        }
+        self.sorted.table.insert_unique(hash, entry, &self.sorted.hash);
     }
 
     /// Orders the members. O(n log n).
@@ -51,8 +60,11 @@ impl SortedBuilder {
         // SAFETY: 1. The pointers enter the tree, for which invariants 2 and 3 of `sorted` hold.
         let of_table = || sorted.table.iter().map(|entry| unsafe { Member::of(entry) }).collect();
         let members: Vec<Member> = arrivals.unwrap_or_else(of_table);
-        let counted = members.into_iter().inspect(|member| sorted.totals.add(member.entry()));
-        sorted.tree = Tree::of(counted.map(Item::of).collect());
+        let items = members.into_iter().map(|member| {
+            sorted.totals.add(member.entry());
+            Item::of(member)
+        });
+        sorted.tree = Tree::of(items.collect());
         sorted
     }
 }

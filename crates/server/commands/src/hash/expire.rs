@@ -9,6 +9,7 @@ use crate::generic::expire::{CONDITION, Condition};
 use engine::changes::{Change, Element};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
+use smallvec::{SmallVec, smallvec};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::{Collection, Hash, HashRef, Kind};
 
@@ -177,6 +178,9 @@ pub(crate) fn expire_field(
     Ok(codes.iter().any(|&code| code >= DONE))
 }
 
+/// A value for each field of a request. Most requests name few fields, and then need no allocation.
+type PerField<T> = SmallVec<[T; 8]>;
+
 /// Sets `fields` to expire at `instant`. Returns a result code per field.
 pub(super) fn expire_fields(
     cx: &mut Context<'_>,
@@ -184,7 +188,7 @@ pub(super) fn expire_fields(
     fields: &[&[u8]],
     condition: Condition,
     instant: i64,
-) -> Result<Vec<i64>, CommandError> {
+) -> Result<PerField<i64>, CommandError> {
     let (now, at) = (cx.keys.fields_now(), millis(instant));
     let passed = cx.keys.is_due(at);
     let code = |hash: HashRef<'_>, field: &[u8]| match hash.expire_at(field, now) {
@@ -194,10 +198,10 @@ pub(super) fn expire_fields(
         Some(_) => DONE,
     };
     let Some(hash) = cx.keys.peek_at::<Hash>(key)? else {
-        return Ok(vec![NO_FIELD; fields.len()]);
+        return Ok(smallvec![NO_FIELD; fields.len()]);
     };
     // An expired field counts as missing, so its removal changes no code.
-    let mut codes: Vec<i64> = fields.iter().map(|field| code(hash, field)).collect();
+    let mut codes: PerField<i64> = fields.iter().map(|field| code(hash, field)).collect();
     if codes.contains(&NO_FIELD) {
         remove_expired(cx, key, fields.iter().copied())?;
     }
@@ -239,7 +243,7 @@ pub(super) fn expire_fields(
 }
 
 /// Returns the fields whose result code is `expected`.
-fn of_code<'a>(fields: &[&'a [u8]], codes: &[i64], expected: i64) -> Vec<&'a [u8]> {
+fn of_code<'a>(fields: &[&'a [u8]], codes: &[i64], expected: i64) -> PerField<&'a [u8]> {
     let pairs = fields.iter().zip(codes);
     pairs.filter(|&(_, &code)| code == expected).map(|(&field, _)| field).collect()
 }

@@ -352,12 +352,15 @@ impl<'a> Query<'a> {
         cx.reserve_copies(self.sources.iter().map(|&(key, ..)| key), 150)?;
         let mut union = SortedBuilder::new(KeyHash::of, capacity);
         let mut digits = itoa::Buffer::new();
-        for &(key, weight, _) in &self.sources {
+        for (index, &(key, weight, _)) in self.sources.iter().enumerate() {
             each(cx, key, |member, score| {
+                let member = member.bytes(&mut digits);
                 let score = number(self.aggregate.weigh(weight, score));
-                union.add(member.bytes(&mut digits), score, |held, new| {
-                    self.aggregate.of(held, new)
-                });
+                if index == 0 {
+                    union.add_unique(member, score);
+                } else {
+                    union.add(member, score, |held, new| self.aggregate.of(held, new));
+                }
             })?;
         }
         Ok(union.finish())

@@ -125,30 +125,30 @@ impl Extended {
         let Extended::Finite { negative, mantissa, exponent } = self else {
             return if self == Extended::Infinite { b"inf".to_vec() } else { Vec::new() };
         };
-        let digits = if exponent >= 0 {
+        if exponent >= 0 {
             let mut digits = (BigUint::from(mantissa) << exponent.unsigned_abs()).to_string();
             digits.push_str(&"0".repeat(FRACTION_DIGITS));
-            digits
-        } else {
-            shift_rounding(u128::from(mantissa) * FRACTION_UNIT, exponent.unsigned_abs())
-                .to_string()
-        };
-        place_point(negative, &digits)
+            return place_point(negative, &digits);
+        }
+        let units = shift_rounding(u128::from(mantissa) * FRACTION_UNIT, exponent.unsigned_abs());
+        place_point(negative, itoa::Buffer::new().format(units))
     }
 }
 
 /// Formats `digits`, an integer in units of `10^-FRACTION_DIGITS`, with a decimal point if needed.
 fn place_point(negative: bool, digits: &str) -> Vec<u8> {
-    let digits = format!("{digits:0>width$}", width = FRACTION_DIGITS + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - FRACTION_DIGITS);
+    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(FRACTION_DIGITS));
+    let whole = if whole.is_empty() { "0" } else { whole };
+    let leading_zeros = FRACTION_DIGITS - fraction.len();
     let fraction = fraction.trim_end_matches('0');
-    let mut text = Vec::with_capacity(digits.len() + 2);
+    let mut text = Vec::with_capacity(whole.len() + FRACTION_DIGITS + 2);
     if negative && (whole != "0" || !fraction.is_empty()) {
         text.push(b'-');
     }
     text.extend_from_slice(whole.as_bytes());
     if !fraction.is_empty() {
         text.push(b'.');
+        text.resize(text.len() + leading_zeros, b'0');
         text.extend_from_slice(fraction.as_bytes());
     }
     text
