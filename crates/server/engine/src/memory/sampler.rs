@@ -104,6 +104,8 @@ pub(crate) struct Sampler {
     /// The number of shards that could not be weighed.
     busy_shards: usize,
     counted_at: Millis,
+    /// The number of changes to the keyspace up to that time.
+    counted_changes: u64,
     uses_left: usize,
     /// The position of the search for members that are too rare for runs.
     search_cursor: u64,
@@ -119,6 +121,7 @@ impl Default for Sampler {
             keys: 0,
             busy_shards: 0,
             counted_at: Millis(0),
+            counted_changes: 0,
             uses_left: 0,
             search_cursor: 0,
         }
@@ -136,8 +139,11 @@ impl Sampler {
         mut visit: impl FnMut(DbId, StoredEntry<'_>),
     ) -> bool {
         let run_len = size.div_ceil(size.div_ceil(RUN_MAX).max(1));
+        // A flush and a bulk load can replace all keys well within the maximum age.
+        let changes = node.data().changes().saturating_sub(self.counted_changes);
         let is_current = (population, run_len) == (self.population, self.run_len)
             && self.uses_left > 0
+            && changes <= self.keys as u64
             && clock::monotonic().since(self.counted_at) <= AGE_MAX;
         if !is_current {
             (self.population, self.run_len) = (population, run_len);
@@ -190,6 +196,7 @@ impl Sampler {
             *cumulative = weight;
         }
         self.busy_shards = busy;
+        self.counted_changes = node.data().changes();
         let uses_max = if busy == 0 { USES_MAX } else { PARTIAL_USES_MAX };
         self.uses_left = (keys / KEYS_PER_USE).min(uses_max);
         (self.keys, self.counted_at) = (keys, clock::monotonic());
