@@ -3,7 +3,7 @@
 //! The buffer grows by the allocator's size classes, which are at most 25% apart. That amortizes the copies, and a pack
 //! that has grown in steps is no larger than one that was loaded.
 
-use super::element::{Word, small_int};
+use super::element::Word;
 use super::{Element, Iter, Pack, Position};
 use crate::listpack::{self, Listpack};
 use crate::{Item, Mover, size_class};
@@ -222,22 +222,7 @@ impl PackBuf {
 
     /// Replaces the element at `at` by an integer.
     pub fn replace_int(&mut self, at: Position, number: i64) {
-        let element = Element::from(Item::Int(number));
-        let view = self.view();
-        let head_at = view.bodies.len() + at.index;
-        // Counters and flags are mostly small, and then only the head changes.
-        if view
-            .heads
-            .get(at.index)
-            .copied()
-            .and_then(small_int)
-            .and(small_int(element.head()))
-            .is_some()
-        {
-            self.0[head_at] = element.head();
-        } else {
-            self.splice(at, 1, &[element]);
-        }
+        self.splice(at, 1, &[Item::Int(number).into()]);
     }
 
     /// Treats the elements as groups of `group_len`, and removes the groups for which `is_removed` holds. O(bytes).
