@@ -22,7 +22,7 @@ use engine::role::{Actor, LocalRole};
 use keyspace::StoredEntry;
 use persist::append_only::{self, AofTail, load};
 use persist::snapshot::LoadOptions;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -740,4 +740,87 @@ fn whichever_call_of_a_rewrite_fails_it_leaves_nothing_behind() {
             }
         }
     }
+}
+
+/// Starts a rewrite after `set k 1`, and returns when `set k 2` is acknowledged while a sync of `held` is stalled.
+fn write_during_rewrite(template: &Node, disk: &MemoryDisk, held: &str) -> Arc<Node> {
+    let node = start(template, disk, AppendFsync::No).expect("a start");
+    let mut client = Client::new(&node);
+    client.run("set k 0");
+    append_only::flush(&node).expect("a flush");
+    client.run("set k 1");
+    disk.hold_syncs(Some(held));
+    client.run("bgrewriteaof");
+    until("a sync", || disk.is_held());
+    write_acknowledged(&mut client, "incr k");
+    drop(client);
+    node
+}
+
+fn write_acknowledged(client: &mut Client<'_>, line: &str) {
+    assert!(!client.run(line).starts_with('-'));
+    until("a reply", || !client.node.must_hold(client.session.last_write, clock::monotonic()));
+}
+
+#[test]
+fn writes_continue_while_a_rewrite_switches_files_and_survive_a_kill() {
+    let template = template();
+    for held in [".incr", "temp-appendonly.aof.manifest", ".note"] {
+        let disk = MemoryDisk::default();
+        let node = write_during_rewrite(&template, &disk, held);
+        let after = disk.kill();
+        disk.hold_syncs(None);
+        let _ = append_only::stop(&node);
+        let node = start(&template, &after, AppendFsync::No).expect("a start");
+        assert_eq!(number_held(&node), 2, "{held}");
+        append_only::stop(&node).expect("a flush");
+        // That start has made both files durable, and listed them.
+        let after = after.cut_power(&mut Random::from_seed(1));
+        let node = start(&template, &after, AppendFsync::No).expect("a start");
+        assert_eq!(number_held(&node), 2, "{held}");
+        let directory = append_only::directory(node.settings(), node.persistence().disk());
+        assert_eq!(directory.open().expect("sound").expect("a manifest").increments.len(), 2);
+        append_only::stop(&node).expect("a flush");
+    }
+}
+
+#[test]
+fn a_power_failure_during_a_switch_of_files_leaves_no_gap() {
+    let template = template();
+    let mut outcomes = BTreeSet::new();
+    for seed in 0..200 {
+        let disk = MemoryDisk::default();
+        let node = write_during_rewrite(&template, &disk, ".incr");
+        write_acknowledged(&mut Client::new(&node), "incrby k 10");
+        let after = disk.cut_power(&mut Random::from_seed(seed));
+        disk.hold_syncs(None);
+        let _ = append_only::stop(&node);
+        let node = start(&template, &after, AppendFsync::No).expect("a start");
+        outcomes.insert(number_held(&node));
+        append_only::stop(&node).expect("a flush");
+    }
+    // Without `set k 1`, the increments would result in 11.
+    assert!(outcomes.is_subset(&BTreeSet::from([0, 1, 2, 12])), "{outcomes:?}");
+    assert!(outcomes.contains(&0) && outcomes.len() > 1, "{outcomes:?}");
+}
+
+#[test]
+fn writes_are_synced_while_a_rewrite_installs_its_base_file() {
+    let (template, disk) = (template(), MemoryDisk::default());
+    let node = start(&template, &disk, AppendFsync::Always).expect("a start");
+    let mut client = Client::new(&node);
+    disk.hold_syncs(Some(NEW_BASE));
+    client.run("bgrewriteaof");
+    until("a new base", || disk.is_held());
+    // This waits for the switch of files.
+    append_only::flush(&node).expect("a flush");
+    hold(&disk, "temp-appendonly.aof.manifest");
+    write_acknowledged(&mut client, "set k 1");
+    drop(client);
+    let after = disk.cut_power(&mut Random::from_seed(1));
+    disk.hold_syncs(None);
+    let _ = append_only::stop(&node);
+    let node = start(&template, &after, AppendFsync::Always).expect("a start");
+    assert_eq!(number_held(&node), 1);
+    append_only::stop(&node).expect("a flush");
 }

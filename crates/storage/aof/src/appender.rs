@@ -140,6 +140,14 @@ impl Appender {
         if self.since == self.length {
             return Ok(());
         }
+        self.record_place(place)
+    }
+
+    /// Like [`Appender::seal`], but also if no byte was written since the previous checksum.
+    ///
+    /// # Errors
+    /// Returns [`AppendError`] if the write fails or the file is suspect.
+    pub fn record_place(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
         self.write_checksum(self.since, place)
     }
 

@@ -4,9 +4,10 @@
 //! the directory is synced. A file is created before a manifest lists it, and removed only after the manifest no longer
 //! does.
 
+use crate::appender::Appender;
 use crate::manifest::{Manifest, ManifestEntry, ManifestError, SUFFIX};
 use base::Millis;
-use base::disk::{Disk, FileMetadata};
+use base::disk::{Disk, DiskFile, FileMetadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -54,6 +55,13 @@ pub struct Directory {
     parent: PathBuf,
     path: PathBuf,
     name: String,
+}
+
+/// A manifest that has been written to a temporary file, and has no effect yet.
+#[derive(Debug)]
+pub struct StagedManifest {
+    file: Box<dyn DiskFile>,
+    path: PathBuf,
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
@@ -192,10 +200,33 @@ impl Directory {
     /// # Errors
     /// Returns [`DirectoryError`] if the directory cannot be created or its parent cannot be synced.
     pub fn make(&self) -> Result<(), DirectoryError> {
-        self.disk
-            .make_directory(&self.path)
-            .map_err(failed("Cannot create directory", &self.path))?;
+        self.make_unsynced()?;
         self.sync(&self.parent)
+    }
+
+    fn make_unsynced(&self) -> Result<(), DirectoryError> {
+        self.disk.make_directory(&self.path).map_err(failed("Cannot create directory", &self.path))
+    }
+
+    /// Creates the empty incremental file `name`, and the directory if it is missing. Neither is durable before
+    /// [`Directory::make`] and the next change of the manifest.
+    ///
+    /// # Errors
+    /// Returns [`DirectoryError`] if a file system operation fails.
+    pub fn create_increment(&self, name: &str) -> Result<Appender, DirectoryError> {
+        self.make_unsynced()?;
+        let path = self.file(name);
+        Appender::create(self.disk(), &path).map_err(failed("Cannot create", &path))
+    }
+
+    /// Makes the contents of the file `name` durable.
+    ///
+    /// # Errors
+    /// Returns [`DirectoryError`] if the file cannot be opened or synced.
+    pub fn sync_file(&self, name: &str) -> Result<(), DirectoryError> {
+        let path = self.file(name);
+        let synced = self.disk.append(&path).and_then(|mut file| file.sync());
+        synced.map_err(failed("Cannot sync", &path))
     }
 
     /// Atomically replaces the manifest and syncs the directory.
@@ -203,14 +234,29 @@ impl Directory {
     /// # Errors
     /// Returns [`DirectoryError`]. The old manifest remains in place unless only the directory sync failed.
     pub fn write_manifest(&self, manifest: &Manifest) -> Result<(), DirectoryError> {
+        self.commit_manifest(&mut self.stage_manifest(manifest)?)
+    }
+
+    /// Performs the first half of [`Directory::write_manifest`], which does not wait for the disk.
+    ///
+    /// # Errors
+    /// Returns [`DirectoryError`] if the temporary file cannot be written.
+    pub fn stage_manifest(&self, manifest: &Manifest) -> Result<StagedManifest, DirectoryError> {
+        let path = self.file(&format!("temp-{}{SUFFIX}", self.name));
+        let mut file =
+            self.disk.create_unencrypted(&path).map_err(failed("Cannot write", &path))?;
+        file.write_all(manifest.to_string().as_bytes()).map_err(failed("Cannot write", &path))?;
+        Ok(StagedManifest { file, path })
+    }
+
+    /// Performs the second half of [`Directory::write_manifest`].
+    ///
+    /// # Errors
+    /// Same as [`Directory::write_manifest`].
+    pub fn commit_manifest(&self, staged: &mut StagedManifest) -> Result<(), DirectoryError> {
         let target = self.file(&format!("{}{SUFFIX}", self.name));
-        let temporary = self.file(&format!("temp-{}{SUFFIX}", self.name));
-        let written = self.disk.create_unencrypted(&temporary).and_then(|mut file| {
-            file.write_all(manifest.to_string().as_bytes())?;
-            file.sync()
-        });
-        written.map_err(failed("Cannot write", &temporary))?;
-        self.disk.rename(&temporary, &target).map_err(failed("Cannot rename to", &target))?;
+        staged.file.sync().map_err(failed("Cannot write", &staged.path))?;
+        self.disk.rename(&staged.path, &target).map_err(failed("Cannot rename to", &target))?;
         self.sync_names()
     }
 

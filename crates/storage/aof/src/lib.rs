@@ -26,7 +26,7 @@ pub mod survey;
 
 pub use annotation::Annotation;
 pub use appender::{AppendError, Appender, ConcurrentSync};
-pub use directory::{Directory, DirectoryError};
+pub use directory::{Directory, DirectoryError, StagedManifest};
 pub use manifest::{FileKind, Manifest, ManifestEntry, ManifestError};
 pub use records::{Corruption, Record, Records};
-pub use survey::{ScanResult, length_at, survey};
+pub use survey::{ScanResult, first_place, length_at, survey};

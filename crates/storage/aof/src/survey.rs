@@ -49,11 +49,7 @@ pub fn survey(
         let (before, counted) = (records.valid_until(), records.place(Some(start)));
         match records.next_record() {
             Ok(None) => break None,
-            Ok(Some(Record::Request(words))) => {
-                let selects =
-                    words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"select"));
-                requests += u64::from(!selects);
-            }
+            Ok(Some(Record::Request(arguments))) => requests += u64::from(!is_select(&arguments)),
             Ok(Some(Record::Annotation(Annotation::Time(time)))) => {
                 first_s.get_or_insert(time);
                 if until.is_some_and(|until| time > until) {
@@ -93,6 +89,22 @@ pub fn survey(
         requests,
         follows_gap,
     }
+}
+
+/// Returns the replication position that `input` records before its first write, if it does.
+pub fn first_place(input: impl BufRead) -> Option<(RunId, Offset)> {
+    let mut records = Records::new(input, 0);
+    loop {
+        match records.next_record().ok()?? {
+            Record::Annotation(Annotation::Checksum(checksum)) => return Some(checksum.place),
+            Record::Request(arguments) if !is_select(&arguments) => return None,
+            Record::Request(_) | Record::Annotation(_) => {}
+        }
+    }
+}
+
+fn is_select(arguments: &[Vec<u8>]) -> bool {
+    arguments.first().is_some_and(|name| name.eq_ignore_ascii_case(b"select"))
 }
 
 /// Returns the length of the prefix of `input` that ends at the replication offset `end`, if there is one. `before` is the

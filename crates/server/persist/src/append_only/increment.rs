@@ -50,6 +50,16 @@ impl IncrementStart {
     }
 }
 
+/// Whether the manifest on disk lists an incremental file.
+#[derive(PartialEq, Eq)]
+pub(super) enum Listing {
+    /// The file starts a new AOF, and has this path until its base file exists.
+    Temporary(PathBuf),
+    /// The file continues a listed one, and must not be synced before that is.
+    Pending,
+    Listed,
+}
+
 /// The incremental file that is being written.
 pub(super) struct OpenIncrement {
     pub(super) appender: Appender,
@@ -72,8 +82,7 @@ pub(super) struct OpenIncrement {
     checksummed_at: Millis,
     /// The last timestamp written, in Unix seconds.
     timestamp_s: u64,
-    /// The temporary path of the file, until the manifest on disk lists it.
-    pub(super) temporary: Option<PathBuf>,
+    pub(super) listing: Listing,
     /// The time of the oldest write that is not yet durable.
     pub(super) unsynced_since: Option<Millis>,
     pub(super) offsets: FileOffsets,
@@ -102,16 +111,21 @@ impl OpenIncrement {
             select: start.select,
             checksummed_at: base::clock::monotonic(),
             timestamp_s: 0,
-            temporary,
+            listing: temporary.map_or(Listing::Listed, Listing::Temporary),
             unsynced_since: None,
             offsets: FileOffsets::at(at),
             awaited: at,
         }
     }
 
-    /// Returns whether the manifest on disk lists the file, so that a restart would load it.
+    /// Returns whether a restart would load the file.
     pub(super) fn is_listed(&self) -> bool {
-        self.temporary.is_none()
+        self.temporary().is_none()
+    }
+
+    /// Returns the path of a file that has no base file yet.
+    pub(super) fn temporary(&self) -> Option<&PathBuf> {
+        if let Listing::Temporary(path) = &self.listing { Some(path) } else { None }
     }
 
     /// Returns the offset of the current log that a restart would reach at least, if the file determines it.
@@ -138,7 +152,7 @@ impl OpenIncrement {
             }
             if self.is_fresh
                 && self.recorded_replid == Some(replid)
-                && node.settings().lossless.get()
+                && (self.listing == Listing::Pending || node.settings().lossless.get())
             {
                 // The position shows at startup whether the previous file is complete.
                 self.appender.begin((replid, position)).map_err(FillError::Disk)?;
@@ -148,8 +162,7 @@ impl OpenIncrement {
             if self.has_diverged
                 || self.appender.needs_checksum_before(target - position + TIME_BYTES_MAX)
             {
-                self.appender.seal((replid, position)).map_err(FillError::Disk)?;
-                self.has_diverged = false;
+                self.seal((replid, position)).map_err(FillError::Disk)?;
             }
             self.target = target;
             self.add_timestamp(node);
@@ -169,11 +182,31 @@ impl OpenIncrement {
         self.reader.is_current().then_some(state.history())
     }
 
-    /// Switches to another file. `start` describes what that file has recorded so far.
-    pub(super) fn switch_file(&mut self, appender: Appender, start: IncrementStart) {
-        (self.appender, self.recorded_replid, self.select) =
-            (appender, start.recorded_replid, start.select);
-        (self.timestamp_s, self.is_fresh) = (0, true);
+    /// Ends the file with its replication position. Returns whether a file that follows at `next` will start with the same one.
+    pub(super) fn seal_for(&mut self, next: IncrementStart) -> bool {
+        let Some(replid) = self.recorded_replid else { return false };
+        // A full disk rejects the checksum. If that leaves the file unusable, its sync fails.
+        self.seal((replid, self.target)).is_ok() && next.recorded_replid == Some(replid)
+    }
+
+    /// Ensures that the file ends with a checksum and the replication position `place`.
+    fn seal(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
+        if self.has_diverged {
+            // The log can have advanced by commands that the file omits.
+            self.appender.record_place(place)?;
+            self.has_diverged = false;
+        }
+        self.appender.seal(place)
+    }
+
+    /// Switches to another file, and returns the old one. `start` describes what the new file has recorded so far.
+    pub(super) fn switch_file(&mut self, appender: Appender, start: IncrementStart) -> Appender {
+        self.recorded_replid = start.recorded_replid;
+        self.select = start.select;
+        self.timestamp_s = 0;
+        self.is_fresh = true;
+        self.listing = Listing::Pending;
+        std::mem::replace(&mut self.appender, appender)
     }
 
     /// Adds a timestamp annotation before a batch, if timestamps are enabled and the second has changed.
@@ -265,9 +298,8 @@ impl OpenIncrement {
         {
             self.checksummed_at = now;
             // A full disk rejects the checksum, but the data can still be synced.
-            match self.appender.seal((recorded_replid, self.target)) {
-                Ok(()) => self.has_diverged = false,
-                Err(AppendError::Refused(_)) => {}
+            match self.seal((recorded_replid, self.target)) {
+                Ok(()) | Err(AppendError::Refused(_)) => {}
                 Err(AppendError::Suspect(error)) => return Err(error),
             }
         }

@@ -28,6 +28,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct ScannedAof {
     manifest: Manifest,
+    /// Whether the manifest on disk lacks the last file.
+    has_unlisted_file: bool,
     /// The scan results in manifest order, with `None` for files in RDB format.
     surveys: Vec<Option<ScanResult>>,
     /// The replication ID and offset at the end of the AOF, if it records them.
@@ -54,6 +56,25 @@ impl ScannedAof {
             survey.is_some() && (was_snapshot || self.surveys.get(index + 1).is_some_and(has_gap))
         })?;
         Some(&piece.name)
+    }
+
+    /// Returns the manifest with the next incremental file, if that exists and starts exactly where the listed files end.
+    /// The process was then killed while a rewrite switched files. After a power failure, the old file can end earlier. No
+    /// write to the new one had been synced in that case.
+    fn with_unlisted_file(&self, directory: &Directory) -> Result<Option<Manifest>, AofError> {
+        let is_whole = |scan: &ScanResult| scan.damage.is_none() && scan.newer_at.is_none();
+        let ends_cleanly = self.surveys.last().and_then(Option::as_ref).is_some_and(is_whole);
+        if !ends_cleanly || self.place.is_none() || self.manifest.increments.is_empty() {
+            return Ok(None);
+        }
+        let mut manifest = self.manifest.clone();
+        manifest.next_increment(directory.name());
+        let Some(next) = manifest.increments.last() else { return Ok(None) };
+        if let Err(DirectoryError::Missing(_)) = directory.look(next) {
+            return Ok(None);
+        }
+        let continues = aof::first_place(open(directory, next)?) == self.place;
+        Ok(continues.then_some(manifest))
     }
 }
 
@@ -138,6 +159,17 @@ pub struct LoadedAof {
 /// timestamps may be newer.
 pub fn find(directory: &Directory, until: Option<u64>) -> Result<Option<ScannedAof>, AofError> {
     let Some(manifest) = directory.open()? else { return Ok(None) };
+    let listed = scan(directory, manifest, until)?;
+    let Some(manifest) = listed.with_unlisted_file(directory)? else { return Ok(Some(listed)) };
+    Ok(Some(ScannedAof { has_unlisted_file: true, ..scan(directory, manifest, until)? }))
+}
+
+/// Scans the files of `manifest`.
+fn scan(
+    directory: &Directory,
+    manifest: Manifest,
+    until: Option<u64>,
+) -> Result<ScannedAof, AofError> {
     let (mut surveys, mut place) = (Vec::new(), None);
     let (mut has_data, mut histories, mut bytes) = (false, Vec::new(), 0);
     let mut earliest: Option<(u64, String)> = None;
@@ -183,7 +215,16 @@ pub fn find(directory: &Directory, until: Option<u64>) -> Result<Option<ScannedA
     {
         return Err(AofError::TimeUnavailable { until, file, from });
     }
-    Ok(Some(ScannedAof { manifest, surveys, place, histories, bytes, has_data, until }))
+    Ok(ScannedAof {
+        manifest,
+        has_unlisted_file: false,
+        surveys,
+        place,
+        histories,
+        bytes,
+        has_data,
+        until,
+    })
 }
 
 /// Like [`find`], for the part of the AOF up to the replication offset `end`. Returns `None` if the base file is newer, or no
@@ -232,7 +273,7 @@ pub fn load(
     let scratch = node.staging_node();
     let mut loading = AofLoader::new(&scratch, directory, options)?;
     loading.offloader = node.tier().map(|tier| Offloader::new(tier, &scratch));
-    let ScannedAof { manifest, surveys, until, .. } = found;
+    let ScannedAof { manifest, has_unlisted_file, surveys, until, .. } = found;
     loading.until = until;
     let count = surveys.len();
     let mut length = None;
@@ -253,7 +294,7 @@ pub fn load(
     let dataset = loading.finish();
     // Without a recorded replication position, the log starts at offset 0.
     let end = dataset.history.map_or(Offset(0), |(_, end)| end);
-    Ok(LoadedAof { dataset, tail: AofTail { manifest, length, end } })
+    Ok(LoadedAof { dataset, tail: AofTail { manifest, has_unlisted_file, length, end } })
 }
 
 /// Returns the earliest Unix second to which a command file, last modified at `written_s`, can be restored, or `None`

@@ -4,9 +4,11 @@
 //! checksum. It counts as written, and later as synced, only as a whole. While the thread sleeps or syncs, it lends
 //! this state to the event loops ([`inline`]).
 
+mod concurrent;
 mod inline;
 mod progress;
 mod rewriting;
+mod roll;
 mod space;
 
 pub use inline::InlineWrite;
@@ -94,6 +96,8 @@ struct Writer {
 pub struct AofTail {
     /// The manifest of the loaded files.
     pub manifest: Manifest,
+    /// Whether the manifest on disk lacks the last of these files.
+    pub has_unlisted_file: bool,
     /// The valid length of the last incremental file, or `None` if a new one must be created.
     pub length: Option<u64>,
     /// The replication offset at the end of the files.
@@ -140,6 +144,27 @@ fn begin_first_rewrite(node: &Node) -> Result<(), StartError> {
     rewrite(node, &exclusive).map_err(|_| StartError::NoRewrite)
 }
 
+/// Updates the file inventory after a manifest change, so that the next startup can detect files that were added
+/// externally.
+fn update_inventory(node: &Node) {
+    if node.persistence().saves().is_running() {
+        // The save updates the inventory when it ends.
+        return;
+    }
+    if let Err(error) = inventory::note(node.settings(), node.persistence().disk(), None) {
+        tracing::warn!("Cannot update the data file inventory (redoubt.*.note): {error}");
+    }
+}
+
+/// Deletes the history files, unless the settings retain them.
+fn sweep(node: &Node, directory: &Directory, manifest: &mut Manifest) {
+    if !node.settings().aof_disable_auto_gc.get()
+        && let Err(error) = directory.sweep(manifest)
+    {
+        tracing::warn!("Failed to clean up old AOF files: {error}");
+    }
+}
+
 impl Writer {
     /// Creates a writer that continues `tail`, or has no open file.
     fn open(node: &Arc<Node>, tail: Option<AofTail>) -> Result<Writer, StartError> {
@@ -183,6 +208,12 @@ impl Writer {
     /// Opens the last incremental file of `tail`, or creates the next one.
     fn resume(&mut self, tail: AofTail, reader: Reader) -> Result<(), DirectoryError> {
         self.manifest = tail.manifest;
+        if tail.has_unlisted_file {
+            // The killed process had not synced the previous file yet.
+            let mut increments = self.manifest.increments.iter();
+            increments.try_for_each(|file| self.directory.sync_file(&file.name))?;
+            self.directory.write_manifest(&self.manifest)?;
+        }
         self.node.role().log().force_select();
         let last = self.manifest.increments.last().map(|piece| piece.name.clone());
         let (appender, start) = if let (Some(length), Some(name)) = (tail.length, last) {
@@ -196,6 +227,7 @@ impl Writer {
                 IncrementStart { recorded_replid: Some(replid), select: None },
             )
         } else {
+            self.directory.make()?;
             let (appender, manifest) = self.next_increment()?;
             self.directory.write_manifest(&manifest)?;
             self.manifest = manifest;
@@ -209,23 +241,9 @@ impl Writer {
         let base_size = self.base_size();
         self.shared().record_open(self.size(), base_size);
         self.space.record_base(base_size, None);
-        self.update_inventory();
+        update_inventory(&self.node);
         self.publish();
         Ok(())
-    }
-
-    /// Updates the file inventory after a manifest change, so that the next startup can detect files that were added
-    /// externally.
-    fn update_inventory(&self) {
-        if self.node.persistence().saves().is_running() {
-            // The save updates the inventory when it ends.
-            return;
-        }
-        if let Err(error) =
-            inventory::note(self.node.settings(), self.node.persistence().disk(), None)
-        {
-            tracing::warn!("Cannot update the data file inventory (redoubt.*.note): {error}");
-        }
     }
 
     fn shared(&self) -> &AppendOnly {
@@ -256,16 +274,23 @@ impl Writer {
             }
             let now = self.begin_step();
             self.write(now);
+            self = self.roll();
             self = self.sync_if_due(base::clock::monotonic());
-            self.finish_rewrite();
+            self = self.finish_rewrite();
             let now = self.begin_step();
             self.watch_files(now);
             self.watch_space(now);
-            if let Some(until) = self.wakes_at(now).filter(|_| self.handle.is_idle()) {
-                let sleep = || thread::park_timeout(Duration::from_millis(until.since(now).0));
-                (self, ()) = self.lend(until, sleep);
+            if self.handle.is_idle() {
+                self = self.sleep(now);
             }
         }
+    }
+
+    /// Sleeps until the writer has work or is woken.
+    fn sleep(self: Box<Self>, now: Millis) -> Box<Self> {
+        let Some(until) = self.wakes_at(now) else { return self };
+        let sleep = || thread::park_timeout(Duration::from_millis(until.since(now).0));
+        self.lend(until, sleep).0
     }
 
     /// Handles the queued requests. Returns false if the writer must stop.
@@ -275,20 +300,23 @@ impl Writer {
             continues &= !matches!(request, Request::Stop(_));
             self.take(request);
         }
+        self.take_awaited();
+        continues
+    }
+
+    /// Records the offset whose durability a client has requested.
+    fn take_awaited(&mut self) {
         let awaited = self.handle.take_awaited();
         if let Some(open) = &mut self.open {
             // The offset may belong to a history that has been replaced.
             open.awaited = open.awaited.max(awaited.min(self.node.role().log().end()));
         }
-        continues
     }
 
     fn take(&mut self, request: Request) {
         match request {
             Request::Settings => {
-                if !self.node.settings().aof_disable_auto_gc.get() {
-                    self.sweep();
-                }
+                sweep(&self.node, &self.directory, &mut self.manifest);
                 self.publish();
             }
             Request::Close => self.close(),
@@ -342,18 +370,11 @@ impl Writer {
 
     /// Removes an incremental file that no manifest lists.
     fn drop_temporary(&self, open: &OpenIncrement) {
-        if let Some(path) = &open.temporary {
+        if let Some(path) = open.temporary() {
             let name = path.file_name().unwrap_or_default().display();
             tracing::info!("Deleting the temporary incremental AOF {name}");
             // If this fails, the next file with this name truncates it anyway.
             let _ = self.directory.disk().remove(path);
-        }
-    }
-
-    /// Deletes the history files.
-    fn sweep(&mut self) {
-        if let Err(error) = self.directory.sweep(&mut self.manifest) {
-            tracing::warn!("Failed to clean up old AOF files: {error}");
         }
     }
 
@@ -368,7 +389,9 @@ impl Writer {
     fn write_all(&mut self) {
         let end = self.node.role().log().end();
         let is_behind = |open: &OpenIncrement| open.reader.position() < end;
-        while self.write(base::clock::monotonic()) && self.open.as_ref().is_some_and(is_behind) {}
+        while (self.write(base::clock::monotonic()) || self.roll_now())
+            && self.open.as_ref().is_some_and(is_behind)
+        {}
     }
 
     /// Writes a limited number of chunks from the log. Returns true if more may remain.
@@ -452,22 +475,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Ensures that a chunk is ready to be written. Returns false if the log has no more data.
+    /// Ensures that a chunk is ready to be written. Returns false if the log has no more data for the open file.
     fn fill(&mut self) -> Result<bool, FillError> {
-        loop {
-            let Some(open) = &self.open else { return Ok(false) };
-            if !open.piece.is_empty() {
-                return Ok(true);
-            }
-            if self.handle.rolls_at() != Some(open.reader.position()) {
-                let Some(open) = &mut self.open else { return Ok(false) };
-                return open.fill(&self.node, &self.handle);
-            }
-            if self.rewrite.as_ref().is_none_or(|rewrite| rewrite.rolled) {
-                // The rewrite request is still queued.
-                return Ok(false);
-            }
-            self.roll();
+        if self.is_at_snapshot_point() {
+            return Ok(false);
+        }
+        match &mut self.open {
+            Some(open) if open.piece.is_empty() => open.fill(&self.node, &self.handle),
+            open => Ok(open.is_some()),
         }
     }
 
@@ -552,7 +567,8 @@ impl Writer {
             && self.unread_bytes() < PIECE_BYTES_MAX
         {
             next_write
-        } else if log.may_sleep(open.reader.position()) {
+        } else if self.is_at_snapshot_point() || log.may_sleep(open.reader.position()) {
+            // At a snapshot point, the request of its rewrite wakes the writer.
             latest
         } else {
             return None;

@@ -1,7 +1,7 @@
 //! Syncs the AOF according to `appendfsync`, and publishes the writer's progress.
 
 use super::{OVERDUE_AGE, SYNC_AGE, Writer};
-use crate::append_only::increment::OpenIncrement;
+use crate::append_only::increment::{Listing, OpenIncrement};
 use aof::ConcurrentSync;
 use base::{Millis, Offset};
 use conf::AppendFsync;
@@ -18,7 +18,7 @@ use std::time::Duration;
 const CONCURRENT_AGE_MAX: Millis = Millis(700);
 
 /// Runs the sync in `action`, and counts it if it is slow.
-fn measure_sync<T>(node: &Node, action: impl FnOnce() -> T) -> T {
+pub(super) fn measure_sync<T>(node: &Node, action: impl FnOnce() -> T) -> T {
     let health = node.persistence().disk_health();
     health.begin_sync(base::clock::monotonic());
     thread::sleep(Duration::from_micros(node.debug().fsync_delay_us()));
@@ -33,7 +33,9 @@ impl Writer {
     /// Returns the time at which the next sync is due, if one is planned.
     pub(super) fn sync_at(&self) -> Option<Millis> {
         let open = self.open.as_ref()?;
-        let since = open.unsynced_since.filter(|_| !self.defers_syncs())?;
+        let since = open
+            .unsynced_since
+            .filter(|_| !self.defers_syncs() && open.listing != Listing::Pending)?;
         match self.policy() {
             AppendFsync::Everysec if !open.is_sync_awaited() => Some(since + SYNC_AGE),
             AppendFsync::Everysec | AppendFsync::Always => Some(since),
@@ -41,11 +43,16 @@ impl Writer {
         }
     }
 
-    pub(super) fn sync_if_due(mut self: Box<Self>, now: Millis) -> Box<Self> {
+    pub(super) fn sync_if_due(self: Box<Self>, now: Millis) -> Box<Self> {
         self.update_overdue();
         if self.sync_at().is_none_or(|at| at > now) {
             return self;
         }
+        self.sync_or_abandon(now)
+    }
+
+    /// Syncs the file, if possible while event loops write to it.
+    pub(super) fn sync_or_abandon(mut self: Box<Self>, now: Millis) -> Box<Self> {
         let (mut writer, result) = match self.start_sync(now) {
             Ok(Some((sync, offset))) => self.sync_concurrently(sync, now, offset),
             started => {
@@ -115,13 +122,18 @@ impl Writer {
     }
 
     fn publish_sync(&self) {
+        self.publish_unsynced();
+        self.record_watermark();
+        self.publish();
+    }
+
+    /// Like [`Writer::update_overdue`], but also publishes that no data is unsynced.
+    pub(super) fn publish_unsynced(&self) {
         if self.open.as_ref().is_some_and(|open| open.is_listed() && open.unsynced_since.is_none())
         {
             self.publish_overdue(None);
         }
         self.update_overdue();
-        self.record_watermark();
-        self.publish();
     }
 
     /// Records in lossless mode how much of the log a restart must find.

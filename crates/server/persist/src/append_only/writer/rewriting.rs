@@ -1,17 +1,18 @@
-//! The writer's part of a rewrite: it switches to a new incremental file at the snapshot point, and installs the new
-//! base file once that is durable.
+//! The writer's part of a rewrite: it starts the new base file, and installs it once that is durable and the log has
+//! [switched files](super::roll).
 
-use super::{RESTART, Rewrite, Writer};
+use super::{RESTART, Rewrite, Writer, sweep, update_inventory};
 use crate::append_only::WriterError;
-use crate::append_only::increment::{IncrementStart, OpenIncrement};
+use crate::append_only::increment::{IncrementStart, Listing, OpenIncrement};
 use crate::append_only::rewrite::BaseFileJob;
 use crate::snapshot::SnapshotPoint;
-use aof::{Appender, DirectoryError, Manifest};
+use aof::{Appender, Directory, DirectoryError, Manifest};
+use base::Millis;
 use engine::persistence::append_only::CompletedRewrite;
 use engine::services::DataFiles;
 use oplog::Reader;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
@@ -19,17 +20,46 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Direct
     move |source| DirectoryError::Disk { action, path, source }
 }
 
-impl Writer {
-    /// Creates the next incremental file. Returns it with a manifest that lists it but is not written yet.
-    pub(super) fn next_increment(&self) -> Result<(Appender, Manifest), DirectoryError> {
-        self.directory.make()?;
-        let mut manifest = self.manifest.clone();
-        let path = self.directory.file(manifest.next_increment(self.directory.name()));
-        let appender = Appender::create(self.directory.disk(), &path)
-            .map_err(failed("Cannot create", &path))?;
-        Ok((appender, manifest))
-    }
+/// The file operations that complete a rewrite.
+struct Installation {
+    directory: Directory,
+    /// The manifest on disk, or `None` if it has to be read because the AOF is off.
+    manifest: Option<Manifest>,
+    /// The temporary path of the new base file.
+    base: PathBuf,
+    is_snapshot: bool,
+    /// The temporary path of the open incremental file, until it is listed.
+    temporary: Option<PathBuf>,
+}
 
+impl Installation {
+    /// Makes `base` the base file and turns the older files into history files. A new AOF gets its incremental file
+    /// only after a manifest lists the base file, so a crash never leaves an incremental file without a manifest.
+    fn run(&mut self) -> Result<&mut Manifest, DirectoryError> {
+        let directory = &self.directory;
+        let resumes = self.manifest.is_some() && self.temporary.is_none();
+        let listed = match &mut self.manifest {
+            Some(manifest) => manifest,
+            unknown => unknown.insert(directory.open()?.unwrap_or_default()),
+        };
+        let mut manifest = listed.clone();
+        let path = directory.file(&manifest.next_base(directory.name(), self.is_snapshot).name);
+        directory.disk().rename(&self.base, &path).map_err(failed("Cannot rename to", &path))?;
+        manifest.retire_increments(usize::from(resumes));
+        directory.write_manifest(&manifest)?;
+        listed.clone_from(&manifest);
+        if let Some(temporary) = &self.temporary {
+            let path = directory.file(manifest.next_increment(directory.name()));
+            directory.disk().rename(temporary, &path).map_err(failed("Cannot rename to", &path))?;
+            directory.write_manifest(&manifest)?;
+            *listed = manifest;
+            self.temporary = None;
+        }
+        Ok(listed)
+    }
+}
+
+impl Writer {
     /// Starts rewrite `number` from the snapshot point `point`.
     pub(super) fn begin_rewrite(
         &mut self,
@@ -117,95 +147,63 @@ impl Writer {
         Ok(())
     }
 
-    /// Switches to the next incremental file at the snapshot point of the rewrite.
-    pub(super) fn roll(&mut self) {
-        let Some(rewrite) = &mut self.rewrite else { return };
-        rewrite.rolled = true;
-        self.handle.cancel_roll();
-        let start = rewrite.start;
-        if self.open.as_ref().is_none_or(|open| !open.is_listed()) {
-            return self.rewrite_failed(WriterError::Aborted(
-                "there is no incremental file to continue from",
-            ));
+    /// Installs the new base file once the log has switched to the next incremental file.
+    pub(super) fn finish_rewrite(mut self: Box<Self>) -> Box<Self> {
+        if self.rewrite.as_ref().is_none_or(|rewrite| !rewrite.rolled || rewrite.base.is_none()) {
+            return self;
         }
-        if let Err(error) = self.sync() {
-            return self.abandon("fsync failed", Some(&error));
-        }
-        let made = self.next_increment().and_then(|(appender, manifest)| {
-            self.directory.write_manifest(&manifest)?;
-            Ok((appender, manifest))
+        self = self.sync_or_abandon(base::clock::monotonic());
+        let Some(rewrite) = &mut self.rewrite else { return self };
+        // If the AOF is abandoned during the installation, it must not delete this file.
+        let Some(base) = rewrite.base.take() else { return self };
+        let began = rewrite.began;
+        let mut installation = Installation {
+            directory: self.directory.clone(),
+            manifest: self.open.is_some().then(|| self.manifest.clone()),
+            base,
+            is_snapshot: rewrite.is_snapshot,
+            temporary: self.open.as_ref().and_then(|open| open.temporary().cloned()),
+        };
+        let node = Arc::clone(&self.node);
+        let directory = self.directory.clone();
+        let result;
+        (self, result) = self.write_during(|| {
+            sweep(&node, &directory, installation.run()?);
+            update_inventory(&node);
+            Ok::<(), DirectoryError>(())
         });
-        match made {
-            Ok((appender, manifest)) => {
-                self.manifest = manifest;
-                if let Some(open) = &mut self.open {
-                    open.switch_file(appender, start);
-                }
-                self.update_inventory();
-            }
-            Err(error) => {
-                // The old incremental file continues, so the new base file would have no successor.
-                self.rewrite_failed(error.into());
-            }
+        if let Some(manifest) = installation.manifest {
+            self.manifest = manifest;
         }
+        if let Some(open) = &mut self.open {
+            open.listing = installation.temporary.map_or(Listing::Listed, Listing::Temporary);
+        }
+        if result.is_err() {
+            // The file has another name if the failure came later.
+            let _ = directory.disk().remove(&installation.base);
+        }
+        match result {
+            // The AOF was abandoned, which has ended the rewrite.
+            _ if self.rewrite.is_none() => {}
+            Ok(()) => self.publish_rewrite(began),
+            Err(error) => self.rewrite_failed(error.into()),
+        }
+        self
     }
 
-    /// Installs the new base file once the log has switched to the next incremental file.
-    pub(super) fn finish_rewrite(&mut self) {
-        let Some(rewrite) = &self.rewrite else { return };
-        let (Some(base), true) = (rewrite.base.clone(), rewrite.rolled) else { return };
-        let rewrite_began = rewrite.began;
-        if let Err(error) = self.sync() {
-            return self.abandon("fsync failed", Some(&error));
-        }
-        if let Err(error) = self.install(&base) {
-            return self.rewrite_failed(error.into());
-        }
-        self.update_inventory();
+    /// Reports the success of the rewrite that started at `began`.
+    fn publish_rewrite(&mut self, began: Millis) {
         if self.retry_at.is_none() {
             self.node.set_append_error(None);
         }
         tracing::info!("Background AOF rewrite finished successfully");
-        self.publish_overdue(None);
-        let duration_s = base::clock::monotonic().since(rewrite_began).0 / 1000;
+        self.publish_unsynced();
+        let duration_s = base::clock::monotonic().since(began).0 / 1000;
         let size = self.size();
         self.space.record_base(self.base_size(), Some(base::clock::monotonic()));
         self.record_watermark();
         self.publish_with(Some(CompletedRewrite { number: self.last_number, duration_s, size }));
         self.end_rewrite(Ok(()));
-    }
-
-    /// Makes `base` the base file and turns the older files into history files. A new AOF gets its incremental file
-    /// only after a manifest lists the base file, so a crash never leaves an incremental file without a manifest.
-    fn install(&mut self, base: &Path) -> Result<(), DirectoryError> {
-        let is_snapshot = self.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_snapshot);
-        if self.open.is_none() {
-            self.manifest = self.directory.open()?.unwrap_or_default();
-        }
-        let mut manifest = self.manifest.clone();
-        let name = manifest.next_base(self.directory.name(), is_snapshot).name.clone();
-        let path = self.directory.file(&name);
-        self.directory.disk().rename(base, &path).map_err(failed("Cannot rename to", &path))?;
-        let temporary = self.open.as_ref().and_then(|open| open.temporary.clone());
-        let resumes = self.open.is_some() && temporary.is_none();
-        manifest.retire_increments(usize::from(resumes));
-        self.directory.write_manifest(&manifest)?;
-        self.manifest = manifest;
-        if let Some(temporary) = temporary {
-            let mut manifest = self.manifest.clone();
-            let path = self.directory.file(manifest.next_increment(self.directory.name()));
-            let renamed = self.directory.disk().rename(&temporary, &path);
-            renamed.map_err(failed("Cannot rename to", &path))?;
-            self.directory.write_manifest(&manifest)?;
-            self.manifest = manifest;
-            if let Some(open) = &mut self.open {
-                open.temporary = None;
-            }
-        }
-        if !self.node.settings().aof_disable_auto_gc.get() {
-            self.sweep();
-        }
-        Ok(())
     }
 
     /// Ends or aborts the current rewrite, and sends the result to its waiters.
