@@ -139,6 +139,8 @@ pub struct Tier {
     /// The counters of values.
     pub counters: Counters,
     status: AtomicU8,
+    /// The memory in use when a pass last ended without candidates.
+    exhausted_at_bytes: AtomicU64,
     thread: OnceLock<Thread>,
     /// Writers are waiting for free memory.
     has_waiters: AtomicBool,
@@ -178,6 +180,7 @@ impl Tier {
             store,
             counters: Counters::default(),
             status: AtomicU8::new(Status::Ok as u8),
+            exhausted_at_bytes: AtomicU64::new(0),
             thread: OnceLock::new(),
             has_waiters: AtomicBool::new(false),
             has_waiting_readers: AtomicBool::new(false),

@@ -568,6 +568,9 @@ impl<'a> Offloader<'a> {
         match self.tier.status() {
             Status::DiskFull | Status::WriteError => {}
             _ if has_seen_all && seen < least => {
+                // The estimate still includes what another thread has just freed, for example by a rollback.
+                let used = self.node.memory().usage().confirm().max(0).unsigned_abs();
+                self.tier.exhausted_at_bytes.store(used, Relaxed);
                 let is_full = self.bytes_above(STOP_PERCENT) > not_counted(self.node);
                 self.set_status(if is_full { Status::NoCandidates } else { Status::Drained });
             }

@@ -26,6 +26,8 @@ pub(super) const READ_PERCENT_MAX: u64 = 103;
 const READING_SHARE: u64 = 128;
 /// The longest wait for free memory.
 const MEMORY_TIMEOUT: Millis = Millis(1_000);
+/// The fraction of `maxmemory` by which the data may grow after a pass without candidates, before it waits for the next pass.
+const UNEXAMINED_SHARE: u64 = 8;
 /// How often a waiting thread checks the memory.
 const MEMORY_POLL: Duration = Duration::from_micros(500);
 
@@ -133,12 +135,26 @@ impl Tier {
             }
             self.wake();
             let now = clock::monotonic();
-            if self.status() != Status::Ok && excess > self.loaded_bytes()
+            if !self.may_offload(node) && excess > self.loaded_bytes()
                 || now > *deadline.get_or_insert(now + MEMORY_TIMEOUT)
             {
                 return;
             }
             thread::sleep(MEMORY_POLL);
+        }
+    }
+
+    /// Returns whether the `tier` thread can be expected to find and offload values. A pass without candidates proves
+    /// nothing about the values that were created behind it or since.
+    fn may_offload(&self, node: &Node) -> bool {
+        match self.status() {
+            Status::Ok => true,
+            Status::DiskFull | Status::WriteError => false,
+            Status::NoCandidates | Status::Drained => {
+                let used = node.memory().usage().publish().max(0).unsigned_abs();
+                let growth = used.saturating_sub(self.exhausted_at_bytes.load(Relaxed));
+                growth > node.memory().process().data_limit_bytes() / UNEXAMINED_SHARE
+            }
         }
     }
 
